@@ -87,7 +87,7 @@ export class MoveRules {
     if (arrived) {
       const [first] = arrived.groups.values();
       const { delayed, waiting_sends, schedules, control } = arrived;
-      const counts = [first?.unsettled.in_flight.size, first?.unsettled.backoff.size, first?.dead.count];
+      const counts = [first?.unsettled.in_flight.size, first?.unsettled.delayed_count, first?.dead.count];
       for (const [at, has] of [...counts, delayed.table.count, waiting_sends.count, schedules, control].entries()) {
         if (has) world.sometimes(`a partition arrives with ${CONTENTS[at]}`);
       }

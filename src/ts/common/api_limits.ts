@@ -41,12 +41,22 @@ export const WAITING_SEND_LIMITS = {
   in_all: { messages_max: 100_000, bytes_max: 512 * MIB },
   target_partitions_max: 1_024,
 } as const;
-/** Maximum size of the JSON text of a step's or a signal's value. */
-export const STEP_VALUE_BYTES_MAX = 64 * KIB;
-/** Maximum number of entries of a journal. Replicas apply this limit and the next three too. */
+/** Maximum size of the JSON text of a step's value, and of the value with which a workflow continues as new. */
+export const STEP_VALUE_BYTES_MAX = MIB;
+/** Maximum size of the JSON text of a signal's value. Below feature level 5, it also limits that of a step. */
+export const SIGNAL_VALUE_BYTES_MAX = 64 * KIB;
+/** Maximum number of backoffs and invokes that one suspension awaits. */
+export const PENDING_STEPS_MAX = 1_000;
+/** Maximum number of names in a wait for any signal. */
+export const AWAITED_SIGNALS_MAX = 100;
+/** Maximum number of entries of a journal. Replicas apply this limit and the next five too. */
 export const JOURNAL_ENTRIES_MAX = 10_000;
-/** Maximum size of the names and values of a journal, with a few bytes of encoding for each. */
+/** A client begins no further step once the names and values of a journal have this size. */
 export const JOURNAL_BYTES_MAX = 4 * MIB;
+/** From feature level 5 on, a journal takes this much more: the value of a step that has begun, and all encoding. */
+export const JOURNAL_SPARE_BYTES = STEP_VALUE_BYTES_MAX + 256 * KIB;
+/** The number of the ids of signals that a journal remembers. */
+export const SIGNAL_IDS_KEPT = 1_000;
 /** Maximum number of a message's signals that no wait has taken. */
 export const UNREAD_SIGNALS_MAX = 100;
 /** Maximum number of children of a message in one group. */

@@ -63,6 +63,10 @@ const FEATURE_LEVELS = {
   time_resets: [5, 'setting the time back'],
   complete_change_records: [5, 'recording every answer to a change'],
   complete_returns: [5, 'returning a message with all that it had'],
+  workflow_control: [5, 'this call or option of a workflow'],
+  signal_queues: [5, 'the id of a signal'],
+  wall_clock_waits: [5, 'a wait that ends at its time after an outage'],
+  guarded_reschedule: [5, 'rescheduling one wait of a workflow'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */

@@ -44,7 +44,11 @@ const ORIGIN = new Table({
   sent_at: [6, 'text'], dedup_id: [7, 'text'],
 });
 
-const STEP = new Table({ name: [1, 'text'], kind: [2, 'text'], value: [3, 'text'], at: [4, 'text'] });
+// biome-ignore format: the fields share lines.
+const STEP = new Table({
+  name: [1, 'text'], kind: [2, 'text'], value: [3, 'text'], at: [4, 'text'], index: [5, 'uint'], attempts: [6, 'uint'],
+  generation: [7, 'uint'], abort_requested: [8, 'bool'],
+});
 const PARENT = new Table({ queue: [1, 'text'], group: [2, 'text'], id: [3, 'text'] });
 
 // biome-ignore format: the fields share lines.
@@ -106,18 +110,26 @@ const SETTLE: Payloads = {
   reply: RESULTS,
 };
 
+const PENDING_STEP = new Table({ name: [1, 'text'], attempt: [2, 'uint'] });
+const JOURNAL_WRITE = { generation: [20, 'uint'], on_abort: [21, 'text'] } as const;
+
 // biome-ignore format: the fields share lines.
 const JOURNAL: Payloads = {
   call: new Table({
     receipt: [1, 'text'], name: [2, 'text'], value: [3, 'text'], for: [4, 'text'], timeout_ms: [5, 'uint'],
+    until: [6, 'text'], signals: [7, 'text', 'list'], spawn: [8, 'text'], pending: [9, PENDING_STEP, 'list'],
+    ...JOURNAL_WRITE,
   }),
-  reply: new Table({ value: [1, 'text'], suspended: [2, 'bool'], count: [3, 'uint'] }),
+  reply: new Table({
+    value: [1, 'text'], suspended: [2, 'bool'], count: [3, 'uint'], index: [4, 'uint'], abort_requested: [5, 'bool'],
+    steps: [6, STEP, 'list'], due: [7, 'text', 'list'],
+  }),
 };
 
 // biome-ignore format: the fields share lines.
 const SPAWN_CALL = new Table({
   receipt: [1, 'text'], name: [2, 'text'], queue: [3, 'text'], group: [4, 'text'], first_index: [5, 'uint'],
-  messages: [6, NEW_MESSAGE, 'list'], done: [7, 'bool'],
+  messages: [6, NEW_MESSAGE, 'list'], done: [7, 'bool'], invoke: [8, 'bool'], timeout_ms: [9, 'uint'], ...JOURNAL_WRITE,
 }, ['messages']);
 
 /** The payloads of each kind of call. */

@@ -34,8 +34,8 @@ export interface FailedAttempt {
 /** A finished step of a workflow. */
 export interface RecordedStep {
   readonly name: string;
-  /** The kind `signal` stands for `waitFor`. */
-  readonly kind: 'run' | 'sleep' | 'signal' | 'spawn' | 'join';
+  /** `signal` stands for `waitFor`, `any_signal` for `waitForAny`, and `failure` for a recorded failure of any call. */
+  readonly kind: 'run' | 'sleep' | 'signal' | 'spawn' | 'join' | 'any_signal' | 'invoke' | 'failure';
   /** What the step has resolved to. */
   readonly value?: unknown;
   readonly at: Date;
@@ -222,7 +222,7 @@ export function toGroupStatus<Result>(json: StatusJson): GroupStatus<Result> {
     ...(worker !== undefined && { worker }),
     ...(progress !== undefined && { progress: parseOrKeep(progress) }),
     ...(waiting_step !== undefined && { waitingStep: waiting_step }),
-    ...(steps !== undefined && { steps: steps.map(toRecordedStep) }),
+    ...(steps !== undefined && { steps: steps.flatMap(toRecordedStep) }),
     ...(steps_omitted === true && { stepsOmitted: true }),
     ...(signals !== undefined && { signals: signals.map(({ name, at }) => ({ name, at: new Date(at) })) }),
     ...(parent !== undefined && { parent }),
@@ -231,10 +231,11 @@ export function toGroupStatus<Result>(json: StatusJson): GroupStatus<Result> {
   };
 }
 
-/** Converts an entry of a journal. */
-export function toRecordedStep({ name, kind, value: text, at }: StepJson): RecordedStep {
-  if (text === undefined) return { name, kind, at: new Date(at) };
-  return { name, kind, value: kind === 'join' ? toCamelCase(JSON.parse(text)) : parseOrKeep(text), at: new Date(at) };
+/** Converts an entry of a journal, unless it is no finished step. */
+export function toRecordedStep({ name, kind, value: text, at }: StepJson): RecordedStep[] {
+  if (kind === 'start' || kind === 'retry' || kind === 'open_invoke') return [];
+  if (text === undefined) return [{ name, kind, at: new Date(at) }];
+  return [{ name, kind, value: kind === 'join' ? toCamelCase(JSON.parse(text)) : parseOrKeep(text), at: new Date(at) }];
 }
 
 /** Converts the result in a status, or in the outcome of a child. */

@@ -21,7 +21,10 @@ export interface ReceivedJson extends MessageJson {
 }
 
 /** An entry of a message's journal. Its value is JSON text. */
-export interface StepJson extends Pick<RecordedStep, 'name' | 'kind'> {
+export interface StepJson {
+  readonly name: string;
+  /** The last three kinds come only with a delivery, and are not finished steps. */
+  readonly kind: RecordedStep['kind'] | 'start' | 'retry' | 'open_invoke';
   readonly value?: string;
   readonly at: string;
 }

@@ -13,6 +13,8 @@ import { HOUR_MS, shareGateway } from '../fixture.js';
 import { newQueue } from './fixture.js';
 
 const api = shareGateway({}, { plugins: [checkReplies] });
+const ERROR = { name: 'Error', message: 'refused' };
+const after = (then: string) => ({ then });
 
 test.serial('a store moves children and their outcomes between its own partitions without RPC', async (t) => {
   const queue = await newQueue(api);
@@ -48,13 +50,22 @@ test('a workflow records a step, waits for a signal and joins its children', asy
   const [orders, parts] = [await newQueue(api), await newQueue(api)];
   const [id] = await orders.send({ dedup_id: 'd', dedup_mode: 'pending' });
   let [{ receipt }] = await orders.receive();
-  t.deepEqual(await orders.ok('POST', 'steps', { receipt, name: 'charge', value: '{"a":1}' }), { value: '{"a":1}' });
-  t.deepEqual(await orders.ok('POST', 'steps', { receipt, name: 'mail' }), {});
+  t.deepEqual(await orders.ok('POST', 'steps', { receipt, name: 'charge', value: '{"a":1}' }), {
+    value: '{"a":1}',
+    index: 0,
+  });
+  t.deepEqual(await orders.ok('POST', 'steps', { receipt, name: 'mail' }), { index: 1 });
   const spawn = { name: 'parts', queue: parts.name, messages: [{ body: 'a' }, { body: 'b' }] };
-  t.deepEqual(await orders.ok('POST', 'spawn', { receipt, ...spawn }), { count: 2 });
+  t.deepEqual(await orders.ok('POST', 'spawn', { receipt, ...spawn }), { count: 2, index: 2 });
+  t.deepEqual(await orders.ok('POST', 'messages/by-dedup-id/signals/a%2Fb', { dedup_id: 'd' }), {
+    duplicate: false,
+    late: false,
+  });
+  t.deepEqual(await orders.ok('POST', `messages/${id}/signals/a%2Fb`, { value: '2' }), {
+    duplicate: true,
+    late: false,
+  });
   t.deepEqual(await orders.ok('POST', 'suspend', { receipt, name: 'all', for: 'children' }), { suspended: true });
-  t.deepEqual(await orders.ok('POST', 'messages/by-dedup-id/signals/a%2Fb', { dedup_id: 'd' }), { duplicate: false });
-  t.deepEqual(await orders.ok('POST', `messages/${id}/signals/a%2Fb`, { value: '2' }), { duplicate: true });
   const steps = [
     { name: 'charge', kind: 'run', value: '{"a":1}' },
     { value: undefined },
@@ -73,11 +84,75 @@ test('a workflow records a step, waits for a signal and joins its children', asy
   t.deepEqual(await orders.ok('POST', 'suspend', { receipt, name: 'a/b', for: 'signal' }), {
     suspended: false,
     value: 'null',
+    index: 3,
   });
   const page = await orders.ok('GET', `messages/${id}/children?limit=1`);
   t.deepEqual(page.children, [{ index: 0, queue: parts.name, id: good.id, outcome: 'acknowledged', result: '7' }]);
   const rest = { children: [{ index: 1, outcome: 'dead_lettered', reason: 'broken' }], next: null };
   t.like(await orders.ok('GET', `messages/${id}/children?after=${page.next}`), rest);
+});
+
+test('a value that is no string gets an error that says how to encode it', async (t) => {
+  const queue = await newQueue(api);
+  const { body } = await queue.call('POST', 'steps', { receipt: 'none', name: 'a', value: { ok: true } });
+  t.is(body.detail, 'value must be a string of JSON text, not an object: encode it, as in "42" or "{\\"ok\\":true}"');
+});
+
+test('a workflow retries a step, invokes a child and records a failure', async (t) => {
+  const [orders, parts] = [await newQueue(api), await newQueue(api)];
+  t.deepEqual(await orders.ok('GET', 'workflow-support'), {});
+  const [id] = await orders.send('a');
+  let [{ receipt }] = await orders.receive();
+  const retry = { name: 'hotel', error: ERROR, attempt: 1, delay_ms: HOUR_MS, ...after('retry') };
+  await orders.ok('POST', 'step-failures', { receipt, ...retry });
+  await orders.ok('POST', 'spawn', {
+    receipt,
+    name: 'label',
+    queue: parts.name,
+    messages: [{ body: 'b' }],
+    invoke: true,
+  });
+  const pending = [{ name: 'hotel', attempt: 1 }, { name: 'label' }];
+  t.deepEqual(await orders.ok('POST', 'suspend', { receipt, pending }), { suspended: true });
+  t.like(await orders.status(id), { waiting_for: 'retry', waiting_step: 'hotel', retries: [{ attempts: 1 }] });
+
+  const [child] = await parts.receive();
+  await parts.ok('POST', 'ack', { acks: [{ receipt: child.receipt, result: '7' }] });
+  const [woken] = await orders.receive();
+  t.like(woken, { steps: [{ kind: 'retry', attempts: 1 }, { kind: 'open_invoke' }] });
+  receipt = woken.receipt;
+  const value = JSON.stringify({ outcome: 'acknowledged', id: child.id, result: '7' });
+  t.like(await orders.ok('POST', 'suspend', { receipt, pending }), { steps: [{ kind: 'invoke', value, index: 0 }] });
+  const failure = { name: 'hotel', error: { ...ERROR, code: 7 }, last_attempt: true, ...after('continue') };
+  t.like(await orders.ok('POST', 'step-failures', { receipt, ...failure }), {
+    step: { kind: 'failure', index: 1, value: JSON.stringify({ ...failure.error, last_attempt: true }) },
+  });
+});
+
+test('a workflow continues as new with a value of 1 MiB, and is redriven from a step', async (t) => {
+  const [orders, mails] = [await newQueue(api), await newQueue(api)];
+  const [id] = await orders.send('a');
+  let [{ receipt }] = await orders.receive();
+  const value = JSON.stringify('x'.repeat(2 ** 20 - 2));
+  await orders.ok('POST', 'continue', { receipt, value, send: [{ queue: mails.name, body: 'm' }] });
+  t.like(await mails.receive(), [{ body: 'm' }]);
+  const [second] = await orders.receive();
+  t.like(second, { steps: [{ name: '', kind: 'start', generation: 1, value }] });
+  receipt = second.receipt;
+  await orders.ok('POST', `messages/${id}/signals/turn`, { id: 'one', value: '1' });
+  const wait = { name: 'next', for: 'any_signal', signals: ['stop', 'turn'] };
+  const read = { steps: [{ kind: 'any_signal', value: '{"name":"turn","value":1}' }] };
+  t.like(await orders.ok('POST', 'suspend', { receipt, generation: 1, ...wait }), read);
+  await orders.ok('POST', 'step-failures', { receipt, generation: 1, name: 'answer', ...after('end') });
+  await orders.settle('nack', [second], { dead: true });
+  t.like(await orders.status(id), { failed_step: 'answer', generation: 1, carried: value });
+  await orders.ok('POST', 'dead-letters/redrive', { ids: [id], from_step: 'next' });
+  t.like(await orders.status(id), {
+    failed_step: undefined,
+    steps: undefined,
+    generation: 2,
+    signals: [{ name: 'turn' }],
+  });
 });
 
 test('an invalid step names its field, and records nothing', async (t) => {
@@ -87,6 +162,21 @@ test('an invalid step names its field, and records nothing', async (t) => {
   const step = { receipt, name: 'a' };
   for (const [path, json, field] of [
     ['steps', { ...step, value: 'not JSON' }, 'value'],
+    ['continue', { receipt, value: 'not JSON' }, 'value'],
+    ['step-failures', { ...step, ...after('continue') }, 'error'],
+    ['step-failures', { receipt, ...after('continue'), error: ERROR }, 'name'],
+    ['step-failures', { ...step, ...after('retry'), error: ERROR }, 'attempt'],
+    ['suspend', { receipt }, 'name'],
+    ['suspend', step, 'for'],
+    ['suspend', { ...step, for: 'any_signal' }, 'signals'],
+    ['suspend', { ...step, for: 'any_signal', signals: ['..'] }, 'signals'],
+    ['suspend', { ...step, for: 'signal', until: '2030-01-01T00:00:00Z' }, 'until'],
+    ['suspend', { ...step, for: 'time', timeout_ms: 1, until: '2030-01-01T00:00:00Z' }, 'timeout_ms'],
+    ['suspend', { ...step, for: 'children', spawn: 'none' }, 'spawn'],
+    ['suspend', { receipt, pending: [{ name: 'none' }] }, 'pending[0].name'],
+    ['suspend', { receipt, pending: [{ name: 'a' }, { name: 'a' }] }, 'pending'],
+    ['spawn', { ...step, queue: queue.name, messages: [], invoke: true }, 'messages'],
+    ['spawn', { ...step, queue: queue.name, messages: [], timeout_ms: 1 }, 'timeout_ms'],
     ['steps', { ...step, value: '"\ud800"' }, 'value'],
     ['steps', { ...step, name: 'é'.repeat(200) }, 'name'],
     ['steps', { ...step, receipt: 'none' }, 'receipt'],
@@ -124,6 +214,10 @@ test('a key steps only in its group, spawns only where it may send, and gets onl
     [`POST ${Q}/steps`, step],
     [`POST ${Q}/suspend`, { ...step, for: 'signal' }],
     [`POST ${Q}/spawn`, { ...step, ...spawn }],
+    [`POST ${Q}/spawn`, { ...step, ...spawn, receipt, invoke: true }],
+    [`POST ${Q}/step-failures`, { ...step, ...after('end') }],
+    [`POST ${Q}/continue`, { receipt: foreign.receipt }],
+    [`POST ${Q}/continue`, { receipt, send: [{ queue: 'orders', body: 'a' }] }],
     [`POST ${Q}/spawn`, { ...step, ...spawn, receipt, queue: 'orders' }],
     [`POST ${Q}/messages/${id}/signals/a`, {}],
     [`GET ${Q}/messages/${id}/children?group=audit`, undefined],

@@ -67,7 +67,7 @@ async function workUntil(world: World, isDone: () => boolean): Promise<boolean> 
   for (let round = 0; round < ROUNDS_MAX && !isDone(); round += 1) {
     for (const job of observer.jobs.filter(({ status }) => status?.waiting_for === 'signal'))
       for (const name of SIGNALS)
-        void world.start(() => client.workflows.signal(job.partition.queue.name, publicId(job), name, '1'));
+        void world.start(() => client.workflows.signal(job.partition.queue.name, publicId(job), { name, value: '1' }));
     const ready = observer.jobs.filter(({ status }) => status?.state === 'ready');
     for (const job of new Map(ready.map((each) => [each.group, each])).values()) {
       void world.start(async () => {

@@ -62,7 +62,7 @@ const replace = aimed(
 
 const signal = aimed(
   ({ is_open, content, journal }) => is_open && (content.series || journal.length),
-  ({ client, random }, { queue, id }) => client.workflows.signal(queue, id, random.pick(SIGNALS), '1'),
+  ({ client, random }, { queue, id }) => client.workflows.signal(queue, id, { name: random.pick(SIGNALS), value: '1' }),
 );
 
 const reschedule = aimed(

@@ -4,7 +4,7 @@ import type { LeaseGroup } from '../../../src/ts/store/named/replicated/leases/l
 import type { MessageRef } from '../../../src/ts/store/named/replicated/leases/message_ref.js';
 import type { Partition } from '../../../src/ts/store/named/replicated/leases/partition.js';
 import { type MessageStatus, statusOf } from '../../../src/ts/store/named/replicated/leases/status.js';
-import type { Entry } from '../../../src/ts/store/named/replicated/workflows/journals.js';
+import type { Entry, Signal } from '../../../src/ts/store/named/replicated/workflows/journal_rows.js';
 
 /** A message as it was stored. Its label tells it from all others, except from a repetition of its send. */
 export interface Content extends QueueMessage {
@@ -39,7 +39,7 @@ export interface Job {
   readonly dead_letters: number;
   /** The number of its last lease while an ack may still use that, and otherwise 0. */
   readonly lease: number;
-  readonly journal: readonly Entry[];
+  readonly journal: readonly (Entry | Signal)[];
   readonly unfinished_children: number;
 }
 
@@ -68,6 +68,7 @@ export function viewOf(partition: Partition, contents: ReadonlyMap<string, Conte
   const [ready, delayed] = [byId(partition.messages.from(0)), byId(partition.delayed.table.from(0))];
   for (const [group_id, group] of partition.groups) {
     const { workflows, unsettled } = group;
+    const rows = workflows?.journals.entries;
     const dead = byId(group.dead.from(0));
     const open = byId([
       ...Array.from(unsettled.values(), ({ ref }) => ref),
@@ -92,7 +93,7 @@ export function viewOf(partition: Partition, contents: ReadonlyMap<string, Conte
         original: refs.shared[0],
         dead_letters: dead.get(id)?.length ?? 0,
         lease: unsettled.get(id)?.lease ?? 0,
-        journal: (journal && workflows?.journals.entriesOf(journal)) ?? [],
+        journal: journal && rows ? [...rows.entriesOf(journal), ...rows.signalsOf(journal)] : [],
         unfinished_children: parent ? parent.total - parent.acknowledged - parent.failed : 0,
       });
     }

@@ -65,9 +65,9 @@ export class Attempt {
     return true;
   }
 
-  #record(name: string): Promise<string> {
+  async #record(name: string): Promise<string> {
     const step = { receipt: this.#message.receipt, name, value: this.#workload.uniqueValue() };
-    return this.#client.queues.workflows.record(this.#place.queue, step, this.#client.options());
+    return (await this.#client.queues.workflows.record(this.#place.queue, step, this.#client.options())).value;
   }
 
   async #spawn(run: Run, { name, to, offset, jobs }: SpawnStep): Promise<boolean> {
@@ -81,7 +81,9 @@ export class Attempt {
       });
       const part = { name, messages, first_index, done: end === jobs.length, shares_details: true, ...to };
       const request = { receipt: this.#message.receipt, ...part };
-      count = await this.#client.queues.workflows.spawn(this.#place.queue, request, this.#client.options());
+      count = Number(
+        (await this.#client.queues.workflows.spawn(this.#place.queue, request, this.#client.options())).value,
+      );
       rules.spawned(run, offset + count);
     }
     rules.recorded(run, name, String(jobs.length));

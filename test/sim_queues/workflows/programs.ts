@@ -157,7 +157,12 @@ export class WorkflowPrograms implements Workload {
   async #signal(client: Process, { queue, id }: { readonly queue: string; readonly id: string }): Promise<void> {
     const [message, value] = [this.rules.message(queue, id), this.uniqueValue()];
     message.sent_signals.add(value);
-    const is_duplicate = await client.queues.workflows.signal(queue, id, SIGNAL, value, client.options());
+    const { duplicate: is_duplicate } = await client.queues.workflows.signal(
+      queue,
+      id,
+      { name: SIGNAL, value },
+      client.options(),
+    );
     client.trace(`has signalled ${value} to the workflow ${id}${is_duplicate ? ' as a duplicate' : ''}`);
     this.rules.signalled(message, value, is_duplicate);
   }

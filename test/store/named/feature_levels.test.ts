@@ -57,7 +57,7 @@ test('below feature level 4, the controls over jobs are refused, and their defau
     () => client.catalog.putGroup('jobs', 'audit', { concurrency: 1 }),
     () => client.status.abort('jobs', id, {}),
     () => client.workflows.record('jobs', { receipt: receipts[0] ?? '', name: 'a' }),
-    () => client.workflows.signal('jobs', id, 'a', '1'),
+    () => client.workflows.signal('jobs', id, { name: 'a', value: '1' }),
     () => call('RecordStep', { queue, index: 0, group_id: 1 }, { id: 1, lease: 1, name: 'a' }),
     () => call('SignalMessage', { queue, index: 0 }, { id: 1, name: 'a' }),
     () => client.admin.listMessages('jobs', { order: 'desc' }),

@@ -1,10 +1,5 @@
 /** The routes with which workers receive and settle messages. */
-import {
-  ACK_SENDS_MAX,
-  BATCH_MESSAGES_MAX,
-  PROGRESS_BYTES_MAX,
-  RECEIVE_WAIT_MS_MAX,
-} from '../../protocol/queues/limits.js';
+import { BATCH_MESSAGES_MAX, PROGRESS_BYTES_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import { WATCH_MS } from '../../store_client/queues/lease_watcher.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
 import type { AckResult, SettleResults } from '../../store_client/queues/settler.js';
@@ -14,11 +9,12 @@ import { MESSAGE_FIELDS, messageJson } from './message_json.js';
 import type { OperationCall } from './operation.js';
 import { invalidField, Problem, problemOf } from './problem.js';
 import { receiveMessages, subscribe, watchLeases } from './receive.js';
+import { OMISSION_NOTES } from './result_json.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
-import { fromBase64, NewMessage, SEND_JSON_BYTES_MAX, toMessage } from './send_routes.js';
+import { AckSends, fromBase64, SEND_JSON_BYTES_MAX, toMessage } from './send_routes.js';
 import { acknowledge, settle } from './settle.js';
-import { OMISSION_NOTES, Steps, stepsJson } from './status_json.js';
+import { Steps, stepsJson } from './step_json.js';
 
 const RECEIVE = { right: 'receive', on_queue: true, by_group: true } as const;
 const OK = { ok: true };
@@ -134,19 +130,6 @@ export const WATCH_ROUTE = route({
   body: Type.Object({ receipts }),
   handle: (call) => watchLeases(call, call.params.queue, call.body.receipts),
 });
-
-const { handle_id: _only_for_pubs, ...SENT_FIELDS } = NewMessage.properties;
-
-const AckSends = Type.Array(
-  Type.Object(
-    { queue: Name, ...SENT_FIELDS },
-    { title: 'AckSend', description: 'A message and its queue. It needs either `body` or `body_base64`.' },
-  ),
-  {
-    maxItems: ACK_SENDS_MAX,
-    description: 'Messages that are stored exactly once if the ack applies, and otherwise never.',
-  },
-);
 
 const Ack = Type.Object(
   {

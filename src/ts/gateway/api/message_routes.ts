@@ -127,12 +127,17 @@ const rescheduleMessage = route({
       delay_ms: duration('The new wait, from now. 0 makes the message ready at once.'),
       deliver_at: instant('The new time, instead of `delay_ms`.'),
       group: Type.String({ ...Name, description: 'The group whose retry moves. The default is every group.' }),
+      waiting_step: shortText("Moves only the workflow's wait or backoff of this name."),
     }),
-    { description: 'The delay with which a message was sent always moves for all groups.' },
+    {
+      description:
+        'The delay with which a message was sent always moves for all groups. In a queue with several groups, ' +
+        'a wait for a signal or for children moves only with `group` or `waiting_step`.',
+    },
   ),
   replies: { 200: Type.Object({ count: Type.Integer({ description: 'The number of waits that have moved.' }) }) },
   async handle(call) {
-    const { delay_ms, deliver_at, group } = call.body;
+    const { delay_ms, deliver_at, group, waiting_step } = call.body;
     if ((delay_ms === undefined) === (deliver_at === undefined)) {
       throw invalidField(
         'delay_ms',
@@ -141,9 +146,17 @@ const rescheduleMessage = route({
     }
     const time = deliver_at === undefined ? { delay_ms } : { deliver_at_ms: parseInstant(deliver_at, 'deliver_at') };
     const { queue, id } = call.params;
-    const count = await call.client.status.reschedule(queue, id, { group, ...time }, await call.exchange.beginChange());
+    const count = await call.client.status.reschedule(
+      queue,
+      id,
+      { group, waiting_step, ...time },
+      await call.exchange.beginChange(),
+    );
     if (count > 0) return { count };
-    throw new ApiError('conflict', 'the message waits neither for a delay nor for a retry: see its status');
+    if (waiting_step !== undefined)
+      throw new ApiError('conflict', `the message does not wait at step "${waiting_step}": see its status`);
+    const remedy = group === undefined ? ', and name the group to end a wait for a signal or for children' : '';
+    throw new ApiError('conflict', `the message waits neither for a delay nor for a retry: see its status${remedy}`);
   },
 });
 
@@ -170,6 +183,9 @@ const abortMessage = route({
     Type.AllOptional({
       group: Type.String({ ...Name, description: 'The default is every group.' }),
       reason: Type.String({ description: 'A text that the status shows. It is cut to 1 KiB.' }),
+      force: Type.Boolean({
+        description: 'Ends a waiting workflow without the clean-up of a handler that catches aborts.',
+      }),
     }),
     { description: 'A message that a group has finished stays as it is there.' },
   ),
@@ -210,6 +226,10 @@ const listWorkers = route({
   },
 });
 
+const REDRIVE_FIELDS = {
+  from_step: shortText('Removes this step and all later ones from the journal of each workflow that has it.'),
+};
+
 function removalRoute(action: 'redrive' | 'drop', summary: string): Route {
   return route({
     method: 'POST',
@@ -224,18 +244,19 @@ function removalRoute(action: 'redrive' | 'drop', summary: string): Route {
         all: Type.Boolean({ description: 'Selects all dead letters, instead of `ids`.' }),
         reason: Reason,
         group: Name,
+        ...(action === 'redrive' ? REDRIVE_FIELDS : ({} as typeof REDRIVE_FIELDS)),
       }),
       { description: 'Without `group`, the request applies to every group.' },
     ),
     replies: { 200: Type.Object({ count: Count }) },
     async handle(call) {
       const { client, caller } = call;
-      const { ids, all = false, reason, group } = call.body;
+      const { ids, all = false, reason, group, from_step } = call.body;
       if (all && ids !== undefined) throw invalidField('ids', 'must not be set with all');
       if (!all && ids === undefined && reason === undefined) throw invalidField('ids', 'or all or reason is required');
       const options = await call.exchange.beginChange();
       const checkSource = (source: string): void => requireRight(caller, 'admin', source);
-      const removal = { action, group, ids, reason, checkSource };
+      const removal = { action, group, ids, reason, from_step, checkSource };
       return { count: await removeDeadLetters(client, call.params.queue, removal, options) };
     },
   });

@@ -3,9 +3,9 @@
 import { readField } from '../../common/message_check.js';
 import { FIELD_NAMES } from '../../common/message_fields.js';
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
-import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
+import { ACK_SENDS_MAX, BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
 import type { ClusterClock } from '../cluster_clock.js';
-import { FIELD_SCHEMAS, parseInstant, QueueParams, shortText } from './fields.js';
+import { FIELD_SCHEMAS, Name, parseInstant, QueueParams, shortText } from './fields.js';
 import { fromJson } from './message_json.js';
 import { invalidField, memberPath, Problem, problemOf } from './problem.js';
 import { type Route, route } from './route.js';
@@ -51,6 +51,20 @@ export const NewMessage = Type.Object(
     ...MESSAGE_OPTIONS,
   },
   { title: 'NewMessage', description: 'A message. It needs either `body` or `body_base64`.' },
+);
+
+const { handle_id: _only_for_pubs, ...SENT_FIELDS } = NewMessage.properties;
+
+/** The schema of the messages that the end of a lease sends. */
+export const AckSends = Type.Array(
+  Type.Object(
+    { queue: Name, ...SENT_FIELDS },
+    { title: 'AckSend', description: 'A message and its queue. It needs either `body` or `body_base64`.' },
+  ),
+  {
+    maxItems: ACK_SENDS_MAX,
+    description: 'Messages that are stored exactly once if the request applies, and otherwise never.',
+  },
 );
 
 const Producer = Type.Object(

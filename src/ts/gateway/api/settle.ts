@@ -52,16 +52,18 @@ function addStoredSize(sum: number, result: AckResult): number {
   return typeof result === 'object' && result.length <= RESULT_BYTES_MAX ? sum + result.length : sum;
 }
 
-function sendsOf<Sent extends { readonly queue: string }>(
+/** Converts the messages of some acks. `pathOf` names an ack's list in errors. Throws ApiError or QueueError. */
+export function sendsOf<Sent extends { readonly queue: string }>(
   { caller }: OperationCall,
-  acks: AckInput<Sent>['acks'],
+  acks: readonly { readonly send?: readonly Sent[] }[],
   read: ReadMessage<Sent>,
+  pathOf = (ack_index: number): string => `acks[${ack_index}].send`,
 ): AckSend[][] {
   let total_bytes = 0;
   return acks.map(({ send = [] }, ack_index) =>
     send.map((sent, index) => {
       const { queue } = sent;
-      const path = `acks[${ack_index}].send[${index}]`;
+      const path = `${pathOf(ack_index)}[${index}]`;
       if (!caller.may('send', queue)) {
         throw new ApiError('forbidden', `${path} needs the right "send" on queue "${queue}"`, `${path}.queue`);
       }

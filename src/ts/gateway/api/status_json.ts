@@ -1,20 +1,14 @@
 /** The JSON form of the status of a message in one group. */
-import { isUtf8 } from 'node:buffer';
-import type { JournalEntry, MessageDetails } from '../../protocol/messages.js';
-import { LISTED_STATES, OUTCOMES, ResultNote } from '../../protocol/queues/methods.js';
-import { STEP_KINDS } from '../../protocol/queues/workflows.js';
+import type { JournalDetails } from '../../protocol/messages.js';
+import { LISTED_STATES, OUTCOMES } from '../../protocol/queues/methods.js';
+import { entryValue } from '../../protocol/queues/workflows.js';
 import type { MessageStatus } from '../../store_client/queues/message_pages.js';
 import { Count, formatInstant, instant } from './fields.js';
 import { Parent } from './message_json.js';
-import { type Static, type TObject, Type } from './schema.js';
+import { RESULT_FIELDS, resultJson } from './result_json.js';
+import { type Static, Type } from './schema.js';
+import { Step, stepsJson } from './step_json.js';
 
-/** The reasons for which an acknowledged message has no result, with their notes. */
-export const OMISSION_NOTES = {
-  too_large: ResultNote.TOO_LARGE,
-  not_encodable: ResultNote.NOT_ENCODABLE,
-  no_space: ResultNote.NO_SPACE,
-} as const;
-const OMISSIONS = ['too_large', 'not_encodable', 'no_space'] as const;
 const WAITS = [
   'delay',
   'retry',
@@ -38,27 +32,6 @@ const FailedAttempt = Type.Object(
   { title: 'FailedAttempt' },
 );
 
-/** The schemas of the fields that show a result. */
-export const RESULT_FIELDS = {
-  result: Type.String({ description: 'The result of the ack, if it is valid UTF-8.' }),
-  result_base64: Type.String({ description: 'The result of the ack, if it is not valid UTF-8.' }),
-  result_omitted: Type.Enum(OMISSIONS, { description: 'Why the result of the ack was not stored.' }),
-};
-
-/** The schema of a journal. */
-export const Steps = Type.Array(
-  Type.Object(
-    {
-      name: Type.String(),
-      kind: Type.Enum(STEP_KINDS),
-      value: Type.Optional(Type.String({ description: 'JSON text, if the step has a value.' })),
-      at: instant('When the step was recorded.'),
-    },
-    { title: 'Step' },
-  ),
-  { description: "The finished steps of the message's workflow. A listing leaves them out." },
-);
-
 /** The schema of a status. */
 export const Status = Type.Object({
   group: Type.String({ description: 'Empty if the queue has no group.' }),
@@ -70,7 +43,8 @@ export const Status = Type.Object({
     }),
     outcome: Type.Enum(OUTCOMES, { description: 'Set once the group is done with the message.' }),
     abort_requested: Type.Boolean({
-      description: 'Set while the handler of an aborted message still holds its lease.',
+      description:
+        'Set while the handler of an aborted message still holds its lease, or has yet to finish its clean-up.',
     }),
     replaced_by: Type.String({ description: 'For the outcome `replaced`: the id of the last message of its series.' }),
     started_at: instant('With `keep_results`: when the last attempt began.'),
@@ -82,12 +56,34 @@ export const Status = Type.Object({
     worker: Type.String({ description: 'The holder of the lease. A failover loses it.' }),
     progress: Type.String({ description: 'The last text that the holder has reported. A failover loses it.' }),
     ...RESULT_FIELDS,
-    steps: Steps,
+    steps: Type.Array(Step, {
+      description: "The finished steps of the message's workflow. A listing leaves them out.",
+    }),
+    retries: Type.Array(
+      Type.Object({
+        name: Type.String(),
+        attempts: Count,
+        due_at: instant("The end of the step's backoff."),
+        error: Type.String({ description: 'The last error, as JSON text.' }),
+      }),
+      { description: 'The steps that have failed attempts of their own, and are not finished.' },
+    ),
+    failed_step: Type.String({ description: 'The step with whose error the last attempt has ended.' }),
+    generation: Type.Integer({
+      description: 'How often the workflow has continued as new or was redriven from a step.',
+    }),
+    carried: Type.String({ description: 'The JSON text with which the workflow has last continued as new.' }),
     steps_omitted: Type.Boolean({ description: 'Set if the journals of other groups have filled the reply.' }),
     waiting_step: Type.String({ description: 'The name of the wait for which the workflow is suspended.' }),
-    signals: Type.Array(Type.Object({ name: Type.String(), at: instant('When the signal arrived.') }), {
-      description: 'The signals that no wait has taken.',
-    }),
+    signals: Type.Array(
+      Type.Object({
+        name: Type.String(),
+        at: instant('When the signal arrived.'),
+        late: Type.Optional(Type.Boolean({ description: 'Set if no wait will read it.' })),
+      }),
+      { description: 'The signals that no wait has taken.' },
+    ),
+    missed_signals: Type.Integer({ description: 'The signals that the group lacks, because it had 100 unread ones.' }),
     children: Type.Object({ total: Count, acknowledged: Count, failed: Count }),
     parent: Parent,
   }),
@@ -128,28 +124,36 @@ export function statusJson({
   if (worker !== '') json.worker = worker;
   if (progress !== '') json.progress = progress;
   if (children !== undefined) json.children = children;
-  if (journal?.steps.length) json.steps = stepsJson(journal.steps);
-  if (journal?.signals.length)
-    json.signals = journal.signals.map(({ name, at_ms }) => ({ name, at: formatInstant(at_ms) }));
-  if (journal?.waiting_step) json.waiting_step = journal.waiting_step;
-  if (journal?.is_omitted) json.steps_omitted = true;
-  return Object.assign(json, resultJson(details));
+  return Object.assign(json, journal && journalJson(journal), resultJson(details));
 }
 
-/** Converts a result, or the reason why there is none. */
-export function resultJson({
-  result,
-  result_note,
-}: Pick<MessageDetails, 'result' | 'result_note'>): Partial<Static<TObject<typeof RESULT_FIELDS>>> {
-  const result_omitted = OMISSIONS.find((each) => OMISSION_NOTES[each] === result_note);
-  if (result_note !== ResultNote.STORED) return result_omitted === undefined ? {} : { result_omitted };
-  const bytes = Buffer.from(result);
-  return isUtf8(bytes) ? { result: bytes.toString() } : { result_base64: bytes.toString('base64') };
-}
-
-/** Converts the entries of a journal. */
-export function stepsJson(entries: readonly JournalEntry[]): Static<typeof Steps> {
-  return entries.map(({ name, kind, value, at_ms }) => {
-    return { name, kind: STEP_KINDS[kind] ?? 'run', at: formatInstant(at_ms), ...(value !== '' && { value }) };
-  });
+/** Converts the journal of a status. */
+function journalJson(journal: JournalDetails): Partial<Static<typeof Status>> {
+  const { steps, retries, start, signals, waiting_step, failed_step, missed_signals, is_omitted } = journal;
+  const json: Partial<Static<typeof Status>> = {};
+  if (steps.length > 0) json.steps = stepsJson(steps);
+  if (retries.length > 0) {
+    json.retries = retries.map((retry) => {
+      return {
+        name: retry.name,
+        attempts: retry.attempts,
+        due_at: formatInstant(retry.at_ms),
+        error: entryValue(retry),
+      };
+    });
+  }
+  if (start?.generation) json.generation = start.generation;
+  if (start && entryValue(start) !== '') json.carried = entryValue(start);
+  if (signals.length > 0) {
+    json.signals = signals.map(({ name, at_ms, is_late }) => ({
+      name,
+      at: formatInstant(at_ms),
+      ...(is_late && { late: true }),
+    }));
+  }
+  if (missed_signals > 0) json.missed_signals = missed_signals;
+  if (waiting_step !== '') json.waiting_step = waiting_step;
+  if (failed_step !== '') json.failed_step = failed_step;
+  if (is_omitted) json.steps_omitted = true;
+  return json;
 }

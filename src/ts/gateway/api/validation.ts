@@ -33,7 +33,11 @@ interface Violation {
   readonly params: Readonly<Record<string, unknown>>;
   readonly message?: string;
   readonly data?: unknown;
-  readonly parentSchema?: { readonly properties?: object; readonly description?: string };
+  readonly parentSchema?: {
+    readonly properties?: object;
+    readonly description?: string;
+    readonly contentMediaType?: string;
+  };
 }
 
 /** Compiles a JSON schema with `VALIDATOR_OPTIONS`, and keeps the result. A request of Fastify is such a compiler. */
@@ -164,6 +168,8 @@ function suggestion(unknown: string, known: readonly string[]): string {
 function ruleOf({ keyword, params, message = 'is invalid', parentSchema, data }: Violation): string {
   switch (keyword) {
     case 'type':
+      if (parentSchema?.contentMediaType === 'application/json')
+        return `must be a string of JSON text, not ${describeValue(data)}: encode it, as in "42" or "{\\"ok\\":true}"`;
       return `must be ${withArticle(String(params['type']).replace(',', ' or '))}, not ${describeValue(data)}`;
     case 'enum':
       return `must be one of ${String(params['allowedValues']).replaceAll(',', ', ')}`;

@@ -1,22 +1,65 @@
 /** The names and numbers of workflows that stores and their clients share. */
+import type { Init, JournalEntry, StepRequest } from '../messages.js';
 import { checkArgument, QueueError } from './errors.js';
-import { checkKey, STEP_VALUE_BYTES_MAX } from './limits.js';
+import { checkKey, STEP_VALUE_BYTES_MAX, UNREAD_SIGNALS_MAX } from './limits.js';
 
 /** The kinds of a journal's entries, with their numbers in requests, commands and snapshots. */
-export const StepKind = { run: 0, sleep: 1, signal: 2, spawn: 3, join: 4 } as const;
+export const StepKind = { run: 0, sleep: 1, signal: 2, spawn: 3, join: 4, any_signal: 5, invoke: 6 } as const;
+
+/**
+ * The kinds of entries in replies. A `failure` is a final failure of a call of any kind, a `retry` is a step between its
+ * attempts, an `open_invoke` has yet to end, and `start` has what a run begins with.
+ */
+export const EntryKind = { ...StepKind, failure: 7, retry: 8, open_invoke: 9, start: 10 } as const;
 
 /** The names of the kinds, by their numbers. */
-export const STEP_KINDS = Object.keys(StepKind) as readonly (keyof typeof StepKind)[];
+export const STEP_KINDS = Object.keys(EntryKind) as readonly (keyof typeof EntryKind)[];
+
+/** What follows the failure of a step: the handler goes on, the step gets another attempt, or the handler has ended. */
+export const AfterFailure = { continue: 0, retry: 1, end: 2 } as const;
+
+/** The error of a wait that has reached a missed signal. */
+export const MISSED_SIGNAL = `the group has missed a signal for this wait, because it had ${UNREAD_SIGNALS_MAX} unread ones`;
+
+/**
+ * The `value` of an entry of a kind from feature level 5. A gateway of release 0.4.0 shows such an entry as a `run`, and
+ * its workers then fail because this is no JSON.
+ */
+const NOT_A_VALUE = 'upgrade the gateway';
 
 /** What a suspended workflow waits for, as its status says it. */
-export type WaitKind = 'sleep' | 'signal' | 'children';
+export type WaitKind = 'sleep' | 'signal' | 'children' | 'retry';
 
-/** The kinds of entries that suspend a workflow. */
-export const WAITS: ReadonlyMap<number, WaitKind> = new Map([
+/** The kinds of entries for which a workflow can be suspended. */
+export const WAITING_FOR: ReadonlyMap<number, WaitKind> = new Map([
+  [StepKind.run, 'retry'],
   [StepKind.sleep, 'sleep'],
   [StepKind.signal, 'signal'],
+  [StepKind.any_signal, 'signal'],
   [StepKind.join, 'children'],
+  [StepKind.invoke, 'children'],
 ]);
+
+/** Whether a request of this kind may suspend its message. */
+export function isWait(kind: number): boolean {
+  return kind !== StepKind.run && kind !== StepKind.spawn && kind !== StepKind.invoke;
+}
+
+/** Whether a request has a field that needs the feature `workflow_control`. An older store would ignore it. */
+export function needsControl(request: Init<StepRequest>): boolean {
+  const { kind = StepKind.run, generation, catches_abort, until_ms, awaited, pending } = request;
+  return kind > StepKind.join || Boolean(generation || catches_abort || until_ms || awaited?.length || pending?.length);
+}
+
+/** The fields of a `JournalEntry` that hold a value. */
+export function valueFields(kind: number, value: string): Pick<JournalEntry, 'value' | 'newer_value'> {
+  return kind > StepKind.join ? { value: NOT_A_VALUE, newer_value: value } : { value, newer_value: '' };
+}
+
+/** The JSON text of an entry's value, or '' if it has none. An invoke has its `outcome` instead. */
+export function entryValue({ kind, value, newer_value }: JournalEntry): string {
+  return kind > StepKind.join ? newer_value : value;
+}
 
 /** The ways in which a child can end, in the order of their numbers in snapshots. */
 export const CHILD_OUTCOMES = ['acknowledged', 'dead_lettered', 'expired', 'purged', 'aborted', 'lost'] as const;
@@ -29,10 +72,15 @@ export function checkLimit(amount: number, limit: number, owner: string, unit: s
   if (amount > limit) throw new QueueError('workflow_limit', `${owner} may have at most ${limit} ${unit}`);
 }
 
+/** Checks the name of a step or a signal in a field of a request. Throws QueueError. */
+export function checkStepName(name: string, field = 'name'): void {
+  checkArgument(name !== '', `${field} must not be empty`, field);
+  checkKey(field, name);
+}
+
 /** Checks the name and the value of a step or a signal. Throws QueueError. */
-export function checkEntry(name: string, value: string): void {
-  checkArgument(name !== '', 'name must not be empty', 'name');
-  checkKey('name', name);
+export function checkEntry(name: string, value: string, bytes_max = STEP_VALUE_BYTES_MAX): void {
+  checkStepName(name);
   checkArgument(value.isWellFormed(), 'value must be valid Unicode', 'value');
-  checkLimit(Buffer.byteLength(value), STEP_VALUE_BYTES_MAX, `the value of "${name}"`, 'bytes');
+  checkLimit(Buffer.byteLength(value), bytes_max, `the value of "${name}"`, 'bytes');
 }

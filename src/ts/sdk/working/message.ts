@@ -169,7 +169,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
 
   /** The steps that were recorded before this delivery, if there are any. */
   get steps(): readonly RecordedStep[] | undefined {
-    return this.#lease.json.steps?.map(toRecordedStep);
+    return this.#lease.json.steps?.flatMap(toRecordedStep);
   }
 
   /** The calls that make a handler a workflow: durable steps, waits and children. They need feature level 4. */

@@ -18,7 +18,9 @@ export type { ListOptions, MessagePage, MessageStatus } from './message_pages.js
 export type { GroupCounts, QueueStats } from './queue_stats.js';
 
 /** Selects dead letters: those with the given message ids, or all. */
-export type DeadLetterSelection = { readonly ids: readonly string[] } | { readonly all: true };
+export type DeadLetterSelection = ({ readonly ids: readonly string[] } | { readonly all: true }) & {
+  readonly from_step?: string | undefined;
+};
 
 /** Selects the messages of one tenant, one key, or one key of a tenant. */
 export interface MessageFilter {
@@ -193,7 +195,7 @@ export class AdminClient {
       const addresses = texts.flatMap((text) => parseMessageId(partition.queue, text) ?? []);
       const ids = addresses.filter(({ index }) => index === partition.index).map(({ id }) => id);
       if (!all && ids.length === 0) return { count: 0 };
-      const fields = { ids, all, before: 0, step: 0, ...progress };
+      const fields = { ids, all, from_step: selection.from_step, before: 0, step: 0, ...progress };
       const { count, next } = await this.#connection.callPartition(method, partition, fields, options);
       return { count, progress: next === 0 ? undefined : { before: next, step: fields.step + 1 } };
     });

@@ -5,7 +5,7 @@ import { parseMessageId } from '../../protocol/queues/ids.js';
 import { settingsOf } from '../../protocol/queues/settings.js';
 import type { CallOptions } from './connection.js';
 import type { QueueClient } from './queue_client.js';
-import type { DeadLetterFilter } from './status_client.js';
+import { type DeadLetterFilter, FROM_STEP } from './status_client.js';
 
 /** Selects dead letters. Without `ids` and `reason` it selects all, and without `group` those of every group. */
 export interface DeadLetterRemoval extends DeadLetterFilter {
@@ -27,6 +27,7 @@ export async function removeDeadLetters(
 ): Promise<number> {
   const { action, ids } = request;
   const queue = await client.catalog.getQueue(name);
+  if (request.from_step !== undefined) await client.levels.check(FROM_STEP, options, queue.partitions);
   const { dead_letter_queue } = settingsOf(queue);
   const returns =
     action === 'redrive' && dead_letter_queue !== '' && (await client.levels.has('returns', {}, queue.partitions));
@@ -55,7 +56,7 @@ export function leaseGroups({ groups }: Pick<QueueEntry, 'groups'>): string[] {
 async function remove(
   client: QueueClient,
   queue: QueueEntry,
-  { action, group, ids, reason, checkSource }: DeadLetterRemoval,
+  { action, group, ids, reason, from_step, checkSource }: DeadLetterRemoval,
   { dead_letter_queue, last_group_id }: Removal,
   options: CallOptions,
 ): Promise<number> {
@@ -65,14 +66,19 @@ async function remove(
   const groups = group === undefined ? leaseGroups(queue).filter((each) => !newer.includes(each)) : [group];
   if (dead_letter_queue !== '') {
     checkSource?.(dead_letter_queue);
-    return client.status.returnDeadLetters(queue, groups, { ids, reason }, options, dead_letter_queue);
+    return client.status.returnDeadLetters(queue, groups, { ids, reason, from_step }, options, dead_letter_queue);
   }
   let count = 0;
   try {
     for (const each of groups) {
       count += await (reason === undefined
-        ? client.admin[action](queue.name, each, ids === undefined ? { all: true } : { ids }, options)
-        : client.status.removeMatching(action, queue, each, { ids, reason }, options));
+        ? client.admin[action](
+            queue.name,
+            each,
+            ids === undefined ? { all: true, from_step } : { ids, from_step },
+            options,
+          )
+        : client.status.removeMatching(action, queue, each, { ids, reason, from_step }, options));
     }
   } catch (error) {
     throw count > 0 && error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;

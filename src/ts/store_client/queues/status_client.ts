@@ -24,6 +24,9 @@ const REPLY_MS = 3_000;
 /** A redrive waits for the dead letters that are moving to the `dead_letter_queue`, until none has moved for this long. */
 const MOVING_WAIT_MS = 3_000;
 
+/** The feature that a redrive from a step needs, in the queue and in its dead-letter queue. */
+export const FROM_STEP = { feature: 'workflow_control', subject: 'from_step' } as const;
+
 /** Names a message: by its id, or by the `dedup_id`, key and tenant with which it was sent. */
 export type MessageSelector = string | { readonly dedup_id: string; readonly key?: string; readonly tenant?: string };
 
@@ -41,12 +44,16 @@ export interface NewTime {
   readonly delay_ms?: number | undefined;
   readonly deliver_at_ms?: number;
   readonly group?: string | undefined;
+  /** Moves only the workflow's wait, backoff or invoke of this name. */
+  readonly waiting_step?: string | undefined;
 }
 
 /** Selects the dead letters that have one of these ids, and whose last error contains this text. */
 export interface DeadLetterFilter {
   readonly ids?: readonly string[] | undefined;
   readonly reason?: string | undefined;
+  /** A redrive removes this step and all later ones from the journals. */
+  readonly from_step?: string | undefined;
 }
 
 /** Shows what has happened to messages, waits for their outcomes, and runs failed messages again. */
@@ -107,7 +114,11 @@ export class StatusClient {
   reschedule(name: string, id: string, { group, ...time }: NewTime, options?: CallOptions): Promise<number> {
     const run = async (queue: QueueEntry, group_id: number): Promise<number> => {
       const { index, id: number } = requireId(queue, id);
-      await this.#connection.levels.check('rescheduling', options, queue.partitions.slice(index, index + 1));
+      await this.#connection.levels.check(
+        time.waiting_step ? 'guarded_reschedule' : 'rescheduling',
+        options,
+        queue.partitions.slice(index, index + 1),
+      );
       const partition = { queue, index, group_id };
       return (await this.#connection.callPartition('RescheduleMessage', partition, { id: number, ...time }, options))
         .count;
@@ -121,13 +132,13 @@ export class StatusClient {
   abort(
     name: string,
     id: string,
-    { group, reason = '' }: { readonly group?: string; readonly reason?: string },
+    { group, reason = '', force }: { readonly group?: string; readonly reason?: string; readonly force?: boolean },
     options?: CallOptions,
   ): Promise<FoundMessage> {
     const run = async (queue: QueueEntry, group_id: number): Promise<FoundMessage> => {
       const { index, id: number } = requireId(queue, id);
       await this.#connection.levels.check('aborts', options, queue.partitions.slice(index, index + 1));
-      const fields = { id: number, reason: cutText(reason, REASON_BYTES_MAX) };
+      const fields = { id: number, reason: cutText(reason, REASON_BYTES_MAX), force };
       const reply = await this.#connection.callPartition('AbortMessage', { queue, index, group_id }, fields, options);
       return this.#toFound(queue, index, reply, options);
     };
@@ -149,7 +160,7 @@ export class StatusClient {
     action: 'redrive' | 'drop',
     { name, partitions }: QueueEntry,
     group: string,
-    { ids: texts, reason }: DeadLetterFilter,
+    { ids: texts, reason, from_step }: DeadLetterFilter,
     options?: CallOptions,
   ): Promise<number> {
     checkBatch(texts?.length ?? 0);
@@ -163,7 +174,7 @@ export class StatusClient {
       return changeEachPartition<ScanProgress>(target.queue, async (index, progress) => {
         const ids = addresses?.filter((address) => address.index === index).map(({ id }) => id);
         if (ids?.length === 0) return { count: 0 };
-        const fields = { redrive: action === 'redrive', reason, ids, progress };
+        const fields = { redrive: action === 'redrive', reason, ids, progress, from_step };
         return this.#connection.callPartition('RemoveMatchingDead', { index, ...target }, fields, options);
       });
     });
@@ -204,7 +215,7 @@ export class StatusClient {
   async returnDeadLetters(
     origin: QueueEntry,
     groups: readonly string[],
-    { ids, reason }: DeadLetterFilter,
+    { ids, reason, from_step }: DeadLetterFilter,
     options?: CallOptions,
     dead_letter_queue = settingsOf(origin).dead_letter_queue,
   ): Promise<number> {
@@ -212,10 +223,10 @@ export class StatusClient {
     for (const group of groups) await this.#catalog.withGroup(origin.name, group, options, async () => undefined);
     if (ids?.length === 0) return 0;
     const queue = await this.#catalog.getQueue(dead_letter_queue, options);
-    await this.#connection.levels.check('returns', options, queue.partitions);
+    await this.#connection.levels.check(from_step ? FROM_STEP : 'returns', options, queue.partitions);
     const have_moved = await this.#awaitMoves(origin, groups, options);
     // The store needs only what identifies the queue's messages.
-    const fields = { origin: { nonce: origin.nonce, partitions: origin.partitions }, groups, ids, reason };
+    const fields = { origin: { nonce: origin.nonce, partitions: origin.partitions }, groups, ids, reason, from_step };
     const count = await changeEachPartition<ScanProgress>(queue, (index, progress) =>
       this.#connection.callPartition('ReturnMessages', { queue, index }, { progress, ...fields }, options),
     );

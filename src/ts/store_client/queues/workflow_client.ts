@@ -1,12 +1,13 @@
+import type { LeveledFeature } from '../../common/feature_levels.js';
 import type { ChildOutcome, QueueEntry, StepResponse } from '../../protocol/messages.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { parseReceipt, type Receipt } from '../../protocol/queues/ids.js';
-import { checkBatch } from '../../protocol/queues/limits.js';
+import { checkBatch, SIGNAL_VALUE_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { checkMessage } from '../../protocol/queues/message.js';
 import type { ArgumentsOf } from '../../protocol/queues/methods.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
-import { checkEntry, StepKind } from '../../protocol/queues/workflows.js';
-import { lookUpTarget, toForwarded } from './ack_sends.js';
+import { AfterFailure, checkEntry, needsControl, StepKind } from '../../protocol/queues/workflows.js';
+import { type AckSend, bindSends, lookUpTarget, toForwarded } from './ack_sends.js';
 import { type CatalogClient, leaseGroup } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { PAGE_SIZE } from './message_pages.js';
@@ -14,18 +15,60 @@ import { partitionOf } from './partitioning.js';
 import type { OutgoingMessage } from './sender.js';
 import { locate, type MessageSelector, requireId } from './status_client.js';
 
-const WAIT_KINDS = { time: StepKind.sleep, signal: StepKind.signal, children: StepKind.join } as const;
+const WAIT_KINDS = {
+  time: StepKind.sleep,
+  signal: StepKind.signal,
+  children: StepKind.join,
+  any_signal: StepKind.any_signal,
+} as const;
+
+/** What each write to the journal of a leased message says about its worker. */
+export interface JournalWrite {
+  readonly receipt: string;
+  /** That of the delivery's entry `start`. */
+  readonly generation?: number | undefined;
+  readonly on_abort?: 'signal' | 'throw' | undefined;
+}
 
 /** Names a step of a leased message. */
-export interface StepName {
-  readonly receipt: string;
+export interface StepName extends JournalWrite {
   readonly name: string;
 }
 
-/** A wait. Without `timeout_ms` it has no deadline. */
-export interface Wait extends StepName {
-  readonly for: keyof typeof WAIT_KINDS;
+/** A wait, the pending backoffs and invokes, or both. Without `timeout_ms` and `until_ms`, a wait has no deadline. */
+export interface Wait extends JournalWrite {
+  readonly name?: string | undefined;
+  readonly for?: keyof typeof WAIT_KINDS | undefined;
   readonly timeout_ms?: number | undefined;
+  readonly until_ms?: number | undefined;
+  /** The names that a wait for any signal takes. */
+  readonly signals?: readonly string[] | undefined;
+  /** The only spawn whose children count. */
+  readonly spawn?: string | undefined;
+  readonly pending?: readonly { readonly name: string; readonly attempt?: number }[] | undefined;
+}
+
+/** The failure of a step. The fields are those of `FailStepRequest`. */
+export interface StepFailure
+  extends JournalWrite,
+    Pick<ArgumentsOf<'FailStep'>, 'name' | 'value' | 'attempt' | 'delay_ms' | 'before'> {
+  readonly after: keyof typeof AfterFailure;
+  /** @default 'run' */
+  readonly kind?: keyof typeof StepKind;
+  readonly aborted?: boolean;
+}
+
+/** The end of a run that continues as new. */
+export interface Continuation extends JournalWrite {
+  readonly value?: string | undefined;
+  readonly sends?: readonly AckSend[] | undefined;
+}
+
+/** A signal. Each new `id` makes it a further value of its name. */
+export interface NewSignal {
+  readonly name: string;
+  readonly value: string;
+  readonly id?: string | undefined;
 }
 
 /** A part of a spawn. */
@@ -40,6 +83,9 @@ export interface SpawnPart extends StepName {
   readonly done?: boolean;
   /** Whether the parent gets the children's results and reasons. */
   readonly shares_details: boolean;
+  /** Makes the only message the child of an invoke, which waits for up to `timeout_ms`. */
+  readonly invoke?: boolean;
+  readonly timeout_ms?: number;
 }
 
 /** Selects a page of children, as in `ListChildrenRequest`. */
@@ -49,6 +95,12 @@ export type ChildSelection = Omit<ArgumentsOf<'ListChildren'>, 'id'> & { readonl
 export interface ChildPage {
   readonly children: (ChildOutcome & { readonly index: number })[];
   readonly next: number;
+}
+
+/** The partition of a lease, and the fields that every write under it has. */
+interface HeldLease {
+  readonly partition: { readonly queue: QueueEntry; readonly index: number; readonly group_id: number };
+  readonly fields: Pick<ArgumentsOf<'RecordStep'>, 'id' | 'lease' | 'generation' | 'catches_abort'>;
 }
 
 /** Records the steps of workflows, signals them, and lists their children. A value is JSON text, or '' for none. */
@@ -61,39 +113,83 @@ export class WorkflowClient {
     this.#catalog = catalog;
   }
 
-  /** Records the value of a step, and resolves to the first value that was recorded under its name. */
+  /** Rejects with `upgrade_required` unless all stores of a queue have the calls of feature level 5. */
+  checkSupport(name: string, options?: CallOptions): Promise<void> {
+    const check = ({ partitions }: QueueEntry) =>
+      this.#connection.levels.check('workflow_control', options, partitions);
+    return this.#catalog.withQueue(name, options, check);
+  }
+
+  /** Records the value of a step. The reply has the first value that was recorded under its name. */
   async record(
     queue: string,
-    { receipt, name, value = '' }: StepName & { readonly value?: string },
+    step: StepName & { readonly value?: string },
     options?: CallOptions,
-  ): Promise<string> {
+  ): Promise<StepResponse> {
+    const { name, value = '' } = step;
     checkEntry(name, value);
-    return (await this.#step(await this.#leaseOf(queue, receipt, options), { name, value }, options)).value;
+    const lease = await this.#leaseOf(queue, step, options);
+    // A store of release 0.4.0 would refuse the request for its size, and not name the limit.
+    if (Buffer.byteLength(value) > SIGNAL_VALUE_BYTES_MAX) {
+      const stores = [this.#connection.targetOf(lease.partition)];
+      if (!(await this.#connection.levels.has('workflow_control', options, stores)))
+        checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
+    }
+    return this.#step(lease, { name, value }, options);
   }
 
-  /** Ends the lease until the wait is over, or records the end of a wait that is over. */
+  /** Records a final failure or a failed attempt of a step, or names the step whose error has ended the handler. */
+  async fail(queue: string, failure: StepFailure, options?: CallOptions): Promise<StepResponse> {
+    const { name, value, attempt, delay_ms, before, after, kind = 'run', aborted: is_abort } = failure;
+    const { partition, fields } = await this.#leaseOf(queue, failure, options);
+    await this.#checkLevel(partition, 'workflow_control', options);
+    const request = {
+      name,
+      value,
+      attempt,
+      delay_ms,
+      before,
+      is_abort,
+      after: AfterFailure[after],
+      kind: StepKind[kind],
+    };
+    return this.#connection.callPartition('FailStep', partition, { ...request, ...fields }, options);
+  }
+
+  /** Ends the lease until the wait or a pending step is over, or records the ends of those that are over. */
   async suspend(queue: string, wait: Wait, options?: CallOptions): Promise<StepResponse> {
-    const { receipt, name, timeout_ms } = wait;
-    checkEntry(name, '');
-    return this.#step(
-      await this.#leaseOf(queue, receipt, options),
-      { kind: WAIT_KINDS[wait.for], name, timeout_ms },
-      options,
-    );
+    const { name = '', for: what = 'time', timeout_ms, until_ms, signals, spawn, pending } = wait;
+    if (name !== '' || !pending?.length) checkEntry(name, '');
+    const awaited = spawn === undefined ? signals : [spawn];
+    const fields = { kind: WAIT_KINDS[what], name, timeout_ms, until_ms, awaited, pending };
+    return this.#step(await this.#leaseOf(queue, wait, options), fields, options);
   }
 
-  /** Stores those children of a part that the spawn lacks, and resolves to the number of its children so far. */
-  async spawn(queue: string, part: SpawnPart, options?: CallOptions): Promise<number> {
-    const { name, group = DEFAULT_GROUP, messages, first_index = 0, done = true, shares_details } = part;
+  /** Ends the lease, replaces the journal by a value, stores some messages and makes the message ready again. */
+  async continueAsNew(queue: string, continuation: Continuation, options?: CallOptions): Promise<void> {
+    const { value = '', sends: messages = [] } = continuation;
+    checkEntry('carried', value);
+    const { partition, fields } = await this.#leaseOf(queue, continuation, options);
+    await this.#checkLevel(partition, 'workflow_control', options);
+    const first_number = this.#connection.environment.random() % 2 ** 32;
+    const [sends] = await bindSends(this.#connection, this.#catalog, [messages], first_number, options);
+    if (sends instanceof QueueError) throw sends;
+    await this.#connection.callPartition('ContinueAsNew', partition, { value, sends, ...fields }, options);
+  }
+
+  /** Stores those children of a part that the spawn lacks. The reply's value is the number of its children so far. */
+  async spawn(queue: string, part: SpawnPart, options?: CallOptions): Promise<StepResponse> {
+    const { name, group = DEFAULT_GROUP, messages, first_index = 0, done = true, shares_details, timeout_ms } = part;
     checkEntry(name, '');
     checkBatch(
       messages.length,
       messages.reduce((sum, each) => sum + checkMessage(each), 0),
     );
-    const lease = await this.#leaseOf(queue, part.receipt, options);
+    const lease = await this.#leaseOf(queue, part, options);
     const target = await lookUpTarget(this.#catalog, part.queue, options, 'a workflow');
-    const store = async (fields: ArgumentsOf<'RecordStep'>): Promise<number> =>
-      Number((await this.#step(lease, { kind: StepKind.spawn, name, done, ...fields }, options)).value);
+    const kind = part.invoke ? StepKind.invoke : StepKind.spawn;
+    const store = (fields: ArgumentsOf<'RecordStep'>): Promise<StepResponse> =>
+      this.#step(lease, { kind, name, done, timeout_ms, ...fields }, options);
     let child_group_id: number;
     try {
       if (target instanceof QueueError) throw target;
@@ -111,20 +207,20 @@ export class WorkflowClient {
     return store({ first_index, child_group_id, shares_details, sends });
   }
 
-  /** Stores a signal for a message. Resolves to true if the message had a signal of this name already. */
+  /** Stores a signal for a message. A `late` one will not be read. */
   async signal(
     queue_name: string,
     which: MessageSelector,
-    name: string,
-    value: string,
+    { name, value, id: signal_id }: NewSignal,
     options?: CallOptions,
-  ): Promise<boolean> {
-    checkEntry(name, value);
+  ): Promise<{ duplicate: boolean; late: boolean }> {
+    checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
     return this.#catalog.withQueue(queue_name, options, async (queue) => {
       const { index, fields } = locate(queue, which);
-      await this.#checkLevel(queue, index, options);
-      const request = { name, value, ...fields };
-      return (await this.#connection.callPartition('SignalMessage', { queue, index }, request, options)).count === 0;
+      await this.#checkLevel({ queue, index }, signal_id ? 'signal_queues' : 'workflows', options);
+      const request = { name, value, signal_id, ...fields };
+      const reply = await this.#connection.callPartition('SignalMessage', { queue, index }, request, options);
+      return { duplicate: reply.count === 0, late: reply.is_late };
     });
   }
 
@@ -137,7 +233,7 @@ export class WorkflowClient {
   ): Promise<ChildPage> {
     return this.#catalog.withGroup(name, group, options, async (target) => {
       const { index, id } = requireId(target.queue, text);
-      await this.#checkLevel(target.queue, index, options);
+      await this.#checkLevel({ index, ...target }, rest.spawn ? 'workflow_control' : 'workflows', options);
       const page = await this.#connection.callPartition(
         'ListChildren',
         { index, ...target },
@@ -151,30 +247,37 @@ export class WorkflowClient {
     });
   }
 
-  async #leaseOf(name: string, text: string, options: CallOptions | undefined): Promise<[QueueEntry, Receipt]> {
+  async #leaseOf(name: string, write: JournalWrite, options: CallOptions | undefined): Promise<HeldLease> {
     const parse = (queue: QueueEntry): [QueueEntry, Receipt] | null => {
-      const receipt = parseReceipt(queue, text);
+      const receipt = parseReceipt(queue, write.receipt);
       return receipt !== null && receipt.group_id <= queue.last_group_id ? [queue, receipt] : null;
     };
     // The cached entry may be that of an earlier queue with the same name, or may lack a new group.
-    const lease =
+    const parsed =
       (await this.#catalog.withQueue(name, options, async (queue) => parse(queue))) ??
       parse(await this.#catalog.getQueue(name, options));
-    if (lease === null)
+    if (parsed === null)
       throw new QueueError('invalid_receipt', `this is not a receipt of queue "${name}"`, false, 'receipt');
-    return lease;
+    const [queue, { index, group_id, id, lease }] = parsed;
+    const fields = { id, lease, generation: write.generation, catches_abort: write.on_abort === 'throw' };
+    return { partition: { queue, index, group_id }, fields };
   }
 
   async #step(
-    [queue, { index, group_id, id, lease }]: [QueueEntry, Receipt],
-    fields: ArgumentsOf<'RecordStep'>,
+    { partition, fields }: HeldLease,
+    step: ArgumentsOf<'RecordStep'>,
     options: CallOptions | undefined,
   ): Promise<StepResponse> {
-    await this.#checkLevel(queue, index, options);
-    return this.#connection.callPartition('RecordStep', { queue, index, group_id }, { id, lease, ...fields }, options);
+    const request = Object.assign(step, fields);
+    await this.#checkLevel(partition, needsControl(request) ? 'workflow_control' : 'workflows', options);
+    return this.#connection.callPartition('RecordStep', partition, request, options);
   }
 
-  #checkLevel({ partitions }: QueueEntry, index: number, options: CallOptions | undefined): Promise<void> {
-    return this.#connection.levels.check('workflows', options, partitions.slice(index, index + 1));
+  #checkLevel(
+    { queue, index }: { readonly queue: QueueEntry; readonly index: number },
+    feature: LeveledFeature,
+    options: CallOptions | undefined,
+  ): Promise<void> {
+    return this.#connection.levels.check(feature, options, queue.partitions.slice(index, index + 1));
   }
 }

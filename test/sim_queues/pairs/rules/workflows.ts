@@ -1,6 +1,6 @@
 /** Journals last as long as they must, joins count the first outcome of each child, and no wake-up is lost. */
 import { decode } from '../../../../src/ts/protocol/messages.js';
-import { UNREAD_SIGNAL } from '../../../../src/ts/store/named/replicated/workflows/journals.js';
+import { isUnread } from '../../../../src/ts/store/named/replicated/workflows/journal_rows.js';
 import type { Facts } from '../facts.js';
 import type { Change, Observer } from '../observer.js';
 import { type Job, placeOf } from '../view.js';
@@ -21,7 +21,7 @@ export function checkJournals(change: Change, observer: Observer): void {
 
     if (was.journal.length === 0 || !partition.groups.has(was.group.entry.group_id)) continue;
     if (is?.journal.length) {
-      const kept = was.journal.filter(({ kind, is_open }) => kind !== UNREAD_SIGNAL && !is_open);
+      const kept = was.journal.filter((row) => 'kind' in row && !row.is_open);
       const is_intact = kept.every(({ name_hash, checksum }) =>
         is.journal.some((each) => each.name_hash === name_hash && each.checksum === checksum),
       );
@@ -102,7 +102,7 @@ export function checkWaits({ after, command, before }: Change, observer: Observe
     if (status?.waiting_for !== 'signal') continue;
     const wait = group.workflows?.journals.waitOf(group, id);
     observer.check(
-      !journal.some(({ kind, name_hash }) => kind === UNREAD_SIGNAL && name_hash === wait?.name_hash),
+      !journal.some((row) => !('kind' in row) && isUnread(row) && row.name_hash === wait?.name_hash),
       'a signal wakes its workflow',
       job,
     );

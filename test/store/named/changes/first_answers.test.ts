@@ -176,7 +176,7 @@ test('a change that found no message spares that message after its return', asyn
     change((options) => client.admin.cancelMessage('jobs', id, options)),
     change((options) => client.status.abort('jobs', id, {}, options)),
     change((options) => client.status.reschedule('jobs', id, { delay_ms: HOUR_MS }, options)),
-    change((options) => client.workflows.signal('jobs', id, 'go', '1', options)),
+    change((options) => client.workflows.signal('jobs', id, { name: 'go', value: '1' }, options)),
   ];
   const answers = () => run(Promise.all(attempts.map((attempt) => attempt())));
   t.deepEqual(await answers(), Array(4).fill('message_not_found'));

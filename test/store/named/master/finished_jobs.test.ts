@@ -98,7 +98,7 @@ const COMMANDS: Record<string, (client: QueueClient, id: string) => Promise<unkn
   'an abort in one group': (client, id) => client.status.abort('jobs', id, { group: 'default' }),
   'a cancel': (client, id) => client.admin.cancelMessage('jobs', id),
   'a reschedule': (client, id) => client.status.reschedule('jobs', id, { delay_ms: 0 }),
-  'a signal': (client, id) => client.workflows.signal('jobs', id, 'go', '1'),
+  'a signal': (client, id) => client.workflows.signal('jobs', id, { name: 'go', value: '1' }),
 };
 
 for (const [name, command] of Object.entries(COMMANDS)) {

@@ -117,6 +117,8 @@ test('after every command has been repeated on a full disk, a drain, a purge and
       ['store_full', (round) => ({ ...workflow, name_hash: round, record: Buffer.alloc(100) })],
       ['store_full', () => ({ ...workflow, kind: StepKind.spawn, sends: [WAITING_SEND] })],
     ],
+    fail_step: [['store_full', (round) => ({ ...workflow, name_hash: round, record: Buffer.alloc(2 * KIB) })]],
+    continue_as_new: [['store_full', () => ({ ...workflow, sends: [WAITING_SEND] })]],
     signal: [['store_full', () => ({ id: UNKNOWN_ID, change: change() })]],
     children_ended: [['store_full', () => ({ children: [{ number: UNKNOWN_ID }] })]],
     notices_sent: [['no write', () => ({ target: WAITING_SEND, through: UNKNOWN_ID })]],

@@ -31,13 +31,16 @@ export async function startWorkflows(
     return {
       ...leased,
       journal: Object.fromEntries(leased.steps.map(({ name, value }) => [name, value])),
-      record: (name: string, value = '1') => run(workflows.record(queue, { receipt, name, value })),
-      wait: (name: string, what: Wait['for'], timeout_ms?: number) =>
-        run(workflows.suspend(queue, { receipt, name, for: what, timeout_ms })),
-      spawn(name: string, children: number | OutgoingMessage[], rest: Partial<SpawnPart> = {}) {
+      record: async (name: string, value = '1') => (await run(workflows.record(queue, { receipt, name, value }))).value,
+      async wait(name: string, what: Wait['for'], timeout_ms?: number) {
+        const { suspended, value } = await run(workflows.suspend(queue, { receipt, name, for: what, timeout_ms }));
+        return { suspended, value };
+      },
+      async spawn(name: string, children: number | OutgoingMessage[], rest: Partial<SpawnPart> = {}) {
         const numbered = (_: unknown, at: number) => message(String((rest.first_index ?? 0) + at));
         const messages = typeof children === 'number' ? Array.from({ length: children }, numbered) : children;
-        return run(workflows.spawn(queue, { receipt, name, queue: 'parts', messages, shares_details: true, ...rest }));
+        const part = { receipt, name, queue: 'parts', messages, shares_details: true, ...rest };
+        return Number((await run(workflows.spawn(queue, part))).value);
       },
       ack: (result?: string) =>
         run(leases.ack(queue, [receipt], { results: [result === undefined ? undefined : Buffer.from(result)] })),
@@ -58,7 +61,8 @@ export async function startWorkflows(
     cluster, clock, store, child_store, client, run, poll, next, send, handle,
     /** Sends a message to "orders", and receives it. */
     begin: (fields?: OutgoingMessage) => send(fields).then(() => next()),
-    signal: (id: string, name: string, value = '1') => run(workflows.signal('orders', id, name, value)),
+    /** Resolves to whether the signal is a duplicate. */
+ signal: async (id: string, name: string, value = '1') => (await run(workflows.signal('orders', id, { name, value }))).duplicate,
     details: async (id: string, queue = 'orders') => (await run(client.status.find(queue, id))).groups[0]?.details,
     /** Each listed child as its index, its outcome and its result or reason. */
     async children(id: string, selection: ChildSelection = {}) {

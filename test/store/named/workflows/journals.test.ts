@@ -3,7 +3,7 @@ import test from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import {
   JOURNAL_ENTRIES_MAX,
-  STEP_VALUE_BYTES_MAX,
+  SIGNAL_VALUE_BYTES_MAX,
   UNREAD_SIGNALS_MAX,
 } from '../../../../src/ts/protocol/queues/limits.js';
 import { fullTest } from '../../../support/tiers.js';
@@ -13,7 +13,8 @@ import { assertRefused } from '../shared_store.js';
 import { HOUR_MS, SUSPENDED, startWorkflows } from './fixture.js';
 
 const OVER = { suspended: false, value: '' };
-const LARGEST = '1'.repeat(STEP_VALUE_BYTES_MAX);
+/** The largest value of a signal, and at level 4 of a step. */
+const LARGEST = '1'.repeat(SIGNAL_VALUE_BYTES_MAX);
 
 test('a step takes one commit, its first value wins, and the next delivery has it', async (t) => {
   const { begin, next, store, restart } = await startWorkflows(t, { groups: ['default', 'audit'] });
@@ -36,7 +37,7 @@ test('two steps of one name that are proposed together get the same value', asyn
   const { begin, client, run } = await startWorkflows(t);
   const { receipt } = await begin();
   const values = ['1', '2'].map((value) => client.workflows.record('orders', { receipt, name: 'a', value }));
-  t.deepEqual(await run(Promise.all(values)), ['1', '1']);
+  t.like(await run(Promise.all(values)), [{ value: '1' }, { value: '1' }]);
 });
 
 test('a worker whose lease has ended records nothing', async (t) => {
@@ -86,8 +87,9 @@ test('a sleep frees its slot, blocks its key, uses no attempt, and keeps its fir
   t.deepEqual(await woken.wait('nap', 'time', HOUR_MS), OVER);
 });
 
-test('a signal is kept until its wait, wakes only that wait, and is no step', async (t) => {
-  const { send, next, poll, signal, details } = await startWorkflows(t, { groups: ['default', 'audit'] });
+test('at level 4, a signal is kept until its wait, wakes only that wait, and is no step', async (t) => {
+  const { send, next, poll, signal, details, store } = await startWorkflows(t, { groups: ['default', 'audit'] });
+  store.log.level = 4;
   const id = await send({ delay_ms: 1_000 });
   t.deepEqual(
     [await signal(id, 'early', '1'), await signal(id, 'early', '2'), await signal(id, 'charge', '3')],
@@ -288,8 +290,9 @@ test('a workflow that sleeps for a month lets the log be truncated, and keeps it
   t.deepEqual([woken.journal, (await woken.wait('go', 'signal')).value], [{ charge: '7' }, '8']);
 });
 
-test('the limits of values, journals and signals have errors that name them', async (t) => {
+test('at level 4, the limits of values, journals and signals have errors that name them', async (t) => {
   const { begin, signal, poll, client, run, store } = await startWorkflows(t);
+  store.log.level = 4;
   const large = [await begin(), await begin(), await begin()];
   for (const order of large) {
     await assertRefused(t, order.record('a', `${LARGEST}1`), 'workflow_limit', /65536 bytes/);
@@ -351,8 +354,9 @@ test('a status leaves out journals once those of several groups have filled it',
   );
 });
 
-test('a signal counts for a message that still waits for it after an outage', async (t) => {
-  const { begin, next, signal, clock, restart } = await startWorkflows(t);
+test('at level 4, a signal counts for a message that still waits for it after an outage', async (t) => {
+  const { begin, next, signal, clock, restart, store } = await startWorkflows(t);
+  store.log.level = 4;
   const { id, wait } = await begin();
   await wait('go', 'signal', HOUR_MS);
   clock.wall_offset_ms += 2 * HOUR_MS;
@@ -467,7 +471,7 @@ test('a journal counts as history only while no group needs its message', async 
     await act();
     await clock.advance(100);
     const bytes = store.partition('orders').control?.workflows?.journals.ended_bytes ?? 0;
-    t.is(bytes > STEP_VALUE_BYTES_MAX, is_history, String(act));
+    t.is(bytes > LARGEST.length, is_history, String(act));
   }
 });
 
@@ -486,7 +490,8 @@ test('a repeated signal gets its first answer after a restart and a move, and di
   const count = () => store.machine.features(0).changes.count;
   const before = count();
   const change = { id: 'go', began_ms: clock.monotonic_ms(), until_ms: Infinity, is_repeated: false };
-  const signal = () => run(client.workflows.signal('orders', id, 'go', '1', { change }));
+  const signal = async () =>
+    (await run(client.workflows.signal('orders', id, { name: 'go', value: '1' }, { change }))).duplicate;
   t.false(await signal());
   t.is(count(), before);
   restart();

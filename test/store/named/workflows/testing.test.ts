@@ -182,7 +182,7 @@ test('skipping spares a wait that has begun since the listing', async (t) => {
   await order.wait('approved', 'signal', HOUR_MS);
   const { workflows } = flows.client;
   intercept(flows.store, 'SkipWaits', async () => {
-    await workflows.signal('orders', order.id, 'approved', '1');
+    await workflows.signal('orders', order.id, { name: 'approved', value: '1' });
     const [{ receipt } = order] = await flows.client.receive('orders');
     await workflows.suspend('orders', { receipt, name: 'approved', for: 'signal' });
     await workflows.suspend('orders', { receipt, name: 'cool-off', for: 'time', timeout_ms: 2 * HOUR_MS });

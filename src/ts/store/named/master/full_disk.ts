@@ -13,7 +13,7 @@ import { awaitsLateAck, isAcknowledgeable } from '../replicated/leases/settle.js
 import type { GroupPartitions } from '../replicated/leases/state.js';
 import { hasExpiredData } from '../replicated/leases/tick.js';
 import { SuspendedError } from '../replicated/moves/placements.js';
-import { endsWait } from '../replicated/workflows/apply.js';
+import { endsWait } from '../replicated/workflows/signals.js';
 import { FullDiskAllowance, fullDiskError, helpsToDrain } from './catalog/allowance.js';
 
 /** Commands that are paced may write this much in a group before they have to show a result. */
@@ -69,7 +69,9 @@ const RULES: Rules = {
   abort: () => 'paced',
   carry: () => 'carry',
   // A workflow needs its steps to finish, but their values must not use up the space for leases.
-  step: ({ sends, record }) => (sends.length > 0 ? 'no' : record.length > SMALL_STEP_BYTES_MAX ? 'work' : 'paced'),
+  step: useOfStep,
+  fail_step: useOfStep,
+  continue_as_new: useOfStep,
   signal: (signal, { partition }) =>
     signal.record.length <= SMALL_STEP_BYTES_MAX && endsWait(partition(), signal) ? 'paced' : 'work',
   release_journals: () => 'change',
@@ -220,6 +222,17 @@ export class FullDiskGate {
     this.#paces.set(owner, paces.set(kind, { bytes: pace.bytes + bytes, next_ms: now_ms + PACE_MS }));
     return true;
   }
+}
+
+function useOfStep({
+  record,
+  sends = [],
+}: {
+  record: Uint8Array;
+  sends?: readonly unknown[];
+}): 'no' | 'work' | 'paced' {
+  if (sends.length > 0) return 'no';
+  return record.length > SMALL_STEP_BYTES_MAX ? 'work' : 'paced';
 }
 
 function useOf<Name extends Operation>(operation: Name, subject: Subject): Use<PartitionResults[Name]> {

@@ -198,7 +198,7 @@ function checkState({ queue, sent }: History): void {
     if (group instanceof LaneGroup) checkLanes(group);
     equal(
       unsettled.count,
-      unsettled.ready.size + unsettled.blocked.size + unsettled.in_flight.size + unsettled.backoff.size,
+      unsettled.ready.size + unsettled.blocked.size + unsettled.in_flight.size + unsettled.delayed_count,
     );
     for (const { state, previous, batch } of unsettled.values()) {
       if (state !== DeliveryState.IN_FLIGHT || previous === null) continue;

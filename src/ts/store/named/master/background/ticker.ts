@@ -4,7 +4,7 @@ import { historyShares } from '../../memory/history_shares.js';
 import type { Times } from '../../replicated/leases/command.js';
 import { historyBytes } from '../../replicated/leases/history.js';
 import type { Partition } from '../../replicated/leases/partition.js';
-import { type Expired, hasExpiredData, timeToNextTimer } from '../../replicated/leases/tick.js';
+import { type Expired, hasExpiredData, hasUnconvertedWaits, timeToNextTimer } from '../../replicated/leases/tick.js';
 import { SuspendedError } from '../../replicated/moves/placements.js';
 import { hasFutureTimes } from '../../replicated/time/future_times.js';
 import { BackgroundTasks } from './background.js';
@@ -117,6 +117,8 @@ export class Ticker {
     if (now.clock_ms - state.clock_ms >= CLOCK_REPLICATION_MS) stale.push(...partitions.filter(usesClock).slice(0, 1));
     // It also converts the partitions after the Paxos group has reached feature level 3.
     if (!state.has_lanes && this.#context.hasFeature(paxos_group, 'lanes')) stale.push(...partitions.slice(0, 1));
+    if (this.#context.hasFeature(paxos_group, 'wall_clock_waits'))
+      stale.push(...partitions.filter(hasUnconvertedWaits));
     return { now, historyShare, stale: new Set(stale) };
   }
 

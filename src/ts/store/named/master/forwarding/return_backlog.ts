@@ -20,7 +20,13 @@ const RETURNS: BacklogKind = {
 interface ReturnSend {
   readonly queue: QueueEntry;
   readonly index: number;
-  readonly request: { source: string; is_return: true; messages: QueueMessage[]; sequences: number[] };
+  readonly request: {
+    source: string;
+    is_return: true;
+    messages: QueueMessage[];
+    sequences: number[];
+    from_step_hashes?: number[];
+  };
 }
 
 /** The messages of a partition that are being returned. One whose queue or group no longer exists stays here. */
@@ -33,7 +39,7 @@ export function returnBacklog({ context, reader, findQueue }: BacklogTools, hold
     // The targets are known only once a batch has been read.
     queue: holder.queue.name,
     refsIn: ({ returning }) => returning,
-    async read({ queue_id }, refs) {
+    async read({ queue_id, control }, refs) {
       const queues = new Map<string, QueueEntry | undefined>();
       const sends = new Map<string, ReturnSend>();
       const refused: number[] = [];
@@ -55,6 +61,10 @@ export function returnBacklog({ context, reader, findQueue }: BacklogTools, hold
         sends.set(key, send);
         send.request.messages.push(message);
         send.request.sequences.push(position);
+      }
+      for (const { request } of sends.values()) {
+        const hashes = request.sequences.map((position) => control?.returning_steps.get(position)?.name_hash ?? 0);
+        if (hashes.some(Boolean)) request.from_step_hashes = hashes;
       }
       return {
         sends: sends.values(),

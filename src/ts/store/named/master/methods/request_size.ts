@@ -9,7 +9,7 @@ import { ACK_SENDS_MAX, checkBatch, HEADER_OVERHEAD_BYTES } from '../../../../pr
 import { HEADER_TAG, MESSAGE_TAG, measureFields } from '../../../../protocol/queues/many_headers.js';
 import { METHOD_ENTRIES, type QueueMethod } from '../../../../protocol/queues/methods.js';
 
-/** Maximum size of a request, not counting the messages of a Send, or the messages and results of acks. */
+/** Maximum size of a request, not counting messages, the results of acks, or a workflow's value and pending steps. */
 const REQUEST_BYTES_MAX = 128 * 1024;
 /** A decoded header takes as much memory as this many bytes of a body, with all of their copies. */
 export const DECODED_HEADER_BYTES = 64;
@@ -18,6 +18,9 @@ const SETTLEMENT_TAG = 2 * 8 + WireType.BYTES;
 const RESULT_TAG = 32 * 8 + WireType.BYTES;
 /** The children of a spawn and the outcomes of children have this tag too. */
 const ACK_SEND_TAG = 72 * 8 + WireType.BYTES;
+/** The tags of `value` in `StepRequest` and `ContinueRequest`, and of `StepRequest.pending`. */
+const STEP_VALUE_TAG = 6 * 8 + WireType.BYTES;
+const PENDING_TAG = 34 * 8 + WireType.BYTES;
 
 /**
  * Returns the size of a request, with an allowance for the headers of a large one. Throws QueueError
@@ -41,6 +44,10 @@ export function checkRequestSize(method: QueueMethod, body: Uint8Array): number 
       results += count;
       checkBatch(results);
       other_bytes += reader.pos - start - bytes;
+    } else if ((method === 'RecordStep' || method === 'ContinueAsNew') && [STEP_VALUE_TAG, PENDING_TAG].includes(tag)) {
+      results += Number(tag === PENDING_TAG);
+      checkBatch(results);
+      reader.skip(tag);
     } else if (method === 'Send' && tag === MESSAGE_TAG) {
       messages += 1;
       headers += measureFields(reader.content(), HEADER_TAG)[0];

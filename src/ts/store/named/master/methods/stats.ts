@@ -44,14 +44,14 @@ export function cursorStats(queue: QueueState | undefined, group_ids: readonly n
 
 /** The counts of one lease group in a partition. */
 export function groupStats(partition: Partition, group: LeaseGroup, wall_ms: number): ReplicatedStats {
-  const { ready, blocked, in_flight, backoff } = group.unsettled;
+  const { ready, blocked, in_flight, delayed_count } = group.unsettled;
   const { acknowledged, dead_lettered, expired, discarded } = group.ledger.outcomes;
   const ready_count = group.backlog_count + ready.size + blocked.size;
   return {
     group_id: group.entry.group_id,
     ready: ready_count,
     in_flight: in_flight.size,
-    delayed: partition.delayedCount(group) - (group.control?.aborted_delay_count ?? 0) + backoff.size,
+    delayed: partition.delayedCount(group) - (group.control?.aborted_delay_count ?? 0) + delayed_count,
     dead: group.dead.count,
     oldest_ready_age_ms: ready_count === 0 ? 0 : oldestReadyAgeMs(group, wall_ms),
     received: group.leases.issued,

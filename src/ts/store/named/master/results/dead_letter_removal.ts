@@ -24,6 +24,7 @@ import {
   storeRecord,
   withNotes,
 } from '../change_admission.js';
+import { optionalHash } from '../workflows/names.js';
 
 /** Handles one step of a RedriveMessages or DropMessages request. */
 export async function removeDeadLetters(
@@ -37,6 +38,7 @@ export async function removeDeadLetters(
   checkArgument(!all || ids.length === 0, 'set either ids or all, not both');
   for (const id of ids) checkInteger('each id', id, 1);
   checkInteger('before', request.before, 0);
+  const from_step_hash = optionalHash(context, target, 'from_step', request.from_step);
   const nameOf = (number: number): string => `${redrive ? 'redrive' : 'drop'} ${number}`;
   const { earlier, record } = admitForGroup(context, target, change, nameOf(step));
   const progressOf = (count: number, before: number): DeadMessagesResponse => {
@@ -65,7 +67,13 @@ export async function removeDeadLetters(
     return respond(await (change?.age_ms === 0 ? recording.catch(() => Promise.reject(error)) : recording), 0);
   }
   const before = all && !is_empty ? request.before || partition.end_position : 0;
-  const command = { redrive, ids: is_empty ? [] : ids, before, change: record && { ...record, before } };
+  const command = {
+    redrive,
+    ids: is_empty ? [] : ids,
+    before,
+    from_step_hash,
+    change: record && { ...record, before },
+  };
   return respond(await context.apply(target, 'dead_letters', command), before);
 }
 

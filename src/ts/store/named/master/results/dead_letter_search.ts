@@ -7,6 +7,7 @@ import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
+import { optionalHash } from '../workflows/names.js';
 import { LEASE_EXPIRED } from './reports.js';
 import { type Selection, takeStep } from './scan.js';
 
@@ -56,7 +57,7 @@ export function removeMatchingDead(
   context: QueueContext,
   reader: RecordReader,
   target: QueueTarget,
-  { redrive, reason, ids, progress, change }: MatchingDeadRequest,
+  { redrive, reason, ids, progress, change, from_step }: MatchingDeadRequest,
 ): Promise<Init<ScanResponse>> {
   checkBatch(ids.length);
   for (const id of ids) checkInteger('each id', id, 1);
@@ -65,6 +66,7 @@ export function removeMatchingDead(
     feature: 'errors',
     subject: 'selecting dead letters by their error',
   });
+  const from_step_hash = optionalHash(context, target, 'from_step', from_step);
   const wanted = new Set(ids);
   return takeStep(context, target, {
     name: `${redrive ? 'redrive' : 'drop'} matching ${group.entry.name}`,
@@ -82,7 +84,7 @@ export function removeMatchingDead(
             `the dead letters are moving to queue "${dead_letter_queue}": try again`,
           );
         }
-        return context.apply(target, 'dead_letters', { redrive, positions, change: record });
+        return context.apply(target, 'dead_letters', { redrive, positions, from_step_hash, change: record });
       };
       return { next, apply };
     },

@@ -6,6 +6,7 @@ import type {
   MessageOrigin,
   QueueMessage,
   QueueTarget,
+  ReturnedMessages,
   ReturnRequest,
   ScanResponse,
   SendRequest,
@@ -27,6 +28,7 @@ import { firstRefs } from '../forwarding/backlog.js';
 import { RETURN_MESSAGES_MAX } from '../forwarding/return_backlog.js';
 import { dedupDigest, prepare, proposeSend } from '../methods/send.js';
 import { workOf } from '../methods/send_throttle.js';
+import { optionalHash } from '../workflows/names.js';
 import { type Scan, takeStep } from './scan.js';
 
 /** Handles a ReturnMessages request on a partition of a dead-letter queue. It answers once the messages have arrived. */
@@ -69,6 +71,7 @@ function searchOrigins(
   const { origin: queue, groups, reason } = request;
   checkArgument(queue !== undefined, 'the request needs the queue that the messages came from');
   checkBatch(request.ids.length);
+  const from_step_hash = optionalHash(context, target, 'from_step', request.from_step);
   const ids = new Set(request.ids.map((id) => id.toLowerCase()));
   const matches = (origin: MessageOrigin | undefined): boolean =>
     origin !== undefined &&
@@ -80,7 +83,7 @@ function searchOrigins(
     const [refs, next] = candidatesOf(partition, from, before);
     const messages = await reader.read(target.queue_id, refs).then(decodeRecords);
     const take = refs.flatMap(({ id }, at) => (matches(messages[at]?.origin) ? id : []));
-    return { next, apply: (change) => context.apply(target, 'returns', { take, change }) };
+    return { next, apply: (change) => context.apply(target, 'returns', { take, from_step_hash, change }) };
   };
 }
 
@@ -96,7 +99,7 @@ async function proposeReturned(
   target: QueueTarget,
   request: SendRequest,
 ): Promise<SendResponse> {
-  const { source, sequences } = request;
+  const { source, sequences, from_step_hashes } = request;
   checkKey('source', source);
   checkBatch(sequences.length);
   checkArgument(source !== '' && sequences.length === request.messages.length, 'each message needs a sequence number');
@@ -104,7 +107,13 @@ async function proposeReturned(
   context.checkFeature(context.paxosGroupOf(target), 'returns');
   // The partition's entry lists only the first of its partitions, but an id may name any of them.
   const queue = { ...partition.queue, partitions: new Array(partition.index + 1) };
-  const returned: { ids: number[]; group_ids: number[] } = { ids: [], group_ids: [] };
+  const returned: ReturnedMessages = { ids: [], group_ids: [], from_step_hashes };
+  checkArgument(
+    [0, sequences.length].includes(from_step_hashes.length),
+    'the request needs no steps, or one for each message',
+  );
+  for (const hash of from_step_hashes) checkInteger('the hash of each step', hash, 0);
+  if (from_step_hashes.length > 0) context.checkFeature(context.paxosGroupOf(target), 'workflow_control');
   const keeps_dedup_ids = context.hasFeature(context.paxosGroupOf(target), 'lasting_dedup_ids');
   const keeps_all = context.hasFeature(context.paxosGroupOf(target), 'complete_returns');
   const prepareAt = (message: QueueMessage, at: number): SentMessage => {

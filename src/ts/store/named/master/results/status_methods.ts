@@ -26,6 +26,7 @@ import type { RateLimits } from '../methods/rate_limits.js';
 import { reserveReply } from '../methods/reply_room.js';
 import { dedupDigest } from '../methods/send.js';
 import { selectJournals } from '../workflows/journal_reader.js';
+import { optionalHash } from '../workflows/names.js';
 import { recordRemoval } from './dead_letter_removal.js';
 import { removeMatchingDead } from './dead_letter_search.js';
 import { OutcomeWaits } from './outcome_waits.js';
@@ -98,7 +99,7 @@ export class StatusMethods {
   }
 
   /** Resolves to the status of the message afterwards. */
-  async #abort(target: QueueTarget, { id, reason, change }: AbortRequest): Promise<readonly Report[]> {
+  async #abort(target: QueueTarget, { id, reason, change, force }: AbortRequest): Promise<readonly Report[]> {
     const context = this.#context;
     const partition = context.partition(target);
     checkInteger('id', id, 1);
@@ -109,7 +110,9 @@ export class StatusMethods {
       this.#checkCurrent(partition, id, target.group_id);
       // A finished message needs the record too, or a late copy of the request could abort it after a redrive.
       const stored = hasRoomForDetails(context, target) ? Buffer.from(cutText(reason, REASON_BYTES_MAX)) : undefined;
-      return context.apply(target, 'abort', { id, reason: stored, change: record });
+      // Below that level, no handler catches an abort.
+      const is_forced = force && context.hasFeature(context.paxosGroupOf(target), 'workflow_control');
+      return context.apply(target, 'abort', { id, reason: stored, change: record, is_forced });
     };
     const count = earlier
       ? countOf(earlier)
@@ -122,7 +125,8 @@ export class StatusMethods {
   }
 
   /** Resolves to the number of waits that have changed. */
-  async #reschedule(target: QueueTarget, { id, delay_ms, deliver_at_ms, change }: RescheduleRequest): Promise<number> {
+  async #reschedule(target: QueueTarget, request: RescheduleRequest): Promise<number> {
+    const { id, delay_ms, deliver_at_ms, change } = request;
     const context = this.#context;
     const partition = context.partition(target);
     const paxos_group = context.paxosGroupOf(target);
@@ -136,11 +140,17 @@ export class StatusMethods {
       'deliver_at',
     );
     context.checkFeature(paxos_group, 'rescheduling');
+    const name_hash = optionalHash(context, target, 'waiting_step', request.waiting_step, 'guarded_reschedule');
     const name = `reschedule ${partition.queue.name} ${partition.index} ${id}`;
     const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
     const reschedule = (): Promise<number> => {
       this.#checkCurrent(partition, id, target.group_id);
-      return context.apply(target, 'reschedule', { id, due_ms: deliver_at_ms || wall_ms + delay_ms, change: record });
+      return context.apply(target, 'reschedule', {
+        id,
+        due_ms: deliver_at_ms || wall_ms + delay_ms,
+        name_hash,
+        change: record,
+      });
     };
     const count = earlier
       ? countOf(earlier)

@@ -94,7 +94,7 @@ export class LeaseWatches {
     for (const [index, id] of ids.entries()) {
       const lease = leases[index] ?? 0;
       if (group.unsettled.get(id)?.lease === lease) {
-        if (group.control?.isAborted(id)) notices.aborted.push(index);
+        if (group.isAbortPending(id)) notices.aborted.push(index);
       } else if ([LOST, EXPIRED].includes(group.leases.endingOf(lease))) notices.revoked.push(index);
     }
     return notices;

@@ -5,7 +5,7 @@ import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection.js';
 import { type QueueContext, targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
-import type { ChildTarget, Spawned } from '../../replicated/workflows/spawned.js';
+import type { ChildTarget, Part, Spawned } from '../../replicated/workflows/spawned.js';
 import { BackgroundTasks } from '../background/background.js';
 import { Absence, type BacklogTools } from '../forwarding/backlog.js';
 
@@ -63,11 +63,12 @@ export class ChildChecker {
     );
   }
 
-  /** Lists the first unfinished children of a parent. A child has an id if its partition can tell it now. */
+  /** Lists the first unfinished children of some of a parent's parts. A child has an id if its partition can tell it now. */
   async listUnfinished(
     partition: Partition,
     spawned: Spawned,
     parent: number,
+    isListed: (part: Part) => boolean,
     limit: number,
   ): Promise<Init<NumberedOutcome>[]> {
     const targets = [...spawned.targets.values()];
@@ -76,7 +77,7 @@ export class ChildChecker {
     for (const part of parent === 0 ? [] : spawned.parts.range(parent)) {
       scanned += 1;
       if (found.length >= limit || scanned > SCANNED_PARTS_MAX) break;
-      for (const to of part.parent === parent ? targets : []) {
+      for (const to of isListed(part) ? targets : []) {
         for (const number of to.unfinished.from(part.first_number)) {
           if (number > part.key) break;
           found.push({ to, number, index: part.first_index + number - part.first_number });
@@ -131,15 +132,16 @@ export class ChildChecker {
         if (numbers.length === PAGE_SIZE) break;
         next = number + 1;
         if (number > owner.part.key) owner = spawned.ownerOf(number);
+        const is_aborted = owner.parent?.is_aborted === 1;
         // An abort concerns only the children of aborted parents.
-        if (!is_due && owner.parent.is_aborted === 0) continue;
+        if (!is_due && !is_aborted) continue;
         if (waiting?.has(number)) {
           // The child is on its way, so the next sweep must try to abort it again.
-          if (owner.parent.is_aborted === 1) abort_count = -1;
+          if (is_aborted) abort_count = -1;
           continue;
         }
         numbers.push(number);
-        if (owner.parent.is_aborted === 1) abort.push(number);
+        if (is_aborted) abort.push(number);
       }
       const ids =
         queue === undefined || numbers.length === 0 ? [] : await this.#ask(partition, queue, to, numbers, abort);

@@ -21,10 +21,12 @@ import { ResultNote } from '../../../../protocol/queues/methods.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import { statusesOf } from '../../replicated/leases/status.js';
-import { groupToAbort } from '../../replicated/workflows/apply.js';
-import type { ChildRow } from '../../replicated/workflows/journals.js';
+import type { ChildRow } from '../../replicated/workflows/journal_rows.js';
+import type { Part } from '../../replicated/workflows/spawned.js';
+import { groupToAbort, spawnOf } from '../../replicated/workflows/spawns.js';
 import { messageNotFound } from '../results/reports.js';
 import type { ChildChecker } from './child_checker.js';
+import { optionalHash } from './names.js';
 
 /** The most children that one command aborts. */
 const ABORTS_MAX = 250;
@@ -52,7 +54,7 @@ export async function reportChildren(
     const { queue, id, outcome } = child;
     const failed = outcome !== 'acknowledged';
     // The command has the record even if the parent's journal is gone, because a restore may bring that back.
-    if (!failed && child.result_note === ResultNote.NONE) {
+    if (parent === undefined || (!failed && child.result_note === ResultNote.NONE)) {
       children.push({ number, failed });
       continue;
     }
@@ -93,7 +95,7 @@ export async function listChildren(
   reader: RecordReader,
   checker: ChildChecker,
   target: QueueTarget,
-  { id, from, limit, finished, unfinished }: ListChildrenRequest,
+  { id, from, limit, finished, unfinished, spawn }: ListChildrenRequest,
 ): Promise<Init<ListChildrenResponse>> {
   checkInteger('id', id, 1);
   checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
@@ -105,23 +107,43 @@ export async function listChildren(
     if (statusesOf(partition, id, context.now(context.paxosGroupOf(target))).length > 0) return {};
     throw messageNotFound(partition);
   }
-  if (unfinished)
-    return { children: await checker.listUnfinished(partition, workflows.spawned, journal.parent, limit) };
+  const { journals, spawned } = workflows;
+  const { children, spawns } = journals.sections;
+  const spawn_hash = optionalHash(context, target, 'spawn', spawn);
+  const entry = spawn === '' ? undefined : journals.find(journal, spawn_hash);
+  checkArgument(spawn === '' || entry !== undefined, 'spawn must name a spawn of this message', 'spawn');
+  if (entry?.total === 0) return {};
+  // A spawn from below feature level 5 has no row, and its join counts all children.
+  const [only] = entry === undefined ? [] : spawns.list(journal, spawn_hash);
+  if (unfinished) {
+    const parent = spawned.parents.get(journal.parent);
+    const isListed = (part: Part): boolean =>
+      part.parent === parent?.key &&
+      (only === undefined || part.spawn_hash === spawn_hash) &&
+      spawnOf(journals, parent, part) !== null;
+    return { children: await checker.listUnfinished(partition, spawned, journal.parent, isListed, limit) };
+  }
+  const first_key = children.keyOf(journal);
   const page: ChildRow[] = [];
   let [scanned, bytes, next] = [0, 0, 0];
-  for (const row of workflows.journals.childrenOf(journal, from)) {
+  for (const row of children.from(journal, Math.max(from, only?.first_index ?? 0))) {
+    if (only !== undefined && row.key - first_key >= only.end_index) break;
     if (page.length === limit || bytes >= BODY_BYTES_MAX || scanned === SCANNED_MAX) {
-      next = row.index;
+      next = row.key - first_key;
       break;
     }
     scanned += 1;
-    if (finished >= 0 && row.rank > finished) continue;
+    if (only !== undefined && row.spawn_hash !== spawn_hash) continue;
+    if (finished >= 0 && (only === undefined ? row.rank : row.spawn_rank) > finished) continue;
     page.push(row);
     bytes += row.length;
   }
   const records = await reader.read(target.queue_id, page);
   return {
-    children: records.map((each, at) => ({ number: page[at]?.index, child: decode('ChildOutcome', each) })),
+    children: records.map((each, at) => ({
+      number: (page[at]?.key ?? 0) - first_key,
+      child: decode('ChildOutcome', each),
+    })),
     next,
   };
 }

@@ -1,25 +1,63 @@
 /** Reads the names and values of a journal's entries from the log. */
-import { decode, type Init, type JournalDetails, type JournalEntry } from '../../../../protocol/messages.js';
+import { decode, encode, type Init, type JournalDetails, type JournalEntry } from '../../../../protocol/messages.js';
 import { JOURNAL_BYTES_MAX } from '../../../../protocol/queues/limits.js';
-import { StepKind } from '../../../../protocol/queues/workflows.js';
+import { EntryKind, MISSED_SIGNAL, StepKind, valueFields } from '../../../../protocol/queues/workflows.js';
 import type { RecordReader } from '../../record_reader.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
-import { ENTRY_OVERHEAD_BYTES, type Entry, UNREAD_SIGNAL } from '../../replicated/workflows/journals.js';
+import type { RecordLocation } from '../../replicated/leases/message_ref.js';
+import { locationOf } from '../../replicated/leases/row_table.js';
+import { type Entry, inFinishedOrder } from '../../replicated/workflows/journal_rows.js';
+import { ENTRY_OVERHEAD_BYTES, type Journal, type SourcedEntry } from '../../replicated/workflows/journals.js';
 import { isJoined } from '../../replicated/workflows/spawned.js';
+import type { Workflows } from '../../replicated/workflows/state.js';
 
-/** The entries and unread signals of a message in a group. They stay valid when the state changes. */
-export function entriesOf(group: LeaseGroup, id: number): Entry[] {
-  const journals = group.workflows?.journals;
-  const journal = journals?.get(group, id);
-  return (journal && journals?.entriesOf(journal)) ?? [];
+const NO_BYTES = new Uint8Array(0);
+const BLANK = decode('JournalEntry', NO_BYTES);
+const AT_GAP = JSON.stringify({
+  name: 'PhxQueueError',
+  message: MISSED_SIGNAL,
+  code: 'workflow_limit',
+  last_attempt: false,
+});
+
+/** An element of a reply whose records have yet to be read. It stays valid when the state changes. */
+export interface UnreadEntry {
+  /** The size of its records. */
+  readonly length: number;
+  readonly records: readonly RecordLocation[];
+  build(records: readonly Uint8Array[]): JournalEntry;
 }
 
-/** Whether a handler skips the step of an entry. */
-export function isFinished({ is_open, kind }: Entry): boolean {
-  return !is_open && kind !== UNREAD_SIGNAL;
+/** What a worker gets with a message: the start of its run if that is special, the finished entries and the pending ones. */
+export function deliveredEntries(group: LeaseGroup, id: number): UnreadEntry[] {
+  const { workflows } = group;
+  const journal = workflows?.journals.get(group, id);
+  if (workflows === null || journal === undefined) return [];
+  const entries = workflows.journals.entries.entriesOf(journal);
+  const pending = entries.filter((each) => isRetry(each) || (each.is_open && each.kind === StepKind.invoke));
+  const listed = [...workflows.journals.withSources(journal, inFinishedOrder(entries)), ...pending];
+  return [...startOf(workflows, journal), ...listed.map((each) => toUnread(each, 0))];
 }
 
-/** The value of a spawn or a join, which the replicas compute. Other entries have theirs in their record. */
+/** Prepares an entry for a reply. A list of finished entries needs no `rank`, because its order shows that. */
+export function toUnread(entry: SourcedEntry, rank: number): UnreadEntry {
+  const { source } = entry;
+  return {
+    length: entry.length + (source?.length ?? 0),
+    records: source === undefined ? [entry] : [entry, source],
+    build([record = NO_BYTES, source_record]) {
+      const built = decode('JournalEntry', record);
+      built.kind = kindOf(entry);
+      built.rank = rank;
+      if (built.kind !== EntryKind.open_invoke) built.at_ms = entry.time_ms;
+      if (built.kind === EntryKind.retry) built.attempts = entry.total;
+      if (built.kind === EntryKind.invoke) built.outcome = source_record ?? outcomeWithoutRecord(entry);
+      return Object.assign(built, valueFields(built.kind, textOf(entry, built.value, source_record)));
+    },
+  };
+}
+
+/** The value of a spawn or a join, which the replicas compute. Other entries have theirs in a record. */
 export function computedValue(entry: Entry): string | undefined {
   const { kind, total, acknowledged, failed } = entry;
   if (kind === StepKind.spawn) return String(total);
@@ -32,14 +70,25 @@ export function computedValue(entry: Entry): string | undefined {
 export async function readEntries(
   reader: RecordReader,
   queue_id: number,
-  lists: readonly (readonly Entry[])[],
+  lists: readonly (readonly UnreadEntry[])[],
 ): Promise<JournalEntry[][]> {
-  const records = (await reader.read(queue_id, lists.flat())).values();
-  const read = (entry: Entry): JournalEntry => {
-    const { name, value } = decode('JournalEntry', records.next().value ?? new Uint8Array(0));
-    return { name, value: computedValue(entry) ?? value, kind: entry.kind, at_ms: entry.time_ms };
+  const locations = lists.flat().flatMap(({ records }) => records);
+  const records = await reader.read(queue_id, locations);
+  let end = 0;
+  const read = (entry: UnreadEntry): JournalEntry => {
+    end += entry.records.length;
+    return entry.build(records.slice(end - entry.records.length, end));
   };
   return lists.map((entries) => entries.map(read));
+}
+
+/** Reads the names in the records of entries, signals or failed steps. */
+export async function readNames(
+  reader: RecordReader,
+  queue_id: number,
+  locations: readonly RecordLocation[],
+): Promise<string[]> {
+  return (await reader.read(queue_id, locations)).map((record) => decode('JournalEntry', record).name);
 }
 
 /** The journals of one message for its status, with their size. */
@@ -49,34 +98,95 @@ export interface SelectedJournals {
   read(reader: RecordReader, queue_id: number): Promise<(Init<JournalDetails> | undefined)[]>;
 }
 
+/** The parts of a `JournalDetails`, before they are read. */
+interface UnreadDetails {
+  /** The steps, the retries, the start, the signals, the wait and the failed step. */
+  readonly lists: readonly (readonly UnreadEntry[])[];
+  readonly missed_signals: number;
+}
+
 /** Copies the entries that a message has in some groups, until they fill a reply. */
 export function selectJournals(groups: readonly (LeaseGroup | undefined)[], id: number): SelectedJournals {
   let bytes = 0;
   const selected = groups.map((group) => {
-    const journals = group?.workflows?.journals;
-    if (group === undefined || journals?.get(group, id) === undefined) return undefined;
+    const journal = group?.workflows?.journals.get(group, id);
+    if (!group?.workflows || journal === undefined) return undefined;
     if (bytes >= JOURNAL_BYTES_MAX) return { is_omitted: true };
-    const entries = entriesOf(group, id);
-    bytes += entries.reduce((sum, { length }) => sum + length + ENTRY_OVERHEAD_BYTES, 0);
-    return { entries, wait: journals.waitOf(group, id) };
+    const details = selectDetails(group, group.workflows, journal);
+    bytes += details.lists.flat().reduce((sum, { length }) => sum + length + ENTRY_OVERHEAD_BYTES, 0);
+    return details;
   });
   return {
     bytes,
     read: (reader, queue_id) =>
-      Promise.all(
-        selected.map((each) => (each?.entries ? readDetails(reader, queue_id, each.entries, each.wait) : each)),
-      ),
+      Promise.all(selected.map((each) => (each && 'lists' in each ? readDetails(reader, queue_id, each) : each))),
   };
 }
 
-/** `wait` is the entry for which the message is suspended. */
+function selectDetails(group: LeaseGroup, workflows: Workflows, journal: Journal): UnreadDetails {
+  const { journals } = workflows;
+  const entries = journals.entries.entriesOf(journal);
+  const signals = journals.entries.signalsOf(journal).filter(({ reader_hash, is_gap }) => reader_hash === 0 && !is_gap);
+  const named = (record: RecordLocation | undefined): UnreadEntry[] => (record ? [nameOnly(record, {})] : []);
+  const lists = [
+    journals.withSources(journal, inFinishedOrder(entries)).map((each) => toUnread(each, 0)),
+    entries.filter(isRetry).map((each) => toUnread(each, 0)),
+    startOf(workflows, journal),
+    signals.map((signal) => nameOnly(signal, { at_ms: signal.time_ms, is_late: signal.is_late })),
+    named(journals.waitOf(group, journal.key)),
+    named(journals.failedStepOf(group, journal.key)),
+  ];
+  return { lists, missed_signals: journals.sections.signal_counts.get(journal)?.missed ?? 0 };
+}
+
 async function readDetails(
   reader: RecordReader,
   queue_id: number,
-  entries: readonly Entry[],
-  wait: Entry | undefined,
+  { lists, missed_signals }: UnreadDetails,
 ): Promise<Init<JournalDetails>> {
-  const lists = [entries.filter(isFinished), entries.filter(({ kind }) => kind === UNREAD_SIGNAL), wait ? [wait] : []];
-  const [steps, signals, waits] = await readEntries(reader, queue_id, lists);
-  return { steps, signals: signals?.map(({ name, at_ms }) => ({ name, at_ms })), waiting_step: waits?.[0]?.name };
+  const [steps, retries, starts, signals, waits, failed] = await readEntries(reader, queue_id, lists);
+  const [waiting_step, failed_step] = [waits?.[0]?.name, failed?.[0]?.name];
+  return { steps, retries, start: starts?.[0], signals, waiting_step, failed_step, missed_signals };
+}
+
+/** The entry `start`, unless it would say nothing. */
+function startOf({ journals, aborts }: Workflows, journal: Journal): UnreadEntry[] {
+  const [row, abort_requested] = [journals.sections.generation.get(journal), aborts.isPendingIn(journal)];
+  if (row === undefined && !abort_requested) return [];
+  const { generation = 0, since_ms: at_ms = 0, length = 0 } = row ?? {};
+  const build = ([record = NO_BYTES]: readonly Uint8Array[]): JournalEntry => {
+    const carried = valueFields(EntryKind.start, decode('JournalEntry', record).value);
+    return { ...BLANK, kind: EntryKind.start, generation, at_ms, abort_requested, ...carried };
+  };
+  return [{ length, records: row && locationOf(row) ? [row] : [], build }];
+}
+
+function nameOnly(record: RecordLocation, fields: Partial<JournalEntry>): UnreadEntry {
+  return {
+    length: record.length,
+    records: [record],
+    build: ([bytes = NO_BYTES]) => ({ ...BLANK, name: decode('JournalEntry', bytes).name, ...fields }),
+  };
+}
+
+function isRetry({ is_open, kind }: Entry): boolean {
+  return is_open && kind === StepKind.run;
+}
+
+function kindOf(entry: Entry): number {
+  if (entry.is_failure) return EntryKind.failure;
+  if (isRetry(entry)) return EntryKind.retry;
+  return entry.is_open && entry.kind === StepKind.invoke ? EntryKind.open_invoke : entry.kind;
+}
+
+function textOf(entry: Entry, own_value: string, source: Uint8Array | undefined): string {
+  if (entry.is_failure) return own_value || AT_GAP;
+  if (source === undefined || entry.kind === StepKind.invoke) return computedValue(entry) ?? own_value;
+  const { name, value } = decode('JournalEntry', source);
+  return entry.kind === StepKind.signal ? value : `{"name":${JSON.stringify(name)},"value":${value || 'null'}}`;
+}
+
+/** A child that was acknowledged without a result has no record. */
+function outcomeWithoutRecord({ acknowledged }: Entry): Uint8Array {
+  return encode('ChildOutcome', { outcome: acknowledged > 0 ? 'acknowledged' : 'timed_out' });
 }

@@ -6,11 +6,14 @@ import type { BacklogTools } from '../forwarding/backlog.js';
 import { ChildChecker } from './child_checker.js';
 import { checkChildren, listChildren, reportChildren } from './child_methods.js';
 import { JournalReleaser, oldestTime } from './journal_releaser.js';
-import { recordStep, signalMessage } from './step_methods.js';
+import { signalMessage } from './signal_method.js';
+import { continueAsNew, failStep, recordStep } from './step_methods.js';
 
 /** The RPC methods of workflows. */
 export type WorkflowMethod =
   | 'RecordStep'
+  | 'FailStep'
+  | 'ContinueAsNew'
   | 'SignalMessage'
   | 'ListChildren'
   | 'ReportChildren'
@@ -29,7 +32,9 @@ export class WorkflowService {
     this.#releaser = new JournalReleaser(tools, connection);
     this.handlers = {
       RecordStep: (target, request) => recordStep(context, reader, target, request),
-      SignalMessage: async (target, request) => ({ count: await signalMessage(context, target, request) }),
+      FailStep: (target, request) => failStep(context, reader, target, request),
+      ContinueAsNew: (target, request) => continueAsNew(context, target, request),
+      SignalMessage: (target, request) => signalMessage(context, target, request),
       ListChildren: (target, request) => listChildren(context, reader, this.#checker, target, request),
       ReportChildren: async (target, request) => ({ count: await reportChildren(context, target, request) }),
       CheckChildren: async (target, request) => ({ ids: await checkChildren(context, target, request) }),

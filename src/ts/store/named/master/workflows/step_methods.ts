@@ -1,35 +1,53 @@
-/** Handles the requests that write to a journal. */
+/** Handles the requests with which the holder of a lease writes to a journal. */
 import {
+  type ContinueRequest,
   decode,
   encode,
+  type FailStepRequest,
   type Init,
   type QueueMessage,
   type QueueTarget,
-  type SignalRequest,
   type StepCommand,
   type StepRequest,
   type StepResponse,
 } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { formatMessageId } from '../../../../protocol/queues/ids.js';
-import { checkBatch, DELAY_MS_MAX } from '../../../../protocol/queues/limits.js';
-import { checkEntry, STEP_KINDS, StepKind } from '../../../../protocol/queues/workflows.js';
+import {
+  ACK_SENDS_MAX,
+  AWAITED_SIGNALS_MAX,
+  checkBatch,
+  DELAY_MS_MAX,
+  PENDING_STEPS_MAX,
+  SIGNAL_VALUE_BYTES_MAX,
+} from '../../../../protocol/queues/limits.js';
+import {
+  AfterFailure,
+  checkEntry,
+  checkStepName,
+  isWait,
+  needsControl,
+  StepKind,
+} from '../../../../protocol/queues/workflows.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
-import { countOf } from '../../replicated/changes/records.js';
-import { digestOf } from '../../replicated/leases/digests.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
-import { checkNotReplaced } from '../../replicated/leases/replacements.js';
-import { statusesOf } from '../../replicated/leases/status.js';
-import { checkSignal, checkStep, endsWait, type StepResult } from '../../replicated/workflows/apply.js';
-import { admitInPartition, recordingRefusal } from '../change_admission.js';
+import type { Moment, StepResult } from '../../replicated/workflows/journal_writer.js';
+import { checkContinue } from '../../replicated/workflows/restarts.js';
+import { checkFailure, checkStep } from '../../replicated/workflows/steps.js';
+import { checkWait } from '../../replicated/workflows/waits.js';
 import { checkWaitingSend } from '../forwarding/waiting_send_methods.js';
-import { messageNotFound } from '../results/reports.js';
-import { idOfRequest } from '../results/status_methods.js';
-import { computedValue, readEntries } from './journal_reader.js';
+import { computedValue, readEntries, toUnread } from './journal_reader.js';
+import { hashOf, optionalHash } from './names.js';
 
 /** A child carries this many of the keys, and of the queues, of its nearest ancestors. */
 const ANCESTORS_MAX = 64;
+
+/** The time and the feature level that a command would have now. */
+export function momentOf(context: QueueContext, target: QueueTarget): Moment {
+  const paxos_group = context.paxosGroupOf(target);
+  return { wall_ms: context.now(paxos_group).wall_ms, level: context.options.log.featureLevel(paxos_group) };
+}
 
 /** Handles a RecordStep request, with at most one command. */
 export async function recordStep(
@@ -38,61 +56,143 @@ export async function recordStep(
   target: QueueTarget,
   request: StepRequest,
 ): Promise<Init<StepResponse>> {
-  const { id, lease, kind, name, value, timeout_ms, first_index, done, sends } = request;
-  for (const number of [id, lease]) checkInteger('the id and the lease number', number, 1);
-  checkInteger('kind', kind, 0, STEP_KINDS.length - 1);
-  checkInteger('timeout_ms', timeout_ms, kind === StepKind.sleep ? 0 : -1, DELAY_MS_MAX);
-  checkEntry(name, value);
-  checkArgument(value === '' || kind === StepKind.run, 'a wait or a spawn has no value');
-  checkArgument(sends.length === 0 || kind === StepKind.spawn, 'a step with messages must be a spawn');
-  checkBatch(sends.length);
+  const { lease, kind, name, value, sends, pending } = request;
+  const command = commandOf(request);
   const partition = context.partition(target);
-  context.checkFeature(context.paxosGroupOf(target), 'workflows');
-  const record = encode('JournalEntry', { name, value });
-  const name_hash = hashOf(name);
-  const command = { id, lease, kind, name_hash, record, timeout_ms, first_index, done, sends, is_recursive: false };
+  const paxos_group = context.paxosGroupOf(target);
+  context.checkFeature(paxos_group, needsControl(request) ? 'workflow_control' : 'workflows');
+  if (value !== '' && !context.hasFeature(paxos_group, 'workflow_control'))
+    checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
   // The replicas check again. This check keeps refused and repeated steps out of the log.
-  const step = checkStep(partition, partition.group(target.group_id), command);
+  const [group, now] = [partition.group(target.group_id), momentOf(context, target)];
+  const step = isWait(kind) ? checkWait(group, command, now) : checkStep(partition, group, command, now);
   context.unconfirmed.confirm(target, [lease]);
   let result: StepResult;
   if ('result' in step) result = step.result;
   else {
-    if (step.sends.length > 0 || step.earlier === undefined) context.memory.checkRoomForStep(partition);
+    const grows = 'sends' in step ? step.sends.length > 0 || !step.earlier : step.wait && !step.wait.entry;
+    if (grows) context.memory.checkRoomForStep(partition);
     if (sends.length > 0) Object.assign(command, await withParent(context, reader, target, request, step.delivery.ref));
     result = await context.apply(target, 'step', command);
   }
-  if (result === null) return { suspended: true };
-  const { entry, is_new } = result;
-  const known = computedValue(entry) ?? (is_new && kind !== StepKind.signal ? value : undefined);
-  return { value: known ?? (await readEntries(reader, target.queue_id, [[entry]]))[0]?.[0]?.value };
+  if (result === null || pending.length > 0 || kind === StepKind.any_signal)
+    return listing(reader, target, request, result);
+  const [entry] = result.entries;
+  const abort_requested = request.catches_abort && result.is_aborted;
+  if (entry === undefined) return { abort_requested };
+  // The worker learns an invoke's outcome from a suspension.
+  if (kind === StepKind.invoke) return { value: '1', abort_requested };
+  const { rank } = entry;
+  const known = computedValue(entry) ?? (result.is_new && kind !== StepKind.signal ? value : undefined);
+  if (known !== undefined) return { value: known, rank, abort_requested };
+  const [read] = await readEntries(reader, target.queue_id, [[toUnread(entry, rank)]]);
+  return { value: read?.[0]?.value, rank, abort_requested };
 }
 
-/** Handles a SignalMessage request. Resolves to the number of groups that did not have the signal. */
-export async function signalMessage(
+/** Handles a FailStep request, with at most one command. */
+export async function failStep(
+  context: QueueContext,
+  reader: RecordReader,
+  target: QueueTarget,
+  request: FailStepRequest,
+): Promise<Init<StepResponse>> {
+  const { id, lease, kind, name, after, attempt, delay_ms, is_abort, generation, catches_abort } = request;
+  checkWrite(request);
+  checkInteger('kind', kind, 0, StepKind.invoke);
+  checkInteger('after', after, 0, AfterFailure.end);
+  checkInteger('attempt', attempt, Number(after === AfterFailure.retry));
+  checkInteger('delay_ms', delay_ms, 0, DELAY_MS_MAX);
+  // The nack that follows has the error.
+  const value = after === AfterFailure.end ? '' : request.value;
+  checkArgument(after === AfterFailure.end || (name !== '' && value !== ''), 'a failure needs a name and an error');
+  if (name !== '') checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
+  const partition = context.partition(target);
+  context.checkFeature(context.paxosGroupOf(target), 'workflow_control');
+  // biome-ignore format: the fields share lines.
+  const command = {
+    id, lease, kind, after, attempt, delay_ms, is_abort, generation, catches_abort,
+    name_hash: name === '' ? 0 : hashOf(name), record: encode('JournalEntry', { name, value }),
+    before_hash: optionalHash(context, target, 'before', request.before),
+  };
+  const step = checkFailure(partition.group(target.group_id), command, momentOf(context, target));
+  context.unconfirmed.confirm(target, [lease]);
+  if ('result' in step) return listing(reader, target, request, step.result);
+  // An abort must be able to end its workflow however little memory there is.
+  if (step.earlier === undefined && !is_abort) context.memory.checkRoomForStep(partition);
+  return listing(reader, target, request, await context.apply(target, 'fail_step', command));
+}
+
+/** Handles a ContinueAsNew request, with at most one command. */
+export async function continueAsNew(
   context: QueueContext,
   target: QueueTarget,
-  request: SignalRequest,
-): Promise<number> {
-  const { name, value, change: stamp } = request;
-  checkEntry(name, value);
+  request: ContinueRequest,
+): Promise<Init<StepResponse>> {
+  const { id, lease, value, sends, generation, catches_abort } = request;
+  checkWrite(request);
+  checkEntry('carried', value);
+  checkInteger('the number of messages', sends.length, 0, ACK_SENDS_MAX);
   const partition = context.partition(target);
-  const paxos_group = context.paxosGroupOf(target);
-  context.checkFeature(paxos_group, 'workflows');
-  // The record comes first, because a `dedup_id` may name another message by the time a repetition arrives.
-  const step = `signal ${partition.queue.name} ${request.id} ${hashOf(request.dedup_id)} ${name}`;
-  const { earlier, record: change } = admitInPartition(context, partition, { stamp, name: step, is_signal: true });
-  if (earlier !== undefined) return countOf(earlier);
-  return recordingRefusal(context, target, { stamp, is_signal: true, record: change }, () => {
-    const id = idOfRequest(context, target, request);
-    checkInteger('id', id, 1);
-    if (statusesOf(partition, id, context.now(paxos_group)).length === 0) throw messageNotFound(partition);
-    checkNotReplaced(partition, id);
-    if (!partition.has_lanes) throw new QueueError('unavailable', 'the partition is being upgraded');
-    const command = { id, name_hash: hashOf(name), record: encode('JournalEntry', { name, value }), change };
-    if (checkSignal(partition, command).length > 0 && !endsWait(partition, command))
-      context.memory.checkRoomForStep(partition);
-    return context.apply(target, 'signal', command);
-  });
+  context.checkFeature(context.paxosGroupOf(target), 'workflow_control');
+  const { wall_ms } = momentOf(context, target);
+  checkBatch(
+    1,
+    sends.reduce((sum, each) => sum + checkWaitingSend(each, wall_ms), 0),
+  );
+  const command = { id, lease, sends, generation, catches_abort, record: encode('JournalEntry', { value }) };
+  const checked = checkContinue(partition, partition.group(target.group_id), command);
+  context.unconfirmed.confirm(target, [lease]);
+  if ('result' in checked) return { suspended: true };
+  if (sends.length > 0 || checked.journal === undefined) context.memory.checkRoomForStep(partition);
+  await context.apply(target, 'continue_as_new', command);
+  return { suspended: true };
+}
+
+function checkWrite({ id, lease, generation }: Pick<StepRequest, 'id' | 'lease' | 'generation'>): void {
+  for (const number of [id, lease]) checkInteger('the id and the lease number', number, 1);
+  checkInteger('generation', generation, 0);
+}
+
+/** Checks the fields of a request, and converts them. Throws QueueError. */
+function commandOf(request: StepRequest): StepCommand {
+  const { id, lease, kind, name, value, timeout_ms, until_ms, first_index, done, sends, awaited, pending } = request;
+  const has_wait = name !== '' || pending.length === 0;
+  checkWrite(request);
+  checkInteger('kind', kind, 0, StepKind.invoke);
+  checkInteger('until_ms', until_ms, 0, kind === StepKind.sleep ? undefined : 0);
+  checkInteger('timeout_ms', timeout_ms, kind === StepKind.sleep && has_wait && until_ms === 0 ? 0 : -1, DELAY_MS_MAX);
+  if (has_wait) checkEntry(name, value);
+  checkArgument(value === '' || kind === StepKind.run, 'a wait or a spawn has no value');
+  if (kind === StepKind.invoke) checkArgument(sends.length === 1 && first_index === 0, 'an invoke has one message');
+  else checkArgument(sends.length === 0 || kind === StepKind.spawn, 'a step with messages must be a spawn');
+  checkBatch(sends.length);
+  const is_any = kind === StepKind.any_signal;
+  const awaited_max = is_any ? AWAITED_SIGNALS_MAX : Number(kind === StepKind.join);
+  checkInteger('the number of awaited names', awaited.length, Number(is_any), awaited_max);
+  checkInteger('the number of pending steps', pending.length, 0, isWait(kind) ? PENDING_STEPS_MAX : 0);
+  for (const each of awaited) checkStepName(each, is_any ? 'signals' : 'spawn');
+  for (const each of pending) checkStepName(each.name, 'pending');
+  const names = new Set(pending.map((each) => each.name));
+  checkArgument(names.size === pending.length, 'pending must not name a step twice', 'pending');
+  // biome-ignore format: the fields share lines.
+  return {
+    id, lease, kind, timeout_ms, until_ms, first_index, done, sends, is_recursive: false,
+    name_hash: has_wait ? hashOf(name) : 0, record: encode('JournalEntry', { name, value }),
+    generation: request.generation, catches_abort: request.catches_abort, awaited_hashes: awaited.map(hashOf),
+    pending: pending.map((each) => ({ name_hash: hashOf(each.name), attempt: each.attempt })),
+  };
+}
+
+/** The reply that lists entries. */
+async function listing(
+  reader: RecordReader,
+  { queue_id }: QueueTarget,
+  { catches_abort }: Pick<StepRequest, 'catches_abort'>,
+  result: StepResult,
+): Promise<Init<StepResponse>> {
+  if (result === null) return { suspended: true };
+  const [steps] = await readEntries(reader, queue_id, [result.entries.map((each) => toUnread(each, each.rank))]);
+  return { steps, due: result.due, abort_requested: catches_abort && result.is_aborted };
 }
 
 /** Checks the children of a spawn, and names their parent in their records. */
@@ -137,9 +237,4 @@ async function withParent(
 
 function blockedKey(queue_uid: number, group_id: number, { tenant, key }: QueueMessage): number {
   return hashOf(`${queue_uid} ${group_id} ${tenant.length}:${tenant}${key}`);
-}
-
-/** A 53-bit hash. Two names in a journal of the largest size collide with a probability of 1 in 180 million. */
-function hashOf(text: string): number {
-  return Number(Buffer.from(digestOf(text)).readBigUInt64BE() >> 11n);
 }

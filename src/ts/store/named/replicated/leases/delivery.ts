@@ -52,7 +52,9 @@ const SUSPENDED = 0x400;
 const SLOT_FREED = 0x800;
 /** The bit of the field `state` that marks a waiting message whose expiry has cost an attempt, from feature level 5. */
 const EXPIRY_COUNTED = 0x1000;
-const MARKS = POSTPONED | ACK_REFUSED | SUSPENDED | SLOT_FREED | EXPIRY_COUNTED;
+/** The bit of the field `state` that marks a waiting workflow whose `due_ms` is a wall time, from feature level 5. */
+const ON_WALL_CLOCK = 0x2000;
+const MARKS = POSTPONED | ACK_REFUSED | SUSPENDED | SLOT_FREED | EXPIRY_COUNTED | ON_WALL_CLOCK;
 const PAGE_ROWS = 32;
 const PAGE_BYTES = PAGE_ROWS * ROW_BYTES;
 /** A pool of empty pages. Without it, a group whose workers keep up would allocate new pages for every batch. */
@@ -130,6 +132,10 @@ export class DeliveryRows {
   /** Sets the state, and clears the marks of the old one. An extension of a lease is no change of state. */
   setState(row: number, state: DeliveryState): void {
     if (state !== DeliveryState.IN_FLIGHT || this.state(row) !== state) this.setUint(row, RowField.state, state);
+  }
+
+  isOnWallClock(row: number): boolean {
+    return (this.uint(row, RowField.state) & ON_WALL_CLOCK) !== 0;
   }
 
   heapIndex(row: number): number {
@@ -240,7 +246,7 @@ export class Delivery {
     return this.#rows.float(this.row, RefField.position);
   }
 
-  /** By the wall clock: when the message became ready. */
+  /** By the wall clock: when the message became ready, or when its workflow last woke. */
   get ready_ms(): number {
     return this.#rows.float(this.row, RefField.time_ms);
   }
@@ -271,6 +277,15 @@ export class Delivery {
     this.#rows.setUint(this.row, RowField.state, this.state | (value ? SUSPENDED : 0));
   }
 
+  /** Whether the message is suspended until a time on the wall clock. The next change of state clears this. */
+  get is_on_wall_clock(): boolean {
+    return this.#rows.isOnWallClock(this.row);
+  }
+
+  set is_on_wall_clock(value: boolean) {
+    this.#mark(ON_WALL_CLOCK, value);
+  }
+
   /** Whether an ack of the current lease was refused because of its sends. */
   get is_ack_refused(): boolean {
     return (this.#rows.uint(this.row, RowField.state) & ACK_REFUSED) !== 0;
@@ -298,7 +313,7 @@ export class Delivery {
     this.#mark(EXPIRY_COUNTED, value);
   }
 
-  /** By the Paxos group's clock: when the lease or the backoff ends. 0 while the message is waiting. */
+  /** When the lease or the backoff ends, by the Paxos group's clock unless `is_on_wall_clock`. 0 for a waiting message. */
   get due_ms(): number {
     return this.#rows.float(this.row, RowField.due_ms);
   }

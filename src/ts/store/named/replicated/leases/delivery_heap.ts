@@ -6,11 +6,12 @@ import { RefField } from './message_ref.js';
 const SPARE_GAPS = 64;
 
 /**
- * Some unsettled messages, ordered by due time and then by position. Leases of one duration arrive in that order, so
+ * Some unsettled messages, ordered by a time and then by position. Leases of one duration arrive in that order, so
  * they join a plain queue, and cost no sifting. The others go into a binary heap.
  */
 export class DeliveryHeap {
   readonly #rows: DeliveryRows;
+  readonly #time_field: number;
   readonly #heap: Heap<number>;
   /** Rows in ascending order, with 0 for a removed one. The heap index of the row at `at` is `~at`. */
   #queue: number[] = [];
@@ -18,10 +19,11 @@ export class DeliveryHeap {
   #head = 0;
   #queued = 0;
 
-  constructor(rows: DeliveryRows) {
+  constructor(rows: DeliveryRows, time_field: number = RowField.due_ms) {
     this.#rows = rows;
+    this.#time_field = time_field;
     this.#heap = new Heap({
-      isBefore: (one, other) => isBefore(rows, one, other),
+      isBefore: (one, other) => this.#isBefore(one, other),
       moved: (row, index) => rows.setHeapIndex(row, index),
     });
   }
@@ -33,7 +35,7 @@ export class DeliveryHeap {
   get first(): Delivery | undefined {
     const queued = this.#queued === 0 ? undefined : this.#queue[this.#head];
     const other = this.#heap.first;
-    const row = queued === undefined || (other !== undefined && isBefore(this.#rows, other, queued)) ? other : queued;
+    const row = queued === undefined || (other !== undefined && this.#isBefore(other, queued)) ? other : queued;
     return row === undefined ? undefined : new Delivery(this.#rows, row);
   }
 
@@ -44,7 +46,7 @@ export class DeliveryHeap {
   }
 
   add(row: number): void {
-    if (this.#queued > 0 && isBefore(this.#rows, row, this.#queue.at(-1) ?? 0)) this.#heap.add(row);
+    if (this.#queued > 0 && this.#isBefore(row, this.#queue.at(-1) ?? 0)) this.#heap.add(row);
     else this.#enqueue(row);
   }
 
@@ -77,9 +79,10 @@ export class DeliveryHeap {
     this.#head = this.#queued = 0;
     for (const row of old) if (row !== 0) this.#enqueue(row);
   }
-}
 
-function isBefore(rows: DeliveryRows, one: number, other: number): boolean {
-  const later_ms = rows.float(one, RowField.due_ms) - rows.float(other, RowField.due_ms);
-  return later_ms === 0 ? rows.float(one, RefField.position) < rows.float(other, RefField.position) : later_ms < 0;
+  #isBefore(one: number, other: number): boolean {
+    const rows = this.#rows;
+    const later_ms = rows.float(one, this.#time_field) - rows.float(other, this.#time_field);
+    return later_ms === 0 ? rows.float(one, RefField.position) < rows.float(other, RefField.position) : later_ms < 0;
+  }
 }

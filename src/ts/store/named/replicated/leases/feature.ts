@@ -15,6 +15,7 @@ import {
   type SendResponse,
 } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
+import { isWait } from '../../../../protocol/queues/workflows.js';
 import { itemChecksum, viewOf } from '../../../shared/item_checksum.js';
 import type { Feature } from '../../../state/feature.js';
 import type { GroupState } from '../../../state/group_state.js';
@@ -24,7 +25,12 @@ import { type AckOutcomes, ackWithSends } from '../forwarding/ack_with_sends.js'
 import { applyMoveStep } from '../moves/apply.js';
 import { applyScheduleCommand, applyScheduledSend } from '../schedules/apply.js';
 import { applyTimeReset } from '../time/reset.js';
-import { abortChildren, applySignal, applyStep, countChildren, type StepResult } from '../workflows/apply.js';
+import type { StepResult } from '../workflows/journal_writer.js';
+import { applyContinue, restart } from '../workflows/restarts.js';
+import { applySignal } from '../workflows/signals.js';
+import { abortChildren, countChildren } from '../workflows/spawns.js';
+import { applyFailure, applyStep } from '../workflows/steps.js';
+import { applyWait } from '../workflows/waits.js';
 import { appendMessages } from './append.js';
 import { type CommandContext, HALF_SPEED, PARTITION_FORMAT, type StampedCommand, slowestWallMs } from './command.js';
 import { grantLeases, type LeaseGrant } from './grant.js';
@@ -55,6 +61,8 @@ export interface PartitionResults {
   readonly tick: Expired;
   readonly purge_matching: Purged;
   readonly step: StepResult;
+  readonly fail_step: StepResult;
+  readonly continue_as_new: null;
   readonly release_journals: null;
   /** False if the step was refused. */
   readonly share: boolean;
@@ -213,7 +221,12 @@ function applyToPartition(
   if (command.returns !== undefined) return applyReturn(partition, command.returns, now);
   if (command.abort !== undefined) return abort(partition, command.group_id, command.abort, now);
   const { step, signal, children_ended, notices_sent, abort_children, release_journals } = command;
-  if (step !== undefined) return applyStep(partition, partition.laneGroup(command.group_id), step, now);
+  if (step !== undefined)
+    return (isWait(step.kind) ? applyWait : applyStep)(partition, partition.laneGroup(command.group_id), step, now);
+  if (command.fail_step !== undefined)
+    return applyFailure(partition, partition.laneGroup(command.group_id), command.fail_step, now);
+  if (command.continue_as_new !== undefined)
+    return applyContinue(partition, partition.laneGroup(command.group_id), command.continue_as_new, now);
   if (signal !== undefined) return applySignal(partition, signal, now);
   if (children_ended !== undefined) return countChildren(partition, children_ended, now);
   if (notices_sent !== undefined) return partition.control?.workflows?.children.removeNotices(notices_sent) ?? 0;
@@ -224,10 +237,7 @@ function applyToPartition(
     return null;
   }
   if (reschedule?.id === 0) return endWaits(partition, reschedule.waits, now);
-  if (reschedule !== undefined) {
-    const groups = command.group_id === 0 ? partition.groups.values() : [partition.group(command.group_id)];
-    return partition.reschedule(reschedule.id, reschedule.due_ms, groups, now);
-  }
+  if (reschedule !== undefined) return partition.reschedule(reschedule, command.group_id, now);
   const group = partition.group(command.group_id);
   if (lease !== undefined) {
     // At level 3, the group's timers go first, because they share their steps with the due messages.
@@ -265,10 +275,15 @@ function cancel(partition: Partition, id: number, { level }: CommandContext): nu
   return Number(partition.cancel(id));
 }
 
-function abort(partition: Partition, group_id: number, { id, reason }: AbortCommand, now: CommandContext): number {
+function abort(
+  partition: Partition,
+  group_id: number,
+  { id, reason, is_forced }: AbortCommand,
+  now: CommandContext,
+): number {
   const group = group_id === 0 ? undefined : partition.laneGroup(group_id);
   if (!partition.isUnsettled(id)) return 0;
-  return Number(partition.useControl().abort(id, group, reason.length === 0 ? null : now.locate(reason)));
+  return Number(partition.useControl().abort(id, group, reason.length === 0 ? null : now.locate(reason), is_forced));
 }
 
 function relocate(partition: Partition, { records }: CarryCommand, now: CommandContext): null {
@@ -282,7 +297,7 @@ function relocate(partition: Partition, { records }: CarryCommand, now: CommandC
 
 function removeDeadLetters(
   group: LeaseGroup,
-  { redrive, ids, positions, before, is_forwarded }: DeadLetterCommand,
+  { redrive, ids, positions, before, is_forwarded, from_step_hash }: DeadLetterCommand,
   now: CommandContext,
 ): number {
   // The loop adds the dead letters below `before`, so they are left out here.
@@ -300,5 +315,6 @@ function removeDeadLetters(
   if (redrive && group instanceof LaneGroup && hasFeature(now.level, 'complete_returns'))
     for (const ref of selected) group.outcomes.restoreError(ref, group.reasons.get(ref.position));
   for (const ref of selected) group.removeDeadLetter(ref, redrive, now.wall_ms);
+  if (redrive) for (const { id } of selected) restart(group, id, from_step_hash, now);
   return selected.length;
 }

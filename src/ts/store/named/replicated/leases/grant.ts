@@ -95,6 +95,7 @@ export class LeaseReply {
     revokeSuccessors(group, delivery);
     delivery.lease = group.leases.issue();
     delivery.attempts += 1;
+    group.workflows?.leased(group, ref.id);
     delivery.first_received_ms ||= this.#wall_ms;
     group.unsettled.setState(delivery, DeliveryState.IN_FLIGHT, this.deadline_ms);
     if (this.request !== '') group.unsettled.joinBatch(delivery, this.request);

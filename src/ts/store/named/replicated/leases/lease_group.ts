@@ -1,5 +1,6 @@
 import type { GroupEntry, QueueSettings } from '../../../../protocol/messages.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import { AbortState } from '../workflows/aborts.js';
 import type { Workflows } from '../workflows/state.js';
 import type { CommandContext } from './command.js';
 import type { GroupControl } from './control/group_control.js';
@@ -81,6 +82,11 @@ export abstract class LeaseGroup {
     return Math.min(in_flight.first?.due_ms ?? never, backoff.first?.due_ms ?? never);
   }
 
+  /** By the wall clock: when the next wait of a workflow ends, or Infinity if none is running. */
+  get next_wake_ms(): number {
+    return this.unsettled.suspended.first?.due_ms ?? Number.POSITIVE_INFINITY;
+  }
+
   /** When the oldest message that is not settled became ready, or Infinity if there is none. */
   abstract get oldest_ms(): number;
 
@@ -145,6 +151,20 @@ export abstract class LeaseGroup {
   /** Whether the group has purged the message at a position of the table of delayed messages. */
   hasPurgedDelayed(position: number): boolean {
     return this.source.control?.purged_delays.of(this.entry.group_id)?.has(position) === true;
+  }
+
+  /** Whether a message has been aborted. Its handler may have caught the abort, and still run its clean-up. */
+  isAbortRequested(id: number): boolean {
+    if (this.control === null) return false;
+    return this.control.isAborted(id) || (this.workflows?.aborts.stateOf(this, id) ?? 0) !== AbortState.none;
+  }
+
+  /** Whether the holder of a message's lease must be told of an abort. A later holder finds a caught one in the journal. */
+  isAbortPending(id: number): boolean {
+    if (this.control === null) return false;
+    if (this.control.isAborted(id)) return true;
+    const abort = this.workflows?.aborts.of(this, id);
+    return abort?.state === AbortState.pending && (this.unsettled.get(id)?.lease ?? 0) <= abort.last_lease;
   }
 
   /** The retry settings of a message: its own, or else the group's. */

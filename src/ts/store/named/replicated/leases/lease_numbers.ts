@@ -11,6 +11,8 @@ export const ABORTED = 5;
 export const SUSPENDED = 6;
 /** Like `LOST`, for a lease whose expiry has cost an attempt, and whose message has been leased again. From level 5. */
 export const EXPIRED = 7;
+/** The ending of a lease whose workflow has continued as new. From level 5. */
+export const CONTINUED = 8;
 /** The bit of the encoded count that announces the number of skipped lease numbers. */
 const HAS_SKIPPED = 2 ** 31;
 

@@ -166,6 +166,15 @@ export class MessageTable implements Relocatable {
     return this.#firstWith(RefField.position, position);
   }
 
+  /** The highest position below this one, or 0 if there is none. */
+  lastBefore(position: number): number {
+    const number = this.#chunkWith(RefField.position, position);
+    const [earlier, chunk] = [this.#chunks[number - 1], this.#chunks[number]];
+    const index = chunk === undefined ? 0 : indexWith(chunk, RefField.position, position);
+    if (chunk !== undefined && index > 0) return chunk.field(index - 1, RefField.position);
+    return earlier === undefined ? 0 : lastOf(earlier, RefField.position);
+  }
+
   /** The first reference whose time is at least `time_ms`. The times in the table must not decrease. */
   firstSince(time_ms: number): MessageRef | undefined {
     return this.#firstWith(RefField.time_ms, time_ms);
@@ -363,6 +372,20 @@ export class MessageTable implements Relocatable {
     this.#positions?.deleteBefore(position);
     const [chunk] = this.#chunks;
     while (chunk !== undefined && chunk.field(0, RefField.position) < position) this.#count(chunk.remove(0), -1);
+  }
+
+  /** Removes the references from one position to below another. It visits only those of the first and the last chunk. */
+  removeBetween(from: number, before: number): void {
+    for (let ref = this.firstFrom(from); ref !== undefined && ref.position < before; ref = this.firstFrom(from)) {
+      const number = this.#chunkWith(RefField.position, from);
+      const chunk = this.#chunks[number];
+      const is_whole = chunk?.field(0, RefField.position) === ref.position && lastOf(chunk, RefField.position) < before;
+      if (!is_whole || chunk.has_lanes || this.#positions !== null) this.remove(ref.position);
+      else {
+        this.sum.merge(chunk.sum, -1);
+        this.#chunks.splice(number, 1);
+      }
+    }
   }
 
   clear(): void {

@@ -7,6 +7,7 @@ import {
   type PartitionConfig,
   type QueueEntry,
   type QueueSettings,
+  type RescheduleCommand,
   type ShareCommand,
 } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
@@ -16,6 +17,7 @@ import { DurableSources } from '../durable_sources.js';
 import { WaitingSends } from '../forwarding/waiting_sends.js';
 import { Schedules } from '../schedules/state.js';
 import { isUnfinished } from '../workflows/state.js';
+import { rescheduleWait } from '../workflows/waits.js';
 import type { CommandContext } from './command.js';
 import { JobControl } from './control/job_control.js';
 import { DedupWindow } from './dedup_window.js';
@@ -212,7 +214,7 @@ export class Partition implements MessageSource {
   willRun(id: number, group_id = 0): boolean {
     if (this.groups.size === 0) return this.isUnsettled(id);
     const groups = group_id === 0 ? [...this.groups.values()] : [this.group(group_id)];
-    return groups.some((group) => !group.control?.isAborted(id) && isUnfinished(this, group, id));
+    return groups.some((group) => !group.isAbortRequested(id) && isUnfinished(this, group, id));
   }
 
   /** The number of delayed messages that a group has not purged. */
@@ -367,11 +369,16 @@ export class Partition implements MessageSource {
   }
 
   /**
-   * Moves the end of a message's delay, or else of its wait for a retry in some groups, to a time on the wall clock.
+   * Moves the end of a message's delay, or else of its wait in a group, to a time on the wall clock. Group 0 means all.
    * Returns the number of waits that it has changed.
    */
-  reschedule(id: number, due_ms: number, groups: Iterable<LeaseGroup>, now: CommandContext): number {
-    const [delayed] = this.delayed.table.withId(id);
+  reschedule(
+    { id, due_ms, name_hash }: Pick<RescheduleCommand, 'id' | 'due_ms' | 'name_hash'>,
+    group_id: number,
+    now: CommandContext,
+  ): number {
+    const groups = group_id === 0 ? this.groups.values() : [this.group(group_id)];
+    const [delayed] = name_hash === 0 ? this.delayed.table.withId(id) : [];
     if (delayed !== undefined) {
       this.delayed.remove(delayed.position);
       const moved = movedRef(delayed, this.newPosition(), Math.max(due_ms, now.wall_ms));
@@ -382,15 +389,17 @@ export class Partition implements MessageSource {
       }
       return 1;
     }
+    // A call without a group may be meant for one group's retry, and must not skip another group's approval.
+    const spares_events = group_id === 0 && this.groups.size > 1 && hasFeature(now.level, 'guarded_reschedule');
     let count = 0;
     for (const group of groups) {
       const { unsettled } = group;
       const delivery = unsettled.get(id);
       if (delivery?.state !== DeliveryState.BACKOFF) continue;
       const { is_postponed, is_suspended } = delivery;
-      if (is_suspended) group.workflows?.journals.moveDeadline(group, id, Math.max(due_ms, now.wall_ms));
+      if (is_suspended) count += Number(rescheduleWait(group, delivery, due_ms, now, { name_hash, spares_events }));
+      if (is_suspended || name_hash !== 0) continue;
       if (due_ms <= now.wall_ms) unsettled.setState(delivery, DeliveryState.WAITING);
-      else if (is_suspended) unsettled.suspend(delivery, now.clock_ms + due_ms - now.wall_ms);
       else {
         unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + due_ms - now.wall_ms);
         delivery.is_postponed = is_postponed;
@@ -480,8 +489,8 @@ export class Partition implements MessageSource {
     if (has_lanes) partition.schedules = Schedules.decode(reader);
     if (sources >= HAS_CONTROL) partition.useControl().decode(reader);
     if (sources & HAS_LEVEL_5_CONTROL) {
-      const { earlier, purged_delays } = partition.useControl();
-      for (const part of [earlier, purged_delays]) part.decode(reader);
+      const { earlier, purged_delays, returning_steps } = partition.useControl();
+      for (const part of [earlier, purged_delays, returning_steps]) part.decode(reader);
     }
     for (const group of sources & HAS_ENDS ? (shared?.groups ?? []) : []) {
       group.ends = reader.u32() === 0 ? null : new EndLog();

@@ -184,6 +184,11 @@ export class RefChunk {
     return new DataView(this.#refs.buffer, this.#start * REF_BYTES, this.count * REF_BYTES);
   }
 
+  /** Whether a reference may have a lane. */
+  get has_lanes(): boolean {
+    return this.#lanes !== null;
+  }
+
   /** Whether a reference may have a key or a lane. */
   get has_keys_or_lanes(): boolean {
     const [refs, end] = [this.#refs, (this.#start + this.count) * REF_BYTES];

@@ -5,6 +5,7 @@
  */
 import { assert } from '../../../../errors.js';
 import type { ReturnCommand, SendCommand } from '../../../../protocol/messages.js';
+import { restart } from '../workflows/restarts.js';
 import type { CommandContext, Times } from './command.js';
 import { type MessageRef, movedRef } from './message_ref.js';
 import type { Partition } from './partition.js';
@@ -29,6 +30,7 @@ export function applyReturn(partition: Partition, command: ReturnCommand, now: C
   const refused = new Set(command.refused);
   for (let ref = returning.first; ref !== undefined && ref.position < command.sent_before; ref = returning.first) {
     returning.remove(ref.position);
+    partition.control?.returning_steps.remove(ref.position);
     if (refused.has(ref.position)) partition.makeReady(movedRef(ref, partition.newPosition(), now.wall_ms));
   }
   let count = 0;
@@ -36,7 +38,10 @@ export function applyReturn(partition: Partition, command: ReturnCommand, now: C
     const ref = returnableRef(partition, id, now);
     if (ref === undefined) continue;
     partition.cancel(id);
-    returning.append(movedRef(ref, partition.newPosition(), now.wall_ms));
+    const key = partition.newPosition();
+    returning.append(movedRef(ref, key, now.wall_ms));
+    if (command.from_step_hash !== 0)
+      partition.useControl().returning_steps.put({ key, name_hash: command.from_step_hash });
     count += 1;
   }
   now.steps().take(command.take.length);
@@ -60,5 +65,6 @@ export function storeReturned(partition: Partition, send: SendCommand, index: nu
   if (group !== undefined && retry !== undefined) partition.useControl().setRetries(id, retry);
   // A copy that left below level 5 has lost some fields. The original record has them, if it is still in the history.
   group?.enterAgain(original ?? copy, now.wall_ms);
+  if (group !== undefined) restart(group, id, send.returned?.from_step_hashes[index] ?? 0, now);
   return id;
 }

@@ -11,7 +11,7 @@ import type { Retries } from './control/job_control.js';
 import { type Delivery, DeliveryState } from './delivery.js';
 import { mix } from './digests.js';
 import type { LeaseGroup } from './lease_group.js';
-import { ABORTED, EXPIRED, SUSPENDED } from './lease_numbers.js';
+import { ABORTED, EXPIRED } from './lease_numbers.js';
 import { type Details, NO_DETAILS } from './outcomes.js';
 
 /** The longest wait before a retry is this multiple of the shortest. */
@@ -91,19 +91,19 @@ export function settleLeases(
   });
 }
 
-/** Ends a lease as a release does, and keeps the message in backoff until `due_ms` or until something wakes it. */
-export function suspend(group: LeaseGroup, delivery: Delivery, due_ms: number): void {
+/** Ends a workflow's lease as a release does. `setState` suspends the message or makes it ready. */
+export function interrupt(group: LeaseGroup, delivery: Delivery, ending: number, setState: () => void): void {
   const aborted = group.control?.abortedFrom(delivery);
-  group.endLease(delivery, SUSPENDED);
+  group.endLease(delivery, ending);
   withdrawSuccessors(group, delivery);
   revokeSuccessors(group, delivery, SettleAction.RELEASE);
   delivery.attempts -= 1;
   delivery.expiries = 0;
-  group.unsettled.suspend(delivery, due_ms);
+  setState();
   endAborted(group, aborted);
 }
 
-/** Ends the leases and backoffs that are due. A message whose lease has expired is ready again at once. */
+/** Ends the leases, backoffs and waits that are due. A message whose lease has expired is ready again at once. */
 export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
   const { unsettled } = group;
   for (const steps = now.steps(); group.next_due_ms <= now.clock_ms && steps.take(); ) {
@@ -130,6 +130,10 @@ export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
       unsettled.setState(leased, DeliveryState.WAITING);
       if (hasFeature(now.level, 'refunded_expiries')) leased.is_expiry_counted = true;
     }
+  }
+  while (group.next_wake_ms <= now.wall_ms && now.steps().take()) {
+    const waiting = unsettled.suspended.first;
+    if (waiting !== undefined) unsettled.wake(waiting, now.wall_ms);
   }
 }
 

@@ -1,6 +1,6 @@
 /** Derives the status of a message from the replicated state. It changes nothing. */
 import { type MessageOutcome, ResultNote } from '../../../../protocol/queues/methods.js';
-import { WAITS, type WaitKind } from '../../../../protocol/queues/workflows.js';
+import { WAITING_FOR, type WaitKind } from '../../../../protocol/queues/workflows.js';
 import type { Times } from './command.js';
 import { type Delivery, DeliveryState } from './delivery.js';
 import { LaneGroup } from './lanes/lane_group.js';
@@ -8,6 +8,7 @@ import type { LeaseGroup } from './lease_group.js';
 import type { MessageRef, RecordLocation } from './message_ref.js';
 import { BULK_OUTCOMES, type Failure } from './outcomes.js';
 import type { Partition } from './partition.js';
+import { NO_DEADLINE } from './unsettled.js';
 
 /** The references that a partition has for one message id. */
 export interface MessageCopies {
@@ -35,7 +36,7 @@ export interface MessageStatus {
   /** A `ResultNote` about the result. */
   readonly note: number;
   readonly result: RecordLocation | null;
-  /** Set if the message is in flight, and has been aborted. */
+  /** Set if the message has been aborted, and its handler still holds the lease or has yet to finish its clean-up. */
   readonly abort_requested?: boolean;
   /** For a replaced message: the id of the last message of its series. */
   readonly replaced_by?: number;
@@ -120,7 +121,9 @@ function controlDetails(group: LeaseGroup | undefined, { ref, state, outcome }: 
   // The row of any other message is that of an earlier attempt, or from before a replay.
   const has_times = state === 'in_flight' || outcome === 'acknowledged' || outcome === 'dead_lettered' || abort;
   const times = has_times ? group?.control?.times.get(ref.id) : undefined;
+  const caught = outcome === undefined && group?.isAbortRequested(ref.id) && group.workflows?.aborts.of(group, ref.id);
   return {
+    ...(caught && { abort_requested: true, reason: caught.length > 0 ? caught : undefined }),
     ...(abort && { abort_requested: state === 'in_flight', reason: abort.length > 0 ? abort : undefined }),
     ...(times && { started_ms: times.started_ms, finished_ms: times.finished_ms }),
   };
@@ -162,12 +165,13 @@ function unsettledStatus(
   if (delivery === undefined || delivery.state === DeliveryState.WAITING) {
     return { state: 'ready', ref, waiting_for: readyReason(group, ref, delivery, now) };
   }
-  const due_ms = now.wall_ms + delivery.due_ms - now.clock_ms;
+  const due_ms = delivery.is_on_wall_clock ? delivery.due_ms : now.wall_ms + delivery.due_ms - now.clock_ms;
   if (delivery.state === DeliveryState.IN_FLIGHT) return { state: 'in_flight', ref, due_ms };
   const wait = group.workflows?.journals.waitOf(group, id);
   if (wait !== undefined) {
-    const waiting_for = WAITS.get(wait.kind) ?? 'delay';
-    return { state: 'delayed', ref, waiting_for, ...(Number.isFinite(wait.time_ms) && { due_ms }) };
+    const waiting_for = WAITING_FOR.get(wait.kind) ?? 'delay';
+    const has_deadline = delivery.is_on_wall_clock ? due_ms < NO_DEADLINE : Number.isFinite(wait.time_ms);
+    return { state: 'delayed', ref, waiting_for, ...(has_deadline && { due_ms }) };
   }
   return { state: 'delayed', ref, due_ms, waiting_for: delivery.is_postponed ? 'delay' : 'retry' };
 }

@@ -28,6 +28,7 @@ export function tick(partition: Partition, history_bytes_max: number, now: Comma
     if (count > 0) expired.set(group.entry.name, count);
   }
   shared?.catchUp(now.steps());
+  if (hasFeature(now.level, 'wall_clock_waits') && hasUnconvertedWaits(partition)) partition.control?.startSweep();
   partition.control?.sweep(now.steps());
   trimHistory(partition, history_bytes_max, now.wall_ms, now.steps());
   if (groups.size === 0) {
@@ -37,11 +38,18 @@ export function tick(partition: Partition, history_bytes_max: number, now: Comma
   return expired;
 }
 
-/** The time until a partition needs a tick for a lease, a backoff, a delay or a tenant's rate, or Infinity. */
+/** Whether a partition has waits from below feature level 5, and no sweep is under way that would convert them. */
+export function hasUnconvertedWaits({ control, shared }: Partition): boolean {
+  if (!control?.workflows || control.is_behind) return false;
+  return shared?.groups.some(({ unsettled }) => unsettled.suspended_backoff_count > 0) === true;
+}
+
+/** The time until a partition needs a tick for a lease, a backoff, a wait, a delay or a tenant's rate, or Infinity. */
 export function timeToNextTimer({ delayed, groups, shared, control }: Partition, { clock_ms, wall_ms }: Times): number {
   if (shared?.is_behind === true || control?.is_behind === true) return 0;
   let wait_ms = delayed.next_due_ms - wall_ms;
-  for (const group of groups.values()) wait_ms = Math.min(wait_ms, group.next_due_ms - clock_ms);
+  for (const group of groups.values())
+    wait_ms = Math.min(wait_ms, group.next_due_ms - clock_ms, group.next_wake_ms - wall_ms);
   for (const { scheduler } of shared?.groups ?? []) wait_ms = Math.min(wait_ms, scheduler.next_due_ms - clock_ms);
   return wait_ms;
 }

@@ -6,7 +6,10 @@ import { digestText } from './digests.js';
 import { type MessageRef, MessageSum, RefField } from './message_ref.js';
 import type { RecordCopy, Relocatable } from './message_table.js';
 
-/** The name of one of the four heaps of {@link Unsettled}. */
+/** The `due_ms` of a wait without a deadline. Infinity would make the order of two such waits undefined. */
+export const NO_DEADLINE = Number.MAX_SAFE_INTEGER;
+
+/** The name of a heap of {@link Unsettled}. The messages of `suspended` count as in `backoff`. */
 export type Place = 'ready' | 'blocked' | 'in_flight' | 'backoff';
 
 /** Is told about the changes of a group's unsettled messages. */
@@ -20,16 +23,18 @@ export interface UnsettledListener {
 /**
  * The messages that a group has taken from its backlog and has not settled yet. The messages of one key form a list in
  * the order in which they were taken, and only the first of that list can be ready. Each message is in exactly one of
- * the four heaps. Callers read the heaps, but change them only through the methods of this class.
+ * the five heaps. Callers read the heaps, but change them only through the methods of this class.
  */
 export class Unsettled implements Relocatable {
   readonly #rows = new DeliveryRows();
-  /** Waiting messages that no other message blocks. */
-  readonly ready = new DeliveryHeap(this.#rows);
+  /** Waiting messages that no other message blocks, in the order in which they became ready. */
+  readonly ready = new DeliveryHeap(this.#rows, RefField.time_ms);
   /** Messages that wait for an earlier message of their key. */
   readonly blocked = new DeliveryHeap(this.#rows);
   readonly in_flight = new DeliveryHeap(this.#rows);
   readonly backoff = new DeliveryHeap(this.#rows);
+  /** From feature level 5 on: the workflows that wait, by their deadlines on the wall clock. */
+  readonly suspended = new DeliveryHeap(this.#rows);
   readonly sum = new MessageSum();
   listener: UnsettledListener | null = null;
   readonly #row_of_id = new NumberMap();
@@ -38,7 +43,7 @@ export class Unsettled implements Relocatable {
   /** The ends of the list of all rows, which is in the order in which the messages were taken. */
   #earliest = 0;
   #latest = 0;
-  #suspended_count = 0;
+  #suspended_backoffs = 0;
   #freed_slots = 0;
 
   get count(): number {
@@ -47,7 +52,22 @@ export class Unsettled implements Relocatable {
 
   /** The number of messages in backoff, without the workflows that wait. */
   get retry_count(): number {
-    return this.backoff.size - this.#suspended_count;
+    return this.backoff.size - this.#suspended_backoffs;
+  }
+
+  /** The number of workflows that wait in `backoff`, because their waits have begun below feature level 5. */
+  get suspended_backoff_count(): number {
+    return this.#suspended_backoffs;
+  }
+
+  /** The number of workflows that wait. */
+  get suspended_count(): number {
+    return this.suspended.size + this.#suspended_backoffs;
+  }
+
+  /** The number of messages that wait for a retry or in a workflow. */
+  get delayed_count(): number {
+    return this.backoff.size + this.suspended.size;
   }
 
   /** The number of messages that count against the group's `concurrency`. */
@@ -98,8 +118,7 @@ export class Unsettled implements Relocatable {
     const { row, ref } = delivery;
     this.#retakeSlot(delivery);
     const place = this.#placeOf(row);
-    this[place].remove(row);
-    if (delivery.is_suspended) this.#suspended_count -= 1;
+    this.#leaveHeap(delivery, place);
     this.#leaveBatch(row);
     this.#row_of_id.set(ref.id, 0);
     this.sum.add(ref, -1);
@@ -121,17 +140,34 @@ export class Unsettled implements Relocatable {
       this.#leaveBatch(row);
       this.#retakeSlot(delivery);
     }
-    if (delivery.is_suspended) this.#suspended_count -= 1;
+    this.#leaveHeap(delivery, from);
     this.#rows.setState(row, state);
     this.#rows.setFloat(row, RowField.due_ms, due_ms);
-    this.#move(row, from);
+    this.#enterHeap(row, from);
   }
 
-  /** Puts a message into backoff because its workflow waits. */
+  /** Below feature level 5: puts a message into backoff because its workflow waits. */
   suspend(delivery: Delivery, due_ms: number): void {
     this.setState(delivery, DeliveryState.BACKOFF, due_ms);
-    if (!delivery.is_suspended) this.#suspended_count += 1;
+    if (!delivery.is_suspended) this.#suspended_backoffs += 1;
     delivery.is_suspended = true;
+  }
+
+  /** Lets a workflow wait until a time on the wall clock, which may be Infinity. */
+  suspendUntil(delivery: Delivery, wall_ms: number): void {
+    // No backoff has this time, so the call always clears the marks.
+    this.setState(delivery, DeliveryState.BACKOFF, Number.POSITIVE_INFINITY);
+    this.backoff.remove(delivery.row);
+    delivery.is_suspended = true;
+    delivery.is_on_wall_clock = true;
+    this.#rows.setFloat(delivery.row, RowField.due_ms, Math.min(wall_ms, NO_DEADLINE));
+    this.suspended.add(delivery.row);
+  }
+
+  /** Makes a workflow ready that is in flight or in backoff. The age of the backlog counts from this time. */
+  wake(delivery: Delivery, wall_ms: number): void {
+    this.#rows.setFloat(delivery.row, RefField.time_ms, wall_ms);
+    this.setState(delivery, DeliveryState.WAITING);
   }
 
   /** Lets a message in flight keep its lease without a slot. For the listener, it is in backoff until the lease ends. */
@@ -218,7 +254,7 @@ export class Unsettled implements Relocatable {
   /** Fills an empty collection, and does not tell the listener. Throws LOG_CORRUPT. */
   decode(reader: SectionReader): void {
     for (const row of this.#rows.decode(reader)) this.#index(row, this.#rows.ref(row));
-    for (const { is_suspended } of this.backoff.values()) this.#suspended_count += Number(is_suspended);
+    for (const { is_suspended } of this.backoff.values()) this.#suspended_backoffs += Number(is_suspended);
     for (const { is_slot_freed } of this.in_flight.values()) this.#freed_slots += Number(is_slot_freed);
     for (let batches = reader.u32(); batches > 0; batches -= 1) {
       const [request, is_repeated] = [digestText(reader.sized()), reader.u32() !== 0];
@@ -236,7 +272,7 @@ export class Unsettled implements Relocatable {
     if (ref.key_hash !== 0 && rows.uint(row, RowField.next) === 0) this.#last_of_key.set(ref.key_hash, row);
     if (rows.uint(row, RowField.earlier) === 0) this.#earliest = row;
     if (rows.uint(row, RowField.later) === 0) this.#latest = row;
-    this[this.#placeOf(row)].add(row);
+    this[rows.isOnWallClock(row) ? 'suspended' : this.#placeOf(row)].add(row);
   }
 
   /** Undoes `freeSlot` before a message leaves the heap `in_flight`. */
@@ -252,7 +288,9 @@ export class Unsettled implements Relocatable {
     const place = next === 0 ? null : this.#placeOf(next);
     this.#join(previous, next, RowField.previous, RowField.next);
     if (place !== null) {
-      if (place !== this.#placeOf(next)) this.#move(next, place);
+      if (place === this.#placeOf(next)) return;
+      this[place].remove(next);
+      this.#enterHeap(next, place);
       return;
     }
     this.#last_of_key.set(key_hash, previous);
@@ -274,9 +312,17 @@ export class Unsettled implements Relocatable {
     this.#rows.setFloat(from, RowField.successor, 0);
   }
 
-  #move(row: number, from: Place): void {
+  #leaveHeap(delivery: Delivery, place: Place): void {
+    const is_suspended = place === 'backoff' && delivery.is_suspended;
+    if (is_suspended && delivery.is_on_wall_clock) this.suspended.remove(delivery.row);
+    else {
+      this[place].remove(delivery.row);
+      if (is_suspended) this.#suspended_backoffs -= 1;
+    }
+  }
+
+  #enterHeap(row: number, from: Place): void {
     const to = this.#placeOf(row);
-    this[from].remove(row);
     this[to].add(row);
     if (to !== from) this.listener?.moved(new Delivery(this.#rows, row), from, to);
   }

@@ -1,6 +1,6 @@
 /** What a partition knows about the children that its messages have spawned. A child has the number of its send. */
 import { assert } from '../../../../errors.js';
-import { decode, encode, type ForwardingTarget } from '../../../../protocol/messages.js';
+import { type ChildCounts, decode, encode, type ForwardingTarget } from '../../../../protocol/messages.js';
 import { PUB_PARTITIONS_MAX } from '../../../../protocol/queues/limits.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { PositionSet } from '../leases/collections/position_set.js';
@@ -24,7 +24,26 @@ const PARENT = {
 } as const;
 
 /** The children of one command have consecutive numbers and indexes. The key is the last number. */
-const PART = { first_number: 'id', first_index: 'offset', parent: 'key_hash', unfinished: 'attempts' } as const;
+const PART = {
+  first_number: 'id',
+  first_index: 'offset',
+  parent: 'key_hash',
+  unfinished: 'attempts',
+  /** The name of the spawn, or 0 if that has begun below feature level 5. */
+  spawn_hash: 'time_ms',
+} as const;
+
+/** The counts of a message without children. */
+export const NO_CHILDREN: Readonly<ChildCounts> = { total: 0, acknowledged: 0, failed: 0 };
+
+/** The children that one command has stored. */
+export type Part = Row<typeof PART>;
+
+/** A child's part, and its parent. Only the children of a spawn that a redrive has removed can outlast that. */
+export interface ChildOwner {
+  readonly parent: Parent | undefined;
+  readonly part: Part;
+}
 
 /** A message with children. Its key is the number of its first child, which no replay or restore repeats. */
 export type Parent = Row<typeof PARENT>;
@@ -66,14 +85,19 @@ export class Spawned {
   }
 
   /** Adds children whose sends have the numbers from `first_number` on. */
-  add(parent: Parent, first_number: number, sends: readonly ForwardingTarget[], is_recursive: boolean): void {
+  add(
+    parent: Parent,
+    { first_number, first_index, spawn_hash }: Pick<Part, 'first_number' | 'first_index' | 'spawn_hash'>,
+    sends: readonly ForwardingTarget[],
+    is_recursive: boolean,
+  ): void {
     for (const [at, to] of sends.entries()) {
       const target = this.#target(to);
       target.unfinished.add(first_number + at);
       if (is_recursive) target.last_recursive = first_number + at;
     }
     const key = first_number + sends.length - 1;
-    this.parts.put({ key, first_number, first_index: parent.total, parent: parent.key, unfinished: sends.length });
+    this.parts.put({ key, first_number, first_index, parent: parent.key, unfinished: sends.length, spawn_hash });
     parent.total += sends.length;
     this.save(parent);
   }
@@ -91,15 +115,14 @@ export class Spawned {
   }
 
   /** The parent of an unfinished child, and the part of a spawn that has the child. */
-  ownerOf(number: number): { parent: Parent; part: Row<typeof PART> } {
+  ownerOf(number: number): ChildOwner {
     const part = this.parts.firstFrom(number);
-    const parent = part && this.parents.get(part.parent);
-    assert(part !== undefined && parent !== undefined, 'an unfinished child has a parent');
-    return { parent, part };
+    assert(part !== undefined, 'an unfinished child has a part');
+    return { parent: this.parents.get(part.parent), part };
   }
 
-  /** Clears the bit of a child. Returns its parent, which the caller saves, or undefined if it had ended before. */
-  finish(to: PartitionName, number: number): { parent: Parent; index: number } | undefined {
+  /** Clears the bit of a child. Returns its owner, whose parent the caller saves, or undefined if it had ended before. */
+  finish(to: PartitionName, number: number): ChildOwner | undefined {
     const unfinished = this.targets.get(numberOfPartition(to))?.unfinished;
     if (unfinished?.delete(number) !== true) return undefined;
     if (unfinished.count === 0) this.targets.delete(numberOfPartition(to));
@@ -107,7 +130,7 @@ export class Spawned {
     part.unfinished -= 1;
     if (part.unfinished === 0) this.parts.remove(part.key);
     else this.parts.put(part);
-    return { parent, index: part.first_index + number - part.first_number };
+    return { parent, part };
   }
 
   /** Stores a parent, or removes it if nothing needs it any more. */
@@ -153,6 +176,6 @@ export class Spawned {
 }
 
 /** Whether all children of a parent have ended. */
-export function isJoined({ total, acknowledged, failed }: Pick<Parent, 'total' | 'acknowledged' | 'failed'>): boolean {
+export function isJoined({ total, acknowledged, failed }: ChildCounts): boolean {
   return acknowledged + failed === total;
 }

@@ -7,13 +7,17 @@ import { hasFeature } from '../../../../common/feature_levels.js';
 import { ResultNote } from '../../../../protocol/queues/methods.js';
 import type { ChildEnding } from '../../../../protocol/queues/workflows.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import { DeliveryState } from '../leases/delivery.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import { type MessageTable, TableId } from '../leases/message_table.js';
 import { type Details, NO_DETAILS } from '../leases/outcomes.js';
 import type { NamedTable, Partition } from '../leases/partition.js';
+import { NO_RECORD } from '../leases/row_table.js';
+import { CaughtAborts } from './aborts.js';
 import { Children } from './children.js';
 import { type Journal, Journals, Phase } from './journals.js';
 import { KeptHistory } from './kept_history.js';
+import { finishRestart } from './restarts.js';
 import { type Parent, Spawned } from './spawned.js';
 
 /** A full partition that takes children stops while about this many have yet to start. */
@@ -22,6 +26,7 @@ const NEW_CHILDREN_MAX = 1_000;
 /** The workflows of one partition. */
 export class Workflows {
   readonly journals = new Journals();
+  readonly aborts = new CaughtAborts(this.journals);
   readonly spawned = new Spawned();
   readonly children = new Children();
   readonly history = new KeptHistory((id, position, ended_ms) => this.#isLastEnd(id, position, ended_ms));
@@ -47,6 +52,34 @@ export class Workflows {
   get needs_children(): boolean {
     const taken = [...this.#partition.groups.values()].reduce((sum, { unsettled }) => sum + unsettled.count, 0);
     return this.children.unfinished.count < taken + NEW_CHILDREN_MAX;
+  }
+
+  /** The wall time of the command that is being applied. */
+  get wall_ms(): number {
+    return this.#partition.wall_ms;
+  }
+
+  /** Makes a suspended message ready. */
+  wake({ unsettled }: LeaseGroup, id: number): void {
+    const delivery = unsettled.get(id);
+    if (!delivery?.is_suspended) return;
+    if (hasFeature(this.#partition.level, 'wall_clock_waits')) unsettled.wake(delivery, this.wall_ms);
+    else unsettled.setState(delivery, DeliveryState.WAITING);
+  }
+
+  /** Notes that a message gets a new lease. */
+  leased(group: LeaseGroup, id: number): void {
+    const journal = this.journals.get(group, id);
+    if (journal === undefined) return;
+    const { failed_step, restart } = this.journals.sections;
+    if (failed_step.get(journal)?.length) this.forgetFailedStep(journal);
+    if (restart.get(journal) !== undefined) finishRestart(group, id);
+  }
+
+  /** The row stays without its record, because a journal needs a row to reserve its number. */
+  forgetFailedStep(journal: Journal): void {
+    const { failed_step } = this.journals.sections;
+    failed_step.put({ key: failed_step.keyOf(journal), ...NO_RECORD });
   }
 
   /** The counts of a message's children, if it has any. */
@@ -100,6 +133,7 @@ export class Workflows {
     }
     for (const [group_id, table] of this.journals.by_group) {
       const [journal, group] = [table.get(id), partition.groups.get(group_id)];
+      if (journal !== undefined && group !== undefined) this.#followWallClock(group, id);
       if (journal === undefined || (group !== undefined && isUnfinished(partition, group, id))) continue;
       if (group !== undefined && journal.phase < Phase.ended) this.ended(group, id, 'purged');
       const may_return = journal.phase === Phase.forwarded && journal.since_ms > this.released_ms;
@@ -153,6 +187,14 @@ export class Workflows {
       const bytes = journal.bytes + (this.spawned.parents.get(journal.parent)?.detail_bytes ?? 0);
       this.journals.save(group, journal, is_held || group.dead.firstWithId(id) ? 0 : bytes);
     }
+  }
+
+  /** Converts a wait that has begun below feature level 5. */
+  #followWallClock(group: LeaseGroup, id: number): void {
+    if (group.unsettled.suspended_backoff_count === 0 || !hasFeature(this.#partition.level, 'wall_clock_waits')) return;
+    const [delivery, wait] = [group.unsettled.get(id), this.journals.waitOf(group, id)];
+    if (wait !== undefined && delivery?.is_on_wall_clock === false)
+      group.unsettled.suspendUntil(delivery, wait.time_ms);
   }
 
   #endJournal(group: LeaseGroup, journal: Journal, ending: ChildEnding): void {

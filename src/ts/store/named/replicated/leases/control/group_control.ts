@@ -1,5 +1,6 @@
 import { SettleAction } from '../../../../../protocol/queues/methods.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
+import { AbortState } from '../../workflows/aborts.js';
 import { PositionSet } from '../collections/position_set.js';
 import { type Delivery, DeliveryState } from '../delivery.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
@@ -7,10 +8,10 @@ import { ABORTED } from '../lease_numbers.js';
 import type { MessageRef, RecordLocation } from '../message_ref.js';
 import type { Details } from '../outcomes.js';
 import type { Partition } from '../partition.js';
-import { LOCATION, NO_RECORD, RowTable } from '../row_table.js';
+import { LOCATION, locationOf, NO_RECORD, RowTable } from '../row_table.js';
 
-/** The key is the message's id, and the record is the reason. */
-const ABORT = { attempts: 'attempts', ...LOCATION } as const;
+/** The key is the message's id, and the record is the reason. No handler can catch an abort that `is_forced`. */
+const ABORT = { attempts: 'attempts', is_forced: 'key_hash', ...LOCATION } as const;
 /** The start and the end of a message's last attempt, or 0. The key is the message's id. */
 const TIMES = { started_ms: 'key_hash', finished_ms: 'time_ms' } as const;
 
@@ -66,16 +67,38 @@ export class GroupControl {
     return this.aborts.count > 0 && this.aborts.has(id);
   }
 
-  /** Aborts a message that the group has not finished. One that is in flight keeps its lease. */
-  abort(id: number, reason: RecordLocation | null): void {
-    const delivery = this.#group.unsettled.get(id);
-    this.aborts.put({ key: id, attempts: delivery?.attempts ?? 0, ...(reason ?? NO_RECORD) });
-    this.abort_count += 1;
+  /**
+   * Aborts a message that the group has not finished. One that is in flight keeps its lease. Unless the abort is forced,
+   * a workflow that catches aborts is only woken. Returns false if this has changed nothing for the message.
+   */
+  abort(id: number, reason: RecordLocation | null, is_forced = false): boolean {
+    const group = this.#group;
+    const [delivery, earlier] = [group.unsettled.get(id), this.aborts.get(id)];
+    if (earlier !== undefined) {
+      if (is_forced) this.aborts.put({ ...earlier, is_forced: 1 });
+      return false;
+    }
+    const { workflows } = group;
+    const caught = workflows?.aborts.of(group, id);
+    const is_first = caught === undefined || caught.state === AbortState.none;
+    this.abort_count += Number(is_first);
+    if (caught !== undefined && !is_forced && !this.#awaitsReplay(id)) {
+      if (!is_first) return false;
+      workflows?.aborts.request(group, id, reason);
+      for (const ref of this.#partition.copiesOf(id)) this.#skip(ref);
+      if (delivery?.state === DeliveryState.BACKOFF) group.unsettled.wake(delivery, this.#partition.wall_ms);
+      return true;
+    }
+    const { instance, offset, length, checksum } = reason ?? locationOf(caught ?? NO_RECORD) ?? NO_RECORD;
+    const attempts = delivery?.attempts ?? 0;
+    workflows?.aborts.forget(group, id);
+    this.aborts.put({ key: id, attempts, is_forced: Number(is_forced), instance, offset, length, checksum });
     if (delivery?.state !== DeliveryState.IN_FLIGHT) {
       // The end of the last attempt is unknown, so its start would make the wait look like a part of it.
       this.times.remove(id);
       this.endIfAborted(id);
     } else for (const ref of this.#partition.messages.withId(id)) this.#skip(ref);
+    return true;
   }
 
   /** The ids of the aborted ones among a message and the later messages of its key that are in flight with it. */
@@ -122,12 +145,12 @@ export class GroupControl {
     group.recordEnd(ref);
   }
 
-  /** Forgets the abort of a message that has been acknowledged or redriven. */
+  /** Forgets the abort of a message that has been acknowledged or redriven, or whose handler has gone on after it. */
   dropAbort(id: number): void {
-    if (!this.isAborted(id)) return;
+    if (!this.isAborted(id) && !this.#group.workflows?.aborts.forget(this.#group, id)) return;
     const { messages, groups, control } = this.#partition;
     this.aborts.remove(id);
-    const was_last = ![...groups.values()].some((group) => group.control?.isAborted(id));
+    const was_last = ![...groups.values()].some((group) => group.isAbortRequested(id));
     for (const { position } of messages.withId(id)) {
       this.aborted.delete(position);
       if (was_last) control?.aborted.delete(position);
@@ -157,6 +180,11 @@ export class GroupControl {
   decode(reader: SectionReader): void {
     this.abort_count = reader.u64();
     for (const part of [this.aborts, this.aborted, this.gaps, this.replayed, this.times]) part.decode(reader);
+  }
+
+  /** A replay that has yet to clear a journal would clear its abort too. */
+  #awaitsReplay(id: number): boolean {
+    return this.replayed.count > 0 && this.#partition.copiesOf(id).some(({ position }) => this.replayed.has(position));
   }
 
   #isUnpurged(delayed: MessageRef | undefined): boolean {

@@ -26,6 +26,9 @@ const FOLLOWED_MAX = 1_000;
 /** A message's `RetrySettings`. The key is its id. */
 const RETRIES = { max_attempts: 'attempts', backoff_min_ms: 'time_ms', backoff_max_ms: 'key_hash' } as const;
 
+/** The step from which a message of `Partition.returning` is redriven. The key is its position there. */
+const RETURNING_STEP = { name_hash: 'key_hash' } as const;
+
 /** The settings that decide what follows a failed attempt. */
 export type Retries = Pick<QueueSettings, 'max_attempts' | 'backoff_min_ms' | 'backoff_max_ms'>;
 
@@ -36,6 +39,7 @@ export class JobControl {
   readonly unique = new UniqueIds();
   readonly earlier = new EarlierIds();
   readonly purged_delays: PurgedDelays;
+  readonly returning_steps = new RowTable(RETURNING_STEP);
   /** The positions of the replaced messages, which no replay and no new group delivers. */
   readonly replaced = new PositionSet();
   /** The positions of the messages that were aborted for all groups, which no new group delivers. */
@@ -56,12 +60,13 @@ export class JobControl {
   get state_bytes(): number {
     let bytes = this.unique.state_bytes + this.replaced.bytes + this.aborted.bytes + this.#retries.state_bytes;
     for (const { control } of this.#groups) bytes += control?.state_bytes ?? 0;
+    bytes += this.returning_steps.state_bytes;
     return bytes + (this.workflows?.state_bytes ?? 0) + this.earlier.state_bytes + this.purged_delays.state_bytes;
   }
 
   /** The parts that exist only from level 5 on, or none if they are all empty. A snapshot has them apart from the rest. */
-  get level_5_parts(): readonly (EarlierIds | PurgedDelays)[] {
-    const parts = [this.earlier, this.purged_delays];
+  get level_5_parts(): readonly (EarlierIds | PurgedDelays | RowTable<typeof RETURNING_STEP>)[] {
+    const parts = [this.earlier, this.purged_delays, this.returning_steps];
     return parts.some(({ state_bytes }) => state_bytes > 0) ? parts : [];
   }
 
@@ -141,15 +146,15 @@ export class JobControl {
   }
 
   /** Aborts an unsettled message in one group, or else in all. Returns false if it was aborted there already. */
-  abort(id: number, group: LaneGroup | undefined, reason: RecordLocation | null): boolean {
+  abort(id: number, group: LaneGroup | undefined, reason: RecordLocation | null, is_forced = false): boolean {
     const { delayed, messages, wall_ms } = this.#partition;
     const [not_due, copies] = [delayed.table.firstWithId(id), messages.withId(id)];
     const isAborted = ({ control }: LaneGroup): boolean => control?.isAborted(id) === true;
     const holds = (each: LaneGroup): boolean => copies.some(({ position }) => each.holds(position));
     const isOpen = (each: LaneGroup): boolean => (not_due ? !each.hasPurgedDelayed(not_due.position) : holds(each));
-    const open = (group ? [group] : this.#groups).filter((each) => !isAborted(each) && isOpen(each));
-    const is_new = open.length > 0 || this.#groups.length === 0;
-    for (const each of open) this.of(each).abort(id, reason);
+    let is_new = this.#groups.length === 0;
+    for (const each of (group ? [group] : this.#groups).filter(isOpen))
+      if (this.of(each).abort(id, reason, is_forced)) is_new = true;
     if (group !== undefined && !(not_due && this.#groups.every(isAborted))) return is_new;
     if (not_due !== undefined) {
       // A delayed message has no status once it is gone, so it joins the history.

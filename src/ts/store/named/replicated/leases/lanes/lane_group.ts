@@ -2,6 +2,7 @@ import { hasFeature } from '../../../../../common/feature_levels.js';
 import { assert } from '../../../../../errors.js';
 import type { GroupEntry, QueueSettings } from '../../../../../protocol/messages.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
+import { AbortState } from '../../workflows/aborts.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { CommandContext } from '../command.js';
 import type { GroupControl } from '../control/group_control.js';
@@ -428,7 +429,9 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   protected redrive(ref: MessageRef): void {
     this.#clearBulkOfOriginal(ref);
-    if (this.unsettled.get(ref.id) === undefined) this.control?.dropAbort(ref.id);
+    // The journal has the error of a caught abort, so the handler will run its clean-up again.
+    const is_caught = this.workflows?.aborts.stateOf(this, ref.id) === AbortState.caught;
+    if (this.unsettled.get(ref.id) === undefined && !is_caught) this.control?.dropAbort(ref.id);
     this.outcomes.summarize(ref, 'open', NO_DETAILS);
     this.workflows?.redriven(this, ref.id);
     this.#shared.redriven.add(ref.position);
@@ -590,7 +593,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     }
     // Recording this many ended leases would evict every older record, so forget them all at once.
     // Messages in backoff have no lease, and do not count.
-    if (unsettled.count - unsettled.backoff.size > ENDED_LEASES_MAX) leases.forgetAll();
+    if (unsettled.count - unsettled.delayed_count > ENDED_LEASES_MAX) leases.forgetAll();
     else for (const delivery of unsettled.leased()) this.endLease(delivery);
   }
 
@@ -615,7 +618,8 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     const is_redriven = this.isRedriven(ref.position);
     this.#shared.release(ref);
     if (outcome === 'superseded') return;
-    this.recordEnd(ref);
+    // A workflow's own reference has the time at which it last woke, but the history goes by that of the table.
+    this.recordEnd(this.workflows === null ? ref : this.#shared.at(ref.position));
     if (outcome === 'acknowledged') this.control?.dropAbort(ref.id);
     if (outcome === 'acknowledged' || outcome === 'dead_lettered') {
       this.#timedControl()?.finished(ref.id);

@@ -1,0 +1,349 @@
+/** The routes with which the holder of a lease writes to its message's journal. */
+import { cutText } from '../../common/error_text.js';
+import { mapInTurns } from '../../common/turn_budget.js';
+import type { StepResponse } from '../../protocol/messages.js';
+import {
+  AWAITED_SIGNALS_MAX,
+  BATCH_MESSAGES_MAX,
+  CHILDREN_MAX,
+  ERROR_BYTES_MAX,
+  KEY_BYTES_MAX,
+  PENDING_STEPS_MAX,
+  STEP_VALUE_BYTES_MAX,
+} from '../../protocol/queues/limits.js';
+import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
+import { checkEntry } from '../../protocol/queues/workflows.js';
+import { Count, duration, instant, Name, parseInstant, QueueParams, shortText } from './fields.js';
+import { requireGroup, requireReceipts } from './group_rights.js';
+import { requireRight } from './operation.js';
+import { invalidField } from './problem.js';
+import { type Call, type Route, route } from './route.js';
+import { Type } from './schema.js';
+import { AckSends, NewMessage, SEND_JSON_BYTES_MAX, toMessage } from './send_routes.js';
+import { SMALL_BYTES_MAX, sendsOf } from './settle.js';
+import { Step, stepJson, stepsJson } from './step_json.js';
+
+/** JSON may write each byte of a value as six characters. */
+const VALUE_BODY_BYTES_MAX = 8 * STEP_VALUE_BYTES_MAX;
+const ON_LEASE = {
+  method: 'POST',
+  access: { right: 'receive', on_queue: true, by_group: true },
+  params: QueueParams,
+} as const;
+const WRITE = {
+  receipt: Type.String(),
+  ...Type.AllOptional({
+    generation: Type.Integer({
+      ...Count,
+      maximum: Number.MAX_SAFE_INTEGER,
+      description: "That of the delivery's `start`. A workflow that has continued as new needs it.",
+    }),
+    on_abort: Type.Enum(['signal', 'throw'], {
+      description: 'After `throw`, an abort wakes the message instead of ending it, so that it can clean up.',
+    }),
+  }),
+};
+const StepName = shortText('Identifies the step within its message and group.');
+const ABORT = {
+  abort_requested: Type.Optional(
+    Type.Boolean({ description: 'With `on_abort`: set if the next call that is not recorded must fail.' }),
+  ),
+};
+const PROGRESS = { index: Step.properties.index, ...ABORT };
+
+/** The schema of an optional field that holds a value. */
+export const jsonText = (description: string) =>
+  Type.Optional(Type.String({ contentMediaType: 'application/json', description: `${description} It is JSON text.` }));
+
+const checkSupport = route({
+  ...ON_LEASE,
+  method: 'GET',
+  url: '/v1/queues/:queue/workflow-support',
+  name: 'checkWorkflowSupport',
+  summary: "Check that a queue's stores have the calls of workflows that need feature level 5",
+  replies: { 200: Type.Object({}) },
+  async handle({ client, params }) {
+    await client.workflows.checkSupport(params.queue);
+    return {};
+  },
+});
+
+const recordStep = route({
+  url: '/v1/queues/:queue/steps',
+  name: 'recordStep',
+  summary: "Record the value of a step in a leased message's journal",
+  ...ON_LEASE,
+  body_bytes_max: VALUE_BODY_BYTES_MAX,
+  body: Type.Object({ ...WRITE, name: StepName, value: jsonText('The value of up to 1 MiB, if the step has one.') }),
+  replies: { 200: Type.Object({ value: jsonText('The first value that was recorded under this name.'), ...PROGRESS }) },
+  async handle(call) {
+    checkValue(call.body.name, call.body.value);
+    await requireLease(call);
+    const response = await call.client.workflows.record(call.params.queue, call.body);
+    return { value: response.value || undefined, ...progressJson(response) };
+  },
+});
+
+const ErrorText = Type.String({ maxLength: KEY_BYTES_MAX });
+
+const failStep = route({
+  url: '/v1/queues/:queue/step-failures',
+  name: 'failStep',
+  summary: 'Record that a step of a leased message has failed',
+  ...ON_LEASE,
+  body: Type.Object({
+    ...WRITE,
+    // biome-ignore lint/suspicious/noThenProperty: its value is no function
+    then: Type.Enum(['continue', 'retry', 'end'], {
+      description:
+        '`continue` records a final failure, after which the handler goes on. `retry` counts a failed attempt of the ' +
+        'step, and starts its backoff. `end` only names the step for the status, and is followed by a nack.',
+    }),
+    ...Type.AllOptional({
+      name: StepName,
+      error: Type.Object(
+        {
+          name: ErrorText,
+          message: Type.String({ description: 'It is cut to 8 KiB.' }),
+          ...Type.AllOptional({ code: Type.Union([ErrorText, Type.Number()]), type: ErrorText }),
+        },
+        {
+          description: 'Required with `name`, except for `end`. Later runs get these fields as the value of the entry.',
+        },
+      ),
+      last_attempt: Type.Boolean({ description: "Whether this is the message's last attempt." }),
+      kind: Type.Enum(['run', 'sleep', 'signal', 'spawn', 'join', 'any_signal', 'invoke'], {
+        default: 'run',
+        description: 'The kind of the call that has failed.',
+      }),
+      before: shortText('The finished entry before which the handler has seen this failure.'),
+      aborted: Type.Boolean({ description: 'The error is that of an abort. After `end`, a nack gives that outcome.' }),
+      attempt: Type.Integer({
+        minimum: 1,
+        maximum: 2 ** 32 - 1,
+        description: 'For `retry`: the attempt that has failed.',
+      }),
+      delay_ms: duration('For `retry`: the backoff.'),
+    }),
+  }),
+  replies: { 200: Type.Object({ step: Type.Optional(Step), ...ABORT }) },
+  async handle(call) {
+    const { then: after, error, last_attempt = false, ...fields } = call.body;
+    if (after !== 'end' && (fields.name === undefined || error === undefined))
+      throw invalidField(error ? 'name' : 'error', `is required with then "${after}"`);
+    if (after === 'retry' && fields.attempt === undefined)
+      throw invalidField('attempt', 'is required with then "retry"');
+    await requireLease(call);
+    const value = error && JSON.stringify({ ...error, message: cutText(error.message, ERROR_BYTES_MAX), last_attempt });
+    const { steps, abort_requested } = await call.client.workflows.fail(call.params.queue, { after, value, ...fields });
+    return { step: steps[0] && stepJson(steps[0]), abort_requested: abort_requested || undefined };
+  },
+});
+
+const suspend = route({
+  url: '/v1/queues/:queue/suspend',
+  name: 'suspend',
+  summary: 'End a lease until a time, a signal or the end of children, unless that wait is over',
+  ...ON_LEASE,
+  body_bytes_max: VALUE_BODY_BYTES_MAX,
+  body: Type.Object(
+    {
+      ...WRITE,
+      ...Type.AllOptional({
+        name: StepName,
+        for: Type.Enum(['time', 'signal', 'children', 'any_signal'], {
+          description: 'A `signal` must have the name of the step, and `any_signal` one of `signals`.',
+        }),
+        timeout_ms: duration('The longest wait, from the first request. A wait for `time` needs it, or `until`.'),
+        until: instant('For `time`: the end of the wait.'),
+        signals: Type.Array(shortText('The name of a signal.'), { minItems: 1, maxItems: AWAITED_SIGNALS_MAX }),
+        spawn: shortText('For `children`: waits only for those of this spawn.'),
+        pending: Type.Array(
+          Type.Object(
+            {
+              name: StepName,
+              attempt: Type.Optional(
+                Type.Integer({ minimum: 1, maximum: 2 ** 32 - 1, description: 'For a backoff: the failed attempts.' }),
+              ),
+            },
+            { title: 'PendingStep' },
+          ),
+          { maxItems: PENDING_STEPS_MAX, description: 'The backoffs and invokes that the handler awaits as well.' },
+        ),
+      }),
+    },
+    { description: 'It needs `name` and `for`, or `pending`.' },
+  ),
+  replies: {
+    200: Type.Object({
+      suspended: Type.Boolean({ description: 'If true, repeat the request when the message is delivered again.' }),
+      value: jsonText(
+        'The value of the signal, or the `total`, `acknowledged`, `failed` and `timed_out` of the children.',
+      ),
+      ...PROGRESS,
+      ...Type.AllOptional({
+        steps: Type.Array(Step, { description: 'With `pending` or `any_signal`, instead of `value`: what has ended.' }),
+        due: Type.Array(Type.String(), { description: 'The pending steps whose backoffs are over.' }),
+      }),
+    }),
+  },
+  async handle(call) {
+    const { until, ...wait } = call.body;
+    checkWait(call.body);
+    await requireLease(call);
+    // The store takes 0 for no time.
+    const until_ms = until === undefined ? undefined : Math.max(1, parseInstant(until, 'until'));
+    const response = await call.client.workflows.suspend(call.params.queue, { until_ms, ...wait });
+    const { suspended, value, steps, due } = response;
+    return {
+      suspended,
+      value: value || undefined,
+      steps: steps.length > 0 ? stepsJson(steps) : undefined,
+      due: due.length > 0 ? due.flatMap((at) => wait.pending?.[at]?.name ?? []) : undefined,
+      ...progressJson(response),
+    };
+  },
+});
+
+const {
+  handle_id: _pub,
+  dedup_id: _id,
+  dedup_mode: _mode,
+  max_delay_ms: _delay,
+  ...CHILD_FIELDS
+} = NewMessage.properties;
+
+const spawn = route({
+  url: '/v1/queues/:queue/spawn',
+  name: 'spawn',
+  summary: 'Store children of a leased message, each exactly once',
+  ...ON_LEASE,
+  body_bytes_max: SEND_JSON_BYTES_MAX,
+  body: Type.Object({
+    ...WRITE,
+    name: StepName,
+    queue: Name,
+    messages: Type.Array(Type.Object(CHILD_FIELDS, { title: 'NewChild' }), { maxItems: BATCH_MESSAGES_MAX }),
+    ...Type.AllOptional({
+      group: Type.String({ ...Name, description: 'The group whose outcome counts. The default is "default".' }),
+      first_index: Type.Integer({
+        minimum: 0,
+        maximum: CHILDREN_MAX,
+        default: 0,
+        description: 'The number of messages in the earlier parts of this spawn.',
+      }),
+      done: Type.Boolean({ default: true, description: 'Whether this is the last part.' }),
+      invoke: Type.Boolean({
+        description:
+          'Stores one child, whose outcome becomes the value of the entry once a suspension names it as `pending`. ' +
+          "It needs the right `read` on the child's group.",
+      }),
+      timeout_ms: duration('With `invoke`: the longest wait for the child.'),
+    }),
+  }),
+  replies: {
+    200: Type.Object({
+      count: Type.Integer({ description: 'The number of messages of the spawn so far.' }),
+      ...PROGRESS,
+    }),
+  },
+  async handle(call) {
+    const { caller, body, bytes } = call;
+    const { invoke, first_index = 0, done = true, group = DEFAULT_GROUP } = body;
+    if (invoke && (body.messages.length !== 1 || first_index !== 0 || !done))
+      throw invalidField('messages', 'must have exactly one child, in one part, with invoke');
+    if (!invoke && body.timeout_ms !== undefined) throw invalidField('timeout_ms', 'needs invoke');
+    await requireLease(call);
+    requireRight(caller, 'send', body.queue);
+    if (invoke) requireGroup(caller, 'read', body.queue, group);
+    if (bytes.length > SMALL_BYTES_MAX) await call.exchange.waitToSend(bytes.length);
+    const read = (each: (typeof body.messages)[number], at: number) => toMessage(each, `messages[${at}]`, call.clock);
+    const messages = call.exchange.is_large_send ? await mapInTurns(body.messages, read) : body.messages.map(read);
+    const shares_details = caller.may('read', body.queue, group);
+    const response = await call.client.workflows.spawn(call.params.queue, { ...body, messages, shares_details });
+    return { count: Number(response.value), ...progressJson(response) };
+  },
+});
+
+const continueAsNew = route({
+  url: '/v1/queues/:queue/continue',
+  name: 'continueAsNew',
+  summary: "End a lease, replace the message's journal by one value, and deliver the message again",
+  ...ON_LEASE,
+  body_bytes_max: SEND_JSON_BYTES_MAX,
+  body: Type.Object({
+    ...WRITE,
+    value: jsonText('The value of up to 1 MiB that the next run gets in its `start`.'),
+    send: Type.Optional(AckSends),
+  }),
+  replies: { 200: Type.Object({}) },
+  async handle(call) {
+    const { send = [], ...fields } = call.body;
+    checkValue('carried', fields.value);
+    await requireLease(call);
+    if (send.length > 0 && call.bytes.length > SMALL_BYTES_MAX) await call.exchange.waitToSend(call.bytes.length);
+    const read = (json: (typeof send)[number], path: string) => toMessage(json, path, call.clock);
+    const [sends] = sendsOf(call, [{ send }], read, () => 'send');
+    await call.client.workflows.continueAsNew(call.params.queue, { sends, ...fields });
+    return {};
+  },
+});
+
+/** The routes of this file. */
+export const STEP_ROUTES: readonly Route[] = [checkSupport, recordStep, failStep, suspend, spawn, continueAsNew];
+
+/** The first value wins, so one that a client cannot parse would fail every later attempt. Throws ApiError or QueueError. */
+export function checkValue(name: string, value: string | undefined, bytes_max?: number): void {
+  if (value === undefined) return;
+  checkEntry(name, value, bytes_max);
+  try {
+    JSON.parse(value);
+  } catch {
+    throw invalidField('value', 'must be JSON text, such as "42" or "\\"yes\\""');
+  }
+}
+
+function requireLease(call: Call<{ queue: string }, unknown, { receipt: string }>): Promise<void> | undefined {
+  const { queue } = call.params;
+  return call.caller.may('receive', queue) ? undefined : requireReceipts(call, queue, [call.body.receipt]);
+}
+
+function progressJson({ rank, abort_requested }: StepResponse): {
+  index: number | undefined;
+  abort_requested: true | undefined;
+} {
+  return { index: rank > 0 ? rank - 1 : undefined, abort_requested: abort_requested || undefined };
+}
+
+/** Throws ApiError unless the fields of a suspension fit together. */
+function checkWait(wait: {
+  readonly name?: string;
+  readonly for?: string;
+  readonly timeout_ms?: number;
+  readonly until?: string;
+  readonly signals?: readonly string[];
+  readonly spawn?: string;
+  readonly pending?: readonly unknown[];
+}): void {
+  const { name, for: kind, timeout_ms, until, signals, pending = [] } = wait;
+  if (name === undefined && (kind !== undefined || pending.length === 0)) throw invalidField('name', 'is required');
+  if (kind === undefined && (name ?? timeout_ms) !== undefined) throw invalidField('for', 'is required');
+  for (const [field, owner] of [
+    ['until', 'time'],
+    ['signals', 'any_signal'],
+    ['spawn', 'children'],
+  ] as const)
+    if (wait[field] !== undefined && kind !== owner) throw invalidField(field, `belongs to a wait for ${owner}`);
+  if (kind === 'time' && (timeout_ms === undefined) === (until === undefined))
+    throw invalidField(
+      'timeout_ms',
+      until === undefined ? 'is required in a wait for time' : 'must not be set with until',
+    );
+  if (kind === 'any_signal' && signals === undefined)
+    throw invalidField('signals', 'is required in a wait for any_signal');
+  if ((signals ?? (kind === 'signal' ? [name] : [])).some((each) => each === '.' || each === '..'))
+    throw invalidField(
+      signals ? 'signals' : 'name',
+      'must not be "." or "..", which the URL of a signal cannot contain',
+    );
+}

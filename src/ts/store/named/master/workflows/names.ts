@@ -1,0 +1,25 @@
+/** Turns the names of steps and signals into the hashes by which the replicas know them. */
+import type { LeveledFeature } from '../../../../common/feature_levels.js';
+import type { QueueTarget } from '../../../../protocol/messages.js';
+import { checkKey } from '../../../../protocol/queues/limits.js';
+import type { QueueContext } from '../../context.js';
+import { digestOf } from '../../replicated/leases/digests.js';
+
+/** A 53-bit hash. Two names in a journal of the largest size collide with a probability of 1 in 180 million. */
+export function hashOf(text: string): number {
+  return Number(Buffer.from(digestOf(text)).readBigUInt64BE() >> 11n);
+}
+
+/** The hash of a name in an optional field of a request, or 0 without one. Throws QueueError if the store lacks the field. */
+export function optionalHash(
+  context: QueueContext,
+  target: QueueTarget,
+  field: string,
+  name: string,
+  feature: LeveledFeature = 'workflow_control',
+): number {
+  if (name === '') return 0;
+  checkKey(field, name);
+  context.checkFeature(context.paxosGroupOf(target), { feature, subject: field });
+  return hashOf(name);
+}

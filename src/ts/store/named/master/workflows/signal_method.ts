@@ -1,0 +1,50 @@
+/** Handles the SignalMessage request. */
+import { encode, type QueueTarget, type SignalRequest, type SignalResponse } from '../../../../protocol/messages.js';
+import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
+import { checkKey, SIGNAL_VALUE_BYTES_MAX } from '../../../../protocol/queues/limits.js';
+import { checkEntry } from '../../../../protocol/queues/workflows.js';
+import type { QueueContext } from '../../context.js';
+import { countOf } from '../../replicated/changes/records.js';
+import { checkNotReplaced } from '../../replicated/leases/replacements.js';
+import { statusesOf } from '../../replicated/leases/status.js';
+import { checkSignal, endsWait, LATE } from '../../replicated/workflows/signals.js';
+import { admitInPartition, recordingRefusal } from '../change_admission.js';
+import { messageNotFound } from '../results/reports.js';
+import { idOfRequest } from '../results/status_methods.js';
+import { hashOf } from './names.js';
+import { momentOf } from './step_methods.js';
+
+/** Stores a signal in each group that has not finished its message. */
+export async function signalMessage(
+  context: QueueContext,
+  target: QueueTarget,
+  request: SignalRequest,
+): Promise<SignalResponse> {
+  const { name, value, signal_id, change: stamp } = request;
+  checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
+  checkKey('id', signal_id);
+  const partition = context.partition(target);
+  const paxos_group = context.paxosGroupOf(target);
+  context.checkFeature(paxos_group, signal_id === '' ? 'workflows' : 'signal_queues');
+  // The record comes first, because a `dedup_id` may name another message by the time a repetition arrives.
+  const step = `signal ${partition.queue.name} ${request.id} ${hashOf(request.dedup_id)} ${name}`;
+  const { earlier, record: change } = admitInPartition(context, partition, { stamp, name: step, is_signal: true });
+  if (earlier !== undefined) return toResponse(countOf(earlier));
+  const signal = (): Promise<number> => {
+    const id = idOfRequest(context, target, request);
+    checkInteger('id', id, 1);
+    if (statusesOf(partition, id, context.now(paxos_group)).length === 0) throw messageNotFound(partition);
+    checkNotReplaced(partition, id);
+    if (!partition.has_lanes) throw new QueueError('unavailable', 'the partition is being upgraded');
+    const id_hash = signal_id === '' ? 0 : hashOf(JSON.stringify([name, signal_id]));
+    const command = { id, name_hash: hashOf(name), id_hash, record: encode('JournalEntry', { name, value }), change };
+    const { recipients } = checkSignal(partition, command, momentOf(context, target));
+    if (recipients.length > 0 && !endsWait(partition, command)) context.memory.checkRoomForStep(partition);
+    return context.apply(target, 'signal', command);
+  };
+  return toResponse(await recordingRefusal(context, target, { stamp, is_signal: true, record: change }, signal));
+}
+
+function toResponse(result: number): SignalResponse {
+  return { count: result % LATE, is_late: result >= LATE };
+}

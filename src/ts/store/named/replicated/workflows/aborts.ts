@@ -1,0 +1,82 @@
+/**
+ * The aborts that handlers catch. Such an abort is kept in the journal, and leaves its message unfinished. It moves to
+ * the group's `aborts`, which end a message with its lease, once the handler has ended with its error or it is forced.
+ */
+import type { LeaseGroup } from '../leases/lease_group.js';
+import type { RecordLocation } from '../leases/message_ref.js';
+import { locationOf, NO_RECORD } from '../leases/row_table.js';
+import type { JournalNumber } from './journal_rows.js';
+import type { Journal, Journals } from './journals.js';
+
+/** A `pending` abort has yet to fail a call of the handler. A `caught` one has done so, and that failure is recorded. */
+export const AbortState = { none: 0, pending: 1, caught: 2 } as const;
+
+/** Reads and changes the section `abort` of a partition's journals. */
+export class CaughtAborts {
+  readonly #journals: Journals;
+
+  constructor(journals: Journals) {
+    this.#journals = journals;
+  }
+
+  /** The row of a message whose handler catches aborts. */
+  of(group: LeaseGroup, id: number) {
+    const journal = this.#journals.get(group, id);
+    return journal && this.#journals.sections.abort.get(journal);
+  }
+
+  /** One of `AbortState`. */
+  stateOf(group: LeaseGroup, id: number): number {
+    return this.of(group, id)?.state ?? AbortState.none;
+  }
+
+  isPending(group: LeaseGroup, id: number): boolean {
+    return this.stateOf(group, id) === AbortState.pending;
+  }
+
+  isPendingIn(journal: JournalNumber): boolean {
+    return this.#journals.sections.abort.get(journal)?.state === AbortState.pending;
+  }
+
+  /** Notes that a handler catches aborts. That includes an abort that came before the handler's first write. */
+  startCatching(group: LeaseGroup, journal: Journal): void {
+    if (this.#journals.sections.abort.get(journal) !== undefined) return;
+    const earlier = group.control?.aborts.get(journal.key);
+    if (earlier === undefined || earlier.is_forced === 1) this.#put(journal, AbortState.none, 0, null);
+    else {
+      this.#put(journal, AbortState.pending, group.leases.last, locationOf(earlier));
+      group.control?.aborts.remove(journal.key);
+    }
+  }
+
+  /** Makes an abort pending. The journal must catch aborts. */
+  request(group: LeaseGroup, id: number, reason: RecordLocation | null): void {
+    const journal = this.#journals.get(group, id);
+    if (journal !== undefined) this.#put(journal, AbortState.pending, group.leases.last, reason);
+  }
+
+  /** Notes that the entry of a name has recorded the error of the pending abort. */
+  caught(journal: JournalNumber, name_hash: number): void {
+    const { abort } = this.#journals.sections;
+    const row = abort.get(journal);
+    if (row?.state === AbortState.pending) abort.put({ ...row, state: AbortState.caught, name_hash });
+  }
+
+  /** Lets a pending or caught abort end its message. */
+  stopCatching(group: LeaseGroup, id: number): void {
+    if (this.stateOf(group, id) !== AbortState.none) group.control?.abort(id, null, true);
+  }
+
+  /** Forgets a pending or caught abort, and returns whether there was one. */
+  forget(group: LeaseGroup, id: number): boolean {
+    const journal = this.stateOf(group, id) === AbortState.none ? undefined : this.#journals.get(group, id);
+    if (journal !== undefined) this.#put(journal, AbortState.none, 0, null);
+    return journal !== undefined;
+  }
+
+  #put(journal: JournalNumber, state: number, last_lease: number, reason: RecordLocation | null): void {
+    const { abort } = this.#journals.sections;
+    const { instance, offset, length, checksum } = reason ?? NO_RECORD;
+    abort.put({ key: abort.keyOf(journal), state, last_lease, name_hash: 0, instance, offset, length, checksum });
+  }
+}

@@ -1,0 +1,298 @@
+/**
+ * The stored form of a journal. All journals of a partition share one table, in which each has a range of positions.
+ * The range is divided into sections, each with its own columns. A row's *place* is its distance from its section's start.
+ */
+import {
+  AWAITED_SIGNALS_MAX,
+  CHILDREN_MAX,
+  JOURNAL_ENTRIES_MAX,
+  SIGNAL_IDS_KEPT,
+} from '../../../../protocol/queues/limits.js';
+import type { MessageRef, RecordLocation } from '../leases/message_ref.js';
+import type { MessageTable } from '../leases/message_table.js';
+import { LOCATION, type Row, RowTable } from '../leases/row_table.js';
+
+/** The size of a journal's range. */
+export const JOURNAL_POSITIONS = 2 ** 20;
+/** The size of the first section, which entries and signals share in the order in which they began. */
+export const ENTRY_PLACES = 2 ** 15;
+
+/** Identifies the range of a journal. */
+export interface JournalNumber {
+  readonly number: number;
+}
+
+type Columns = ConstructorParameters<typeof RowTable>[0];
+
+/** The same section of every journal. */
+export class Section<Names extends Columns> {
+  readonly #table: RowTable<Names>;
+  readonly #start: number;
+  readonly #size: number;
+
+  constructor(rows: MessageTable, columns: Names, start: number, size = 1) {
+    this.#table = new RowTable(columns, rows);
+    this.#start = start;
+    this.#size = size;
+  }
+
+  /** The key of the row at a place. */
+  keyOf({ number }: JournalNumber, place = 0): number {
+    return number * JOURNAL_POSITIONS + this.#start + place;
+  }
+
+  /** The key after the section's last row. */
+  nextKey(journal: JournalNumber): number {
+    const first = this.keyOf(journal);
+    return Math.max(first, this.#table.refs.lastBefore(first + this.#size) + 1);
+  }
+
+  get(journal: JournalNumber, place = 0): Row<Names> | undefined {
+    return this.#table.get(this.keyOf(journal, place));
+  }
+
+  /** All rows, or only those with this value in the field `key_hash`. */
+  list(journal: JournalNumber, key_hash?: number): Row<Names>[] {
+    return this.#table.refs
+      .between(this.keyOf(journal), this.keyOf(journal, this.#size), key_hash)
+      .map((ref) => this.#table.rowOf(ref));
+  }
+
+  /** Iterates over the rows from a place on. The table must not change meanwhile. */
+  from(journal: JournalNumber, place: number): Generator<Row<Names>> {
+    return this.#table.range(this.keyOf(journal, Math.min(place, this.#size)), this.keyOf(journal, this.#size));
+  }
+
+  put(row: Row<Names>): void {
+    this.#table.put(row);
+  }
+
+  /** Removes the rows from one place to below another, and returns the size of their records. */
+  clear(journal: JournalNumber, from = 0, before = this.#size): number {
+    const { refs } = this.#table;
+    const { bytes } = refs.sum;
+    refs.removeBetween(this.keyOf(journal, from), this.keyOf(journal, before));
+    return bytes - refs.sum.bytes;
+  }
+}
+
+/** The failure or the result of a child. Its place is the child's index. */
+const CHILD = {
+  /** The number of the parent's children that had ended with this one. */
+  rank: 'id',
+  /** From level 5 on: the name of the child's spawn, and the same number among that spawn's children. */
+  spawn_hash: 'key_hash',
+  spawn_rank: 'attempts',
+  ...LOCATION,
+} as const;
+
+/** Exists once the generation is above 0. The record is the carried value, if the workflow has continued as new. */
+const GENERATION = { generation: 'id', since_ms: 'time_ms', ...LOCATION } as const;
+
+/** Exists if the handler catches aborts. The record is the abort's reason. */
+const ABORT = {
+  /** One of `AbortState`. */
+  state: 'attempts',
+  /** The group's last lease at the time of the abort. */
+  last_lease: 'id',
+  /** The name of the entry that has recorded the abort's error. */
+  name_hash: 'key_hash',
+  ...LOCATION,
+} as const;
+
+/** Exists from a redrive until its changes to the journal have been made. 0 means that it has named no step. */
+const RESTART = { from_step_hash: 'key_hash' } as const;
+
+/** The number of signals that the group has missed, and of the ids that it has ever remembered. */
+const SIGNAL_COUNTS = { missed: 'id', ids: 'key_hash' } as const;
+
+/** The id of a signal. The rows form a ring. */
+const SIGNAL_ID = { id_hash: 'key_hash', is_late: 'attempts' } as const;
+
+/** The name of a signal or a spawn for which the last wait is waiting, unless the wait has that name itself. */
+const AWAITED = { name_hash: 'key_hash' } as const;
+
+/** The children of one spawn or invoke. */
+const SPAWN = {
+  name_hash: 'key_hash',
+  /** The number of the first child's send. Lower ones belong to an earlier spawn of this name, which a redrive has removed. */
+  first_number: 'id',
+  /** The children's indexes lie from `first_index` to below `end_index`. */
+  first_index: 'offset',
+  end_index: 'checksum',
+  acknowledged: 'attempts',
+  failed: 'lane',
+  /** When the last outcome was counted. */
+  ended_ms: 'time_ms',
+} as const;
+
+/** A row of the section `children`. */
+export type ChildRow = Row<typeof CHILD>;
+/** A row of the section `spawns`. */
+export type SpawnRow = Row<typeof SPAWN>;
+
+const AFTER_CHILDREN = ENTRY_PLACES + CHILDREN_MAX;
+
+/** The sections after that of the entries. All but `children` are empty below feature level 5. */
+export function sectionsOf(rows: MessageTable) {
+  return {
+    children: new Section(rows, CHILD, ENTRY_PLACES, CHILDREN_MAX),
+    generation: new Section(rows, GENERATION, AFTER_CHILDREN),
+    abort: new Section(rows, ABORT, AFTER_CHILDREN + 1),
+    restart: new Section(rows, RESTART, AFTER_CHILDREN + 2),
+    /** The record has the name of the step with whose error the last attempt has ended. */
+    failed_step: new Section(rows, LOCATION, AFTER_CHILDREN + 3),
+    signal_counts: new Section(rows, SIGNAL_COUNTS, AFTER_CHILDREN + 4),
+    awaited: new Section(rows, AWAITED, AFTER_CHILDREN + 100, AWAITED_SIGNALS_MAX),
+    signal_ids: new Section(rows, SIGNAL_ID, AFTER_CHILDREN + 1_000, SIGNAL_IDS_KEPT),
+    spawns: new Section(rows, SPAWN, AFTER_CHILDREN + 2_000, JOURNAL_ENTRIES_MAX),
+  };
+}
+
+/** A copy of an entry. Its record has its name and its value. */
+export interface Entry extends RecordLocation {
+  readonly position: number;
+  /** A `StepKind`. */
+  readonly kind: number;
+  readonly name_hash: number;
+  /** Set for a wait or an invoke that has not ended, a spawn that lacks its last part, and a step between its attempts. */
+  readonly is_open: boolean;
+  /** By the wall clock: when the entry was finished, or the deadline of an open one, which may be Infinity. */
+  readonly time_ms: number;
+  /** The children of a spawn, an invoke or a join, or the failed attempts of an open step. A wait has 1 if its signal came. */
+  readonly total: number;
+  /** For a join or an invoke: the children that had ended. */
+  readonly acknowledged: number;
+  readonly failed: number;
+  /** The order in which the entries were finished, from 1. It is 0 for an open one, and below feature level 5. */
+  readonly rank: number;
+  /** Set if the entry records a final failure. Its value is the error, or is empty if a wait has reached a missed signal. */
+  readonly is_failure: boolean;
+  /** Set for the backoffs and invokes that the last suspension has named. */
+  readonly is_pending: boolean;
+}
+
+/** A copy of a signal. Its record has its name and its value. */
+export interface Signal extends RecordLocation {
+  readonly position: number;
+  readonly name_hash: number;
+  /** By the wall clock: when the signal arrived. */
+  readonly time_ms: number;
+  /** The name of the wait that has read it, or 0. Below feature level 5, a wait removes its signal instead. */
+  readonly reader_hash: number;
+  /** Set if no wait may read it. */
+  readonly is_late: boolean;
+  /** Set if it stands for missed signals of its name, or of any name if that is 0. It then has no record. */
+  readonly is_gap: boolean;
+}
+
+/** The column `flags` holds the kind in its three lowest bits, then these bits, and the rank in its upper half. */
+const Flag = { open: 8, failure: 16, pending: 32, late: 64, gap: 128 } as const;
+const KIND_BITS = 7;
+const RANK_UNIT = 2 ** 16;
+/** The kind of a signal's row. It is no `StepKind`, so a sender cannot forge a step. */
+const SIGNAL_KIND = 7;
+
+const ENTRY = {
+  name_hash: 'key_hash',
+  flags: 'attempts',
+  time_ms: 'time_ms',
+  total: 'id',
+  /** `acknowledged` times `JOURNAL_POSITIONS`, plus `failed`. */
+  ended_children: 'lane',
+  ...LOCATION,
+} as const;
+
+const SIGNAL = {
+  name_hash: 'key_hash',
+  flags: 'attempts',
+  time_ms: 'time_ms',
+  reader_hash: 'id',
+  ...LOCATION,
+} as const;
+
+/** The first section of every journal. */
+export class EntrySection extends Section<typeof ENTRY> {
+  readonly #entries: RowTable<typeof ENTRY>;
+  readonly #signals: RowTable<typeof SIGNAL>;
+
+  constructor(rows: MessageTable) {
+    super(rows, ENTRY, 0, ENTRY_PLACES);
+    this.#entries = new RowTable(ENTRY, rows);
+    this.#signals = new RowTable(SIGNAL, rows);
+  }
+
+  /** The entry at a place. */
+  entryAt(journal: JournalNumber, place: number): Entry | undefined {
+    const row = this.get(journal, place);
+    return row && (row.flags & KIND_BITS) !== SIGNAL_KIND ? toEntry(row) : undefined;
+  }
+
+  /** The entries in the order in which they began, or only the one of a name. */
+  entriesOf(journal: JournalNumber, name_hash?: number): Entry[] {
+    return this.#refsOf(journal, false, name_hash).map((ref) => toEntry(this.#entries.rowOf(ref)));
+  }
+
+  /** The signals in the order in which they arrived, or only those of one name. */
+  signalsOf(journal: JournalNumber, name_hash?: number): Signal[] {
+    return this.#refsOf(journal, true, name_hash).map((ref) => toSignal(this.#signals.rowOf(ref)));
+  }
+
+  putEntry(entry: Entry): void {
+    const { position: key, name_hash, total, time_ms, instance, offset, length, checksum } = entry;
+    const marks =
+      (entry.is_open ? Flag.open : 0) + (entry.is_failure ? Flag.failure : 0) + (entry.is_pending ? Flag.pending : 0);
+    const flags = entry.kind + marks + entry.rank * RANK_UNIT;
+    const ended_children = entry.acknowledged * JOURNAL_POSITIONS + entry.failed;
+    this.put({ key, name_hash, flags, time_ms, total, ended_children, instance, offset, length, checksum });
+  }
+
+  putSignal(signal: Signal): void {
+    const { position: key, name_hash, time_ms, reader_hash, instance, offset, length, checksum } = signal;
+    const flags = SIGNAL_KIND + (signal.is_late ? Flag.late : 0) + (signal.is_gap ? Flag.gap : 0);
+    this.#signals.put({ key, name_hash, flags, time_ms, reader_hash, instance, offset, length, checksum });
+  }
+
+  /** Replaces all rows. The new ones keep their order, and get the first places. */
+  rewrite(journal: JournalNumber, rows: readonly (Entry | Signal)[]): void {
+    this.clear(journal);
+    for (const [place, row] of rows.toSorted((one, other) => one.position - other.position).entries()) {
+      const position = this.keyOf(journal, place);
+      if ('kind' in row) this.putEntry({ ...row, position });
+      else this.putSignal({ ...row, position });
+    }
+  }
+
+  #refsOf(journal: JournalNumber, is_signal: boolean, name_hash: number | undefined): MessageRef[] {
+    return this.#entries.refs
+      .between(this.keyOf(journal), this.keyOf(journal, ENTRY_PLACES), name_hash)
+      .filter((ref) => ((ref[ENTRY.flags] & KIND_BITS) === SIGNAL_KIND) === is_signal);
+  }
+}
+
+/** Whether a wait may still read a signal, or reach the gap for which it stands. */
+export function isUnread({ reader_hash, is_late }: Signal): boolean {
+  return reader_hash === 0 && !is_late;
+}
+
+/** The finished ones among some entries, in the order in which they were finished. */
+export function inFinishedOrder<Each extends Entry>(entries: readonly Each[]): Each[] {
+  return entries.filter(({ is_open }) => !is_open).sort((one, other) => one.rank - other.rank);
+}
+
+function toEntry(row: Row<typeof ENTRY>): Entry {
+  const { key, name_hash, flags, time_ms, total, ended_children, instance, offset, length, checksum } = row;
+  // biome-ignore format: the fields share lines.
+  return {
+    position: key, kind: flags & KIND_BITS, name_hash, is_open: (flags & Flag.open) !== 0, time_ms,
+    total, acknowledged: Math.floor(ended_children / JOURNAL_POSITIONS), failed: ended_children % JOURNAL_POSITIONS,
+    rank: Math.floor(flags / RANK_UNIT), is_failure: (flags & Flag.failure) !== 0, is_pending: (flags & Flag.pending) !== 0,
+    instance, offset, length, checksum,
+  };
+}
+
+function toSignal(row: Row<typeof SIGNAL>): Signal {
+  const { key, name_hash, flags, time_ms, reader_hash, instance, offset, length, checksum } = row;
+  const [is_late, is_gap] = [(flags & Flag.late) !== 0, (flags & Flag.gap) !== 0];
+  return { position: key, name_hash, time_ms, reader_hash, is_late, is_gap, instance, offset, length, checksum };
+}

@@ -1,0 +1,203 @@
+/** Removes entries from a journal: all of them when a workflow continues as new, and some of them in a redrive. */
+import { hasFeature } from '../../../../common/feature_levels.js';
+import type { ContinueCommand } from '../../../../protocol/messages.js';
+import { QueueError } from '../../../../protocol/queues/errors.js';
+import { StepKind } from '../../../../protocol/queues/workflows.js';
+import { followsRefusedAck } from '../forwarding/ack_with_sends.js';
+import type { CommandContext } from '../leases/command.js';
+import type { LeaseGroup } from '../leases/lease_group.js';
+import { CONTINUED } from '../leases/lease_numbers.js';
+import type { RecordLocation } from '../leases/message_ref.js';
+import type { Partition } from '../leases/partition.js';
+import { NO_RECORD } from '../leases/row_table.js';
+import { interrupt } from '../leases/settle.js';
+import { AbortState } from './aborts.js';
+import { type Entry, inFinishedOrder, isUnread, type Signal } from './journal_rows.js';
+import { type Admitted, type Answered, findLeased, JournalWriter, leaseLost } from './journal_writer.js';
+import type { Journal } from './journals.js';
+import type { Workflows } from './state.js';
+
+/** The cost in steps that each entry adds to a restart. */
+const ENTRY_COST = 0.25;
+
+/**
+ * Checks that a workflow can continue as new, and answers a repetition. Throws QueueError. This changes nothing, so the
+ * master also calls it before it proposes.
+ */
+export function checkContinue(partition: Partition, group: LeaseGroup, command: ContinueCommand): Admitted | Answered {
+  const leased = findLeased(group, command);
+  if (leased === undefined) {
+    if (group.leases.endingOf(command.lease) === CONTINUED) return { result: null };
+    throw leaseLost();
+  }
+  const { sends } = command;
+  if (sends.length > 0 && (!partition.waiting_sends.hasRoom(sends) || followsRefusedAck(leased.delivery))) {
+    const problem = `queue "${partition.queue.name}" has no room for more waiting sends`;
+    throw new QueueError('queue_full', `${problem}, so the workflow keeps its journal and its lease: try again later`);
+  }
+  return leased;
+}
+
+/** Replaces a journal by one value, stores the sends of the run, and makes the message ready. Throws QueueError. */
+export function applyContinue(
+  partition: Partition,
+  group: LeaseGroup,
+  command: ContinueCommand,
+  now: CommandContext,
+): null {
+  const leased = checkContinue(partition, group, command);
+  if ('result' in leased) return null;
+  const { delivery } = leased;
+  for (const message of command.sends) partition.waiting_sends.add(message, now);
+  const writer = new JournalWriter(partition, group, leased, command);
+  const { workflows, journal } = writer;
+  const { entries, sections } = workflows.journals;
+  entries.rewrite(journal, entries.signalsOf(journal).filter(isUnread));
+  sections.awaited.clear(journal);
+  detachChildren(workflows, journal);
+  raiseGeneration(workflows, journal, now.wall_ms, now.locate(command.record));
+  Object.assign(journal, { entries: 0, finished: 0, wait: 0, bytes: command.record.length });
+  writer.resetAttempts();
+  writer.save();
+  // The handler has caught the abort and goes on, so a later abort must reach it again.
+  if (workflows.aborts.stateOf(group, command.id) === AbortState.caught) group.control?.dropAbort(command.id);
+  interrupt(group, delivery, CONTINUED, () => group.unsettled.wake(delivery, now.wall_ms));
+  return null;
+}
+
+/**
+ * Restarts the attempts of a redriven message's steps. Unless `from_step_hash` is 0, it also removes the entry of that name
+ * and all later ones. If the command has no steps left, that happens before the journal is next used.
+ */
+export function restart(group: LeaseGroup, id: number, from_step_hash: number, now: CommandContext): void {
+  const journals = group.workflows?.journals;
+  const journal = journals?.get(group, id);
+  if (journal === undefined || journals === undefined || !hasFeature(now.level, 'workflow_control')) return;
+  // A replay of the dead letter may be running, and then owns the journal.
+  if (group.unsettled.get(id) !== undefined) return;
+  if (journals.failedStepOf(group, id) !== undefined) group.workflows?.forgetFailedStep(journal);
+  if (from_step_hash === 0 && journal.entries === journal.finished) return;
+  const { restart: section } = journals.sections;
+  section.put({
+    key: section.keyOf(journal),
+    from_step_hash: from_step_hash || (section.get(journal)?.from_step_hash ?? 0),
+  });
+  if (now.steps().take(ENTRY_COST * journal.entries)) finishRestart(group, id);
+}
+
+/** Makes the changes that `restart` has put off, if there are any. */
+export function finishRestart(group: LeaseGroup, id: number): void {
+  const { workflows } = group;
+  const journal = workflows?.journals.get(group, id);
+  const request = journal && workflows?.journals.sections.restart.get(journal);
+  if (workflows === null || journal === undefined || request === undefined) return;
+  const { journals, aborts } = workflows;
+  const [entries, signals] = [journals.entries.entriesOf(journal), journals.entries.signalsOf(journal)];
+  const removed = removedFrom(entries, request.from_step_hash);
+  const kept = entries.filter((each) => !removed.has(each.name_hash) && !(each.is_open && each.kind === StepKind.run));
+  const rows = removed.size === 0 ? signals : unreadAgain(entries, signals, removed);
+  const waits_at = journals.entries.entryAt(journal, journal.wait)?.name_hash;
+  journals.entries.rewrite(journal, [...kept, ...rows]);
+  journals.sections.restart.clear(journal);
+  // The journal may have no other row to reserve its number.
+  workflows.forgetFailedStep(journal);
+  if (removed.size > 0) {
+    removeChildren(workflows, journal, entries, removed);
+    raiseGeneration(workflows, journal, workflows.wall_ms);
+    const abort = aborts.of(group, id);
+    if (abort?.state === AbortState.caught && removed.has(abort.name_hash)) group.control?.dropAbort(id);
+  }
+  const sourced = journals.withSources(journal, kept);
+  const carried_bytes = journals.sections.generation.get(journal)?.length ?? 0;
+  journal.bytes = sourced.reduce((sum, { length, source }) => sum + length + (source?.length ?? 0), carried_bytes);
+  journal.entries = kept.length;
+  journal.finished = inFinishedOrder(kept).length;
+  const wait = waits_at === undefined ? undefined : journals.find(journal, waits_at);
+  journal.wait = wait === undefined ? 0 : wait.position - journals.entries.keyOf(journal);
+  journals.save(group, journal);
+}
+
+/** The names of an entry, of the entries that were finished after it, and of the open ones that began after it. */
+function removedFrom(entries: readonly Entry[], name_hash: number): Set<number> {
+  const first = entries.find((each) => each.name_hash === name_hash);
+  // A step that has only failed attempts is not recorded.
+  if (first === undefined || (first.is_open && first.kind === StepKind.run)) return new Set();
+  const order = inFinishedOrder(entries);
+  const later = first.is_open ? order.filter((each) => each.position > first.position).at(0) : first;
+  const finished = later === undefined ? [] : order.slice(order.indexOf(later));
+  const open = entries.filter(({ is_open, position }) => is_open && position >= first.position);
+  return new Set([...finished, ...open].map((each) => each.name_hash));
+}
+
+/** The signals of a journal after some entries have been removed. A gap that a removed wait has reached is forgotten. */
+function unreadAgain(entries: readonly Entry[], signals: readonly Signal[], removed: ReadonlySet<number>): Signal[] {
+  const readers = new Set(signals.map(({ reader_hash }) => reader_hash));
+  const unread = { reader_hash: 0, is_late: false, is_gap: false };
+  // Below feature level 5, a wait has taken over the record of its signal.
+  const taken = entries
+    .filter(({ kind, total, name_hash }) => kind === StepKind.signal && total > 0 && !readers.has(name_hash))
+    .filter(({ name_hash }) => removed.has(name_hash))
+    .map(({ position, name_hash, time_ms, instance, offset, length, checksum }) => {
+      return { position, name_hash, time_ms, instance, offset, length, checksum, ...unread };
+    });
+  const others = signals.flatMap((signal) => {
+    // A late signal would make the next one of its name a duplicate.
+    if (signal.is_late) return removed.has(signal.name_hash) ? [] : signal;
+    if (!removed.has(signal.reader_hash)) return signal;
+    return signal.is_gap ? [] : { ...signal, ...unread };
+  });
+  return [...taken, ...others];
+}
+
+/** Takes the children of removed spawns out of the parent's counts. Those that still run then count for nobody. */
+function removeChildren(
+  workflows: Workflows,
+  journal: Journal,
+  entries: readonly Entry[],
+  removed: ReadonlySet<number>,
+): void {
+  const { spawns, children } = workflows.journals.sections;
+  const parent = workflows.spawned.parents.get(journal.parent);
+  const with_children = entries.filter(
+    ({ kind, total }) => total > 0 && (kind === StepKind.spawn || kind === StepKind.invoke),
+  );
+  if (parent === undefined || with_children.every(({ name_hash }) => removed.has(name_hash))) {
+    detachChildren(workflows, journal);
+    return;
+  }
+  const totals = new Map(with_children.map(({ name_hash, total }) => [name_hash, total]));
+  const rows = spawns.list(journal);
+  const kept = rows.filter(({ name_hash }) => !removed.has(name_hash));
+  const kept_end = kept.reduce((end, { end_index }) => Math.max(end, end_index), 0);
+  for (const { name_hash, first_index, end_index, acknowledged, failed } of rows) {
+    if (!removed.has(name_hash)) continue;
+    const total = totals.get(name_hash) ?? 0;
+    parent.total -= total;
+    parent.acknowledged -= acknowledged;
+    parent.failed -= failed;
+    // The parts of two spawns may have alternated, and their indexes with them.
+    const from = end_index - first_index === total ? first_index : Math.max(first_index, kept_end);
+    parent.detail_bytes = Math.max(0, parent.detail_bytes - children.clear(journal, from, end_index));
+  }
+  workflows.spawned.save(parent);
+  spawns.clear(journal);
+  for (const [place, spawn] of kept.entries()) spawns.put({ ...spawn, key: spawns.keyOf(journal, place) });
+}
+
+/** Lets all children of a journal run on without it. */
+function detachChildren({ journals, spawned }: Workflows, journal: Journal): void {
+  const parent = spawned.parents.get(journal.parent);
+  if (parent !== undefined) spawned.save({ ...parent, journal: 0 });
+  journal.parent = 0;
+  journals.sections.children.clear(journal);
+  journals.sections.spawns.clear(journal);
+}
+
+/** Without `carried`, the carried value stays. */
+function raiseGeneration({ journals }: Workflows, journal: Journal, since_ms: number, carried?: RecordLocation): void {
+  const section = journals.sections.generation;
+  const earlier = section.get(journal);
+  const { instance, offset, length, checksum } = carried ?? earlier ?? NO_RECORD;
+  const generation = (earlier?.generation ?? 0) + 1;
+  section.put({ key: section.keyOf(journal), generation, since_ms, instance, offset, length, checksum });
+}

@@ -1,0 +1,179 @@
+/** Stores signals, and decides whether one is a duplicate, is late or finds no room. */
+import { hasFeature } from '../../../../common/feature_levels.js';
+import type { SignalCommand } from '../../../../protocol/messages.js';
+import { QueueError } from '../../../../protocol/queues/errors.js';
+import { JOURNAL_ENTRIES_MAX, SIGNAL_IDS_KEPT, UNREAD_SIGNALS_MAX } from '../../../../protocol/queues/limits.js';
+import { checkLimit, StepKind } from '../../../../protocol/queues/workflows.js';
+import type { CommandContext } from '../leases/command.js';
+import type { LeaseGroup } from '../leases/lease_group.js';
+import type { RecordLocation } from '../leases/message_ref.js';
+import type { Partition } from '../leases/partition.js';
+import { NO_RECORD } from '../leases/row_table.js';
+import { ENTRY_PLACES, isUnread, type Signal } from './journal_rows.js';
+import type { Moment } from './journal_writer.js';
+import { type Journal, type Journals, Phase } from './journals.js';
+import { finishRestart } from './restarts.js';
+import { isUnfinished } from './state.js';
+
+/** The result of a signal's command is the number of groups that did not have it, plus this if it is late. */
+export const LATE = 2 ** 20;
+
+/** An unfinished group that lacks a signal. */
+interface Recipient {
+  readonly group: LeaseGroup;
+  readonly signals: readonly Signal[];
+  /** Whether the group's wait of the signal's name has ended or passed its deadline. */
+  readonly is_late: boolean;
+  readonly is_full: boolean;
+}
+
+/** What becomes of a signal. */
+export interface SignalPlan {
+  readonly recipients: readonly Recipient[];
+  readonly is_late: boolean;
+}
+
+/** Checks a signal. Throws QueueError. This changes nothing, so the master also calls it before it proposes. */
+export function checkSignal(partition: Partition, command: SignalCommand, now: Moment): SignalPlan {
+  const recipients: Recipient[] = [];
+  /** For each group that has the signal already, whether it was late. */
+  const copies: boolean[] = [];
+  for (const group of partition.shared?.groups ?? []) {
+    const is_unfinished = isUnfinished(partition, group, command.id);
+    // The replay may be about to clear this journal, and the signal with it.
+    if (is_unfinished && group.is_behind) throw new QueueError('unavailable', 'a replay of the group is starting');
+    const was_late = findCopy(group, command);
+    if (was_late !== undefined) copies.push(was_late);
+    else if (is_unfinished) recipients.push(recipientOf(group, command, now));
+    // Below feature level 5, one full group is enough to refuse the signal.
+    if (!hasFeature(now.level, 'signal_queues') && recipients.at(-1)?.is_full) refuseAsFull();
+  }
+  if (recipients.length + copies.length === 0)
+    throw new QueueError('message_finished', 'every group has finished this message, so nothing would read the signal');
+  const is_late = copies.every(Boolean) && recipients.every((each) => each.is_late);
+  if (!is_late && copies.length === 0 && recipients.every(({ is_full }) => is_full)) refuseAsFull();
+  return { recipients, is_late };
+}
+
+/** Stores a signal, and wakes its message. See `LATE` for the result. Throws QueueError. */
+export function applySignal(partition: Partition, command: SignalCommand, now: CommandContext): number {
+  const { id, name_hash, id_hash } = command;
+  for (const group of partition.groups.values()) finishRestart(group, id);
+  const { recipients, is_late } = checkSignal(partition, command, now);
+  const has_queues = hasFeature(now.level, 'signal_queues');
+  for (const { group, signals, is_full } of recipients) {
+    const workflows = partition.useControl().useWorkflows();
+    const { journals } = workflows;
+    const journal = journals.get(group, id) ?? journals.create(id);
+    const wait = journals.waitOf(group, id);
+    const is_awaited = wait?.kind === StepKind.signal && wait.name_hash === name_hash;
+    // Below feature level 5, a wait stands still while the cluster is down, so it can last beyond its deadline.
+    const time_ms = !has_queues && is_awaited ? Math.min(now.wall_ms, wait.time_ms) : now.wall_ms;
+    if (is_late) {
+      // It is stored only so that the status can show it.
+      if (signals.filter((each) => each.is_late).length < UNREAD_SIGNALS_MAX)
+        addRow(journals, journal, { name_hash, time_ms, is_late }, now.locate(command.record));
+    } else if (is_full) addGap(journals, journal, signals, name_hash, time_ms);
+    else addRow(journals, journal, { name_hash, time_ms }, now.locate(command.record));
+    if (id_hash !== 0) remember(journals, journal, id_hash, is_late);
+    // A message that was both redriven and replayed has ended once, and waits again.
+    if (journal.phase >= Phase.ended) journal.phase = Phase.queued;
+    journals.save(group, journal);
+    // The handler's code may have changed, and may no longer contain its wait.
+    if (has_queues || is_awaited) workflows.wake(group, id);
+  }
+  return recipients.length + (is_late ? LATE : 0);
+}
+
+/** Whether a signal would end the wait of a suspended message in some group. */
+export function endsWait({ groups }: Partition, { id, name_hash }: SignalCommand): boolean {
+  return [...groups.values()].some((group) => group.unsettled.get(id)?.is_suspended && awaits(group, id, name_hash));
+}
+
+/** Whether the signal that a group has in place of this one was late. Undefined if it has none. */
+function findCopy(group: LeaseGroup, { id, name_hash, id_hash }: SignalCommand): boolean | undefined {
+  const journals = group.workflows?.journals;
+  const journal = journals?.get(group, id);
+  if (journals === undefined || journal === undefined) return undefined;
+  if (id_hash !== 0) {
+    const [row] = journals.sections.signal_ids.list(journal, id_hash);
+    return row && row.is_late === 1;
+  }
+  const entry = journals.find(journal, name_hash);
+  if (entry?.kind === StepKind.signal && entry.total > 0) return false;
+  return journals.entries.signalsOf(journal, name_hash)[0]?.is_late;
+}
+
+function recipientOf(group: LeaseGroup, { id, name_hash }: SignalCommand, { wall_ms, level }: Moment): Recipient {
+  const journals = group.workflows?.journals;
+  const journal = journals?.get(group, id);
+  if (journals === undefined || journal === undefined) return { group, signals: [], is_late: false, is_full: false };
+  const [signals, entry] = [journals.entries.signalsOf(journal), journals.find(journal, name_hash)];
+  const has_queues = hasFeature(level, 'signal_queues');
+  const is_late = has_queues && entry?.kind === StepKind.signal && (!entry.is_open || entry.time_ms < wall_ms);
+  const unread = signals.filter(isUnread);
+  // The first signal that ends a wait always fits, or unwanted signals could keep the workflow from ever going on.
+  const is_needed =
+    (has_queues || group.unsettled.get(id)?.is_suspended === true) &&
+    awaits(group, id, name_hash) &&
+    !unread.some((each) => each.name_hash === name_hash);
+  const is_full = !is_needed && unread.filter(({ is_gap }) => !is_gap).length >= UNREAD_SIGNALS_MAX;
+  return { group, signals, is_late, is_full: is_full || !hasPlace(journals, journal) };
+}
+
+/** Whether the last wait of a journal is still open, and would read a signal. */
+function awaits(group: LeaseGroup, id: number, name_hash: number): boolean {
+  const journals = group.workflows?.journals;
+  const journal = journals?.get(group, id);
+  const wait = journal && journals?.entries.entryAt(journal, journal.wait);
+  if (journal === undefined || !wait?.is_open) return false;
+  if (wait.kind === StepKind.any_signal) return Boolean(journals?.sections.awaited.list(journal, name_hash).length);
+  return wait.kind === StepKind.signal && wait.name_hash === name_hash;
+}
+
+function refuseAsFull(): void {
+  checkLimit(UNREAD_SIGNALS_MAX + 1, UNREAD_SIGNALS_MAX, 'a message', 'unread signals');
+}
+
+/** Whether a further signal leaves a place for each entry that the journal may still get. Only redrives can use them up. */
+function hasPlace({ entries }: Journals, journal: Journal): boolean {
+  return entries.nextKey(journal) + JOURNAL_ENTRIES_MAX - journal.entries < entries.keyOf(journal, ENTRY_PLACES);
+}
+
+function addRow(
+  journals: Journals,
+  journal: Journal,
+  fields: Pick<Signal, 'name_hash' | 'time_ms'> & Partial<Pick<Signal, 'is_late' | 'is_gap'>>,
+  record: RecordLocation,
+): void {
+  if (!hasPlace(journals, journal)) return;
+  const position = journals.entries.nextKey(journal);
+  journals.entries.putSignal({ position, reader_hash: 0, is_late: false, is_gap: false, ...fields, ...record });
+}
+
+/** Notes that a group has missed a signal. The gaps of too many names become one gap, which stops a wait of any name. */
+function addGap(
+  journals: Journals,
+  journal: Journal,
+  signals: readonly Signal[],
+  missed_hash: number,
+  time_ms: number,
+): void {
+  const { signal_counts } = journals.sections;
+  const { missed = 0, ids = 0 } = signal_counts.get(journal) ?? {};
+  signal_counts.put({ key: signal_counts.keyOf(journal), missed: missed + 1, ids });
+  const unread = signals.filter(isUnread);
+  const endsInGap = (name_hash: number): boolean =>
+    unread.findLast((each) => each.name_hash === name_hash)?.is_gap === true;
+  const name_hash = unread.filter(({ is_gap }) => is_gap).length < UNREAD_SIGNALS_MAX ? missed_hash : 0;
+  if (!endsInGap(missed_hash) && !endsInGap(name_hash))
+    addRow(journals, journal, { name_hash, time_ms, is_gap: true }, NO_RECORD);
+}
+
+/** Stores the id of a signal in place of the oldest one. */
+function remember({ sections }: Journals, journal: Journal, id_hash: number, is_late: boolean): void {
+  const { signal_counts, signal_ids } = sections;
+  const { missed = 0, ids = 0 } = signal_counts.get(journal) ?? {};
+  signal_ids.put({ key: signal_ids.keyOf(journal, ids % SIGNAL_IDS_KEPT), id_hash, is_late: Number(is_late) });
+  signal_counts.put({ key: signal_counts.keyOf(journal), missed, ids: ids + 1 });
+}

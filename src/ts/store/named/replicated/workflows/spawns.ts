@@ -1,0 +1,135 @@
+/** Stores the children of a spawn, counts their outcomes and aborts them. */
+import { hasFeature } from '../../../../common/feature_levels.js';
+import type { AbortChildrenCommand, ChildrenEndedCommand, StepCommand } from '../../../../protocol/messages.js';
+import { StepKind } from '../../../../protocol/queues/workflows.js';
+import type { CommandContext } from '../leases/command.js';
+import type { LeaseGroup } from '../leases/lease_group.js';
+import type { Partition } from '../leases/partition.js';
+import type { SpawnRow } from './journal_rows.js';
+import type { JournalWriter } from './journal_writer.js';
+import type { Journal, Journals } from './journals.js';
+import { isJoined, NO_CHILDREN, type Parent, type Part } from './spawned.js';
+import { isUnfinished, type Workflows } from './state.js';
+
+/** The index of a journal's next child. */
+export function nextChildIndex({ journals, spawned }: Workflows, journal: Journal): number {
+  const total = spawned.parents.get(journal.parent)?.total ?? 0;
+  const { generation, spawns } = journals.sections;
+  if (generation.get(journal) === undefined) return total;
+  // A redrive may have removed a spawn and kept a later one.
+  return spawns.list(journal).reduce((next, { end_index }) => Math.max(next, end_index), total);
+}
+
+/**
+ * Stores children as waiting sends, which the forwarder moves to their partitions exactly once. `stored` is the number of
+ * children that the spawn had before.
+ */
+export function addChildren(
+  { waiting_sends }: Partition,
+  { workflows, journal }: JournalWriter,
+  { entry: { group_id } }: LeaseGroup,
+  { name_hash, sends, is_recursive }: StepCommand,
+  stored: number,
+  now: CommandContext,
+): void {
+  const { spawned, journals } = workflows;
+  const { spawns } = journals.sections;
+  const [first_number = 0] = sends.map((message) => waiting_sends.add(message, now));
+  const first_index = nextChildIndex(workflows, journal);
+  const end_index = first_index + sends.length;
+  let [spawn] = spawns.list(journal, name_hash);
+  if (stored === 0 && hasFeature(now.level, 'workflow_control')) {
+    const key = spawns.nextKey(journal);
+    spawn = { key, name_hash, first_number, first_index, end_index, acknowledged: 0, failed: 0, ended_ms: 0 };
+  }
+  if (spawn !== undefined) spawns.put({ ...spawn, end_index });
+  journal.parent ||= first_number;
+  const { key: id, parent: key, number } = journal;
+  const first = { key, id, group_id, journal: number, detail_bytes: 0, is_aborted: 0, ...NO_CHILDREN };
+  const part = { first_number, first_index, spawn_hash: spawn?.name_hash ?? 0 };
+  spawned.add(spawned.parents.get(key) ?? first, part, sends, is_recursive);
+}
+
+/** The spawn of some children. It is undefined if they are from below feature level 5, and null if a redrive has removed it. */
+export function spawnOf(journals: Journals, parent: Parent, part: Part): SpawnRow | null | undefined {
+  if (part.spawn_hash === 0 || parent.journal === 0) return undefined;
+  const [spawn] = journals.sections.spawns.list({ number: parent.journal }, part.spawn_hash);
+  return spawn !== undefined && spawn.first_number <= part.first_number ? spawn : null;
+}
+
+/** Counts the outcomes of children, and wakes the parents whose waits are over. Returns the number of first outcomes. */
+export function countChildren(
+  { control, groups }: Partition,
+  command: ChildrenEndedCommand,
+  now: CommandContext,
+): number {
+  const workflows = control?.workflows;
+  if (!workflows) return 0;
+  const { spawned, journals } = workflows;
+  const { spawns, children } = journals.sections;
+  let count = 0;
+  for (const { number, failed, record, detail_bytes } of command.children) {
+    const child = spawned.finish(command, number);
+    if (child === undefined) continue;
+    const { parent, part } = child;
+    count += 1;
+    workflows.failed_child_count += Number(failed);
+    const spawn = parent && spawnOf(journals, parent, part);
+    if (parent === undefined || spawn === null) continue;
+    const outcome = failed ? 'failed' : 'acknowledged';
+    parent[outcome] += 1;
+    parent.detail_bytes += detail_bytes;
+    spawned.save(parent);
+    const group = groups.get(parent.group_id);
+    if (parent.journal === 0 || group === undefined) continue;
+    if (spawn !== undefined) {
+      spawn[outcome] += 1;
+      spawn.ended_ms = now.wall_ms;
+      spawns.put(spawn);
+    }
+    if (record.length > 0) {
+      children.put({
+        key: children.keyOf({ number: parent.journal }, part.first_index + number - part.first_number),
+        rank: parent.acknowledged + parent.failed,
+        spawn_hash: part.spawn_hash,
+        spawn_rank: spawn === undefined ? 0 : spawn.acknowledged + spawn.failed,
+        ...now.locate(record),
+      });
+    }
+    if (endsWait(journals, group, parent, spawn)) workflows.wake(group, parent.id);
+  }
+  return count;
+}
+
+/** The group in which a child of an aborted parent has yet to be aborted. */
+export function groupToAbort(partition: Partition, id: number): LeaseGroup | undefined {
+  const group = partition.groups.get(partition.control?.workflows?.children.unfinished.get(id)?.group_id ?? 0);
+  return group && !group.isAbortRequested(id) && isUnfinished(partition, group, id) ? group : undefined;
+}
+
+/** Aborts children, and returns their number. */
+export function abortChildren(
+  partition: Partition,
+  { ids, reason }: AbortChildrenCommand,
+  now: CommandContext,
+): number {
+  const location = now.locate(reason);
+  let count = 0;
+  for (const id of ids) {
+    const group = groupToAbort(partition, id);
+    if (group && partition.useControl().abort(id, partition.laneGroup(group.entry.group_id), location)) count += 1;
+  }
+  return count;
+}
+
+/** Whether the child that has just been counted was the last one for which a suspended parent waits. */
+function endsWait(journals: Journals, group: LeaseGroup, parent: Parent, spawn: SpawnRow | undefined): boolean {
+  const wait = journals.waitOf(group, parent.id);
+  if (wait === undefined) return false;
+  if (wait.kind === StepKind.join && isJoined(parent)) return true;
+  const journal = { number: parent.journal };
+  const entry = spawn && journals.find(journal, spawn.name_hash);
+  if (spawn === undefined || entry === undefined || spawn.acknowledged + spawn.failed < entry.total) return false;
+  if (entry.kind === StepKind.invoke) return entry.is_pending;
+  return wait.kind === StepKind.join && journals.sections.awaited.list(journal, spawn.name_hash).length > 0;
+}

@@ -1,0 +1,151 @@
+/** Records the values and the failures of steps, and the parts of spawns. A command that is refused changes nothing. */
+import type { FailStepCommand, ForwardedMessage, StepCommand } from '../../../../protocol/messages.js';
+import { checkArgument, QueueError } from '../../../../protocol/queues/errors.js';
+import { CHILDREN_MAX } from '../../../../protocol/queues/limits.js';
+import { AfterFailure, checkLimit, StepKind } from '../../../../protocol/queues/workflows.js';
+import type { CommandContext } from '../leases/command.js';
+import type { LeaseGroup } from '../leases/lease_group.js';
+import type { Partition } from '../leases/partition.js';
+import { NO_RECORD } from '../leases/row_table.js';
+import { type Entry, inFinishedOrder } from './journal_rows.js';
+import {
+  type Admitted,
+  type Answered,
+  checkKind,
+  checkRoom,
+  findLeased,
+  JournalWriter,
+  leaseLost,
+  type Moment,
+  repeated,
+  type StepResult,
+} from './journal_writer.js';
+import { addChildren, nextChildIndex } from './spawns.js';
+
+/** A command that has passed its checks and will change something. */
+interface AdmittedStep extends Admitted {
+  /** The open entry that the command continues. */
+  readonly earlier: Entry | undefined;
+}
+
+/**
+ * Checks a step, a spawn or an invoke, and answers it if it is a repetition. `sends` are the children that no earlier
+ * command has stored. Throws QueueError. This changes nothing, so the master also calls it before it proposes.
+ */
+export function checkStep(
+  partition: Partition,
+  group: LeaseGroup,
+  command: StepCommand,
+  { level }: Moment,
+): (AdmittedStep & { readonly sends: ForwardedMessage[] }) | Answered {
+  const { kind, name_hash, record, first_index } = command;
+  const leased = findLeased(group, command);
+  if (leased === undefined) throw leaseLost();
+  const { delivery, journal } = leased;
+  const earlier = group.workflows?.journals.find(journal, name_hash);
+  if (earlier !== undefined) {
+    checkKind(earlier, kind);
+    if (!earlier.is_open || kind === StepKind.invoke) return repeated(group, journal, [earlier]);
+  }
+  checkRoom(journal, earlier, record.length, level);
+  if (kind === StepKind.run) return { delivery, journal, earlier, sends: [] };
+  const stored = earlier?.total ?? 0;
+  checkArgument(
+    first_index <= stored,
+    `first_index must not exceed the ${stored} messages of this spawn so far`,
+    'first_index',
+  );
+  const sends = command.sends.slice(stored - first_index);
+  if (earlier !== undefined && sends.length === 0 && !command.done) return repeated(group, journal, [earlier]);
+  const next_index = journal && group.workflows ? nextChildIndex(group.workflows, journal) : 0;
+  checkLimit(next_index + sends.length, CHILDREN_MAX, 'a message', 'children');
+  if (sends.length > 0 && !partition.waiting_sends.hasRoom(sends)) {
+    const problem = `too many messages wait for room in queue "${sends[0]?.queue}"`;
+    throw new QueueError('queue_full', `${problem}: repeat this part of the spawn later`);
+  }
+  return { delivery, journal, earlier, sends };
+}
+
+/** Records a step, a part of a spawn or the start of an invoke. Throws QueueError. */
+export function applyStep(
+  partition: Partition,
+  group: LeaseGroup,
+  command: StepCommand,
+  now: CommandContext,
+): StepResult {
+  const step = checkStep(partition, group, command, now);
+  if ('result' in step) return step.result;
+  const { earlier, sends } = step;
+  const { kind, name_hash, timeout_ms } = command;
+  const writer = new JournalWriter(partition, group, step, command);
+  const stored = kind === StepKind.run ? 0 : (earlier?.total ?? 0);
+  if (sends.length > 0) addChildren(partition, writer, group, { ...command, sends }, stored, now);
+  const is_open = kind === StepKind.invoke || (kind === StepKind.spawn && !command.done);
+  const deadline_ms = earlier?.time_ms ?? (timeout_ms < 0 ? Number.POSITIVE_INFINITY : now.wall_ms + timeout_ms);
+  const time_ms = is_open ? deadline_ms : now.wall_ms;
+  const content = { kind, name_hash, is_open, time_ms, total: stored + sends.length };
+  const entry = writer.put(content, now.locate(command.record), earlier);
+  writer.resetAttempts();
+  return writer.save([entry]);
+}
+
+/** Like `checkStep`, for a failure. */
+export function checkFailure(group: LeaseGroup, command: FailStepCommand, { level }: Moment): AdmittedStep | Answered {
+  const leased = findLeased(group, command);
+  if (leased === undefined) throw leaseLost();
+  const { delivery, journal } = leased;
+  if (command.after === AfterFailure.end) return { delivery, journal, earlier: undefined };
+  const earlier = group.workflows?.journals.find(journal, command.name_hash);
+  if (earlier?.is_open === false) return repeated(group, journal, [earlier]);
+  if (earlier !== undefined && command.after === AfterFailure.retry) {
+    checkKind(earlier, StepKind.run);
+    if (earlier.total >= command.attempt) return repeated(group, journal, []);
+  }
+  checkRoom(journal, earlier, command.record.length, level);
+  return { delivery, journal, earlier };
+}
+
+/** Records a final failure or a failed attempt of a step, or the step that has ended the handler. Throws QueueError. */
+export function applyFailure(
+  partition: Partition,
+  group: LeaseGroup,
+  command: FailStepCommand,
+  now: CommandContext,
+): StepResult {
+  const step = checkFailure(group, command, now);
+  if ('result' in step) return step.result;
+  const { earlier } = step;
+  const { id, name_hash, after, is_abort } = command;
+  const writer = new JournalWriter(partition, group, step, command);
+  const { journal, workflows } = writer;
+  const record = now.locate(command.record);
+  if (after === AfterFailure.end) {
+    const { failed_step } = workflows.journals.sections;
+    failed_step.put({ key: failed_step.keyOf(journal), ...(name_hash === 0 ? NO_RECORD : record) });
+    const result = writer.save();
+    if (is_abort) workflows.aborts.stopCatching(group, id);
+    return result;
+  }
+  if (after === AfterFailure.retry) {
+    const time_ms = now.wall_ms + command.delay_ms;
+    writer.put({ kind: StepKind.run, name_hash, is_open: true, time_ms, total: command.attempt }, record, earlier);
+    return writer.save();
+  }
+  const [kind, total] = [earlier?.kind ?? command.kind, earlier?.total ?? 0];
+  const content = { kind, name_hash, is_open: false, time_ms: now.wall_ms, total, is_failure: true };
+  const entry = writer.put(content, record, earlier);
+  if (is_abort) workflows.aborts.caught(journal, name_hash);
+  writer.resetAttempts();
+  return writer.save([command.before_hash === 0 ? entry : moveBefore(writer, entry, command.before_hash)]);
+}
+
+/** Moves the last finished entry before that of a name, because the handler has seen them in this order. */
+function moveBefore({ workflows: { journals }, journal }: JournalWriter, last: Entry, name_hash: number): Entry {
+  const order = inFinishedOrder(journals.entries.entriesOf(journal)).slice(0, -1);
+  const index = order.findIndex((each) => each.name_hash === name_hash);
+  if (index < 0) return last;
+  for (const [at, entry] of order.toSpliced(index, 0, last).entries()) {
+    if (entry.rank !== at + 1) journals.entries.putEntry({ ...entry, rank: at + 1 });
+  }
+  return { ...last, rank: index + 1 };
+}
