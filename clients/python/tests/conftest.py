@@ -1,8 +1,10 @@
 """One real server for all tests. It needs a built checkout."""
 
+import contextlib
 import uuid
 
 import pytest
+from pools import Pools
 from support import PATIENT, TIMEOUT_MS
 
 import phxqueue
@@ -27,3 +29,9 @@ def queue(client):
     """A new queue, whose leases never expire and whose retries do not wait."""
     settings = {"lease_ms": 10 * TIMEOUT_MS, "backoff_min_ms": 0, "backoff_max_ms": 0, "keep_results": True}
     return client.create_queue(f"q-{uuid.uuid4()}", **settings)
+
+
+@pytest.fixture
+def pools(url, client, tmp_path):
+    with contextlib.closing(Pools(url, client, tmp_path)) as pools:
+        yield pools

@@ -7,10 +7,11 @@ import pickle
 import uuid
 from datetime import date, datetime, timezone
 from decimal import Decimal
+from typing import Any
 
 import pydantic
 import pytest
-from support import TIMEOUT_MS, run_async, status
+from support import TIMEOUT_MS, run_async, status, stored, until
 
 import phxqueue
 from phxqueue import PhxQueueError
@@ -64,6 +65,21 @@ def test_every_kind_of_value_has_the_same_json_form(queue):
     queue.work(handle)
     seen["result"] = queue.result(sent.id, timeout_ms=TIMEOUT_MS)
     assert seen == dict.fromkeys(["progress", "body", "step", "signal", "result"], AS_JSON)
+
+
+@pytest.mark.parametrize("schema", [None, Any], ids=["without a schema", "with a schema"])
+def test_every_way_to_send_stores_the_same_json_form(client, queue, schema):
+    target = client.create_queue(f"{queue.name}-target", schema=schema)
+    target.send_batch([{"body": RECEIPT}])
+    queue.send(1)
+    [message] = queue.receive(wait_ms=60_000)
+    message.step.spawn("children", target, [{"body": RECEIPT}])
+    message.send_on_ack(target, RECEIPT)
+    message.ack(RECEIPT)
+    until(lambda: len(stored(client, target)) == 3)
+    assert list(map(json.loads, stored(client, target))) == [AS_JSON] * 3
+    assert json.loads(target.schedule("daily", RECEIPT, cron="0 0 1 1 *")["message"]["body"]) == AS_JSON
+    assert queue.result(message.id) == AS_JSON
 
 
 @pytest.mark.parametrize("settle", [lambda _: object(), lambda message: message.ack(object())], ids=["return", "ack"])

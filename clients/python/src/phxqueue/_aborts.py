@@ -15,7 +15,7 @@ from ._session import Session
 _QUIET_S = 0.25
 # The duration of one watch. A handler that starts meanwhile joins the next one.
 _WATCH_MS = 500
-# The time limit of a watch, beyond its duration.
+# How long the next watch waits for the extensions that follow a notice.
 _ANSWER_S = 2
 # The pause after a server has refused a watch, as those before release 0.5.0 do. Extensions still tell of aborts.
 _REFUSED_S = 60
@@ -51,9 +51,7 @@ class AbortWatch:
     async def _watch(self, leases: list[Lease]) -> None:
         body = to_json({"receipts": [lease.json["receipt"] for lease in leases], "wait_ms": _WATCH_MS})
         try:
-            notices = await self._session.transport.request(
-                "POST", self._path, body, until=now() + _WATCH_MS / 1000 + _ANSWER_S, wait_s=_WATCH_MS / 1000
-            )
+            notices = await self._session.transport.request("POST", self._path, body, wait_s=_WATCH_MS / 1000)
         except PhxQueueError as error:
             if error.code in ("not_found", "upgrade_required"):
                 self._refused_until = now() + _REFUSED_S

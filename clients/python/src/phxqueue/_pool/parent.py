@@ -124,7 +124,9 @@ class Pool:
             await asyncio.wait([running, child.timed_out], return_when=asyncio.FIRST_COMPLETED)
             if not running.done() and leaving:
                 await asyncio.wait([running, *leaving], return_when=asyncio.FIRST_COMPLETED)
-            leaving = {each for each in (running, *leaving) if not each.done()}
+            ended = {each for each in (running, *leaving) if each.done()}
+            leaving = {running, *leaving} - ended
+            await asyncio.gather(*ended)
             if child.is_replaced or child.timed_out.done() or now() - started_at >= _PAUSE_S_MAX:
                 pauses = backoff(_PAUSE_S_MIN, _PAUSE_S_MAX)
             if child.is_replaced or child.timed_out.done():

@@ -1,0 +1,58 @@
+"""How a running handler learns of an abort. No extension is due in these tests."""
+
+import threading
+import time
+
+import pytest
+from support import TIMEOUT_MS, TIMEOUT_S, until, until_state
+
+from phxqueue import _aborts
+from phxqueue._http import Connection, Reply
+
+
+@pytest.fixture
+def watches(monkeypatch):
+    """The bodies of the watch requests. A server answers them, unless the test puts a reply first in the list."""
+    bodies, forward = [], Connection.exchange
+
+    async def record(connection, method, target, headers, body):
+        if target.endswith("/watch"):
+            bodies.append(body)
+            if isinstance(bodies[0], Reply):
+                return bodies[0]
+        return await forward(connection, method, target, headers, body)
+
+    monkeypatch.setattr(Connection, "exchange", record)
+    return bodies
+
+
+@pytest.mark.parametrize(("call", "code"), [("abort", "abort_requested"), ("cancel", "lease_lost")])
+def test_a_handler_learns_of_the_end_of_its_own_message_only(queue, call, code):
+    messages = []
+    gate = threading.Event()
+    queue.work(
+        lambda message: messages.append(message) or gate.wait(TIMEOUT_S), concurrency=2, on_error=lambda *_: None
+    )
+    queue.send(1)
+    until(lambda: messages)
+    sent = queue.send(2)
+    until(lambda: len(messages) == 2)
+    getattr(queue, call)(sent.id)
+    assert messages[1].aborted.wait(TIMEOUT_S)
+    assert messages[1].abort_reason.code == code
+    assert messages[0].abort_reason is None
+    gate.set()
+
+
+def test_a_handler_that_ends_soon_costs_no_request(queue, watches, monkeypatch):
+    monkeypatch.setattr(_aborts, "_QUIET_S", TIMEOUT_S)
+    queue.work(lambda _: time.sleep(0.3))
+    queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS)
+    assert watches == []
+
+
+def test_a_server_without_the_route_is_not_asked_again_at_once(queue, watches):
+    watches.append(Reply(404, {}, b'{"code":"not_found","detail":"no such route","retryable":false}'))
+    queue.work(lambda _: until(lambda: len(watches) > 1) and time.sleep(1))
+    until_state(queue, queue.send(1), "settled")
+    assert len(watches) == 2

@@ -1,0 +1,135 @@
+"""What a pool does about handlers that hang. In these queues, a healthy message that loses an attempt is dead."""
+
+import os
+import signal
+import time
+
+import pytest
+from pools import is_running
+from support import TIMEOUT_MS, full_tier, status, until, until_extended, until_state
+
+LIMITS = ("--timeout-ms=2000", "--kill-after-ms=500", "--concurrency=10")
+LONG_GRACE = ("--timeout-ms=1000", f"--kill-after-ms={10 * TIMEOUT_MS}", "--concurrency=10")
+
+
+def result(queue, sent):
+    return queue.result(sent.id, timeout_ms=TIMEOUT_MS)
+
+
+def hook_of(pools, sent):
+    [call] = until(lambda: pools.events("dead letter", sent))
+    return call
+
+
+def test_a_handler_that_holds_the_gil_is_found_among_others_and_only_its_message_fails(pools):
+    pools.start(*LIMITS)
+    neighbour, pid = pools.run(pools.patient, "wait")
+    culprit, _ = pools.run(pools.blocking, "hold the GIL")
+    # The server answers a receive that the frozen process cannot read.
+    unread = pools.awaiting.send("a")
+    until(lambda: not is_running(pid))
+    pools.open_gate()
+    assert result(pools.patient, neighbour) != pid
+    assert result(pools.awaiting, unread) != pid
+    assert "handler_timeout" in until_state(pools.blocking, culprit, "dead")["reason"]
+    assert "cannot tell which handler has hung" in pools.log
+    assert len(pools.events("start", culprit)) == 2
+    hook = hook_of(pools, culprit)
+    assert (hook["body"], hook["code"]) == ("hold the GIL", "handler_timeout")
+    assert pools.stop() == 0
+
+
+@pytest.mark.parametrize("body", ["hang", pytest.param("hang in a task", marks=full_tier)])
+def test_a_handler_that_blocks_the_event_loop_does_not_time_the_others_out(pools, body):
+    queue = pools.awaiting
+    pools.start(*LIMITS)
+    neighbour, pid = pools.run(queue, "wait")
+    culprit, _ = pools.run(queue, body)
+    pools.open_gate()
+    assert result(queue, neighbour) != pid
+    until_state(queue, culprit, "dead")
+    assert hook_of(pools, culprit)["code"] == "handler_timeout"
+    # Only a task of the handler's own hides the culprit.
+    assert len(pools.events("start", culprit)) == (1 if body == "hang" else 2)
+
+
+def test_after_a_timeout_a_new_process_receives_while_the_old_one_lets_its_handlers_finish(pools):
+    pools.start(*LONG_GRACE)
+    neighbour, pid = pools.run(pools.patient, "wait")
+    culprit, _ = pools.run(pools.blocking, "clean up")
+    until_state(pools.blocking, culprit, "dead")
+    assert result(pools.patient, pools.patient.send("a")) != pid
+    pools.open_gate()
+    assert result(pools.patient, neighbour) == pid
+    until(lambda: not is_running(pid))
+    assert len(pools.events("cleaned up", culprit)) == 1
+    assert hook_of(pools, culprit)["pid"] == pid
+
+
+@full_tier
+def test_after_the_grace_period_the_process_is_killed_and_its_other_messages_are_released(pools):
+    pools.start(*LIMITS)
+    neighbour, pid = pools.run(pools.patient, "wait")
+    pools.run(pools.blocking, "hang")
+    until(lambda: len(pools.events("start", neighbour)) == 2)
+    assert not is_running(pid)
+    assert "run alone" not in pools.log
+
+
+@full_tier
+def test_a_handler_that_ends_when_it_is_cancelled_gets_no_process_killed(pools):
+    pools.start(*LIMITS)
+    neighbour, pid = pools.run(pools.patient, "wait")
+    until_state(pools.awaiting, pools.awaiting.send("await for ever"), "dead")
+    # The grace period passes.
+    time.sleep(2)
+    pools.open_gate()
+    assert result(pools.patient, neighbour) == pid
+
+
+def test_the_parent_keeps_the_leases_and_the_time_of_handlers_while_another_holds_the_gil(pools):
+    pools.start("--lease-ms=3000", "--timeout-ms=3000", f"--kill-after-ms={TIMEOUT_MS}")
+    neighbour, pid = pools.run(pools.blocking, "wait")
+    slow, _ = pools.run(pools.patient, "hold the GIL until the gate opens")
+    unread = pools.awaiting.send("a")
+    for _ in range(4):
+        until_extended(pools.patient, slow)
+    assert status(pools.awaiting, unread)["state"] != "dead"
+    pools.open_gate()
+    assert result(pools.patient, slow) == pid
+    assert result(pools.blocking, neighbour) == pid
+    assert result(pools.awaiting, unread) == pid
+    assert len(pools.events("start")) == 3
+
+
+@full_tier
+def test_one_signal_ends_a_pool_whose_handler_holds_the_gil(pools):
+    pools.start(*LIMITS)
+    culprit, _ = pools.run(pools.blocking, "hold the GIL")
+    assert pools.stop() == 0
+    assert status(pools.blocking, culprit)["state"] == "dead"
+    assert f"on_dead_letter has not ended for the message {culprit.id}" in pools.log
+
+
+@full_tier
+def test_the_stop_timeout_releases_the_message_of_a_frozen_process(pools):
+    pools.start("--stop-timeout-ms=0")
+    sent, _ = pools.run(pools.patient, "hold the GIL")
+    assert pools.stop() == 1
+    assert status(pools.patient, sent)["state"] == "ready"
+
+
+@full_tier
+def test_a_process_that_hangs_outside_of_its_handlers_is_replaced(pools):
+    pools.start(*LIMITS)
+    pid = result(pools.blocking, pools.blocking.send("a"))
+    os.kill(pid, signal.SIGSTOP)
+    assert result(pools.blocking, pools.blocking.send("a")) != pid
+
+
+def test_a_crash_gives_back_the_messages_that_have_not_started_and_leaves_the_others_to_their_leases(pools):
+    first, second = pools.blocking.send_batch({"body": body, "key": "k"} for body in ("crash", "a"))
+    pools.start("--per-key=2", "--concurrency=2")
+    until(lambda: "ended with signal 9" in pools.log)
+    assert status(pools.blocking, first)["state"] == "in_flight"
+    assert status(pools.blocking, second)["state"] == "ready"
