@@ -58,6 +58,7 @@ const FEATURE_LEVELS = {
   counts_of_moves: [5, 'recording the counts of a partition that moves'],
   refunded_expiries: [5, 'giving back the attempt of a message that has expired before its start'],
   freed_slots: [5, 'freeing the slot of a message whose ack waits for room'],
+  step_listings: [5, 'listing the workflows that wait at a step'],
   idle_queues: [5, 'waiting until the queues are idle'],
   skipped_waits: [5, 'skipping the waits of a queue'],
   time_resets: [5, 'setting the time back'],

@@ -129,5 +129,8 @@ export interface MessageJson extends Readonly<Partial<Pick<FieldValues, StoredFi
   readonly body?: string;
   readonly body_base64?: string;
   readonly parent?: Readonly<Record<'queue' | 'group' | 'id', string>>;
-  readonly origin?: Readonly<Record<'queue' | 'group' | 'id' | 'reason', string>> & { readonly attempts: number };
+  readonly origin?: Readonly<Record<'queue' | 'group' | 'id' | 'reason', string>> & {
+    readonly attempts: number;
+    readonly failed_step?: string;
+  };
 }

@@ -41,7 +41,7 @@ export const PROBLEM = new Table({
 // biome-ignore format: the fields share lines.
 const ORIGIN = new Table({
   queue: [1, 'text'], group: [2, 'text'], id: [3, 'text'], reason: [4, 'text'], attempts: [5, 'uint'],
-  sent_at: [6, 'text'], dedup_id: [7, 'text'],
+  sent_at: [6, 'text'], dedup_id: [7, 'text'], failed_step: [8, 'text'],
 });
 
 // biome-ignore format: the fields share lines.

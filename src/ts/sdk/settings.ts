@@ -197,8 +197,10 @@ export interface ListedMessage<Body = unknown> extends StoredMessage<Body>, Stat
 export interface PeekOptions {
   /** @default 'default' */
   readonly group?: string | undefined;
-  /** @default 'ready' */
+  /** @default 'ready', or 'delayed' with `waitingStep` */
   readonly state?: 'ready' | 'in_flight' | 'delayed' | undefined;
+  /** Selects the workflows that wait at the step of this name. It needs feature level 5. */
+  readonly waitingStep?: string | undefined;
   /** Selects the messages with this key. */
   readonly key?: string | undefined;
   /** Selects the messages of this tenant. Without it, `key` selects among the messages that have none. */

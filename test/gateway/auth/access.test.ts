@@ -21,7 +21,8 @@ const RULES: Readonly<Record<string, string>> = {
   'monitor on some queue': 'getStats getMetrics awaitIdle',
   any: 'createQueue getQueue getQueueCluster getGroup',
   send: 'sendMessages sendRaw listSources getSource deleteSource signalMessage signalMessageByDedupId',
-  receive: 'receive ack nack extend release watchLeases recordStep suspend spawn',
+  receive:
+    'receive ack nack extend release watchLeases recordStep suspend spawn checkSupport failStep continueAsNew reportRunningSteps',
   read: 'listMessages getMessage getMessageByDedupId listDeadLetters listChildren',
   monitor:
     'getQueueStats getPush listWorkers getCluster reconcileCluster listMembers listStores listTenants listSchedules getSchedule',

@@ -97,6 +97,7 @@ async function validRequests() {
     ReportChildren: { target, queue_uid, partition: 1, outcomes: [{ number: 1, child: { outcome: 'purged' } }] },
     CheckChildren: { target, queue_uid, partition: 1, numbers: [1], abort: [1] },
     GetOldestTime: { target },
+    ReportSteps: { target, steps: [{ id: 2, lease: 2, name: 's' }] },
     GetActivity: { target },
     ListWaits: { target, from: 1 },
     SkipWaits: { target, waits: [{ group_id: 1, id: 4, due_ms: 1 }], step: 1, is_last: true },

@@ -54,6 +54,7 @@ export const MESSAGE_FIELDS = {
         attempts: Count,
         sent_at: instant('When the original queue stored the message.'),
         dedup_id: Type.Optional(Type.String()),
+        failed_step: Type.Optional(Type.String({ description: 'The step in which its workflow has failed.' })),
       },
       { description: 'Where the message failed before it moved to this dead-letter queue.' },
     ),
@@ -103,6 +104,7 @@ export function messageJson(message: Message, keeps_bytes = false): MessageJson 
     const { queue, group, reason, attempts } = origin;
     json.origin = { queue, group, id: origin.id, reason, attempts, sent_at: formatInstant(origin.sent_at_ms) };
     if (origin.dedup_id !== '') json.origin.dedup_id = origin.dedup_id;
+    if (origin.failed_step !== '') json.origin.failed_step = origin.failed_step;
   }
   return json;
 }

@@ -60,6 +60,7 @@ const listMessages = route({
       }),
       key: shortText('Selects the messages with this key. Without `tenant`, they have no tenant.'),
       tenant: shortText('Selects the messages of this tenant.'),
+      waiting_step: shortText('Selects the workflows that wait at this step. It implies the state `delayed`.'),
     }),
     ...PAGE_QUERY,
   }),
@@ -82,6 +83,7 @@ const WAIT_QUERY = Type.AllOptional({
     default: 0,
     description: 'How long to wait until the group has an `outcome`. After that, the reply has the status as it is.',
   }),
+  steps_since: instant('Leaves out `carried`, and the `steps` that were recorded up to this time.'),
 });
 
 const getMessage = route({
@@ -128,6 +130,11 @@ const rescheduleMessage = route({
       deliver_at: instant('The new time, instead of `delay_ms`.'),
       group: Type.String({ ...Name, description: 'The group whose retry moves. The default is every group.' }),
       waiting_step: shortText("Moves only the workflow's wait or backoff of this name."),
+      generation: Type.Integer({
+        ...Count,
+        maximum: Number.MAX_SAFE_INTEGER,
+        description: 'With `waiting_step`: moves it only in this generation of the workflow.',
+      }),
     }),
     {
       description:
@@ -137,7 +144,8 @@ const rescheduleMessage = route({
   ),
   replies: { 200: Type.Object({ count: Type.Integer({ description: 'The number of waits that have moved.' }) }) },
   async handle(call) {
-    const { delay_ms, deliver_at, group, waiting_step } = call.body;
+    const { delay_ms, deliver_at, group, waiting_step, generation } = call.body;
+    if (generation !== undefined && waiting_step === undefined) throw invalidField('generation', 'needs waiting_step');
     if ((delay_ms === undefined) === (deliver_at === undefined)) {
       throw invalidField(
         'delay_ms',
@@ -149,7 +157,7 @@ const rescheduleMessage = route({
     const count = await call.client.status.reschedule(
       queue,
       id,
-      { group, waiting_step, ...time },
+      { group, waiting_step, generation, ...time },
       await call.exchange.beginChange(),
     );
     if (count > 0) return { count };
@@ -277,15 +285,22 @@ export const MESSAGE_ROUTES: readonly Route[] = [
 ];
 
 async function showMessage(
-  { client, caller, params: { queue }, query, exchange }: Call<{ queue: string }, { group?: string; wait_ms?: number }>,
+  {
+    client,
+    caller,
+    params: { queue },
+    query,
+    exchange,
+  }: Call<{ queue: string }, { group?: string; wait_ms?: number; steps_since?: string }>,
   which: MessageSelector,
 ): Promise<Static<typeof MessageWithStatus>> {
-  const { group = DEFAULT_GROUP, wait_ms = 0 } = query;
+  const { group = DEFAULT_GROUP, wait_ms = 0, steps_since } = query;
+  const steps_since_ms = steps_since === undefined ? undefined : parseInstant(steps_since, 'steps_since');
   if (query.group !== undefined || wait_ms > 0) requireGroup(caller, 'read', queue, group);
   const stored = await (wait_ms === 0
-    ? client.status.find(queue, which)
+    ? client.status.find(queue, which, { steps_since_ms })
     : exchange.whileWaiting(queue, () =>
-        client.status.awaitOutcome(queue, which, { group, wait_ms, signal: exchange.signal }),
+        client.status.awaitOutcome(queue, which, { group, wait_ms, steps_since_ms, signal: exchange.signal }),
       ));
   const groups = stored.groups.filter((each) => caller.may('read', queue, each.group));
   if (groups.length === 0) requireRight(caller, 'read', queue);

@@ -59,6 +59,7 @@ export const Status = Type.Object({
     steps: Type.Array(Step, {
       description: "The finished steps of the message's workflow. A listing leaves them out.",
     }),
+    step_count: Type.Integer({ description: 'The number of finished steps, whatever `steps_since` leaves out.' }),
     retries: Type.Array(
       Type.Object({
         name: Type.String(),
@@ -74,7 +75,11 @@ export const Status = Type.Object({
     }),
     carried: Type.String({ description: 'The JSON text with which the workflow has last continued as new.' }),
     steps_omitted: Type.Boolean({ description: 'Set if the journals of other groups have filled the reply.' }),
+    running_step: Type.String({
+      description: 'The step that the holder of the lease has been running for a second or more. A failover loses it.',
+    }),
     waiting_step: Type.String({ description: 'The name of the wait for which the workflow is suspended.' }),
+    awaited_signals: Type.Array(Type.String(), { description: 'The names of the signals of a wait for any signal.' }),
     signals: Type.Array(
       Type.Object({
         name: Type.String(),
@@ -123,6 +128,7 @@ export function statusJson({
   if (errors_omitted) json.errors_omitted = true;
   if (worker !== '') json.worker = worker;
   if (progress !== '') json.progress = progress;
+  if (details.running_step !== '') json.running_step = details.running_step;
   if (children !== undefined) json.children = children;
   return Object.assign(json, journal && journalJson(journal), resultJson(details));
 }
@@ -132,6 +138,9 @@ function journalJson(journal: JournalDetails): Partial<Static<typeof Status>> {
   const { steps, retries, start, signals, waiting_step, failed_step, missed_signals, is_omitted } = journal;
   const json: Partial<Static<typeof Status>> = {};
   if (steps.length > 0) json.steps = stepsJson(steps);
+  // A store before release 0.5.0 does not count the steps, and leaves none out.
+  const step_count = journal.step_count || steps.length;
+  if (step_count > 0) json.step_count = step_count;
   if (retries.length > 0) {
     json.retries = retries.map((retry) => {
       return {
@@ -153,6 +162,7 @@ function journalJson(journal: JournalDetails): Partial<Static<typeof Status>> {
   }
   if (missed_signals > 0) json.missed_signals = missed_signals;
   if (waiting_step !== '') json.waiting_step = waiting_step;
+  if (journal.awaited_signals.length > 0) json.awaited_signals = journal.awaited_signals;
   if (failed_step !== '') json.failed_step = failed_step;
   if (is_omitted) json.steps_omitted = true;
   return json;

@@ -289,8 +289,42 @@ const continueAsNew = route({
   },
 });
 
+const reportRunningSteps = route({
+  url: '/v1/queues/:queue/running-steps',
+  name: 'reportRunningSteps',
+  summary: 'Name the steps that leased messages are running, for their status',
+  ...ON_LEASE,
+  // A receipt and a name, if JSON writes each of its bytes as six characters.
+  body_bytes_max: BATCH_MESSAGES_MAX * 8 * KEY_BYTES_MAX,
+  body: Type.Object({
+    steps: Type.Array(Type.Object({ receipt: Type.String(), name: shortText('The step that is running.') }), {
+      maxItems: BATCH_MESSAGES_MAX,
+      description: 'A status names a step until it is recorded or its lease ends. A failover loses it.',
+    }),
+  }),
+  replies: { 204: null },
+  async handle(call) {
+    const [{ queue }, { steps }] = [call.params, call.body];
+    if (!call.caller.may('receive', queue))
+      await requireReceipts(
+        call,
+        queue,
+        steps.map(({ receipt }) => receipt),
+      );
+    await call.client.workflows.reportRunning(queue, steps);
+  },
+});
+
 /** The routes of this file. */
-export const STEP_ROUTES: readonly Route[] = [checkSupport, recordStep, failStep, suspend, spawn, continueAsNew];
+export const STEP_ROUTES: readonly Route[] = [
+  checkSupport,
+  recordStep,
+  failStep,
+  suspend,
+  spawn,
+  continueAsNew,
+  reportRunningSteps,
+];
 
 /** The first value wins, so one that a client cannot parse would fail every later attempt. Throws ApiError or QueueError. */
 export function checkValue(name: string, value: string | undefined, bytes_max?: number): void {

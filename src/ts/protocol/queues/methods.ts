@@ -86,6 +86,7 @@ export const QUEUE_METHODS = {
   ContinueAsNew: { kind: 'write', request: 'ContinueRequest', response: 'StepResponse',
     check_ms: CHECK_MS, carries_messages: true },
   SignalMessage: { kind: 'change', request: 'SignalRequest', response: 'SignalResponse' },
+  ReportSteps: { kind: 'read', request: 'ReportStepsRequest', response: 'CountResponse' },
   ListChildren: { kind: 'read', request: 'ListChildrenRequest', response: 'ListChildrenResponse',
     lists_messages: true },
   ReportChildren: { kind: 'write', request: 'ReportChildrenRequest', response: 'CountResponse',

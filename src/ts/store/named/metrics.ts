@@ -52,6 +52,11 @@ const GROUP_GAUGES: readonly GaugeEntry<[partition: Partition, group: LeaseGroup
   ],
   ['in_flight', 'Messages that the workers of a lease group hold', (...at) => groupStats(...at).in_flight],
   ['delayed', 'Messages that wait for their delivery time or for a retry', (...at) => groupStats(...at).delayed],
+  [
+    'waiting_workflows',
+    'Workflows that sleep, or wait for a signal, their children or the retry of a step; they also count as delayed',
+    (_, group) => (group.workflows === null ? undefined : group.unsettled.suspended_count),
+  ],
   ['dead', 'Dead letters of a lease group', (...at) => groupStats(...at).dead],
   [
     'oldest_ready_age_seconds',

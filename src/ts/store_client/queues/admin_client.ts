@@ -164,13 +164,15 @@ export class AdminClient {
 
   /** Reads a page of a group's messages without leasing them. */
   async listMessages(name: string, options: ListOptions = {}): Promise<MessagePage> {
-    const { outcome, order, limit = PAGE_SIZE } = options;
+    const { outcome, order, waiting_step, limit = PAGE_SIZE } = options;
     const is_for_finished = outcome !== undefined || order === 'desc';
-    const { state = is_for_finished ? 'settled' : 'ready' } = options;
+    const { state = is_for_finished ? 'settled' : waiting_step ? 'delayed' : 'ready' } = options;
     checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
     checkArgument(state === 'settled' || !is_for_finished, 'state must be settled with outcome or order=desc', 'state');
+    checkArgument(state === 'delayed' || !waiting_step, 'state must be delayed with waiting_step', 'state');
     const read = state === 'settled' ? readFinishedPage : readPage;
-    const list = (target: GroupOfQueue): Promise<MessagePage> => read(this.#connection, target, limit, options);
+    const list = (target: GroupOfQueue): Promise<MessagePage> =>
+      read(this.#connection, target, limit, { ...options, state });
     if (options.group === undefined) {
       const queue = await this.#catalog.getQueue(name, options);
       if (queue.groups.length === 0 && queue.pub_id === 0) return list({ queue, group_id: 0 });

@@ -29,7 +29,7 @@ export interface ListOptions extends CallOptions {
   readonly group?: string;
   /**
    * `settled` selects the finished messages of the history, including its dead letters.
-   * @default 'settled' with `outcome` or with the `order` 'desc', and otherwise 'ready'
+   * @default 'settled' with `outcome` or with the `order` 'desc', 'delayed' with `waiting_step`, and otherwise 'ready'
    */
   readonly state?: MessageState;
   /** @default all outcomes */
@@ -42,6 +42,8 @@ export interface ListOptions extends CallOptions {
   readonly tenant?: string;
   /** For dead letters: a text that the error must contain. */
   readonly reason?: string | undefined;
+  /** Selects the workflows that wait at this step. */
+  readonly waiting_step?: string | undefined;
   /** The `next` of the previous page. */
   readonly after?: string;
   /** @default 100 */
@@ -64,7 +66,7 @@ export async function readPage(
   limit: number,
   options: ListOptions,
 ): Promise<MessagePage> {
-  const { state = 'ready', key, tenant, reason, after = '' } = options;
+  const { state = 'ready', key, tenant, reason, waiting_step, after = '' } = options;
   checkArgument(/^(?:\d{1,4}-\d{1,16})?$/.test(after), 'after must be the next of an earlier page', 'after');
   if (tenant || reason)
     await connection.levels.check(
@@ -72,12 +74,13 @@ export async function readPage(
       options,
       queue.partitions,
     );
+  if (waiting_step) await connection.levels.check('step_listings', options, queue.partitions);
   const messages: MessagePage['messages'] = [];
   let [index = 0, position = 0] = after.split('-').map(Number);
   let bytes = 0;
   for (; index < queue.partitions.length; index += 1, position = 0) {
     if (messages.length === limit) return { messages, next: `${index}-0` };
-    const request = { state, key, tenant, reason, after: position, limit: limit - messages.length };
+    const request = { state, key, tenant, reason, waiting_step, after: position, limit: limit - messages.length };
     const page = await connection.callPartition('ListMessages', { queue, index, group_id }, request, options);
     bytes += page.messages.reduce((total, stored) => total + sizeOfStored(stored), 0);
     if (messages.length > 0 && bytes > BATCH_BYTES_MAX) return { messages, next: `${index}-0` };

@@ -33,8 +33,14 @@ export type MessageSelector = string | { readonly dedup_id: string; readonly key
 /** A message and its status in each lease group. */
 export type FoundMessage = Message & { readonly groups: MessageStatus[] };
 
+/** Options of reading a status. */
+export interface FindOptions extends CallOptions {
+  /** Leaves out the steps that were finished up to this time, and the carried value. */
+  readonly steps_since_ms?: number | undefined;
+}
+
 /** Options of a wait for an outcome. */
-export interface WaitOptions extends CallOptions {
+export interface WaitOptions extends FindOptions {
   readonly group: string;
   readonly wait_ms: number;
 }
@@ -46,6 +52,8 @@ export interface NewTime {
   readonly group?: string | undefined;
   /** Moves only the workflow's wait, backoff or invoke of this name. */
   readonly waiting_step?: string | undefined;
+  /** With `waiting_step`: moves it only in this generation. */
+  readonly generation?: number | undefined;
 }
 
 /** Selects the dead letters that have one of these ids, and whose last error contains this text. */
@@ -70,7 +78,7 @@ export class StatusClient {
   }
 
   /** Reads a message and its status in each lease group. */
-  find(name: string, which: MessageSelector, options?: CallOptions): Promise<FoundMessage> {
+  find(name: string, which: MessageSelector, options?: FindOptions): Promise<FoundMessage> {
     return this.#catalog.withQueue(name, options, (queue) => this.#find(queue, which, options));
   }
 
@@ -94,7 +102,7 @@ export class StatusClient {
           const reply = await this.#waiting.callPartition(
             'AwaitMessage',
             { queue, index, group_id },
-            { wait_ms, ...fields },
+            { wait_ms, steps_since_ms: options.steps_since_ms, ...fields },
             limits,
           );
           const is_decided = reply.messages.some((each) => each.group_id === group_id && each.details?.outcome);
@@ -256,7 +264,7 @@ export class StatusClient {
     }
   }
 
-  async #find(queue: QueueEntry, which: MessageSelector, options: CallOptions | undefined): Promise<FoundMessage> {
+  async #find(queue: QueueEntry, which: MessageSelector, options: FindOptions | undefined): Promise<FoundMessage> {
     const { index, fields } = locate(queue, which);
     if (typeof which !== 'string') {
       await this.#connection.levels.check(
@@ -268,7 +276,12 @@ export class StatusClient {
     return this.#toFound(
       queue,
       index,
-      await this.#connection.callPartition('FindMessage', { queue, index }, fields, options),
+      await this.#connection.callPartition(
+        'FindMessage',
+        { queue, index },
+        { steps_since_ms: options?.steps_since_ms, ...fields },
+        options,
+      ),
       options,
     );
   }

@@ -1,5 +1,5 @@
 import type { LeveledFeature } from '../../common/feature_levels.js';
-import type { ChildOutcome, QueueEntry, StepResponse } from '../../protocol/messages.js';
+import type { ChildOutcome, QueueEntry, RunningStep, StepResponse } from '../../protocol/messages.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { parseReceipt, type Receipt } from '../../protocol/queues/ids.js';
 import { checkBatch, SIGNAL_VALUE_BYTES_MAX } from '../../protocol/queues/limits.js';
@@ -221,6 +221,30 @@ export class WorkflowClient {
       const request = { name, value, signal_id, ...fields };
       const reply = await this.#connection.callPartition('SignalMessage', { queue, index }, request, options);
       return { duplicate: reply.count === 0, late: reply.is_late };
+    });
+  }
+
+  /** Tells the masters which steps are running. A text that is no receipt of the queue is ignored. */
+  async reportRunning(
+    name: string,
+    running: readonly Pick<StepName, 'receipt' | 'name'>[],
+    options?: CallOptions,
+  ): Promise<void> {
+    checkBatch(running.length);
+    await this.#catalog.withQueue(name, options, async (queue) => {
+      const requests = new Map<string, Receipt & { steps: RunningStep[] }>();
+      for (const step of running) {
+        const receipt = parseReceipt(queue, step.receipt);
+        if (receipt === null || !queue.groups.some(({ group_id }) => group_id === receipt.group_id)) continue;
+        const key = `${receipt.index} ${receipt.group_id}`;
+        const request = requests.get(key) ?? { ...receipt, steps: [] };
+        requests.set(key, request);
+        request.steps.push({ id: receipt.id, lease: receipt.lease, name: step.name });
+      }
+      // Below this level, a store may be of a release that lacks the method.
+      if (!(await this.#connection.levels.has('step_listings', options, queue.partitions))) return;
+      for (const { index, group_id, steps } of requests.values())
+        await this.#connection.callPartition('ReportSteps', { queue, index, group_id }, { steps }, options);
     });
   }
 

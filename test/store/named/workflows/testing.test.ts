@@ -218,3 +218,30 @@ test('a repeated request finishes one that has failed halfway', async (t) => {
   t.is(await skip(flows, { ...change, is_repeated: true }), 300);
   t.is((await flows.poll()).length, 300);
 });
+
+test("skipping ends each of a workflow's backoffs, and leaves the endless wait beside them", async (t) => {
+  const flows = await startWorkflows(t);
+  const { workflows } = flows.client;
+  const { receipt } = await flows.begin();
+  const pending = [{ name: 'hotel' }, { name: 'car' }];
+  for (const { name } of pending)
+    await flows.run(
+      workflows.fail('orders', { receipt, name, value: '{}', after: 'retry', attempt: 1, delay_ms: HOUR_MS }),
+    );
+  const wait = { name: 'paid', for: 'signal', pending } as const;
+  await flows.run(workflows.suspend('orders', { receipt, ...wait }));
+  t.is(await skip(flows), 2);
+  const reply = await flows.run(workflows.suspend('orders', { receipt: (await flows.next()).receipt, ...wait }));
+  t.deepEqual(reply.due, [0, 1]);
+  t.deepEqual(reply.steps, []);
+});
+
+test('skipping ends the sleep of a workflow that a signal has woken, and counts it once', async (t) => {
+  const flows = await startWorkflows(t);
+  const order = await flows.begin();
+  await order.wait('nap', 'time', HOUR_MS);
+  await flows.signal(order.id, 'unrelated');
+  t.is(await skip(flows), 1);
+  t.is(await skip(flows), 0);
+  t.like(await (await flows.next()).wait('nap', 'time', HOUR_MS), { suspended: false });
+});

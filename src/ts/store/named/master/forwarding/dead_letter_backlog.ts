@@ -12,6 +12,7 @@ import { targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { readLastErrors } from '../results/dead_letter_search.js';
 import { reasonOf } from '../results/settlement.js';
+import { readNames } from '../workflows/journal_reader.js';
 import type { Backlog, BacklogKind, BacklogTools } from './backlog.js';
 
 const DEAD_LETTERS: BacklogKind = {
@@ -44,9 +45,15 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
     async read(partition, refs) {
       const group = partition.group(group_id);
       const keeps_all = context.hasFeature(context.paxosGroupOf(from), 'complete_returns');
-      const [messages, errors, target] = await Promise.all([
+      const failed_steps = refs.map(({ id }) => group.workflows?.journals.failedStepOf(group, id));
+      const [messages, errors, step_names, target] = await Promise.all([
         reader.read(partition.queue_id, refs).then(decodeRecords),
         readLastErrors(reader, partition, group, refs),
+        readNames(
+          reader,
+          partition.queue_id,
+          failed_steps.flatMap((record) => record ?? []),
+        ),
         tools.findQueue(name),
       ]);
       if (target === undefined) throw new QueueError('unavailable', `there is no queue "${name}"`);
@@ -66,6 +73,7 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
             earlier: earlierOrigins(stored.origin),
             parent: stored.parent,
             retry: partition.control?.ownRetriesOf(id),
+            failed_step: failed_steps[at] && step_names.shift(),
             has_journal: group.workflows?.journals.get(group, id) !== undefined,
           }),
         };

@@ -15,10 +15,13 @@ import type { Partition } from '../../replicated/leases/partition.js';
 import { type MessageStatus, statusOf, statusOfDeadLetter } from '../../replicated/leases/status.js';
 import { searchDeadLetters } from '../results/dead_letter_search.js';
 import { listFinished } from '../results/finished.js';
-import { type Report, type Reporter, textsOf } from '../results/reports.js';
+import { type Report, type Reporter, sizeOfReport } from '../results/reports.js';
+import { optionalHash } from '../workflows/names.js';
 
 /** Maximum number of messages that one request examines in each table, so that a search by key stays short. */
 const SCANNED_MAX = 200_000;
+/** Looking for a wait in a journal counts as this many messages, and each entry of the journal as this much of one. */
+const [JOURNAL_COST, ENTRY_COST] = [20, 0.25];
 
 const STATE_OF_DELIVERY: Readonly<Record<DeliveryState, MessageState>> = {
   [DeliveryState.WAITING]: 'ready',
@@ -34,10 +37,11 @@ export async function listMessages(
   target: QueueTarget,
   request: ListMessagesRequest,
 ): Promise<Init<MessagesResponse>> {
-  const { after, limit, reason } = request;
+  const { after, limit, reason, waiting_step } = request;
   const state = request.state === 'settled' ? 'settled' : LISTED_STATES.find((each) => each === request.state);
   checkArgument(state !== undefined, `state must be one of ${LISTED_STATES.join(', ')}, settled`);
   checkArgument(reason === '' || state === 'dead', 'only dead letters can be selected by their error', 'reason');
+  checkArgument(waiting_step === '' || state === 'delayed', 'state must be delayed with waiting_step', 'state');
   checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
   checkInteger('after', after, 0);
   checkKey('key', request.key);
@@ -45,33 +49,42 @@ export async function listMessages(
   if (state === 'settled') return listFinished(context, reporter, target, request);
   const partition = context.partition(target);
   const group = target.group_id === 0 ? undefined : partition.group(target.group_id);
+  const wait_hash = optionalHash(context, target, 'waiting_step', waiting_step, 'step_listings');
+  const sources =
+    wait_hash === 0 ? sourcesOf(partition, group, state, after + 1) : [group?.unsettledFrom(after + 1) ?? []];
   const search = { from: after + 1, before: Number.POSITIVE_INFINITY, reason };
   let [matches, end] =
     reason === '' || group === undefined
-      ? select(partition, sourcesOf(partition, group, state, after + 1), request)
+      ? select(partition, group, sources, request, wait_hash)
       : await searchDeadLetters(reader, target, group, search);
   const now = context.now(context.paxosGroupOf(target));
   const page: Report[] = [];
   let bytes = 0;
   for (const ref of matches) {
     const status = state === 'dead' ? statusOfDeadLetter(group, ref) : listedStatus(partition, group, ref, state, now);
-    bytes += textsOf(status).reduce((sum, { length }) => sum + length, ref.length);
+    const report = reporter.report(group, status);
+    bytes += sizeOfReport(report);
     if (page.length === limit || (page.length > 0 && bytes > BATCH_BYTES_MAX)) end = Math.min(end, ref.position);
     if (ref.position >= end) break;
     // A message that this group has aborted or purged may still be delayed for the others.
     if (status.outcome === 'aborted' || status.outcome === 'purged') continue;
     // A dead letter may have been removed while the search read the errors.
-    if (state !== 'dead' || group?.dead.has(ref.position) === true) page.push(reporter.report(group, status));
+    if (state !== 'dead' || group?.dead.has(ref.position) === true) page.push(report);
   }
   const messages = await reporter.read(target, page, page.length);
   return { messages, next: end === Number.POSITIVE_INFINITY ? 0 : end - 1 };
 }
 
-/** Returns the first matching messages of some lists in order, and the position up to which the result is complete. */
+/**
+ * Returns the first matching messages of some lists in order, and the position up to which the result is complete. Unless
+ * `wait_hash` is 0, their workflows wait at the step of that name.
+ */
 function select(
   { queue: { nonce } }: Partition,
+  group: LeaseGroup | undefined,
   sources: readonly Iterable<MessageRef | Delivery>[],
   { state, key, tenant, limit }: ListMessagesRequest,
+  wait_hash: number,
 ): [matches: MessageRef[], end: number] {
   const [key_hash, tenant_hash] = [scopedKeyHash(key, tenant, nonce), tenantHash(tenant, nonce)];
   const matches: MessageRef[] = [];
@@ -79,7 +92,7 @@ function select(
   for (const source of sources) {
     let [scanned, matched] = [0, 0];
     for (const each of source) {
-      if (matched === limit || scanned === SCANNED_MAX) {
+      if (matched === limit || scanned >= SCANNED_MAX) {
         end = Math.min(end, each.position);
         break;
       }
@@ -88,6 +101,11 @@ function select(
       const ref = each instanceof Delivery ? each.ref : each;
       if (key_hash !== 0 && ref.key_hash !== key_hash) continue;
       if (tenant_hash !== 0 && tenantOf(ref.lane) !== tenant_hash) continue;
+      if (wait_hash !== 0) {
+        const journals = group?.workflows?.journals;
+        scanned += JOURNAL_COST + ENTRY_COST * ((group && journals?.get(group, ref.id)?.entries) ?? 0);
+        if (!group || !journals?.waitsOf(group, ref.id).some(({ name_hash }) => name_hash === wait_hash)) continue;
+      }
       matched += 1;
       matches.push(ref);
     }

@@ -12,7 +12,7 @@ import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type MessageStatus, statusOf } from '../../replicated/leases/status.js';
 import { type Place, placesOf } from './finished_order.js';
-import { type Report, type Reporter, textsOf } from './reports.js';
+import { type Report, type Reporter, sizeOfReport } from './reports.js';
 
 /** Maximum number of messages that one request examines. A page may therefore be short. */
 const EXAMINED_MAX = 3_000;
@@ -44,15 +44,16 @@ export async function listFinished(
     const is_selected =
       ref && (key === '' || ref.key_hash === key_hash) && (tenant === '' || tenantOf(ref.lane) === tenant_hash);
     const status = is_selected ? finishedStatus(partition, group, ref, outcome, now) : undefined;
-    if (status !== undefined) bytes += textsOf(status).reduce((sum, { length }) => sum + length, status.ref.length);
+    const report = status && reporter.report(group, status);
+    if (report !== undefined) bytes += sizeOfReport(report);
     // The client merges the pages of all partitions, so they share the limit on size.
     const is_full = page.length === limit || (page.length > 0 && bytes > BATCH_BYTES_MAX / settings.partitions);
     has_more = is_full || examined >= EXAMINED_MAX;
     if (has_more) break;
     examined += ref === undefined ? SKIPPED_COST : 1;
     last = place;
-    if (status === undefined) continue;
-    page.push(reporter.report(group, status));
+    if (report === undefined) continue;
+    page.push(report);
     places.push(place);
   }
   const read = await reporter.read(target, page, page.length);

@@ -2,7 +2,7 @@ import { lowerBound } from '../../../../common/binary_search.js';
 import type { LeaseGrant } from '../../replicated/leases/grant.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 
-/** Maximum number of progress texts that a replica keeps. It forgets those that were reported longest ago. */
+/** Maximum number of leases whose reports a replica keeps. It forgets those that were reported longest ago. */
 const PROGRESS_TEXTS_MAX = 20_000;
 /** Old ranges are pruned once their number exceeds twice the messages in flight plus this, so pruning is rare. */
 const SPARE_RANGES = 64;
@@ -14,12 +14,14 @@ interface Range {
   readonly worker: string;
 }
 
-/** A text, and the lease that it belongs to. */
+/** What the holder of a lease has reported. */
 interface Progress {
   readonly group: WeakRef<LeaseGroup>;
   readonly id: number;
   readonly lease: number;
   readonly text: string;
+  /** The name of the step that it runs. */
+  readonly step: string;
 }
 
 /** The worker that holds each lease, and its last report. Only the master's memory has this, so a failover loses it. */
@@ -45,19 +47,21 @@ export class Holders {
 
   /** Records the progress that the holder of a lease has reported. */
   reported(group: LeaseGroup, id: number, lease: number, text: string): void {
-    const key = this.#keyOf(group, lease);
-    this.#progress.delete(key);
-    this.#progress.set(key, { group: new WeakRef(group), id, lease, text });
-    const [oldest] = this.#progress.size > PROGRESS_TEXTS_MAX ? this.#progress.keys() : [];
-    if (oldest !== undefined) this.#progress.delete(oldest);
+    this.#put(group, id, lease, { text });
   }
 
-  /** The holder of a lease and its progress. Each is empty if it is not known. */
-  of(group: LeaseGroup, lease: number): { worker: string; progress: string } {
+  /** Records the step that the holder of a lease runs. */
+  runs(group: LeaseGroup, id: number, lease: number, step: string): void {
+    this.#put(group, id, lease, { step });
+  }
+
+  /** The holder of a lease, its progress and the last step that it has reported. Each is empty if it is not known. */
+  of(group: LeaseGroup, lease: number): { worker: string; progress: string; running_step: string } {
     const ranges = this.#ranges.get(group) ?? [];
     const range = ranges[indexOf(ranges, lease)];
     const worker = range !== undefined && range.first <= lease ? range.worker : '';
-    return { worker, progress: this.#progress.get(this.#keyOf(group, lease))?.text ?? '' };
+    const { text = '', step = '' } = this.#progress.get(this.#keyOf(group, lease)) ?? {};
+    return { worker, progress: text, running_step: step };
   }
 
   /** Forgets the progress of the leases that have ended. */
@@ -65,6 +69,15 @@ export class Holders {
     for (const [key, { group, id, lease }] of this.#progress) {
       if (group.deref()?.unsettled.get(id)?.lease !== lease) this.#progress.delete(key);
     }
+  }
+
+  #put(group: LeaseGroup, id: number, lease: number, report: Partial<Pick<Progress, 'text' | 'step'>>): void {
+    const key = this.#keyOf(group, lease);
+    const { text = '', step = '' } = this.#progress.get(key) ?? {};
+    this.#progress.delete(key);
+    this.#progress.set(key, { group: new WeakRef(group), id, lease, text, step, ...report });
+    const [oldest] = this.#progress.size > PROGRESS_TEXTS_MAX ? this.#progress.keys() : [];
+    if (oldest !== undefined) this.#progress.delete(oldest);
   }
 
   #keyOf(group: LeaseGroup, lease: number): string {

@@ -2,13 +2,14 @@
  * This folder serves what has happened to messages: their status, errors and results, the waits for an outcome, and the
  * changes that an operator makes because of them. This file turns a status into the element of a reply.
  */
-import type {
-  ChildCounts,
-  Init,
-  JournalDetails,
-  MessageDetails,
-  QueueTarget,
-  StoredMessage,
+import {
+  type ChildCounts,
+  decode,
+  type Init,
+  type JournalDetails,
+  type MessageDetails,
+  type QueueTarget,
+  type StoredMessage,
 } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import type { QueueContext } from '../../context.js';
@@ -18,6 +19,7 @@ import type { RecordLocation } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type MessageStatus, statusesOf } from '../../replicated/leases/status.js';
 import type { RateLimits } from '../methods/rate_limits.js';
+import { isRecorded, type StepRecords, stepRecordsOf } from '../workflows/current_steps.js';
 import { reasonOf } from './settlement.js';
 
 /** The error of an attempt that has no stored one. */
@@ -29,7 +31,8 @@ export interface Report {
   readonly group_id: number;
   readonly status: MessageStatus;
   /** What only the master knows. */
-  readonly local: Init<Pick<MessageDetails, 'waiting_for' | 'worker' | 'progress'>>;
+  readonly local: Init<Pick<MessageDetails, 'waiting_for' | 'worker' | 'progress' | 'running_step'>>;
+  readonly steps: StepRecords | undefined;
   readonly children: ChildCounts | undefined;
 }
 
@@ -47,15 +50,17 @@ export class Reporter {
 
   /** Adds what the master knows to a status. */
   report(group: LeaseGroup | undefined, status: MessageStatus): Report {
+    const { id } = status.ref;
     let local: Report['local'] = {};
     if (group !== undefined && status.state === 'in_flight') {
-      local = this.#context.holders.of(group, group.unsettled.get(status.ref.id)?.lease ?? 0);
+      local = this.#context.holders.of(group, group.unsettled.get(id)?.lease ?? 0);
+      if (local.running_step && isRecorded(group, id, local.running_step)) local = { ...local, running_step: '' };
     } else if (group !== undefined && status.waiting_for === 'worker' && this.#rates.throttledMs(group) > 0) {
       local = { waiting_for: 'rate' };
     }
-    const parent = group?.workflows?.parentOf(group, status.ref.id);
+    const parent = group?.workflows?.parentOf(group, id);
     const children = parent && { total: parent.total, acknowledged: parent.acknowledged, failed: parent.failed };
-    return { group_id: group?.entry.group_id ?? 0, status, local, children };
+    return { group_id: group?.entry.group_id ?? 0, status, local, children, steps: stepRecordsOf(group, id) };
   }
 
   /** Reports on a message in every group. There is no report if the partition does not have the message. */
@@ -72,16 +77,19 @@ export class Reporter {
     journals: readonly (Init<JournalDetails> | undefined)[] = [],
   ): Promise<Init<StoredMessage>[]> {
     const bodies = reports.slice(0, with_record).map(({ status }) => status.ref);
-    const locations = [...bodies, ...reports.flatMap(({ status }) => textsOf(status))];
+    const locations = [...bodies, ...reports.flatMap(textsOf)];
     const records = await this.#reader.read(queue_id, locations);
     const contents = new Map(locations.map((location, at) => [location, records[at] ?? new Uint8Array(0)]));
     const errorAt = (location: RecordLocation | null): string =>
       location === null ? LEASE_EXPIRED : Buffer.from(contents.get(location) ?? []).toString();
-    return reports.map(({ group_id, status, local, children }, at) => {
+    const nameAt = (location: RecordLocation | undefined): string | undefined =>
+      location && decode('JournalEntry', contents.get(location) ?? new Uint8Array(0)).name;
+    return reports.map(({ group_id, status, local, children, steps }, at) => {
       const { state, ref, outcome, waiting_for, due_ms, failures, errors_omitted, note, reason = null } = status;
       const errors = failures.map(({ attempt, at_ms, location }) => ({ attempt, at_ms, reason: errorAt(location) }));
       const { abort_requested, replaced_by, started_ms, finished_ms } = status;
       const control = { abort_requested, replaced_by, started_ms, finished_ms };
+      const names = steps && { waiting_step: nameAt(steps.waiting_step), failed_step: nameAt(steps.failed_step) };
       const result = status.result === null ? undefined : contents.get(status.result);
       return {
         id: ref.id,
@@ -99,7 +107,7 @@ export class Reporter {
           result_note: note,
           result,
           children,
-          journal: journals[at],
+          journal: names ? { ...journals[at], ...names } : journals[at],
           ...control,
           ...local,
         },
@@ -108,9 +116,15 @@ export class Reporter {
   }
 }
 
-/** The places in the log of the errors and the result of a status. */
-export function textsOf({ failures, reason, result }: MessageStatus): RecordLocation[] {
-  return [...failures.map(({ location }) => location), reason, result].flatMap((location) => location ?? []);
+/** The places in the log of the errors, the result and the names of steps in a report. */
+export function textsOf({ status: { failures, reason, result }, steps }: Report): RecordLocation[] {
+  const errors = failures.map(({ location }) => location);
+  return [...errors, reason, result, steps?.waiting_step, steps?.failed_step].flatMap((location) => location ?? []);
+}
+
+/** The size of a report's message and of its texts. */
+export function sizeOfReport(report: Report): number {
+  return textsOf(report).reduce((sum, { length }) => sum + length, report.status.ref.length);
 }
 
 /** The error for an id that a partition does not have. */

@@ -63,11 +63,11 @@ export class StatusMethods {
     this.handlers = {
       FindMessage: (target, request, caller) => {
         const id = idOfRequest(context, target, request);
-        return this.#reply(target, reporter.reportAll(context.partition(target), id), caller);
+        return this.#reply(target, reporter.reportAll(context.partition(target), id), caller, request.steps_since_ms);
       },
       AwaitMessage: async (target, request, caller) => {
         const reports = await this.waits.wait(target, idOfRequest(context, target, request), request.wait_ms, caller);
-        return this.#reply(target, reports, caller);
+        return this.#reply(target, reports, caller, request.steps_since_ms);
       },
       ListMessages: (target, request) => listMessages(context, reader, reporter, target, request),
       ListWorkers(target) {
@@ -82,12 +82,17 @@ export class StatusMethods {
     };
   }
 
-  async #reply(target: QueueTarget, reports: readonly Report[], caller: RpcCaller): Promise<Init<MessagesResponse>> {
+  async #reply(
+    target: QueueTarget,
+    reports: readonly Report[],
+    caller: RpcCaller,
+    steps_since_ms = -1,
+  ): Promise<Init<MessagesResponse>> {
     const [first] = reports;
     if (first === undefined) throw messageNotFound(this.#context.partition(target));
-    const locations = [first.status.ref, ...reports.flatMap(({ status }) => textsOf(status))];
+    const locations = [first.status.ref, ...reports.flatMap(textsOf)];
     const groups = reports.map(({ group_id }) => this.#context.find(target)?.groups.get(group_id));
-    const journals = selectJournals(groups, first.status.ref.id);
+    const journals = selectJournals(groups, first.status.ref.id, steps_since_ms);
     await reserveReply(
       caller,
       target,
@@ -143,12 +148,15 @@ export class StatusMethods {
     const name_hash = optionalHash(context, target, 'waiting_step', request.waiting_step, 'guarded_reschedule');
     const name = `reschedule ${partition.queue.name} ${partition.index} ${id}`;
     const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
+    const generation = name_hash === 0 ? -1 : request.generation;
+    checkInteger('generation', generation, -1);
     const reschedule = (): Promise<number> => {
       this.#checkCurrent(partition, id, target.group_id);
       return context.apply(target, 'reschedule', {
         id,
         due_ms: deliver_at_ms || wall_ms + delay_ms,
         name_hash,
+        generation,
         change: record,
       });
     };

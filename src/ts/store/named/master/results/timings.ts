@@ -51,7 +51,7 @@ export class Timings {
     for (const { id, lease, attempt, first_received_at_ms } of grants) {
       if (lease <= this.#last_lease) continue;
       this.#last_lease = lease;
-      if (attempt > 1) this.#retry_starts.set(lease, wall_ms);
+      if (attempt > 1 || this.#hasRunBefore(id)) this.#retry_starts.set(lease, wall_ms);
       else this.#durations.waiting.add(first_received_at_ms - (unsettled.get(id)?.ready_ms ?? first_received_at_ms));
     }
   }
@@ -61,7 +61,9 @@ export class Timings {
     const starts = ids.map((id, at) => {
       const delivery = this.#group.unsettled.get(id);
       if (delivery === undefined || delivery.lease !== leases[at]) return 0;
-      return delivery.attempts > 1 ? this.#retry_starts.get(delivery.lease) : delivery.first_received_ms;
+      // A wake moves `ready_ms` past the first delivery.
+      const is_first = delivery.attempts <= 1 && delivery.ready_ms <= delivery.first_received_ms;
+      return this.#retry_starts.get(delivery.lease) || (is_first ? delivery.first_received_ms : 0);
     });
     return (applied) => {
       for (let at = 0; at < starts.length; at += 1) {
@@ -69,6 +71,13 @@ export class Timings {
         if (start_ms > 0 && applied[at] === true) this.#durations.running.add(Math.max(0, wall_ms - start_ms));
       }
     };
+  }
+
+  /** Steps and waits reset the attempts of a workflow, so its later runs are first attempts too. */
+  #hasRunBefore(id: number): boolean {
+    const journals = this.#group.workflows?.journals;
+    const journal = journals?.get(this.#group, id);
+    return journal !== undefined && (journal.entries > 0 || journals?.sections.generation.get(journal) !== undefined);
   }
 
   #prune(): void {

@@ -12,7 +12,6 @@ import { checkBatch } from '../../../../protocol/queues/limits.js';
 import type { QueueContext } from '../../context.js';
 import { countOf } from '../../replicated/changes/records.js';
 import { Delivery } from '../../replicated/leases/delivery.js';
-import type { Partition } from '../../replicated/leases/partition.js';
 import { deadlinesOf } from '../../replicated/leases/pending_waits.js';
 import type { Handlers } from '../../service.js';
 import { admitInPartition, notesOf, withNotes } from '../change_admission.js';
@@ -32,13 +31,15 @@ export function testingMethods(context: QueueContext, workflows: WorkflowService
       const partition = context.partition(target);
       return activityOf(partition, context.now(context.paxosGroupOf(target)), workflows.hasAborts(partition));
     },
-    ListWaits: (target, { from }) => listWaits(context.partition(target), target.group_id, from),
+    ListWaits: (target, { from }) => listWaits(context, target, from),
     SkipWaits: (target, request) => skipWaits(context, target, request),
   };
 }
 
-function listWaits(partition: Partition, group_id: number, from: number): Init<ListWaitsResponse> {
+function listWaits(context: QueueContext, target: QueueTarget, from: number): Init<ListWaitsResponse> {
   checkInteger('from', from, 0);
+  const [partition, { group_id }] = [context.partition(target), target];
+  const { wall_ms } = context.now(context.paxosGroupOf(target));
   const group = partition.groups.get(group_id);
   const waits: PendingWait[] = [];
   let examined = 0;
@@ -47,7 +48,7 @@ function listWaits(partition: Partition, group_id: number, from: number): Init<L
     examined += 1;
     const { id } = each;
     if (each instanceof Delivery) {
-      for (const due_ms of group ? deadlinesOf(group, each) : []) waits.push({ group_id, id, due_ms });
+      for (const due_ms of group ? deadlinesOf(group, each, wall_ms) : []) waits.push({ group_id, id, due_ms });
     } else if (partition.willRun(id)) waits.push({ group_id, id, due_ms: each.time_ms });
   }
   return { waits };

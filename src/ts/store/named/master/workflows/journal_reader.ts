@@ -100,19 +100,26 @@ export interface SelectedJournals {
 
 /** The parts of a `JournalDetails`, before they are read. */
 interface UnreadDetails {
-  /** The steps, the retries, the start, the signals, the wait and the failed step. */
+  /** The steps, the retries, the start, the signals, and the wait if that is for any signal. */
   readonly lists: readonly (readonly UnreadEntry[])[];
-  readonly missed_signals: number;
+  readonly counts: Pick<JournalDetails, 'missed_signals' | 'step_count'>;
 }
 
-/** Copies the entries that a message has in some groups, until they fill a reply. */
-export function selectJournals(groups: readonly (LeaseGroup | undefined)[], id: number): SelectedJournals {
+/**
+ * Copies the entries that a message has in some groups, until they fill a reply. Unless `since_ms` is -1, it leaves out the
+ * steps that were finished up to then, and the carried value.
+ */
+export function selectJournals(
+  groups: readonly (LeaseGroup | undefined)[],
+  id: number,
+  since_ms: number,
+): SelectedJournals {
   let bytes = 0;
   const selected = groups.map((group) => {
     const journal = group?.workflows?.journals.get(group, id);
     if (!group?.workflows || journal === undefined) return undefined;
     if (bytes >= JOURNAL_BYTES_MAX) return { is_omitted: true };
-    const details = selectDetails(group, group.workflows, journal);
+    const details = selectDetails(group, group.workflows, journal, since_ms);
     bytes += details.lists.flat().reduce((sum, { length }) => sum + length + ENTRY_OVERHEAD_BYTES, 0);
     return details;
   });
@@ -123,34 +130,35 @@ export function selectJournals(groups: readonly (LeaseGroup | undefined)[], id: 
   };
 }
 
-function selectDetails(group: LeaseGroup, workflows: Workflows, journal: Journal): UnreadDetails {
+function selectDetails(group: LeaseGroup, workflows: Workflows, journal: Journal, since_ms: number): UnreadDetails {
   const { journals } = workflows;
   const entries = journals.entries.entriesOf(journal);
   const signals = journals.entries.signalsOf(journal).filter(({ reader_hash, is_gap }) => reader_hash === 0 && !is_gap);
-  const named = (record: RecordLocation | undefined): UnreadEntry[] => (record ? [nameOnly(record, {})] : []);
+  const [finished, wait] = [inFinishedOrder(entries), journals.waitOf(group, journal.key)];
+  const selected = finished.filter(({ time_ms }) => time_ms > since_ms);
   const lists = [
-    journals.withSources(journal, inFinishedOrder(entries)).map((each) => toUnread(each, 0)),
+    journals.withSources(journal, selected).map((each) => toUnread(each, 0)),
     entries.filter(isRetry).map((each) => toUnread(each, 0)),
-    startOf(workflows, journal),
+    startOf(workflows, journal, since_ms < 0),
     signals.map((signal) => nameOnly(signal, { at_ms: signal.time_ms, is_late: signal.is_late })),
-    named(journals.waitOf(group, journal.key)),
-    named(journals.failedStepOf(group, journal.key)),
+    wait?.kind === StepKind.any_signal ? [toUnread({ ...wait, time_ms: 0 }, 0)] : [],
   ];
-  return { lists, missed_signals: journals.sections.signal_counts.get(journal)?.missed ?? 0 };
+  const missed_signals = journals.sections.signal_counts.get(journal)?.missed ?? 0;
+  return { lists, counts: { missed_signals, step_count: finished.length } };
 }
 
 async function readDetails(
   reader: RecordReader,
   queue_id: number,
-  { lists, missed_signals }: UnreadDetails,
+  { lists, counts }: UnreadDetails,
 ): Promise<Init<JournalDetails>> {
-  const [steps, retries, starts, signals, waits, failed] = await readEntries(reader, queue_id, lists);
-  const [waiting_step, failed_step] = [waits?.[0]?.name, failed?.[0]?.name];
-  return { steps, retries, start: starts?.[0], signals, waiting_step, failed_step, missed_signals };
+  const [steps, retries, starts, signals, waits] = await readEntries(reader, queue_id, lists);
+  const awaited_signals: string[] = JSON.parse(waits?.[0]?.newer_value || '[]');
+  return { steps, retries, start: starts?.[0], signals, awaited_signals, ...counts };
 }
 
 /** The entry `start`, unless it would say nothing. */
-function startOf({ journals, aborts }: Workflows, journal: Journal): UnreadEntry[] {
+function startOf({ journals, aborts }: Workflows, journal: Journal, has_value = true): UnreadEntry[] {
   const [row, abort_requested] = [journals.sections.generation.get(journal), aborts.isPendingIn(journal)];
   if (row === undefined && !abort_requested) return [];
   const { generation = 0, since_ms: at_ms = 0, length = 0 } = row ?? {};
@@ -158,7 +166,7 @@ function startOf({ journals, aborts }: Workflows, journal: Journal): UnreadEntry
     const carried = valueFields(EntryKind.start, decode('JournalEntry', record).value);
     return { ...BLANK, kind: EntryKind.start, generation, at_ms, abort_requested, ...carried };
   };
-  return [{ length, records: row && locationOf(row) ? [row] : [], build }];
+  return [row && has_value && locationOf(row) ? { length, records: [row], build } : { length: 0, records: [], build }];
 }
 
 function nameOnly(record: RecordLocation, fields: Partial<JournalEntry>): UnreadEntry {

@@ -5,6 +5,7 @@ import type { Handlers } from '../../service.js';
 import type { BacklogTools } from '../forwarding/backlog.js';
 import { ChildChecker } from './child_checker.js';
 import { checkChildren, listChildren, reportChildren } from './child_methods.js';
+import { reportSteps } from './current_steps.js';
 import { JournalReleaser, oldestTime } from './journal_releaser.js';
 import { signalMessage } from './signal_method.js';
 import { continueAsNew, failStep, recordStep } from './step_methods.js';
@@ -15,6 +16,7 @@ export type WorkflowMethod =
   | 'FailStep'
   | 'ContinueAsNew'
   | 'SignalMessage'
+  | 'ReportSteps'
   | 'ListChildren'
   | 'ReportChildren'
   | 'CheckChildren'
@@ -35,6 +37,7 @@ export class WorkflowService {
       FailStep: (target, request) => failStep(context, reader, target, request),
       ContinueAsNew: (target, request) => continueAsNew(context, target, request),
       SignalMessage: (target, request) => signalMessage(context, target, request),
+      ReportSteps: (target, request) => ({ count: reportSteps(context, target, request) }),
       ListChildren: (target, request) => listChildren(context, reader, this.#checker, target, request),
       ReportChildren: async (target, request) => ({ count: await reportChildren(context, target, request) }),
       CheckChildren: async (target, request) => ({ ids: await checkChildren(context, target, request) }),

@@ -42,6 +42,7 @@ import { hashOf, optionalHash } from './names.js';
 
 /** A child carries this many of the keys, and of the queues, of its nearest ancestors. */
 const ANCESTORS_MAX = 64;
+const NO_RECORD = new Uint8Array(0);
 
 /** The time and the feature level that a command would have now. */
 export function momentOf(context: QueueContext, target: QueueTarget): Moment {
@@ -179,6 +180,7 @@ function commandOf(request: StepRequest): StepCommand {
     id, lease, kind, timeout_ms, until_ms, first_index, done, sends, is_recursive: false,
     name_hash: has_wait ? hashOf(name) : 0, record: encode('JournalEntry', { name, value }),
     generation: request.generation, catches_abort: request.catches_abort, awaited_hashes: awaited.map(hashOf),
+    open_record: is_any ? encode('JournalEntry', { name, value: JSON.stringify(awaited) }) : NO_RECORD,
     pending: pending.map((each) => ({ name_hash: hashOf(each.name), attempt: each.attempt })),
   };
 }

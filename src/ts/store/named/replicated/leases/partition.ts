@@ -373,7 +373,7 @@ export class Partition implements MessageSource {
    * Returns the number of waits that it has changed.
    */
   reschedule(
-    { id, due_ms, name_hash }: Pick<RescheduleCommand, 'id' | 'due_ms' | 'name_hash'>,
+    { id, due_ms, name_hash, generation }: Pick<RescheduleCommand, 'id' | 'due_ms' | 'name_hash' | 'generation'>,
     group_id: number,
     now: CommandContext,
   ): number {
@@ -397,7 +397,8 @@ export class Partition implements MessageSource {
       const delivery = unsettled.get(id);
       if (delivery?.state !== DeliveryState.BACKOFF) continue;
       const { is_postponed, is_suspended } = delivery;
-      if (is_suspended) count += Number(rescheduleWait(group, delivery, due_ms, now, { name_hash, spares_events }));
+      if (is_suspended)
+        count += Number(rescheduleWait(group, delivery, due_ms, now, { name_hash, generation, spares_events }));
       if (is_suspended || name_hash !== 0) continue;
       if (due_ms <= now.wall_ms) unsettled.setState(delivery, DeliveryState.WAITING);
       else {

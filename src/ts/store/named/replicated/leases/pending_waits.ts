@@ -1,5 +1,6 @@
 /** Finds and ends the waits that only time would end: delays, backoffs, sleeps and timeouts. */
 import type { PendingWait } from '../../../../protocol/messages.js';
+import { StepKind } from '../../../../protocol/queues/workflows.js';
 import type { Entry } from '../workflows/journal_rows.js';
 import type { CommandContext } from './command.js';
 import { type Delivery, DeliveryState } from './delivery.js';
@@ -7,31 +8,45 @@ import type { LeaseGroup } from './lease_group.js';
 import type { Partition } from './partition.js';
 
 /** The `due_ms` of each pending wait of an unsettled message. */
-export function deadlinesOf(group: LeaseGroup, delivery: Delivery): number[] {
-  if (delivery.state !== DeliveryState.BACKOFF) return [];
-  const waits = group.workflows?.journals.waitsOf(group, delivery.id) ?? [];
-  return waits.length === 0 ? [delivery.due_ms] : waits.map(({ time_ms }) => time_ms).filter(Number.isFinite);
+export function deadlinesOf(group: LeaseGroup, delivery: Delivery, wall_ms: number): number[] {
+  const { id, is_suspended } = delivery;
+  // Any signal wakes a workflow, whose sleep is then still pending.
+  const entries = is_suspended ? group.workflows?.journals.waitsOf(group, id) : openEntriesOf(group, id);
+  const deadlines = (entries ?? []).map(({ time_ms }) => time_ms).filter((ms) => ms > wall_ms && Number.isFinite(ms));
+  return isInBackoff(delivery) ? [delivery.due_ms, ...deadlines] : deadlines;
 }
 
 /** Ends those of some waits that are still pending, and returns their number. */
 export function endWaits(partition: Partition, waits: readonly PendingWait[], now: CommandContext): number {
-  let count = 0;
-  /** The entries that each workflow was awaiting before the first of them woke it. */
-  const awaited = new Map<string, Entry[]>();
-  for (const { group_id, id, due_ms } of waits) {
-    const group = partition.groups.get(group_id);
-    const delivery = group?.unsettled.get(id);
-    const entries = awaited.get(`${group_id} ${id}`) ?? (group?.workflows?.journals.waitsOf(group, id) || []);
-    awaited.set(`${group_id} ${id}`, entries);
-    const at = entries.findIndex(({ time_ms }) => time_ms === due_ms);
-    const [entry] = at < 0 ? [] : entries.splice(at, 1);
-    const is_delay = group_id === 0 && partition.delayed.table.firstWithId(id)?.time_ms === due_ms;
-    if (group !== undefined && entry !== undefined) {
-      group.workflows?.journals.entries.putEntry({ ...entry, time_ms: Math.min(due_ms, now.wall_ms) });
-      group.workflows?.wake(group, id);
-      count += 1;
-    } else if (is_delay || (delivery?.state === DeliveryState.BACKOFF && delivery.due_ms === due_ms))
-      count += partition.reschedule({ id, due_ms: now.wall_ms, name_hash: 0 }, group_id, now);
-  }
-  return count;
+  return waits.filter((wait) => endWait(partition, wait, now)).length;
+}
+
+function endWait(partition: Partition, { group_id, id, due_ms }: PendingWait, now: CommandContext): boolean {
+  const makeReady = (): boolean =>
+    partition.reschedule({ id, due_ms: now.wall_ms, name_hash: 0, generation: -1 }, group_id, now) > 0;
+  if (group_id === 0) return partition.delayed.table.firstWithId(id)?.time_ms === due_ms && makeReady();
+  const group = partition.groups.get(group_id);
+  const delivery = group?.unsettled.get(id);
+  if (group === undefined || delivery === undefined) return false;
+  if (isInBackoff(delivery) && delivery.due_ms === due_ms) return makeReady();
+  const entry = openEntriesOf(group, id).find(({ time_ms }) => time_ms === due_ms);
+  if (entry === undefined) return false;
+  group.workflows?.journals.entries.putEntry({ ...entry, time_ms: Math.min(due_ms, now.wall_ms) });
+  group.workflows?.wake(group, id);
+  return true;
+}
+
+function isInBackoff({ state, is_suspended }: Delivery): boolean {
+  return state === DeliveryState.BACKOFF && !is_suspended;
+}
+
+/** The waits, invokes and backoffs of steps that a journal has not finished. */
+function openEntriesOf(group: LeaseGroup, id: number): Entry[] {
+  const journals = group.workflows?.journals;
+  const journal = journals?.get(group, id);
+  if (journals === undefined || journal === undefined || journal.entries === journal.finished) return [];
+  // A single open entry is usually the last wait, which needs no search.
+  const last = journal.entries - journal.finished === 1 ? journals.entries.entryAt(journal, journal.wait) : undefined;
+  const candidates = last?.is_open ? [last] : journals.entries.entriesOf(journal);
+  return candidates.filter(({ is_open, kind }) => is_open && kind !== StepKind.spawn);
 }

@@ -132,6 +132,8 @@ export function applyWait(
 export interface WaitSelection {
   /** Unless 0, only the entry of this name. */
   readonly name_hash?: number;
+  /** Unless -1, only an entry of this generation. */
+  readonly generation?: number;
   /** Leaves out the waits for signals and for children. */
   readonly spares_events?: boolean;
 }
@@ -145,9 +147,12 @@ export function rescheduleWait(
   delivery: Delivery,
   due_ms: number,
   now: CommandContext,
-  { name_hash = 0, spares_events = false }: WaitSelection,
+  { name_hash = 0, generation = -1, spares_events = false }: WaitSelection,
 ): boolean {
   const journals = group.workflows?.journals;
+  const journal = journals?.get(group, delivery.id);
+  const present = (journal && journals?.sections.generation.get(journal)?.generation) ?? 0;
+  if (generation >= 0 && generation !== present) return false;
   const waits = journals?.waitsOf(group, delivery.id) ?? [];
   const selected = waits.filter(({ kind, name_hash: own }) =>
     name_hash === 0 ? !spares_events || kind === StepKind.run || kind === StepKind.sleep : own === name_hash,
@@ -287,7 +292,8 @@ function keepOpen(writer: JournalWriter, command: StepCommand, wait: Progress, n
   // `total` would claim that the signal has come.
   const { total, acknowledged, failed } = wait.signal === undefined ? wait.counts : NO_CHILDREN;
   const content = { kind, name_hash, is_open: true, time_ms: wait.deadline_ms, total, acknowledged, failed };
-  const entry = writer.put(content, now.locate(command.record), wait.entry);
+  const record = command.open_record.length > 0 ? command.open_record : command.record;
+  const entry = writer.put(content, now.locate(record), wait.entry);
   writer.setWait(entry);
   return entry;
 }
