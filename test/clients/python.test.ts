@@ -19,32 +19,22 @@ const slowTest = HAS_PYTHON ? fullTest : test.serial.skip;
 /** These tests need a package registry, and the second one installs the last commit. */
 const installTest = existsSync('.git') ? slowTest : test.serial.skip;
 const url = await sharedServer();
-const [blocking = '', awaiting = '', workflow = '', django = '', sqlalchemy = '', ...other_examples] =
+const [blocking = '', awaiting = '', workflow = '', sqlalchemy = '', ...other_examples] =
   pythonBlocksOf('docs/guide/python.md');
 
-/** What the recipes for the outbox leave out. Both use the table `orders`. */
+/** What the recipe for the outbox leaves out. */
 const MODELS = `
-import json, django.conf, sqlalchemy
-from django.db import connection, models, transaction
+import json, sqlalchemy
 from sqlalchemy import orm, text
 from sqlalchemy.orm import Session
-at = sqlalchemy.make_url("DATABASE").set(drivername="postgresql+psycopg")
-engine = sqlalchemy.create_engine(at)
-database = dict(NAME=at.database, USER=at.username, PASSWORD=at.password, HOST=at.host, PORT=at.port)
-django.conf.settings.configure(DATABASES={"default": dict(database, ENGINE="django.db.backends.postgresql")})
-django.setup()
+engine = sqlalchemy.create_engine(sqlalchemy.make_url("DATABASE").set(drivername="postgresql+psycopg"))
 
-class DjangoOrder(models.Model):
-    customer = models.TextField()
-    class Meta:
-        app_label, db_table = "shop", "orders"
-
-class AlchemyOrder(orm.declarative_base()):
+class Order(orm.declarative_base()):
     __tablename__ = "orders"
     id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
     customer: orm.Mapped[str]
 
-def commit_and_roll_back(Order, recipe):
+def commit_and_roll_back(recipe):
     exec(recipe)
     try:
         exec(recipe + "    raise LookupError")
@@ -111,18 +101,16 @@ with phxqueue.connect("http://127.0.0.1:7400") as client:
 
 const outboxTest = POSTGRES === undefined ? test.serial.skip : quickTest;
 
-outboxTest('the recipes for Django and SQLAlchemy send a message if their transaction commits', async (t) => {
+outboxTest('the recipe for SQLAlchemy sends a message if its transaction commits', async (t) => {
   const [postgres, client] = [await ownPostgres(t, { fsync: 'off' }), await open(t, url)];
   const [pool, queue] = [await installedPool(t, postgres.url()), await client.createQueue(newName())];
   await pool.query('create table orders (id serial primary key, customer text)');
-  const calls = Object.entries({ DjangoOrder: django, AlchemyOrder: sqlalchemy }).map(
-    ([model, code]) => `commit_and_roll_back(${model}, ${JSON.stringify(code.replace('orders', queue.name))})\n`,
-  );
-  await start(t, MODELS.replace('DATABASE', postgres.url()) + calls.join('')).succeeded();
+  const call = `commit_and_roll_back(${JSON.stringify(sqlalchemy.replace('orders', queue.name))})`;
+  await start(t, MODELS.replace('DATABASE', postgres.url()) + call).succeeded();
   startRelay(t, pool, client);
   await untilRelayed(pool);
   const stored = (await all(queue.peek({ key: 'c-42' }))).map(({ body }) => body);
-  t.deepEqual(stored, [{ id: 1 }, { id: 3 }]);
+  t.deepEqual(stored, [{ id: 1 }]);
   t.deepEqual(stored, (await pool.query('select id from orders order by id')).rows);
 });
 

@@ -30,7 +30,7 @@ export interface SnippetOptions {
 /** Lists the guides in the manual's order, other than those whose examples are for other clients or come from the shop. */
 export function sdkGuides(): string[] {
   const links = linksOf(readFileSync('docs/README.md', 'utf8')).filter((link) =>
-    /^guide\/(?!cli|python|sqs|payments)/.test(link),
+    /^guide\/(?!cli|python|django|sqs|payments)/.test(link),
   );
   return [...new Set(links)].map((link) => `docs/${link}`);
 }

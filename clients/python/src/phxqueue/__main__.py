@@ -3,7 +3,7 @@
 import argparse
 import sys
 
-from ._command import add_flags, default_setup, run_pool
+from ._command import add_flags, run_pool
 
 _DESCRIPTION = """Runs handlers in a pool of processes, and replaces each process that ends or hangs. SIGTERM or Ctrl-C
 lets the running handlers finish, and a second signal releases their messages. The options of a handler's decorator take
@@ -18,7 +18,7 @@ def main() -> int:
     work.add_argument("handler", metavar="package.module:name", help="a phxqueue.Handlers, or a single function")
     add_flags(work)
     arguments = parser.parse_args()
-    return run_pool(vars(arguments), [arguments.handler], default_setup())
+    return run_pool(vars(arguments), [arguments.handler])
 
 
 if __name__ == "__main__":

@@ -86,11 +86,6 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     add("--ca-file", "FILE", "the certificate authorities for https URLs", "PHXQUEUE_CA_FILE")
 
 
-def default_setup() -> str | None:
-    """Names the function that prepares each process of `python -m phxqueue work`, if the application needs one."""
-    return None
-
-
 def run_pool(options: Mapping[str, Any], handlers: Sequence[str], setup: str | None = None) -> int:
     """Runs a pool on the main thread, and returns the status with which the caller should exit.
 

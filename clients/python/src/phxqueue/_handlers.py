@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -118,3 +119,5 @@ class Setup:
     """Encloses each call of a blocking handler and of its hooks, in the thread of that call."""
     around_async: AroundAsync | None = None
     """Encloses each call of an async handler and of its hooks, in the task of that call."""
+    running: Callable[[BaseClient], AbstractContextManager[object]] | None = None
+    """Encloses the life of the workers, on the main thread. It gets the client of the handlers that have none."""

@@ -3,7 +3,10 @@
 import dataclasses
 import functools
 import importlib
+import importlib.util
 import inspect
+import os
+import sys
 from collections.abc import Callable
 from typing import Any, cast
 
@@ -39,10 +42,41 @@ def references_of(options: PoolOptions) -> list[str]:
 
 def import_application(options: PoolOptions) -> Setup:
     """Runs the set-up, and then imports the modules of the handlers."""
-    setup = _load(options.setup)() if options.setup else None
-    for reference in references_of(options):
-        _load(reference)
+    if options.setup is None:
+        return _import_with_django(options) or Setup()
+    setup = _load(options.setup)()
+    _import_modules(options)
     return setup or Setup()
+
+
+def _import_modules(options: PoolOptions) -> list[object]:
+    return [_load(reference) for reference in references_of(options)]
+
+
+def _import_with_django(options: PoolOptions) -> Setup | None:
+    """Sets Django up if the application uses it. The modules come first, because they may prepare its settings."""
+    try:
+        found = _import_modules(options)
+    except Exception:
+        if "django" not in sys.modules or not _load("phxqueue.django._worker:set_up_if_needed")():
+            raise
+        found = []
+    found = found or _import_modules(options)
+    is_function = not isinstance(found[0], Handlers)
+    has_settings = os.environ.get("DJANGO_SETTINGS_MODULE") and importlib.util.find_spec("django")
+    if "django" not in sys.modules and (is_function or not has_settings):
+        return None
+    setup: Setup | None = _load("phxqueue.django._worker:setup_after_import")(may_fail=is_function)
+    return setup
+
+
+def default_client(options: PoolOptions, setup: Setup) -> BaseClient:
+    """Returns a client for the handlers that have none."""
+    return setup.client if setup.client and not _given_flags(options) else _connect(options)
+
+
+def _given_flags(options: PoolOptions) -> list[str]:
+    return [name for name, variable in _CONNECTION_FLAGS.items() if getattr(options, name) != read_variable(variable)]
 
 
 def find_handlers(options: PoolOptions, setup: Setup) -> list[Served]:
@@ -53,10 +87,9 @@ def find_handlers(options: PoolOptions, setup: Setup) -> list[Served]:
     flags = {name: value for name in _WORK_OPTIONS if (value := getattr(options, name)) is not None}
     chosen = [dataclasses.replace(each, options=cast(WorkOptions, flags | each.options)) for each in chosen]
     check_distinct(chosen)
-    given = [name for name, variable in _CONNECTION_FLAGS.items() if getattr(options, name) != read_variable(variable)]
-    if given and all(each.client is not None for each in chosen):
+    if (given := _given_flags(options)) and all(each.client is not None for each in chosen):
         logger.warning("--%s has no effect, because each queue has its own client", given[0].replace("_", "-"))
-    default = functools.cache(lambda: setup.client if setup.client and not given else _connect(options))
+    default = functools.cache(lambda: default_client(options, setup))
     served = [Served(each, each.client or default(), _is_async(each, is_function)) for each in chosen]
     for each in served:
         handler = each.registration

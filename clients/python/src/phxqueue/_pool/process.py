@@ -30,7 +30,7 @@ from .._queue import BaseQueue
 from .._runners import Abandoned, LoopRunner, ThreadRunner
 from .._session import Session
 from .._worker import current_worker
-from .loading import Served, find_handlers, import_application
+from .loading import Served, default_client, find_handlers, import_application
 from .protocol import LOG_FORMAT, STOP_SIGNALS, PoolOptions, encode
 from .rescue import describe_server
 from .supervision import Supervision, WorkerSupervisor
@@ -258,8 +258,7 @@ def _check(session: Session) -> None:
             raise
 
 
-def _serve(options: PoolOptions, setup: Setup, link: _Link, table: Table) -> None:
-    served = find_handlers(options, setup)
+def _serve(options: PoolOptions, setup: Setup, served: list[Served], link: _Link, table: Table) -> None:
     clients = list(dict.fromkeys(each.client for each in served))
     for client in clients:
         _check(client._session)
@@ -306,7 +305,9 @@ def run_process(start: Json) -> int:
                 os._exit(1)
         # This does nothing if the application has configured logging.
         logging.basicConfig(format=LOG_FORMAT)
-        _serve(options, setup, link, Table(start["table"]))
+        served = find_handlers(options, setup)
+        with setup.running(default_client(options, setup)) if setup.running else contextlib.nullcontext():
+            _serve(options, setup, served, link, Table(start["table"]))
     except PhxQueueError as error:
         print(f"phxqueue: {error}", file=sys.stderr)
         return 1

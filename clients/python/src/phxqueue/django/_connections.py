@@ -1,0 +1,96 @@
+"""Gives each call of a handler the database connections that a request gets."""
+
+import asyncio
+import contextlib
+import functools
+import inspect
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
+from typing import Any, TypeVar, cast
+
+from asgiref.sync import ThreadSensitiveContext, sync_to_async
+from django.db import connections, reset_queries
+from django.db.backends.signals import connection_created
+
+from .._errors import logger
+
+Function = TypeVar("Function", bound=Callable[..., Any])
+
+
+def manage_connections(handler: Function) -> Function:
+    """Decorates a blocking or async handler, so that it gets working database connections and gives them back.
+
+    `manage.py phxqueue_work` and `python -m phxqueue work` do this themselves. Use it with `Queue.work`.
+    """
+    check_pooled_connections()
+
+    async def await_inside(call: Awaitable[Any]) -> Any:
+        async with around_async():
+            return await call
+
+    async def awaiting(*args: Any, **kwargs: Any) -> Any:
+        return await await_inside(handler(*args, **kwargs))
+
+    def blocking(*args: Any, **kwargs: Any) -> Any:
+        with around():
+            result = handler(*args, **kwargs)
+        # A decorator may hide an async function.
+        return await_inside(result) if inspect.isawaitable(result) else result
+
+    return cast(Function, functools.wraps(handler)(awaiting if inspect.iscoroutinefunction(handler) else blocking))
+
+
+@contextlib.contextmanager
+def around() -> Generator[None]:
+    """Encloses a call of a blocking handler, whose thread will make further calls."""
+    _release(_keep_if_usable)
+    try:
+        yield
+    finally:
+        _release(_keep_if_usable)
+
+
+@contextlib.asynccontextmanager
+async def around_async() -> AsyncGenerator[None]:
+    """Runs the queries of an async handler in a thread of their own. By default, all would share one connection."""
+    async with ThreadSensitiveContext():  # type: ignore[no-untyped-call]
+        try:
+            yield
+        finally:
+            # The thread ends here. After a cancellation, this waits for the query that it may still be running.
+            await asyncio.shield(sync_to_async(_release)(lambda connection: connection.close()))
+
+
+def check_pooled_connections() -> None:
+    """Makes this process check each connection that it takes from a pool. Django needs CONN_HEALTH_CHECKS for that."""
+    connection_created.connect(_replace_if_dropped)
+
+
+def _release(release: Callable[[Any], object]) -> None:
+    """Never raises, because the handler may have committed its work."""
+    reset_queries()
+    for connection in connections.all(initialized_only=True):
+        try:
+            release(connection)
+        except Exception:
+            logger.warning("cannot close the connection to the database %s", connection.alias, exc_info=True)
+
+
+def _keep_if_usable(connection: Any) -> None:
+    """Returns a connection to its pool, or closes it if it is broken or older than CONN_MAX_AGE."""
+    if connection.in_atomic_block:
+        # After a handler has left its transaction open, Django would refuse to connect this object again.
+        del connections[connection.alias]
+        connection.close()
+    else:
+        # A connection may be dropped while it is idle, which must not cost the next message an attempt.
+        connection.health_check_enabled = True
+        connection.close_if_unusable_or_obsolete()
+
+
+def _replace_if_dropped(*, connection: Any, **_: object) -> None:
+    pool = connection.pool if connection.vendor == "postgresql" else None
+    if pool is not None and not connection.settings_dict["CONN_HEALTH_CHECKS"] and not connection.is_usable():
+        connection.close()
+        # The other idle connections have probably been dropped too.
+        pool.check()
+        connection.connect()

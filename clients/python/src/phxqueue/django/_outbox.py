@@ -1,0 +1,90 @@
+"""The outbox in the application's PostgreSQL database. docs/internals/outbox.md explains its tables."""
+
+import contextlib
+import json
+from collections.abc import Generator
+from dataclasses import dataclass
+from importlib import resources
+from typing import Any
+
+from django.core.exceptions import ImproperlyConfigured
+from django.db import ProgrammingError, connections
+
+from .._json import Json, to_json
+
+ID_HEADER = "outbox-id"
+"""The header that identifies a row. Unlike a message's id, it survives a repetition after a restore."""
+QUEUE_REFUSALS = ["queue_not_found", "forbidden", "defined_in_files"]
+"""With these codes the cluster refuses all rows of a queue, until an operator creates the queue or grants a right."""
+
+# PostgreSQL's codes for a missing schema, table and function.
+_MISSING_CODES = ("3F000", "42P01", "42883")
+
+_FIND = """
+select message::text, is_numbered, code, error from (
+  select queue, message, false as is_numbered, null as code, null as error from phxqueue.outbox
+  union all
+  select s.queue, message, true, null, null from phxqueue.sources s, lateral (
+    select message from phxqueue.sent
+    where source = s.number and sequence between s.sent_through + 1 and s.numbered_through offset 0) unconfirmed
+  union all
+  select queue, message, false, code, error from phxqueue.failed
+) unsent where queue = %s and strpos(message::text, %s) > 0 limit 1"""
+
+
+@dataclass(frozen=True)
+class UnsentRow:
+    """A row that the cluster has not confirmed."""
+
+    message: Json
+    # Whether the relay has begun to send the row, so that the cluster may have it.
+    is_numbered: bool
+    # Why the relay has set the row aside for good.
+    error: str | None
+
+
+def install(alias: str) -> None:
+    """Creates or migrates the schema `phxqueue`, unless another role owns it."""
+    foreign = "select 1 from pg_tables where schemaname = 'phxqueue' and not pg_has_role(tableowner, 'usage')"
+    with connections[alias].cursor() as cursor:
+        cursor.execute(foreign)
+        if cursor.fetchone() is None:
+            cursor.execute(resources.files(__package__).joinpath("outbox.sql").read_text("utf-8"))
+
+
+def insert(alias: str, queue: str, message: Json) -> None:
+    """Adds a message in the form of the HTTP API to the transaction that is open on a database."""
+    with open_cursor(alias) as cursor:
+        statement = "insert into phxqueue.outbox (queue, message) values (%s, %s::text::json)"
+        cursor.execute(statement, [queue, to_json(message).decode()])
+
+
+def find_unsent(alias: str, queue: str, dedup_id: str) -> UnsentRow | None:
+    """Finds a row that `insert` has added. It reads all unsent rows of the queue, which are few while a relay runs."""
+    with open_cursor(alias) as cursor:
+        # A body cannot contain this text, because its quotes are escaped.
+        cursor.execute(_FIND, [queue, to_json({"dedup_id": dedup_id}).decode()[1:-1]])
+        if (row := cursor.fetchone()) is None:
+            return None
+    message, is_numbered, code, error = row
+    return UnsentRow(json.loads(message), is_numbered, None if code in QUEUE_REFUSALS else error)
+
+
+@contextlib.contextmanager
+def open_cursor(alias: str) -> Generator[Any]:
+    """Opens a cursor for statements on the outbox."""
+    with explaining_missing_schema(), connections[alias].cursor() as cursor:
+        yield cursor
+
+
+@contextlib.contextmanager
+def explaining_missing_schema() -> Generator[None]:
+    """Replaces the error for a missing table or function with one that names the remedy."""
+    try:
+        yield
+    except ProgrammingError as error:
+        # The second name is that of psycopg2.
+        if (getattr(error.__cause__, "sqlstate", None) or getattr(error.__cause__, "pgcode", None)) in _MISSING_CODES:
+            remedy = 'add "phxqueue.django" to INSTALLED_APPS, and run "manage.py migrate"'
+            raise ImproperlyConfigured(f"the database has no outbox: {remedy}") from error
+        raise

@@ -1,0 +1,175 @@
+"""Sends the outbox rows of one queue, one batch at a time.
+
+It takes the same steps as the relay of the Node.js package, so both can serve one database. docs/internals/outbox.md
+explains why those steps store each row once.
+"""
+
+import math
+import re
+from collections.abc import Generator
+from concurrent.futures import Future
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from .._errors import PhxQueueError, from_problem, logger
+from .._json import Json
+from .._limits import BATCH_MESSAGES_MAX
+from .._session import Session
+from ._outbox import ID_HEADER, QUEUE_REFUSALS
+from ._relay_connection import RelayConnection
+
+Result = TypeVar("Result")
+Step = Generator[Future[Json], None, Result]
+"""Work that yields each of its requests, and continues once that is done. So one thread serves many queues."""
+
+# The most rows that one function of the schema moves.
+_CHUNK_ROWS_MAX = 5_000
+# The most batches whose message ids one statement deletes.
+_DELETED_BATCHES_MAX = 1_000
+_OUTBOX_ID = re.compile(r"[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}")
+
+
+@dataclass(frozen=True)
+class RelayContext:
+    """What the relays of all queues share."""
+
+    # The id under which this relay holds the lease.
+    id: str
+    database: RelayConnection
+    session: Session
+    keep_ms: int
+
+
+class QueueRelay:
+    """The relay of one queue. Its caller runs one `step` at a time."""
+
+    def __init__(self, context: RelayContext, name: str) -> None:
+        self.name = name
+        # Makes the next step compare the database with the cluster, and delete old rows.
+        self.needs_check = True
+        self._context = context
+        self._database = context.database
+        # The id and the last number of the source that may get further numbers. Without one, a new source starts.
+        self._source: tuple[str | None, int | None] = (None, None)
+        self._has_old_rows = False
+        self._records_ids = False
+        self._rows_max = BATCH_MESSAGES_MAX
+
+    def step(self) -> Step[bool]:
+        """Does a bounded amount of work, and returns whether there may be more. After an error, try again later."""
+        try:
+            if self.needs_check:
+                yield from self._check()
+            if self._has_old_rows:
+                for source in self._delete_old_rows(has_queue=True):
+                    yield from self._request("DELETE", f"sources/{source}?force=true")
+            return (yield from self._send_batch()) or self._has_old_rows
+        except Exception as error:
+            self.needs_check = True
+            if isinstance(error, PhxQueueError) and error.code in QUEUE_REFUSALS:
+                return self._set_queue_aside(error)
+            raise
+
+    def _request(self, method: str, route: str, body: Json | None = None) -> Step[Json]:
+        yield (reply := self._context.session.request(method, f"/v1/queues/{self.name}/{route}", body))
+        return reply.result()
+
+    def _check(self) -> Step[None]:
+        """Finds out whether the cluster or the database has been restored from a backup."""
+        self.needs_check = False
+        may_insert = "select has_table_privilege(to_regclass('phxqueue.message_ids'), 'insert')"
+        self._records_ids = bool(self._database.execute(may_insert))
+        # The database is read first, so that a mark of the cluster can be lower only if the cluster has gone back.
+        sources = self._database.select("select * from phxqueue.sources where queue = %s order by number", self.name)
+        marks = {each["id"]: each for each in (yield from self._request("GET", "sources"))["sources"]}
+        self._source = (None, None)
+        for source in sources:
+            mark = marks.get(source["id"], {"stored_through": 0, "highest_sequence": 0})
+            if mark["stored_through"] < source["sent_through"]:
+                logger.warning("queue %s lacks messages that it had confirmed, sending them again", self.name)
+                if problem := self._database.call("rewind", source["number"], mark["stored_through"]):
+                    logger.error("outbox rows are lost: %s", problem)
+            if source is sources[-1] and mark["highest_sequence"] <= source["numbered_through"]:
+                self._source = (source["id"], source["numbered_through"])
+        # All rows return before any is numbered, which keeps their order.
+        while self._database.call("retry", self.name, QUEUE_REFUSALS, _CHUNK_ROWS_MAX) == _CHUNK_ROWS_MAX:
+            pass
+        self._has_old_rows = True
+
+    def _send_batch(self) -> Step[bool]:
+        """Returns whether another batch should follow at once."""
+        batch = self._database.call("next_batch", self._context.id, self.name, *self._source, self._rows_max)
+        if batch is None:
+            return False
+        messages, is_new = batch["messages"], batch["numbered_through"] is not None
+        if is_new:
+            self._source = (batch["id"], batch["numbered_through"])
+        try:
+            ids = yield from self._post(batch)
+        except PhxQueueError as error:
+            if len(messages) > 1 and (_is_about_rows(error) or error.code.endswith("_full")):
+                # Halving finds the row at fault, or the part for which the queue has room.
+                self._rows_max = math.ceil(len(messages) / 2)
+            elif _is_about_rows(error):
+                self._database.call("fail_row", batch["source"], batch["first"], error.code, _without_nul(error.detail))
+                logger.error("an outbox row of queue %s is set aside: %s", self.name, error)
+            else:
+                raise
+            return True
+        self._record_ids(messages, ids)
+        self._database.call("confirm", batch["source"], batch["previous"], batch["first"] + len(messages) - 1)
+        is_full = len(messages) == self._rows_max
+        self._rows_max = min(2 * self._rows_max, BATCH_MESSAGES_MAX)
+        # A poll finds new rows, but not those that were numbered earlier.
+        return is_full or not is_new
+
+    def _post(self, batch: Json) -> Step[list[str | None]]:
+        """Returns the ids of the messages once all are stored. One that the queue already had gets none."""
+        source = {"id": batch["id"], "first_sequence": batch["first"], "previous_sequence": batch["previous"]}
+        reply = yield from self._request("POST", "messages", {"messages": batch["messages"], "source": source})
+        if len(results := reply.get("results", [])) != len(batch["messages"]):
+            raise PhxQueueError("bad_reply", "the reply lacks results")
+        if problem := next((result["error"] for result in results if "error" in result), None):
+            raise from_problem(problem)
+        return [result.get("id") for result in results]
+
+    def _record_ids(self, messages: list[Any], ids: list[str | None]) -> None:
+        """Lets programs that use the Node.js package find a message by its `outbox-id`."""
+        outbox_ids = ((message.get("headers") or {}).get(ID_HEADER, "") for message in messages)
+        found = {each: id for each, id in zip(outbox_ids, ids, strict=True) if id and _OUTBOX_ID.fullmatch(each)}
+        if found and self._records_ids:
+            insert = "insert into phxqueue.message_ids (queue, outbox_ids, message_ids) values (%s, %s, %s)"
+            self._database.execute(insert, self.name, list(found), list(found.values()))
+
+    def _set_queue_aside(self, error: PhxQueueError) -> bool:
+        count: int = self._database.call("fail_queue", self.name, error.code, error.detail)
+        if count > 0:
+            logger.warning("outbox rows are set aside until queue %s accepts them: %s", self.name, error)
+        if error.code != "queue_not_found":
+            return count > 0
+        self._delete_old_rows(has_queue=False)
+        return count > 0 or self._has_old_rows
+
+    def _delete_old_rows(self, *, has_queue: bool) -> list[str]:
+        """Deletes some of the rows that have been kept for long enough, and returns the sources that have ended."""
+        database, keep_ms = self._database, self._context.keep_ms
+        self._has_old_rows = database.call("delete_sent", self.name, keep_ms)
+        if self._records_ids:
+            delete = """delete from phxqueue.message_ids where ctid = any(array(select ctid from phxqueue.message_ids
+              where queue = %s and sent_at < now() - %s * interval '1 ms' limit %s))"""
+            count = database.execute(delete, self.name, keep_ms, _DELETED_BATCHES_MAX)
+            self._has_old_rows |= count == _DELETED_BATCHES_MAX
+        ended = database.select("select phxqueue.delete_sources(%s, %s) as id", self.name, has_queue)
+        return [source["id"] for source in ended]
+
+
+def _is_about_rows(error: PhxQueueError) -> bool:
+    """Whether the cluster will always refuse one of the messages, as opposed to the request around them."""
+    if error.code in ("message_too_large", "invalid_json") or error.status == 413:
+        return True
+    return error.status == 400 and (error.field or "").startswith("messages")
+
+
+def _without_nul(text: str) -> str:
+    """An error may quote a message, and PostgreSQL's text cannot hold this character."""
+    return text.replace("\0", "")

@@ -1,0 +1,101 @@
+"""Sends messages as part of the current transaction."""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from typing import TYPE_CHECKING, Any
+
+from asgiref.sync import sync_to_async
+from django.db import connections
+
+from .._bodies import JSON, Body, Codec, MessageOptions, encode_message
+from .._calls import block_on
+from .._errors import PhxQueueError, argument_error
+from .._json import Json
+from .._limits import DELAY_MS_MAX
+from .._options import as_mapping, to_instant
+from .._queue import BaseQueue
+from .._sender import SendCall
+from .._tracing import SendSpans
+from . import _outbox as outbox
+from ._settings import check_queue_name, get_client, get_settings
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+
+def send(queue: str | BaseQueue[Body], body: Body, **options: Unpack[MessageOptions]) -> str:
+    """Sends a message if the current transaction commits, and returns the value of its header `outbox-id`.
+
+    It takes the options of `Queue.send`. A queue object in place of a name applies its codec and schema.
+
+    On PostgreSQL, the message is a row of the transaction, which the relay delivers once, whatever fails later. On
+    another database, the process sends it after the commit, so a crash or an outage at that moment loses it.
+    """
+    name, codec = (queue.name, queue._codec) if isinstance(queue, BaseQueue) else (queue, JSON)
+    return send_message(name, codec, body, options, waits_for_commit=True, settings=get_settings().queues.get(name))
+
+
+async def asend(queue: str | BaseQueue[Body], body: Body, **options: Unpack[MessageOptions]) -> str:
+    """Like `send`, for async views and handlers."""
+    return await sync_to_async(send)(queue, body, **options)
+
+
+def send_message(
+    queue: str,
+    codec: Codec[Body],
+    body: Body,
+    options: Mapping[str, Any],
+    *,
+    waits_for_commit: bool,
+    settings: Json | None,
+) -> str:
+    """Does the work of `send`. The last two arguments apply without an outbox: `settings` creates a missing queue."""
+    app, queue, outbox_id = get_settings(), check_queue_name(queue), str(uuid.uuid4())
+    with SendSpans(queue, app.url[0]) as spans:
+        options = spans.start(options)
+        headers = {} if options.get("headers") is None else as_mapping(options["headers"])
+        if isinstance(headers, dict):
+            headers[outbox.ID_HEADER] = outbox_id
+        message = encode_message(codec, body, {**options, "headers": headers})
+        _check_time(message)
+        if app.has_outbox:
+            outbox.insert(app.database, queue, message)
+        elif waits_for_commit and (connection := connections[app.database]).connection is not None:
+            connection.on_commit(DirectSend(queue, message, settings))
+        else:
+            DirectSend(queue, message, settings)()
+    spans.end(None)
+    return outbox_id
+
+
+def _check_time(message: Json) -> None:
+    """The server would refuse the message only after the commit, when the caller can no longer be told."""
+    if "deliver_at" in message:
+        latest = to_instant("deliver_at", datetime.now(timezone.utc) + timedelta(milliseconds=DELAY_MS_MAX))
+        if not "1970" <= message["deliver_at"] <= latest:
+            raise argument_error(f"deliver_at must be from 1970 to 366 days ahead, not {message['deliver_at']}")
+
+
+@dataclass(frozen=True, eq=False)
+class DirectSend:
+    """A function that sends an encoded message to the cluster."""
+
+    queue: str
+    message: Json
+    settings: Json | None
+
+    def __call__(self) -> None:
+        try:
+            self._send()
+        except PhxQueueError as error:
+            if error.code != "queue_not_found" or self.settings is None:
+                raise
+            get_client().create_queue(self.queue, if_exists="keep", **self.settings)
+            self._send()
+
+    def _send(self) -> None:
+        block_on(get_client()._session.send(f"/v1/queues/{self.queue}", SendCall([self.message], is_batch=False)))

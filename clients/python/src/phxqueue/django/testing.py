@@ -1,0 +1,187 @@
+"""Runs handlers in a test's own thread and transaction, without a server.
+
+A worker has other database connections, so it cannot see what a `TestCase` has written.
+"""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import json
+import uuid
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime, timezone
+from typing import TYPE_CHECKING, Any, NoReturn, cast
+
+from asgiref.sync import async_to_sync
+from django.db import connections
+
+from .._bodies import JSON, MessageOptions, StoredMessage, decode_result, encode_message
+from .._delivery import QueueRef
+from .._errors import argument_error
+from .._handlers import Registration
+from .._io import now
+from .._json import Json
+from .._lease import Lease
+from .._limits import check_group
+from .._message import AsyncMessage, BaseMessage, Message, result_fields
+from .._runners import await_call
+from .._settler import Settler
+from . import _outbox as outbox
+from ._project import all_handlers
+from ._sending import DirectSend
+from ._settings import get_client, get_settings
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+__all__ = ["Outcome", "run_handler", "run_sent", "sent_messages"]
+
+_RUNS_MAX = 10_000
+_LEASE_MS = 30_000
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """How a handler has ended its message."""
+
+    queue: str
+    action: str
+    """`ack`, or `nack` or `release` if the handler has given the message back."""
+    result: Any
+    """The result of the ack, after its conversion to JSON and back."""
+
+
+def sent_messages(queue: str | None = None) -> list[StoredMessage[Any]]:
+    """Lists the messages that the test has sent, for one queue or for all, and that `run_sent` has not taken.
+
+    Each is a dictionary with its `queue` and its options. Its attribute `body` is decoded as the queue's handler would.
+    """
+    codecs = {each.name: each.codec for each in _registered()}
+    found = [(name, message) for name, message, _ in _pending() if queue in (None, name)]
+    return [StoredMessage({"queue": name, **message}, codecs.get(name, JSON)) for name, message in found]
+
+
+def run_handler(
+    handler: Callable[[Any], object],
+    body: object,
+    *,
+    attempt: int = 1,
+    last_attempt: bool = False,
+    **options: Unpack[MessageOptions],
+) -> Outcome:
+    """Calls a blocking or async handler with one message, and raises what the handler raises.
+
+    A handler of PHXQUEUE["HANDLERS"] gets its queue, codec and schema. Its follow-ups appear in `sent_messages`.
+    """
+    plain = Registration("test", None, JSON, handler, {}, None)
+    registration = next((each for each in _registered() if each.handler == handler), plain)
+    message = encode_message(registration.codec, body, options)
+    return _run(registration, {**message, "attempt": attempt, "last_attempt": last_attempt})
+
+
+def run_sent() -> list[Outcome]:
+    """Runs the handlers and tasks of the messages that the test has sent, and of those that they send in turn.
+
+    Each message runs once in each group, in the order of the sends and whatever its delay. The call raises the first
+    error of a handler. A message stays in `sent_messages` if its queue has no handler.
+    """
+    registered = _registered()
+    outcomes: list[Outcome] = []
+    while pending := [each for each in _pending() if any(handler.name == each[0] for handler in registered)]:
+        for queue, message, remove in pending:
+            if len(outcomes) >= _RUNS_MAX:
+                raise RuntimeError(f"the handlers still send messages after {_RUNS_MAX} calls")
+            remove()
+            outcomes += [_run(each, message) for each in registered if each.name == queue]
+    return outcomes
+
+
+def _registered() -> list[Registration]:
+    return [each for handlers in all_handlers() for each in handlers._registered]
+
+
+def _pending() -> list[tuple[str, Json, Callable[[], object]]]:
+    """Returns the queue of each unsent message, the message, and a function that removes it."""
+    alias = get_settings().database
+    if not get_settings().has_outbox:
+        sends = [each for _, each, _ in _open_transaction().run_on_commit if isinstance(each, DirectSend)]
+        return [(each.queue, each.message, functools.partial(_remove_callback, each)) for each in sends]
+    with outbox.open_cursor(alias) as cursor:
+        cursor.execute("select queue, message::text, id from phxqueue.outbox order by id")
+        return [(queue, json.loads(text), functools.partial(_remove_row, queue, id)) for queue, text, id in cursor]
+
+
+def _remove_callback(send: DirectSend) -> None:
+    callbacks = _open_transaction().run_on_commit
+    callbacks[:] = [each for each in callbacks if each[1] is not send]
+
+
+def _remove_row(queue: str, id: int) -> None:
+    with outbox.open_cursor(get_settings().database) as cursor:
+        cursor.execute("delete from phxqueue.outbox where queue = %s and id = %s", [queue, id])
+
+
+def _add(queue: str, message: Json) -> None:
+    if get_settings().has_outbox:
+        outbox.insert(get_settings().database, queue, message)
+    else:
+        _open_transaction().on_commit(DirectSend(queue, message, None))
+
+
+def _open_transaction() -> Any:
+    if not (connection := connections[get_settings().database]).in_atomic_block:
+        raise RuntimeError("without an outbox, only a transaction keeps messages from the cluster: use a TestCase")
+    return connection
+
+
+class _NoServer:
+    """Takes the place of a lease's `Settler`, and confirms every action."""
+
+    async def add(self, *_: object) -> None:
+        pass
+
+
+class _WithoutSteps:
+    @property
+    def step(self) -> NoReturn:
+        raise argument_error("a workflow needs a server: call its handler with a message from Queue.receive")
+
+
+class _Message(_WithoutSteps, Message[Any]):
+    pass
+
+
+class _AsyncMessage(_WithoutSteps, AsyncMessage[Any]):
+    pass
+
+
+def _run(registration: Registration, sent: Json) -> Outcome:
+    handler = registration.handler
+    functions = (handler, inspect.unwrap(handler), type(handler).__call__)
+    message = _deliver(registration, sent, is_async=any(map(inspect.iscoroutinefunction, functions)))
+    # A worker does not call its handler with a body that the codec refuses.
+    _ = message.body
+    result = handler([message] if registration.batching else message)
+    if inspect.isawaitable(result):
+        # Under this function, Django runs the handler's queries on the test's thread.
+        result = async_to_sync(await_call)(lambda: result)
+    lease = message._lease
+    if lease.choice is None:
+        lease.choose("ack", {} if registration.batching else result_fields(result, message._report_omission))
+    assert lease.choice is not None
+    action, fields = lease.choice
+    for follow_up in fields.get("send", []):
+        _add(follow_up["queue"], {name: value for name, value in follow_up.items() if name != "queue"})
+    return Outcome(registration.name, action, decode_result(fields))
+
+
+def _deliver(registration: Registration, sent: Json, *, is_async: bool) -> BaseMessage[Any]:
+    client = registration.client or get_client()
+    delivery: Json = {"id": str(uuid.uuid4()), "receipt": "", "sent_at": datetime.now(timezone.utc).isoformat()}
+    delivery = {"headers": {}, "attempt": 1, "isolate": False, **delivery, **sent}
+    queue = QueueRef(client, registration.name, registration.codec)
+    lease = Lease(cast(Settler, _NoServer()), queue._path, delivery, _LEASE_MS, now())
+    group = check_group(registration.options.get("group"))
+    return (_AsyncMessage if is_async else _Message)(queue, client._session, group, lease)

@@ -1,0 +1,136 @@
+"""Django under `manage.py phxqueue_work`, `manage.py phxqueue_relay` and `python -m phxqueue work`."""
+
+import signal
+
+import pytest
+from django.core.management import CommandError, call_command
+from django.test import override_settings
+from project import tasks
+from project.models import Entry
+from support import TIMEOUT_MS, full_tier, stored, until
+
+import phxqueue
+from phxqueue.django import get_client, send
+from phxqueue.django._worker import create_queues
+
+pytestmark = pytest.mark.usefixtures("admin", "configure")
+
+
+def stop(process):
+    process.send_signal(signal.SIGTERM)
+    return process.wait()
+
+
+def texts():
+    return sorted(Entry.objects.values_list("text", flat=True))
+
+
+def test_the_command_creates_the_queues_relays_the_outbox_and_runs_every_kind_of_handler(start, tmp_path, configure):
+    (tmp_path / "own_settings.py").write_text(
+        f"""from project.settings import *
+PHXQUEUE["QUEUES"] = {{"notes": {{}}, "echoes": {{}}, "lengths": {{}}}}
+TASKS["default"]["OPTIONS"] = {{"QUEUE_PREFIX": "{configure.prefix}"}}"""
+    )
+    send("notes", {"text": "abc"})
+    result = tasks.mail.enqueue()
+    flags = ["--settings", "own_settings", "--pythonpath", tmp_path]
+    pool = start("-m", "django", "phxqueue_work", *flags, DJANGO_SETTINGS_MODULE=None)
+    until(lambda: len(texts()) == 3 and (result.refresh() or result.is_finished))
+    assert stop(pool) == 0
+    assert texts() == ["abc", "echo of abc", "length 3"]
+    assert result.return_value == "sent"
+
+
+def test_a_module_with_models_loads_under_python_m_phxqueue(start, queue):
+    Entry.objects.create(text="one")
+    pool = start("-m", "phxqueue", "work", "project.jobs:count", "--queue", queue.name, "--concurrency", "5")
+    sent = queue.send_batch({"body": number} for number in range(10))
+    assert [queue.result(each.id, timeout_ms=TIMEOUT_MS) for each in sent] == [1] * 10
+    assert stop(pool) == 0
+
+
+@full_tier
+def test_a_module_may_set_django_up_itself_and_without_the_app(start, queue, tmp_path):
+    (tmp_path / "own_setup.py").write_text(
+        """import threading, django.conf, django.db
+database = {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres"}
+django.conf.settings.configure(DATABASES={"default": {**database, "OPTIONS": {"pool": {"min_size": 1, "max_size": 1}}}})
+django.setup()
+django.db.connection.ensure_connection()
+together = threading.Barrier(3)
+
+def handle(message):
+    together.wait()
+    return django.db.connection.cursor().execute("select 1").fetchone()[0] * message.attempt
+"""
+    )
+    flags = ["--queue", queue.name, "--concurrency", "3"]
+    pool = start("-m", "phxqueue", "work", "own_setup:handle", *flags, cwd=tmp_path, DJANGO_SETTINGS_MODULE="absent")
+    sent = queue.send_batch({"body": number} for number in range(3))
+    assert [queue.result(each.id, timeout_ms=TIMEOUT_MS) for each in sent] == [1] * 3
+    assert stop(pool) == 0
+
+
+@full_tier
+@pytest.mark.parametrize("handler", ["builtins:repr", "django.utils.encoding:force_str"])
+def test_a_function_that_needs_no_settings_is_not_stopped_by_some_that_do_not_load(start, queue, handler):
+    pool = start("-m", "phxqueue", "work", handler, "--queue", queue.name, DJANGO_SETTINGS_MODULE="absent")
+    assert queue.name in queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS)
+    assert stop(pool) == 0
+
+
+@full_tier
+def test_a_module_with_models_says_which_variable_is_missing(start):
+    pool = start("-m", "phxqueue", "work", "project.jobs:handlers", DJANGO_SETTINGS_MODULE=None)
+    assert pool.wait() == 1
+    assert "DJANGO_SETTINGS_MODULE" in pool.output.read_text()
+
+
+@full_tier
+def test_the_relay_runs_alone_until_sigterm(start, client, queue, admin):
+    send(queue.name, 1)
+    relay = start("-m", "django", "phxqueue_relay")
+    assert until(lambda: stored(client, queue)) == ["1"]
+    assert stop(relay) == 0
+    assert admin.execute("select from phxqueue.relay").fetchone() is None
+
+
+def test_the_commands_refuse_to_do_nothing(monkeypatch):
+    monkeypatch.delenv("DJANGO_SETTINGS_MODULE", raising=False)
+    with pytest.raises(CommandError, match="set DJANGO_SETTINGS_MODULE"):
+        call_command("phxqueue_work")
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "project.settings")
+    with override_settings(PHXQUEUE={"OUTBOX": False}, TASKS={}):
+        with pytest.raises(CommandError, match="nothing to run"):
+            call_command("phxqueue_work")
+        with pytest.raises(CommandError, match="no outbox to relay"):
+            call_command("phxqueue_relay")
+
+
+def test_a_start_applies_the_declared_settings_and_keeps_the_others(configure, queue):
+    configure(QUEUES={queue.name: {"max_attempts": 7}})
+    create_queues(get_client())
+    assert (queue.info()["max_attempts"], queue.info()["keep_results"]) == (7, True)
+
+
+def test_a_setting_that_the_server_refuses_fails_the_start(configure, queue):
+    configure(QUEUES={queue.name: {"max_atempts": 7}})
+    with pytest.raises(phxqueue.PhxQueueError, match=f"cannot create the queue {queue.name}: .*max_atempts"):
+        create_queues(get_client())
+
+
+@pytest.mark.parametrize("code", ["forbidden", "unreachable"])
+def test_a_start_outlasts_an_outage_and_needs_no_admin_right_on_a_queue_that_exists(
+    configure, queue, monkeypatch, code
+):
+    configure(QUEUES={queue.name: {"max_attempts": 7}})
+    create, errors = get_client()._create, [phxqueue.PhxQueueError(code, "", retryable=code == "unreachable")]
+
+    def fail_once(*arguments):
+        if errors:
+            raise errors.pop()
+        return create(*arguments)
+
+    monkeypatch.setattr(get_client(), "_create", fail_once)
+    create_queues(get_client())
+    assert queue.info()["max_attempts"] == (5 if code == "forbidden" else 7)

@@ -1,0 +1,176 @@
+"""The relay, which sends each committed row of the outbox once."""
+
+import pytest
+from django.db import connection, transaction
+from django.db.backends.signals import connection_created
+from postgres_server import drop_connections
+from support import stored, until
+
+from phxqueue.django import _relay, send
+from phxqueue.django._relay import running_relay
+from phxqueue.django._relay_connection import RelayConnection
+
+pytestmark = pytest.mark.usefixtures("configure")
+
+
+@pytest.fixture(autouse=True)
+def hurry(monkeypatch):
+    monkeypatch.setattr(_relay, "_RENEW_S", 0.05)
+    monkeypatch.setattr(_relay, "_CHECK_S", 0.1)
+
+
+def send_all(queue, *bodies):
+    with transaction.atomic():
+        return [send(getattr(queue, "name", queue), body, key="k") for body in bodies]
+
+
+def one(admin, query):
+    return (admin.execute(query).fetchone() or [None])[0]
+
+
+def until_relayed(admin):
+    until(lambda: not one(admin, "select sum(waiting) from phxqueue.status"))
+
+
+def test_a_batch_is_stored_once_although_its_confirmation_fails(admin, client, queue, monkeypatch):
+    call, failures = RelayConnection.call, [OSError("cut off")]
+
+    def fail_once(self, function, *values):
+        if function == "confirm" and failures:
+            raise failures.pop()
+        return call(self, function, *values)
+
+    monkeypatch.setattr(RelayConnection, "call", fail_once)
+    send_all(queue, 1, 2, 3)
+    with running_relay(client):
+        until_relayed(admin)
+    assert failures == []
+    assert stored(client, queue) == ["1", "2", "3"]
+
+
+def test_a_commit_wakes_the_relay_without_a_poll(admin, client, queue, monkeypatch):
+    for name in ("_POLL_S_MIN", "_POLL_S_MAX", "_RENEW_S"):
+        monkeypatch.setattr(_relay, name, 3600)
+    send_all(queue, 1)
+    with running_relay(client):
+        until_relayed(admin)
+        send_all(queue, 2)
+        until_relayed(admin)
+    assert stored(client, queue) == ["1", "2"]
+
+
+def test_the_relay_continues_after_the_database_has_dropped_its_connection(admin, client, queue):
+    send_all(queue, 1)
+    with running_relay(client):
+        until_relayed(admin)
+        drop_connections(admin)
+        admin.execute("select phxqueue.send(%s, '2'::text, key => 'k')", [queue.name])
+        until_relayed(admin)
+    assert stored(client, queue) == ["1", "2"]
+
+
+def test_rows_wait_for_a_missing_queue_and_keep_their_order(admin, client, configure):
+    send_all(name := f"{configure.prefix}later", 1, 2)
+    with running_relay(client):
+        assert until(lambda: one(admin, "select code from phxqueue.failed")) == "queue_not_found"
+        queue = client.create_queue(name)
+        send_all(queue, 3)
+        until(lambda: len(stored(client, queue)) == 3)
+    assert stored(client, queue) == ["1", "2", "3"]
+
+
+def test_a_row_that_the_queue_can_never_take_is_set_aside_alone(admin, client, queue):
+    queue.update(max_bytes=5_000)
+    send_all(queue, 1, "x" * 10_000, 2)
+    with running_relay(client):
+        until_relayed(admin)
+    assert stored(client, queue) == ["1", "2"]
+    assert one(admin, "select count(*) from phxqueue.failed") == 1
+
+
+def test_a_full_queue_delays_no_other_and_loses_nothing(admin, client, queue):
+    full = client.create_queue(f"a-{queue.name}", max_bytes=1_000)
+    send_all(full, *["x" * 600] * 3)
+    with running_relay(client):
+        until(lambda: stored(client, full))
+        send_all(queue, 1)
+        assert until(lambda: stored(client, queue)) == ["1"]
+        full.update(max_bytes=None)
+        until_relayed(admin)
+    assert len(stored(client, full)) == 3
+
+
+def test_a_cluster_that_has_lost_confirmed_rows_gets_them_again(admin, client, queue):
+    send_all(queue, 1, 2)
+    with running_relay(client):
+        until_relayed(admin)
+    queue.delete()
+    client.create_queue(queue.name)
+    with running_relay(client):
+        assert until(lambda: stored(client, queue)) == ["1", "2"]
+
+
+def test_a_database_that_has_gone_back_uses_no_number_twice(admin, client, queue):
+    send_all(queue, 1, 2)
+    with running_relay(client):
+        until_relayed(admin)
+    admin.execute("delete from phxqueue.sent where sequence = 2")
+    admin.execute("update phxqueue.sources set numbered_through = 1, sent_through = 1")
+    send_all(queue, 3)
+    with running_relay(client):
+        until_relayed(admin)
+    assert stored(client, queue) == ["1", "2", "3"]
+
+
+def test_a_relay_that_stops_gives_up_its_lease_and_another_takes_over(admin, client, queue):
+    with running_relay(client):
+        first = until(lambda: one(admin, "select holder from phxqueue.relay"))
+    assert one(admin, "select holder from phxqueue.relay") is None
+    admin.execute("insert into phxqueue.relay (holder, renewed_at) values (%s, now())", [first])
+    send_all(queue, 1)
+    with running_relay(client):
+        until(
+            lambda: one(admin, "select 1 from pg_stat_activity where query like '%hold_lease(''%' and state = 'idle'")
+        )
+        assert stored(client, queue) == []
+        admin.execute("delete from phxqueue.relay")
+        assert until(lambda: stored(client, queue)) == ["1"]
+
+
+def test_the_id_of_each_message_is_recorded_until_its_row_is_deleted(admin, client, queue, configure):
+    outbox_ids = send_all(queue, 1, 2)
+    with running_relay(client):
+        until_relayed(admin)
+    recorded = admin.execute("select outbox_ids, message_ids from phxqueue.message_ids").fetchall()
+    assert recorded == [(outbox_ids, [message["id"] for message in queue.peek()])]
+    configure(KEEP_SENT_MS=0)
+    with running_relay(client):
+        until(lambda: not one(admin, "select 1 from phxqueue.sent union all select 1 from phxqueue.message_ids"))
+    assert stored(client, queue) == ["1", "2"]
+
+
+def test_the_relay_reads_at_read_committed_whatever_the_default(admin, monkeypatch):
+    monkeypatch.setenv("PGOPTIONS", "-c default_transaction_isolation=serializable")
+    database = RelayConnection("default")
+    assert database.execute("select current_setting('transaction_isolation')") == "read committed"
+    database.close()
+
+
+def test_the_relay_does_not_listen_behind_a_transaction_pooler(admin, monkeypatch):
+    monkeypatch.setitem(connection.settings_dict, "DISABLE_SERVER_SIDE_CURSORS", True)
+    database = RelayConnection("default")
+    database.listen(True)
+    assert database.execute("select count(*) from pg_listening_channels()") == 0
+    database.close()
+
+
+def test_the_relay_keeps_no_connection_that_a_signal_has_taken_from_the_pool(admin):
+    def use_pool(**_):
+        connection.ensure_connection()
+
+    connection_created.connect(use_pool)
+    database = RelayConnection("default")
+    database.execute("select 1")
+    database.close()
+    connection_created.disconnect(use_pool)
+    assert connection.connection is None
