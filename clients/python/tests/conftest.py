@@ -9,7 +9,7 @@ from support import PATIENT, TIMEOUT_MS
 
 import phxqueue
 
-pytest_plugins = ["phxqueue.testing"]
+pytest_plugins = ["flows", "phxqueue.testing"]
 
 
 @pytest.fixture(scope="session")

@@ -9,15 +9,17 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
 
 import pytest
 from support import TIMEOUT_MS, TIMEOUT_S, run_async, status, until, until_state
 
 import phxqueue
-from phxqueue import PhxQueueError, _workflow
+from phxqueue import PhxQueueError, _step_writer
 from phxqueue._errors import is_suspension
 
 DAY_MS = 86_400_000
+MIB = 1024 * 1024
 
 
 @pytest.fixture
@@ -101,7 +103,7 @@ def test_a_value_passes_through_json_and_a_function_gets_the_context_only_if_it_
     assert step.run("zählen", lambda context: context.idempotency_key) == key
 
 
-def test_a_bad_step_records_nothing_and_keeps_the_lease(url, queue, sent, message):
+def test_a_bad_step_records_no_value_and_keeps_the_lease(url, queue, sent, message):
     step = message.step
     with phxqueue.connect(url) as other:
         for problem, call in [
@@ -113,7 +115,16 @@ def test_a_bad_step_records_nothing_and_keeps_the_lease(url, queue, sent, messag
             ("needs a function", lambda: step.run("c", 7)),
             ("connect_async", lambda: step.run("d", lambda: (yield))),
             ('step "e" cannot be encoded', lambda: step.run("e", object)),
-            ('workflow_limit.*"f".*65536', lambda: step.run("f", lambda: "x" * 65_535)),
+            ('workflow_limit.*"f".*1048576', lambda: step.run("f", lambda: "x" * (MIB - 1))),
+            ("not an option", lambda: step.run("f1", pytest.fail, retries=3)),
+            ("max_attempts", lambda: step.run("f2", pytest.fail, retry={"max_attempts": 0})),
+            ("timeout_ms", lambda: step.run("f3", pytest.fail, timeout_ms=-1)),
+            ("pydantic can check", lambda: step.run("f4", pytest.fail, schema=threading.Thread)),
+            ("time zone", lambda: step.sleep_until("f5", datetime(2100, 1, 1))),
+            ("1 to 100 names", lambda: step.wait_for_any("f6", [])),
+            ("cannot retry inside", lambda: step.run("f7", lambda: step.run("f8", pytest.fail, retry={}))),
+            ("cannot be encoded", lambda: step.continue_as_new(object())),
+            ("iterable of messages", lambda: step.spawn("f9", queue, 7)),
             ("same client", lambda: step.spawn("g", other.queue(queue.name), [])),
             ("must be a dictionary", lambda: step.spawn("h", queue, {"body": 1})),
             ("cannot have a dedup_id", lambda: step.spawn("i", queue, [{"body": 1, "dedup_id": "d"}])),
@@ -123,8 +134,8 @@ def test_a_bad_step_records_nothing_and_keeps_the_lease(url, queue, sent, messag
         ]:
             with pytest.raises((PhxQueueError, TypeError), match=problem):
                 call()
-    assert step.run("outer", lambda: step.run("inner", lambda: "x" * 65_534)[0]) == "x"
-    assert names(status(queue, sent)) == ["inner", "outer"]
+    assert step.run("outer", lambda: step.run("inner", lambda: "x" * (MIB - 2))[0]) == "x"
+    assert [each["name"] for each in status(queue, sent)["steps"] if each["kind"] != "failure"] == ["inner", "outer"]
 
 
 def test_an_application_may_keep_its_own_attributes_of_the_new_names(handle):
@@ -138,8 +149,8 @@ def test_an_application_may_keep_its_own_attributes_of_the_new_names(handle):
 def test_a_signal_finds_a_dedup_id_and_a_timeout_differs_from_a_signal_without_a_value(queue):
     where, name = {"dedup_id": "d", "key": "k", "tenant": "t"}, "a/b ?#%ä"
     sent = queue.send(1, **where)
-    assert queue.signal(name=name, **where) == {"duplicate": False}
-    assert queue.signal(sent.id, name, 2) == {"duplicate": True}
+    assert queue.signal(name=name, **where) == {"duplicate": False, "late": False}
+    assert queue.signal(sent.id, name, 2) == {"duplicate": True, "late": False}
 
     def handler(message):
         return [message.step.wait_for(each, timeout_ms=1, default="late") for each in (name, "other")]
@@ -302,12 +313,15 @@ def test_no_step_passes_a_wait_without_await_even_if_the_handler_catches_the_err
     assert (names(found), 'step "approved" lacks its await' in found["reason"]) == ([], True)
 
 
-def test_a_wait_fails_beside_a_failed_step_however_long_the_handler_takes_to_clean_up(handle):
-    async def handler(message):
-        caught = asyncio.gather(message.step.run("mail", object), return_exceptions=True)
+def test_a_wait_fails_beside_a_step_that_the_next_run_would_try_again(url, queue):
+    async def work(queue):
+        [message] = await queue.receive(wait_ms=60_000)
+        caught = asyncio.gather(message.step.run("mail", lambda: 1 / 0), return_exceptions=True)
         await asyncio.gather(message.step.wait_for("approved"), caught)
 
-    assert 'cannot wait beside the failed step "mail"' in handle(handler)[0].get("reason", "")
+    queue.send(1)
+    with pytest.raises(PhxQueueError, match='cannot wait beside the failed step "mail"'):
+        run_async(url, queue, work)
 
 
 def test_a_wait_continues_after_caught_failures_and_beside_a_step_that_catches_one(handle):
@@ -404,7 +418,7 @@ def test_no_step_runs_after_an_ack(message):
 
 
 def test_a_spawn_continues_after_its_last_recorded_part_and_children_come_in_pages(queue, parcels, monkeypatch):
-    monkeypatch.setattr("phxqueue._steps._PART_BYTES", 4_000)
+    monkeypatch.setattr("phxqueue._step_children._PART_BYTES", 4_000)
     sent, failures = queue.send(1), [OSError()]
 
     def items():
@@ -455,15 +469,15 @@ def test_a_failed_spawn_fails_the_concurrent_spawn_and_join(handle, parcels):
 
 @both_ways
 def test_a_spawn_without_room_lets_other_steps_finish_and_stops_the_join(
-    url, queue, sent, parcels, together, monkeypatch
+    url, queue, sent, parcels, together, monkeypatch, caplog
 ):
-    monkeypatch.setattr(_workflow, "_ROOM_S", 0.05)
+    monkeypatch.setattr(_step_writer, "ROOM_S", 0.05)
     parcels.update(max_bytes=100)
 
     async def work(queue):
         [message] = await queue.receive(wait_ms=60_000)
         step, target = message.step, queue._client.queue(parcels.name)
-        slow = step.run("slow", lambda: asyncio.to_thread(until, lambda: message._lease.is_suspended))
+        slow = step.run("slow", lambda: asyncio.to_thread(until, lambda: "waits for room" in caplog.text))
         steps = together(step.spawn("parcels", target, [{"body": 1}] * 20_000), slow, step.join("all"))
         assert is_suspension(*await asyncio.gather(steps, return_exceptions=True))
 
@@ -474,7 +488,7 @@ def test_a_spawn_without_room_lets_other_steps_finish_and_stops_the_join(
 
 
 def test_a_spawn_without_room_costs_the_other_messages_of_a_batch_no_attempt(queue, sent, parcels, monkeypatch):
-    monkeypatch.setattr(_workflow, "_ROOM_S", 0.05)
+    monkeypatch.setattr(_step_writer, "ROOM_S", 0.05)
     parcels.update(max_bytes=100)
     other, batches, errors = queue.send("other"), [], []
 
@@ -497,7 +511,7 @@ def test_many_concurrent_steps_share_a_few_connections(handle):
 
         async def counting(*args, **options):
             active.add(args)
-            counts.append(len(active))
+            counts.append(sum(path.endswith("/steps") for _, path, *_ in active))
             try:
                 return await request(*args, **options)
             finally:
@@ -508,7 +522,7 @@ def test_many_concurrent_steps_share_a_few_connections(handle):
         return max(counts)
 
     found, _ = handle(handler)
-    assert (len(found["steps"]), int(found["result"]) <= 16) == (100, True)
+    assert (len(found["steps"]), found["result"]) == (100, "16")
 
 
 @pytest.mark.parametrize("skips_wait", [False, True])
@@ -567,7 +581,7 @@ def test_a_call_after_the_return_of_its_handler_is_reported_once(queue, sent, la
     assert [f"has returned before {late}" in error for error in errors] == [True]
 
 
-@pytest.mark.parametrize("value", [object(), "x" * 70_000], ids=["no JSON", "too large"])
+@pytest.mark.parametrize("value", [object(), "x" * MIB], ids=["no JSON", "too large"])
 def test_a_value_that_cannot_be_recorded_does_not_repeat_its_function(queue, value):
     queue.work(lambda message: message.step.run("charge", lambda: value), on_error=lambda *_: None)
     assert until_state(queue, queue.send(1), "dead")["attempts"] == 1
@@ -615,12 +629,17 @@ def test_an_abort_that_ends_a_task_group_is_no_failure(handle, queue):
 @has_task_groups
 @pytest.mark.parametrize(("in_step", "attempts"), [(False, 2), (True, 1)])
 def test_a_group_with_an_ordinary_error_is_retried_unless_a_value_cannot_be_recorded(url, queue, in_step, attempts):
-    async def fail(error):
-        raise error
+    async def decline():
+        raise phxqueue.NonRetryableError
+
+    async def fail_when_cancelled():
+        try:
+            await asyncio.Future()
+        finally:
+            raise OSError
 
     async def handler(message):
-        final = message.step.run("a", object) if in_step else fail(phxqueue.NonRetryableError())
-        await in_task_group(final, fail(OSError()))
+        await in_task_group(fail_when_cancelled(), message.step.run("a", object) if in_step else decline())
 
     async def work(async_queue):
         async_queue.work(handler, on_error=lambda *_: None)

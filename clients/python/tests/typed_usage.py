@@ -1,11 +1,13 @@
 """mypy checks this file, and nothing runs it. Strict mode fails if a line with `type: ignore` has no error."""
 
+from datetime import timedelta
 from typing import Any
 
 from pydantic import BaseModel, TypeAdapter
 from typing_extensions import assert_type
 
 import phxqueue
+from phxqueue import testing
 
 
 class Order(BaseModel):
@@ -51,6 +53,13 @@ def workflow(message: phxqueue.Message[Order], parcels: phxqueue.Queue[str]) -> 
     message.step.spawn("parcels", parcels, ["a"])  # type: ignore[list-item]
     assert_type(next(message.step.join("shipped").children()).outcome, str)
     parcels.signal(name="approved", value=True, dedup_id="order-1")
+    parcels.signal(message.id, "turn", "hello", id="request-1")
+    assert_type(message.step.run("order", lambda: {"cents": 1}, schema=Order, retry={"max_attempts": 3}), Order)
+    message.step.run("price", int, retries=3)  # type: ignore[call-overload]
+    assert_type(message.step.wait_for_any("turn", ["cancel"], timeout_ms=timedelta(days=1)), phxqueue.Signal | None)
+    message.step.invoke("label", parcels, "tea", key="k")
+    message.step.invoke("label", parcels, "tea", dedup_id="d")  # type: ignore[call-arg]
+    assert_type(testing.skip_waits(parcels), int)
 
 
 async def async_workflow(message: phxqueue.AsyncMessage[Order]) -> None:
@@ -60,6 +69,7 @@ async def async_workflow(message: phxqueue.AsyncMessage[Order]) -> None:
     assert_type(await message.step.run("charge", charge), int)
     assert_type(await message.step.run("key", lambda context: context.idempotency_key), str)
     assert_type(await message.step.run("price", lambda: message.body.cents), int)
+    assert_type(await message.step.run("order", charge, schema=Order, timeout_ms=timedelta(seconds=1)), Order)
     message.step.sleep("cool-off", 1_000)  # type: ignore[unused-coroutine]
     async for child in (await message.step.join("shipped", timeout_ms=1_000)).children():
         assert_type(child, phxqueue.Child)

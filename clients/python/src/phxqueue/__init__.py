@@ -8,7 +8,10 @@ from ._handlers import Handlers
 from ._message import AsyncMessage, Message
 from ._queue import AsyncQueue, AsyncWorker, Queue, Worker
 from ._sender import SendBatchError, SentMessage
-from ._steps import AsyncJoined, AsyncStep, Child, Joined, Step, StepContext
+from ._step_calls import StepContext
+from ._step_children import AsyncJoined, Child, Joined
+from ._step_errors import StepFailedError
+from ._steps import AsyncStep, Signal, Step
 
 __all__ = [
     "BYTES",
@@ -37,8 +40,10 @@ __all__ = [
     "RetryOptions",
     "SendBatchError",
     "SentMessage",
+    "Signal",
     "Step",
     "StepContext",
+    "StepFailedError",
     "StoredMessage",
     "Suspended",
     "Worker",

@@ -5,7 +5,7 @@ import functools
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, TypedDict
 
 from . import _limits as limits
@@ -55,18 +55,10 @@ def choose_codec(codec: Codec[Any], schema: Any) -> Codec[Any]:
         return codec
     if codec is not JSON:
         raise argument_error("a schema describes JSON, so set either codec or schema")
-    try:
-        from pydantic import TypeAdapter
-        from pydantic_core import to_jsonable_python
-    except ImportError as cause:
-        raise argument_error("a schema needs the package pydantic, in version 2 or newer") from cause
-    try:
-        adapter: TypeAdapter[Any] = schema if isinstance(schema, TypeAdapter) else TypeAdapter(schema)
-    except Exception as cause:
-        raise argument_error(f"schema must be a type that pydantic can check, not {schema!r}") from cause
+    adapter = load_schema(schema)
 
     def encode(body: object) -> bytes:
-        data = to_json(to_jsonable_python(body, by_alias=True, round_trip=True))
+        data = to_json(to_jsonable(body))
         # A body that a worker would refuse must fail here, and not become a dead letter.
         adapter.validate_json(data)
         return data
@@ -74,17 +66,46 @@ def choose_codec(codec: Codec[Any], schema: Any) -> Codec[Any]:
     return Codec(encode, adapter.validate_json)
 
 
+def load_schema(schema: Any) -> _Adapter[Any]:
+    """Returns the object with which pydantic checks a type."""
+    try:
+        from pydantic import TypeAdapter
+    except ImportError as cause:
+        raise argument_error("a schema needs the package pydantic, in version 2 or newer") from cause
+    if isinstance(schema, TypeAdapter):
+        return schema
+    try:
+        # Each run of a workflow names the schemas of its steps again.
+        return _adapter_of_class(schema) if type(schema) is type else TypeAdapter(schema)
+    except Exception as cause:
+        raise argument_error(f"schema must be a type that pydantic can check, not {schema!r}") from cause
+
+
+@functools.lru_cache(maxsize=256)
+def _adapter_of_class(schema: type) -> _Adapter[Any]:
+    from pydantic import TypeAdapter
+
+    return TypeAdapter(schema)
+
+
+def to_jsonable(value: object) -> object:
+    """Converts a value that has a schema to the types of JSON."""
+    from pydantic_core import to_jsonable_python
+
+    return to_jsonable_python(value, by_alias=True, round_trip=True)
+
+
 class RetryOptions(TypedDict, total=False):
-    """The settings with which one message overrides those of its groups."""
+    """The settings with which one message overrides those of its groups, or those of one step of a workflow."""
 
     max_attempts: int
     """From 1 to 1,000."""
-    backoff_min_ms: int
-    backoff_max_ms: int
+    backoff_min_ms: int | timedelta
+    backoff_max_ms: int | timedelta
 
 
-class MessageOptions(TypedDict, total=False):
-    """The options of one message."""
+class ChildOptions(TypedDict, total=False):
+    """The options of a message that the child of `step.invoke` may have too."""
 
     key: str | None
     """Messages with the same key are handled one at a time, in the order of the calls. It has 1 to 256 bytes."""
@@ -94,6 +115,17 @@ class MessageOptions(TypedDict, total=False):
     """Delays the delivery, by at most 366 days. The default is the queue's `delay_ms`."""
     deliver_at: datetime | None
     """Delays the delivery until this time, which needs a time zone."""
+    retry: RetryOptions | None
+    """Overrides the retry settings of the message's groups."""
+    priority: int | None
+    """From 0 to 9, by default 4. A higher priority is delivered first, unless an earlier message has the same key."""
+    tenant: str | None
+    """The customer that the message belongs to. Tenants take turns, and each has its own keys and `dedup_id`s."""
+
+
+class MessageOptions(ChildOptions, total=False):
+    """The options of one message."""
+
     dedup_id: str | None
     """The queue stores only the first message with this id within its `dedup_window_ms`."""
     dedup_mode: Literal["window", "pending", "replace"] | None
@@ -101,12 +133,6 @@ class MessageOptions(TypedDict, total=False):
     the place of an earlier message of that mode that no worker has received. The default is `window`."""
     max_delay_ms: int | None
     """With `replace`: the message is due at most this long after the first send of its series."""
-    retry: RetryOptions | None
-    """Overrides the retry settings of the message's groups."""
-    priority: int | None
-    """From 0 to 9, by default 4. A higher priority is delivered first, unless an earlier message has the same key."""
-    tenant: str | None
-    """The customer that the message belongs to. Tenants take turns, and each has its own keys and `dedup_id`s."""
 
 
 class BatchMessage(MessageOptions):
@@ -212,7 +238,7 @@ def _encode_option(name: str, value: object) -> object:
         case "dedup_mode":
             return read_choice(name, value, ("window", "pending", "replace"), "window")
         case "retry":
-            return _encode_retry(value) or None
+            return encode_retry(value) or None
         case "deliver_at":
             return to_instant(name, value)
         case "headers":
@@ -222,7 +248,8 @@ def _encode_option(name: str, value: object) -> object:
     return _check_key(name, as_text(value))
 
 
-def _encode_retry(retry: object) -> Json:
+def encode_retry(retry: object) -> Json:
+    """Checks the option `retry`, and returns the fields that it sets."""
     if not isinstance(retry, Mapping) or not retry.keys() <= RetryOptions.__optional_keys__:
         raise argument_error(f"retry may have {', '.join(RetryOptions.__annotations__)}, but is {retry!r}")
     encoded = {}

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import Any, Generic, Protocol
 
 from ._bodies import JSON, Body, Codec
 from ._errors import argument_error
 from ._lease import Lease
 from ._limits import check_name
+from ._runners import Runner
 from ._session import Session
 
 
@@ -34,9 +36,22 @@ class QueueRef(Generic[Body]):
         return f"<{type(self).__name__} {self.name}>"
 
 
+@dataclass(frozen=True)
+class Host:
+    """What the workflows of one worker know of it."""
+
+    runner: Runner
+    throws_on_abort: bool
+    is_closing: Callable[[], bool]
+    # The lease of each step's value for which the server has no room. Only the I/O thread changes this.
+    without_room: dict[object, Lease] = field(default_factory=dict)
+
+
 class Delivery:
     """The part of a message that does not depend on the type of its body."""
 
+    # A message from `receive` has none.
+    _host: Host | None = None
     # The worker sets this once the handler has returned.
     _on_late_call: Callable[[BaseException, Any], None] | None = None
 
@@ -53,8 +68,7 @@ class Delivery:
         """The headers whose values are valid UTF-8. `binary_headers` has the others."""
         self.attempt: int = json["attempt"]
         """1 for the first delivery."""
-        self.last_attempt: bool = json.get("last_attempt", False)
-        """Whether a failure now makes the message a dead letter."""
+        self._is_last_attempt: bool = json.get("last_attempt", False)
         self.isolate: bool = json["isolate"]
         """Whether the last two leases expired, so that the message may be one that crashes its worker."""
         self._client = queue._client

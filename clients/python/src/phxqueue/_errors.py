@@ -1,7 +1,11 @@
 """The errors of the client. docs/reference/errors.md lists their codes."""
 
+import contextlib
 import logging
-from typing import Any
+from collections.abc import Generator
+from typing import Any, TypeVar
+
+Error = TypeVar("Error", bound=BaseException)
 
 logger = logging.getLogger("phxqueue")
 
@@ -50,14 +54,15 @@ class NonRetryableError(Exception):
     """A handler raises this error to make its message a dead letter at once, without the remaining attempts."""
 
 
-class StepValueError(PhxQueueError, NonRetryableError):
-    """The value of a step cannot be recorded. Each retry would repeat the step's effects, and then fail again."""
+class StepLimitError(PhxQueueError, NonRetryableError):
+    """The outcome of a step cannot be recorded. Each retry would repeat the step's effects, and then fail again."""
 
 
 class Suspended(BaseException):
     """Ends a handler whose message has begun to wait. The handler runs again from its start when the wait is over.
 
-    A step also raises it once the handler has given its message back.
+    A step also raises it once the handler or a stopping worker has given the message back, and so does
+    `continue_as_new`.
     `except Exception` does not catch it, but `finally` and `with` see it. Catch it only for a message from `receive`.
     """
 
@@ -75,12 +80,33 @@ def is_suspension(error: BaseException | None) -> bool:
     return error is not None and all(isinstance(member, Suspended) for member in members_of(error))
 
 
+def mistake(error: Error) -> Error:
+    """Marks an error of a workflow's code that no retry can mend. It keeps its class, which handlers may catch."""
+    vars(error)["_is_mistake"] = True
+    return error
+
+
+def is_mistake(error: BaseException) -> bool:
+    """Whether `mistake` has marked this error, or one in this group."""
+    return any("_is_mistake" in vars(member) for member in members_of(error))
+
+
+@contextlib.contextmanager
+def checking_arguments() -> Generator[None]:
+    """Marks the refusal of a step's argument as a mistake."""
+    try:
+        yield
+    except (PhxQueueError, TypeError) as error:
+        mistake(error)
+        raise
+
+
 def is_final(error: BaseException) -> bool:
     """Whether an error makes a dead letter at once. A group is retried for the sake of its ordinary errors."""
     members = members_of(error)
-    if isinstance(error, NonRetryableError) or any(isinstance(member, StepValueError) for member in members):
+    if isinstance(error, NonRetryableError) or any(isinstance(member, StepLimitError) for member in members):
         return True
-    return all(isinstance(member, NonRetryableError) for member in members)
+    return is_mistake(error) or all(isinstance(member, NonRetryableError) for member in members)
 
 
 def from_problem(problem: dict[str, Any]) -> PhxQueueError:
@@ -92,6 +118,24 @@ def from_problem(problem: dict[str, Any]) -> PhxQueueError:
 def is_transient(error: PhxQueueError) -> bool:
     """Whether the client retries after this failure by itself."""
     return error.retryable and error.code not in FULL_CODES
+
+
+def is_too_old(error: PhxQueueError) -> bool:
+    """Whether the cluster's feature level or the server's release lacks what a request needs."""
+    is_unknown_field = error.code == "invalid_argument" and "is not a known" in error.detail
+    return is_unknown_field or error.code in ("upgrade_required", "route_not_found")
+
+
+@contextlib.contextmanager
+def needing_level_5(feature: str | None) -> Generator[None]:
+    """Encloses a request, and raises `upgrade_required` if it uses a feature for which the server is too old."""
+    try:
+        yield
+    except PhxQueueError as error:
+        if feature is None or not is_too_old(error):
+            raise
+        problem = f"{feature} needs feature level 5: upgrade the nodes, and run `phxqueue cluster upgrade`"
+        raise PhxQueueError("upgrade_required", problem, status=error.status) from error
 
 
 def with_outcome(error: PhxQueueError, outcome_unknown: bool) -> PhxQueueError:

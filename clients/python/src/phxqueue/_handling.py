@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from . import _tracing as tracing
+from ._delivery import Host
 from ._errors import FULL_CODES, PhxQueueError, closed_error, is_final, is_suspension, is_transient, logger, members_of
 from ._io import any_done, backoff, now, spawn, wake
 from ._lease import Lease, keep_all, renew_all
@@ -22,6 +23,7 @@ from ._runners import Abandoned, LoopRunner, Runner
 from ._session import Session
 from ._starts import CallTimer, Stall
 from ._supervisor import Supervisor
+from ._workflow import Workflow
 
 # How many more calls of hooks than handlers may run at once. A batch must not get a thread for each message.
 _EXTRA_REPORTS_MAX = 32
@@ -54,6 +56,7 @@ class Job:
     on_error: Callable[[BaseException, Any], object] | None
     on_dead_letter: Callable[[BaseException, Any], object] | None
     supervisor: Supervisor | None = None
+    throws_on_abort: bool = False
 
 
 class Held:
@@ -91,6 +94,7 @@ class Handling:
         self._context = context
         self._is_closing = is_closing
         self._changes = session.changes
+        self._host = Host(runner, job.throws_on_abort, is_closing)
         self._is_closed = False
         # The calls of hooks that have yet to start, each with the name of its option and what follows its end.
         self._waiting_reports: deque[tuple[str, Callable[[], object], Callable[[], object] | None]] = deque()
@@ -98,13 +102,21 @@ class Handling:
     def hold(self, lease: Lease) -> Held:
         """Takes charge of a message, which must then be passed to `handle`."""
         held = Held(lease, self._job.wrap(lease))
-        held.message._report = self.report
+        held.message._report, held.message._host = self.report, self._host
         lease.is_unstarted = True
         lease.is_in_batch = self._job.batching is not None
         lease.on_abort.append(lambda: self._report_loss(held))
         self.running.add(held)
         self.unsettled += 1
         return held
+
+    def count_without_slots(self) -> int:
+        """Counts the workflows that wait for room for a value, and the later messages of their keys."""
+        if not self._host.without_room:
+            return 0
+        leases = set(self._host.without_room.values())
+        keys = {held.key for held in self.running if held.lease in leases}
+        return sum(held.key in keys for held in self.running)
 
     async def handle_one(self, held: Held) -> None:
         """Does what `handle` does for a single message, at a lower cost."""
@@ -283,9 +295,26 @@ class Handling:
                     self._session.io.post(self.stall.begin, error)
                 error = Abandoned()
             workflows = [held.message._workflow for held in started if held.message._workflow is not None]
+            drains = [each.drain() for each in workflows] if workflows and error is None else None
+            if drains is None or all(each.done() for each in drains):
+                return conclude(workflows, result, error)
+
+            def resume() -> None:
+                if not finished.done():
+                    self._runner.start(lambda: None, lambda *_: conclude(workflows, result, None), self._context.copy())
+                elif supervisor is not None:
+                    supervisor.end_call(timer)
+
+            # The steps that the handler has left running may still fail it.
+            self._session.io.post(self._call_after, drains, resume)
+
+        def conclude(workflows: list[Workflow], result: object, error: BaseException | None) -> None:
+            ends: list[Future[None]] = []
             try:
                 for workflow in workflows:
                     error = workflow.check_return() if error is None else workflow.explain(error)
+                if workflows and error is not None:
+                    ends = [workflow.fail(error) for workflow in workflows]
                 has_suspended = is_suspension(error) and any(
                     held.lease.is_suspended or held.lease.is_given_back for held in started
                 )
@@ -295,8 +324,7 @@ class Handling:
             finally:
                 if supervisor is not None:
                     supervisor.end_call(timer)
-                # A step that outlives a failed handler is recorded first, so that the next attempt does not repeat it.
-                self._session.io.post(self._wake_after, [end for each in workflows for end in each.running()], finished)
+                self._session.io.post(self._call_after, ends, wake, finished)
 
         cancel = self._runner.start(run, done, self._context.copy())
         if cancel is not None and len(call) > 1:
@@ -308,11 +336,11 @@ class Handling:
         await finished
         timer.cancel()
 
-    def _wake_after(self, steps: list[Future[None]], finished: asyncio.Future[None]) -> None:
-        if steps:
-            steps.pop().add_done_callback(lambda _: self._session.io.post(self._wake_after, steps, finished))
+    def _call_after(self, ends: list[Future[None]], function: Callable[..., object], *args: object) -> None:
+        if ends:
+            ends.pop().add_done_callback(lambda _: self._session.io.post(self._call_after, ends, function, *args))
         else:
-            wake(finished)
+            function(*args)
 
     def _select(self, call: list[Held]) -> list[Held]:
         """Decodes the bodies, and returns the messages that the handler gets. A blocked event loop may delay this."""
@@ -354,7 +382,7 @@ class Handling:
         else:
             members = members_of(error)
             # The error of a batch does not say which message is at fault.
-            fields = {"reason": to_reason(error), "dead": len(call) == 1 and is_final(error)}
+            fields = {"reason": to_reason(error), "dead": len(call) == 1 and _is_final(call[0], error)}
             call = _release_bystanders(call, members)
             # A step raises the reason for which the worker has given up its message, which is no further failure.
             if failed := [held.message for held in call if not all(_is_own_abort(held, each) for each in members)]:
@@ -461,13 +489,20 @@ def _link_keys(calls: list[list[Held]]) -> None:
 def _is_dead_letter(held: Held) -> bool:
     """Whether the chosen settlement makes a dead letter."""
     action, fields = held.lease.choice or ("release", {})
-    is_last = held.message.last_attempt or bool(fields.get("dead"))
-    return action == "nack" and is_last and held.lease.abort_request is None
+    is_last, workflow = held.message._is_last_attempt or bool(fields.get("dead")), held.message._workflow
+    is_aborted = held.lease.abort_request is not None if workflow is None else workflow.is_aborted
+    return action == "nack" and is_last and not is_aborted
+
+
+def _is_final(held: Held, error: BaseException) -> bool:
+    return is_final(error) or (held.message._workflow is not None and held.message._workflow.is_final(error))
 
 
 def _is_own_abort(held: Held, error: BaseException) -> bool:
-    lease = held.lease
-    return error is lease.abort_request or (error is lease.abort_reason and held.message._workflow is not None)
+    lease, workflow = held.lease, held.message._workflow
+    if error is lease.abort_request:
+        return True
+    return workflow is not None and (error is lease.abort_reason or workflow.is_abort(error))
 
 
 def _release_bystanders(call: list[Held], errors: list[BaseException]) -> list[Held]:

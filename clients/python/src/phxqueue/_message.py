@@ -17,6 +17,7 @@ from ._calls import Awaiting, Blocking, eager_operation, wait_on
 from ._delivery import Delivery, QueueRef
 from ._errors import PhxQueueError, argument_error, logger, members_of
 from ._io import complete
+from ._journal import UNFINISHED_KINDS
 from ._json import Json, to_json, well_formed
 from ._lease import Lease
 from ._options import read_flag, read_integer
@@ -47,6 +48,18 @@ class BaseMessage(Delivery, Generic[Body]):
         self._codec: Codec[Body] = queue._codec
         self._decoded: tuple[Body] | None = None
         self._aborted: threading.Event | None = None
+
+    @property
+    def last_attempt(self) -> bool:
+        """Whether a failure now makes the message a dead letter.
+
+        Right after the final failure of a step, it has in every run the value that it had when the step failed.
+        """
+        return self._is_last_attempt if self._workflow is None else self._workflow.last_attempt
+
+    @last_attempt.setter
+    def last_attempt(self, is_last: bool) -> None:
+        self._is_last_attempt = is_last
 
     @property
     def body(self) -> Body:
@@ -83,7 +96,7 @@ class BaseMessage(Delivery, Generic[Body]):
     @cached_property
     def steps(self) -> list[Json]:
         """The steps that were recorded before this delivery, in the form of the HTTP API."""
-        return list(self._lease.json.get("steps", []))
+        return [entry for entry in self._lease.json.get("steps", []) if entry["kind"] not in UNFINISHED_KINDS]
 
     @property
     def aborted(self) -> threading.Event:
@@ -108,7 +121,7 @@ class BaseMessage(Delivery, Generic[Body]):
         `queue` is a queue of the message's client, or the name of a queue whose bodies are JSON.
         """
         queue = self._target(queue, "send_on_ack")
-        if self._workflow is not None and self._workflow.enclosing():
+        if self._workflow is not None and self._workflow.is_in_action:
             raise argument_error("call send_on_ack outside of steps: a later run skips them, and would lose the send")
         self._session.check_process()
         self._report_if_late("send_on_ack")

@@ -9,6 +9,7 @@ from concurrent.futures import Future
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar
 from urllib.parse import quote, urlencode
+from uuid import UUID
 
 from . import _limits as limits
 from ._bodies import (
@@ -24,24 +25,34 @@ from ._bodies import (
 )
 from ._calls import Awaiting, Blocking, ReadPage, block_on, listing, operation, takes_reply, wait_on
 from ._delivery import QueueRef
-from ._errors import PhxQueueError, argument_error, closed_error
+from ._errors import PhxQueueError, argument_error, closed_error, is_too_old, needing_level_5
 from ._group import AsyncGroup, Group
 from ._handling import Batching, Job
 from ._io import any_done, now, spawn
+from ._journal import encode_value
 from ._json import Json, to_json, well_formed
 from ._lease import Lease
 from ._limits import check_group, check_name
 from ._message import STACK_HEADING, AsyncMessage, BaseMessage, Message
-from ._options import as_boolean, as_choice, as_tenant, as_text, read_integer, read_settings, to_instant, to_seconds
+from ._options import (
+    as_boolean,
+    as_choice,
+    as_tenant,
+    as_text,
+    read_flag,
+    read_integer,
+    read_settings,
+    to_instant,
+    to_seconds,
+)
 from ._runners import LoopRunner, MakeRunner, ThreadRunner
 from ._sender import SendCall, SentMessage
 from ._session import POLL_MS, POLL_S_MIN, release_all
 from ._supervisor import Supervisor
 from ._tracing import SendSpans
 from ._transport import Transport
-from ._work_options import LeaseOptions, WorkOptions, check_batching, check_options, check_work
+from ._work_options import LeaseOptions, WorkOptions, check_batching, check_options, check_work, throws_on_abort
 from ._worker import WorkerLoop, current_worker
-from ._workflow import encode_value
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -49,8 +60,8 @@ if TYPE_CHECKING:
 Kind = TypeVar("Kind", bound=BaseMessage[Any])
 _Listing = tuple[ReadPage, Callable[[Json], StoredMessage[Body]]]
 
-# None is a valid body.
-_NO_BODY: Any = object()
+# The default of a parameter for which None has a meaning.
+_ABSENT: Any = object()
 
 
 class DeadLetterSelection(TypedDict, total=False):
@@ -62,6 +73,14 @@ class DeadLetterSelection(TypedDict, total=False):
     all: bool
     group: str
     """The default is every group."""
+
+
+class SignalOptions(TypedDict, total=False):
+    """The option of `signal` that shares its name with the first parameter."""
+
+    id: str | int | UUID | None
+    """Each new id adds a value to the signal's name, and a repeated one is a duplicate. If the call has neither a first
+    argument nor a `dedup_id`, this is the id of the message instead."""
 
 
 class ScheduleReply(TypedDict, total=False):
@@ -181,17 +200,27 @@ class BaseQueue(QueueRef[Body]):
         tenant: str | None = None,
         group: str | None = None,
         reason: str | None = None,
+        force: bool = False,
     ) -> Future[StoredMessage[Body]]:
         """Ends a waiting message, or asks the handler of a running one to stop. Names and returns it as `get` does.
 
         It applies to all groups by default. A handler that acknowledges the message anyway keeps its result.
+        A workflow whose worker has `on_abort="throw"` cleans up first, unless `force` is set.
         """
         session, target = self._client._session, self._locate(id, dedup_id, key, tenant)
-        request = to_json(_given(group=group, reason=_as_reason(reason)))
+        fields = _given(group=group, reason=_as_reason(reason))
+        request, forced = to_json(fields), to_json({**fields, "force": True}) if read_flag("force", force) else None
 
         async def abort() -> StoredMessage[Body]:
             found = check_name(id or (await session.transport.request("GET", target))["id"])
             path = f"{self._path}/messages/{found}/abort"
+            if forced is not None:
+                try:
+                    return self._to_stored(await session.transport.request("POST", path, forced))
+                except PhxQueueError as error:
+                    # Before release 0.5.0, every abort is forced.
+                    if not is_too_old(error):
+                        raise
             return self._to_stored(await session.transport.request("POST", path, request))
 
         return session.call(abort)
@@ -199,25 +228,39 @@ class BaseQueue(QueueRef[Body]):
     @operation
     def signal(
         self,
-        id: str | None = None,
+        id: str | None = _ABSENT,
+        /,
         name: str | None = None,
         value: object = None,
         *,
         dedup_id: str | None = None,
         key: str | None = None,
         tenant: str | None = None,
+        **options: Unpack[SignalOptions],
     ) -> Future[Json]:
-        """Gives `value` to the message's `step.wait_for(name)`, even if that comes later. `get` has the other options.
+        """Gives `value` to the message's wait for `name`, even if that comes later. Name the message as in `get`.
 
-        The first value of a name wins, and a later one returns `{"duplicate": True}`. The call raises
-        `message_finished` if every group has finished the message.
+        Without the option `id`, the first value of a name wins. The result has `duplicate`, and `late` if no wait will
+        read the value. The call raises `message_finished` if every group has finished the message.
         """
+        signal_id: Any = options.pop("id", None)
+        if options:
+            raise TypeError(f"{min(options)!r} is not an option of a signal")
+        if id is _ABSENT:
+            id, signal_id = (signal_id, None) if dedup_id is None else (None, signal_id)
         path = self._locate(id, dedup_id, key, tenant).partition("?")[0]
         path += f"/signals/{quote(limits.check_signal_name(name), safe='')}"
-        request = _selector(dedup_id, key, tenant) if id is None else {}
-        return self._client._session.request(
-            "POST", path, {**request, "value": encode_value(f'signal "{name}"', value)}
-        )
+        fields = {**(_selector(dedup_id, key, tenant) if id is None else {}), **_given(id=as_tenant(signal_id))}
+        text = encode_value(f'signal "{name}"', value, limits.SIGNAL_VALUE_BYTES_MAX)
+        session, request = self._client._session, to_json({**fields, "value": text})
+
+        async def signal() -> Json:
+            with needing_level_5(None if signal_id is None else "the id of a signal"):
+                reply = await session.transport.request("POST", path, request)
+            # A server before release 0.5.0 cannot tell.
+            return {**reply, "late": reply.get("late", False)}
+
+        return session.call(signal)
 
     @operation
     def cancel(self, id: str) -> Future[Json]:
@@ -243,13 +286,15 @@ class BaseQueue(QueueRef[Body]):
         order: Literal["asc", "desc"] | None = None,
         key: str | None = None,
         tenant: str | None = None,
+        waiting_step: str | None = None,
     ) -> _Listing[Body]:
         """Lists a group's messages in one state, by default the ready ones, without leasing them.
 
-        `outcome` and `order="desc"` list finished messages.
+        `outcome` and `order="desc"` list finished messages, and `waiting_step` the workflows that wait at that step.
         """
         choices = {"state": as_choice(state), "outcome": as_choice(outcome), "order": as_choice(order)}
-        return self._pages("messages", group=group, key=as_text(key), tenant=as_tenant(tenant), **choices)
+        texts = {"key": as_text(key), "tenant": as_tenant(tenant), "waiting_step": as_text(waiting_step)}
+        return self._pages("messages", group=group, **texts, **choices)
 
     @listing
     def dead_letters(self, *, group: str | None = None, reason: str | None = None) -> _Listing[Body]:
@@ -257,9 +302,22 @@ class BaseQueue(QueueRef[Body]):
         return self._pages("dead-letters", group=group, reason=_as_reason(reason))
 
     @operation
-    def redrive_dead_letters(self, **selection: Unpack[DeadLetterSelection]) -> Future[int]:
-        """Delivers dead letters again with their attempts reset, and returns their number."""
-        return self._client._session.count(f"{self._path}/dead-letters/redrive", _check_selection(selection))
+    def redrive_dead_letters(
+        self, *, from_step: str | None = None, **selection: Unpack[DeadLetterSelection]
+    ) -> Future[int]:
+        """Delivers dead letters again with their attempts reset, and returns their number.
+
+        A workflow that has recorded the step `from_step` forgets it and all later ones, and so runs them again.
+        """
+        step = {} if from_step is None else {"from_step": limits.check_step_name(from_step)}
+        session, request = self._client._session, to_json({**_check_selection(selection), **step})
+
+        async def redrive() -> int:
+            with needing_level_5("from_step" if step else None):
+                path = f"{self._path}/dead-letters/redrive"
+                return int((await session.transport.request("POST", path, request, repeatable=False))["count"])
+
+        return session.call(redrive)
 
     @operation
     def drop_dead_letters(self, **selection: Unpack[DeadLetterSelection]) -> Future[int]:
@@ -286,7 +344,7 @@ class BaseQueue(QueueRef[Body]):
     def schedule(
         self,
         name: str,
-        body: Body = _NO_BODY,
+        body: Body = _ABSENT,
         *,
         cron: str | None = None,
         timezone: str | None = None,
@@ -335,7 +393,7 @@ class BaseQueue(QueueRef[Body]):
         """`stored` is the message of a reply, which is already encoded."""
         content: Json = {name: stored[name] for name in ("body", "body_base64", "headers_base64") if name in stored}
         merged = {**{name: value for name, value in stored.items() if name not in content}, **options}
-        if body is not _NO_BODY:
+        if body is not _ABSENT:
             message = encode_message(self._codec, body, merged)
         elif "body" in content or "body_base64" in content:
             message = encode_message(BYTES, bytes_of(content), merged)
@@ -417,7 +475,8 @@ class BaseQueue(QueueRef[Body]):
             raise closed_error()
         wrap = lambda lease: kind(self, session, group, lease)  # noqa: E731
         hooks = options.get("on_error"), options.get("on_dead_letter")
-        job = Job(self._path, fields, concurrency, timeout_s, batching, wrap, handler, *hooks, supervisor)
+        throws = throws_on_abort(options)
+        job = Job(self._path, fields, concurrency, timeout_s, batching, wrap, handler, *hooks, supervisor, throws)
         return WorkerLoop(session, job, runner)
 
 

@@ -17,6 +17,9 @@ Around = Callable[[], AbstractContextManager[object]]
 AroundAsync = Callable[[], AbstractAsyncContextManager[object]]
 
 NOT_BLOCKING = "the function is async or a generator, so it would never run: use connect_async() for async handlers"
+NOT_CALLED = "the function is a generator, so it would never run"
+
+_thread = threading.local()
 
 
 class Abandoned(Exception):
@@ -70,6 +73,7 @@ class ThreadRunner:
             return block_on_call(call)
 
     def _serve(self) -> None:
+        _thread.is_runner = True
         while job := self._jobs.get():
             call, done = job
             result, failure = None, None
@@ -135,6 +139,11 @@ def _gets_ctrl_c() -> bool:
     return is_main and signal.getsignal(signal.SIGINT) is signal.default_int_handler
 
 
+def is_runner_thread() -> bool:
+    """Whether a worker has started this thread, and not the application."""
+    return hasattr(_thread, "is_runner")
+
+
 def block_on_call(call: Call) -> Any:
     """Calls an application's function in the blocking form, and refuses one whose code has not run."""
     result = call()
@@ -152,5 +161,5 @@ async def await_call(call: Call) -> Any:
     while inspect.isawaitable(result):
         result = await result
     if inspect.isgenerator(result) or inspect.isasyncgen(result):
-        raise TypeError("the function is a generator, so it would never run")
+        raise TypeError(NOT_CALLED)
     return result

@@ -25,6 +25,7 @@ from ._json import Json, to_json
 from ._lease import Lease, read_leases
 from ._logs import flush_logs
 from ._recovery import Recovery
+from ._running_steps import RunningSteps
 from ._sender import SendCall, Sender
 from ._settler import Settler
 from ._transport import Settings, Transport
@@ -84,6 +85,9 @@ class Session:
         self.transport = Transport(settings, self.io.loop)
         self.settler = Settler(self.transport, self.start)
         self.changes = Changes()
+        self.running_steps = RunningSteps(self.io, self.transport)
+        # The queues that are known to have feature level 5. A level never falls.
+        self.level_5_queues: set[str] = set()
         self.workers: set[SessionWorker] = set()
         self.is_closing = False
         # Whether `close` has finished waiting for the workers, after which calls are refused.

@@ -3,93 +3,51 @@
 from __future__ import annotations
 
 import functools
-import hashlib
-import inspect
 import math
-from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator
-from concurrent.futures import Future
-from dataclasses import InitVar, dataclass
-from typing import Any, TypeVar, overload
-from urllib.parse import urlencode
+from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Iterable
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any, NoReturn, TypedDict, TypeVar, overload
 
 from . import _limits as limits
-from ._bodies import BatchMessage, decode_result, encode_message, split_message
-from ._calls import await_pages, block_on_pages
-from ._delivery import Delivery, QueueRef
-from ._errors import PhxQueueError, StepValueError, argument_error
-from ._json import Json, to_json
-from ._options import as_number, read_integer
-from ._runners import await_call, block_on_call
-from ._tracing import SendSpans
-from ._workflow import StepCall, Workflow, decode_value, encode_value
+from ._bodies import BatchMessage, ChildOptions, RetryOptions, Schema, encode_retry, load_schema, to_jsonable
+from ._delivery import QueueRef
+from ._errors import argument_error, checking_arguments, mistake
+from ._journal import decode_value, encode_value
+from ._json import Json
+from ._options import as_number, as_text, read_integer, to_instant, to_seconds
+from ._step_actions import Action, Retry
+from ._step_calls import StepCall, StepContext
+from ._step_children import AsyncJoined, BaseJoined, Joined, invoke_child, read_invoke, spawn_children
+from ._workflow import Workflow
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 Value = TypeVar("Value")
-Join = TypeVar("Join", bound="BaseJoined")
+Join = TypeVar("Join", bound=BaseJoined)
+Duration = float | timedelta
+"""A number of milliseconds, or a timedelta."""
 
-# The size of a request of a spawn that has several children. It is below the default limit of nginx.
-_PART_BYTES = 512 * 1024
-_END: Any = object()
+
+class RunOptions(TypedDict, total=False):
+    """The options of `step.run` that do not change the type of its value."""
+
+    retry: RetryOptions | None
+    """Gives the step attempts of its own, and shows the handler only its final failure, as a `StepFailedError`.
+    The defaults are 5 attempts, and backoffs from 1 s to 5 minutes."""
+    timeout_ms: Duration | None
+    """Fails an attempt with `step_timeout` after this long, and discards its later value. An async function is
+    cancelled. A blocking one runs in another thread, which should check the `signal` of its context."""
 
 
 @dataclass(frozen=True)
-class StepContext:
-    """What the function of `step.run` gets, if it needs an argument."""
+class Signal:
+    """The value of `step.wait_for_any`."""
 
-    idempotency_key: str
-    """The same in every attempt of this step, message and group. Pass it to services that deduplicate requests."""
-
-
-@dataclass(frozen=True)
-class Child:
-    """A child that has failed or has a result."""
-
-    index: int
-    """Counts from 0 over all spawns of the parent."""
-    id: str | None
-    """A lost child has none."""
-    queue: str
-    outcome: str
-    """`acknowledged`, `dead_lettered`, `expired`, `purged`, `aborted` or `lost`."""
-    result: Any
-    result_omitted: str | None
-    """Why the result is missing, if the child had one."""
-    reason: str | None
-
-
-@dataclass
-class BaseJoined:
-    """The counts of a message's children when a join ended. `failed` counts every outcome but `acknowledged`."""
-
-    total: int
-    acknowledged: int
-    failed: int
-    timed_out: bool
-    parent: InitVar[Delivery]
-
-    def __post_init__(self, parent: Delivery) -> None:
-        self._session = parent._session
-        finished = self.acknowledged + self.failed
-        query = urlencode({"group": parent.group, "finished": finished, "limit": limits.BATCH_MESSAGES_MAX})
-        self._url = f"/v1/queues/{parent.queue}/messages/{parent.id}/children?{query}"
-
-    def _read(self, after: str | None) -> Future[Json]:
-        return self._session.request("GET", self._url + ("" if after is None else f"&{urlencode({'after': after})}"))
-
-
-class Joined(BaseJoined):
-    """The value of `Step.join`."""
-
-    def children(self) -> Iterator[Child]:
-        """Lists, by index, the children that had failed or had a result when the join ended."""
-        return map(_to_child, block_on_pages(self._read, "children"))
-
-
-class AsyncJoined(BaseJoined):
-    """The value of `AsyncStep.join`."""
-
-    def children(self) -> AsyncIterator[Child]:
-        """Lists, by index, the children that had failed or had a result when the join ended."""
-        return (_to_child(child) async for child in await_pages(self._read, "children"))
+    name: str
+    value: Any
+    """None if the signal was sent without one."""
 
 
 class BaseStep:
@@ -98,86 +56,97 @@ class BaseStep:
     def __init__(self, workflow: Workflow) -> None:
         self._workflow = workflow
 
-    def _run(self, name: str, function: Callable[..., object]) -> Coroutine[Any, Any, Any]:
-        workflow, message = self._workflow, self._workflow.message
-        if not callable(function):
-            raise TypeError(f'step "{name}" needs a function, such as lambda: charge(order), not {function!r}')
+    @functools.cached_property
+    def carried(self) -> Any:
+        """The value that the previous run has passed to `continue_as_new`, or None."""
+        return decode_value(self._workflow.journal.carried)
 
-        def start() -> object:
-            if not _needs_argument(function):
-                return function()
-            identity = "\n".join((message.id, message.group, name))
-            return function(StepContext(hashlib.sha256(identity.encode()).hexdigest()[:32]))
+    def _run(self, name: str, function: Any, schema: Any, options: RunOptions) -> Coroutine[Any, Any, Any]:
+        with checking_arguments():
+            name = limits.check_step_name(name)
+            if not callable(function):
+                raise TypeError(f'step "{name}" needs a function, such as lambda: charge(order), not {function!r}')
+            if unknown := options.keys() - RunOptions.__optional_keys__:
+                raise TypeError(f"{min(unknown)!r} is not an option of a step: use retry, timeout_ms or schema")
+            retry = None if (given := options.get("retry")) is None else Retry(**encode_retry(given))
+            timeout_s = to_seconds("timeout_ms", options.get("timeout_ms"))
+            read = decode_value if schema is None else functools.partial(_validate, name, load_schema(schema))
+        action = Action(self._workflow, function, retry, timeout_s, None if schema is None else to_jsonable)
+        backoff_ms = None if retry is None else retry.backoff_ms
+        call = StepCall(name, "run", read, action.perform, backoff_ms=backoff_ms, needs_level_5=retry is not None)
+        return self._workflow.step(call)
 
-        async def perform(call: StepCall) -> str | None:
-            value = await await_call(start) if workflow.is_async else block_on_call(start)
-            try:
-                fields = {} if value is None else {"value": encode_value(f'step "{name}"', value)}
-            except PhxQueueError as error:
-                raise StepValueError(error.code, error.detail) from error.__cause__
-            return (await workflow.record(call, "steps", fields)).get("value")
+    def _sleep(self, name: str, duration_ms: Duration) -> Coroutine[Any, Any, None]:
+        with checking_arguments():
+            fields = {"timeout_ms": _to_duration("duration_ms", duration_ms)}
+            call = StepCall(limits.check_step_name(name), "sleep", lambda _: None, fields=fields)
+        return self._workflow.step(call)
 
-        return workflow.step(name, "run", perform, decode_value)
+    def _sleep_until(self, name: str, time: datetime) -> Coroutine[Any, Any, None]:
+        with checking_arguments():
+            fields = {"until": to_instant("the end of a sleep", time)}
+            call = StepCall(limits.check_step_name(name), "sleep", lambda _: None, fields=fields, needs_level_5=True)
+        return self._workflow.step(call)
 
-    def _sleep(self, name: str, duration_ms: float) -> Coroutine[Any, Any, None]:
-        return self._wait(name, "sleep", _to_duration("duration_ms", duration_ms), lambda _: None)
+    def _wait_for(self, name: str, timeout_ms: Duration | None, default: object) -> Coroutine[Any, Any, Any]:
+        with checking_arguments():
+            read = functools.partial(decode_value, default=default)
+            call = StepCall(limits.check_signal_name(name), "signal", read, fields=_to_timeout(timeout_ms))
+        return self._workflow.step(call)
 
-    def _wait_for(self, name: str, timeout_ms: float | None, default: object) -> Coroutine[Any, Any, Any]:
-        return self._wait(
-            limits.check_signal_name(name), "signal", timeout_ms, lambda text: decode_value(text, default)
-        )
+    def _wait_for_any(
+        self, name: str, signal_names: Iterable[str], timeout_ms: Duration | None
+    ) -> Coroutine[Any, Any, Signal | None]:
+        def read(text: str | None) -> Signal | None:
+            signal = decode_value(text)
+            return None if signal is None else Signal(signal["name"], signal.get("value"))
 
-    def _join(self, name: str, timeout_ms: float | None, kind: type[Join]) -> Coroutine[Any, Any, Join]:
-        def read(text: str | None) -> Join:
-            counts, parent = decode_value(text), self._workflow.message
-            return kind(counts["total"], counts["acknowledged"], counts["failed"], counts["timed_out"], parent)
-
-        return self._wait(name, "join", timeout_ms, read)
-
-    def _wait(
-        self, name: str, kind: str, timeout_ms: float | None, read: Callable[[str | None], Value]
-    ) -> Coroutine[Any, Any, Value]:
-        limit_ms = None if timeout_ms is None else _to_duration("timeout_ms", timeout_ms)
-        return self._workflow.step(name, kind, lambda call: self._workflow.suspend(call, limit_ms), read)
+        with checking_arguments():
+            fields = {"signals": _check_signal_names(signal_names), **_to_timeout(timeout_ms)}
+            call = StepCall(limits.check_step_name(name), "any_signal", read, fields=fields, needs_level_5=True)
+        return self._workflow.step(call)
 
     def _spawn(self, name: str, given: QueueRef[Any] | str, messages: Any, group: str) -> Coroutine[Any, Any, int]:
         workflow = self._workflow
-        queue = workflow.message._target(given, "spawn")
-        target = {"queue": queue.name, "group": limits.check_group(group)}
-        is_async = workflow.is_async and isinstance(messages, AsyncIterable)
+        with checking_arguments():
+            queue, group = workflow.message._target(given, "spawn"), limits.check_group(group)
+            perform = functools.partial(spawn_children, workflow, queue, group, messages)
+            call = StepCall(limits.check_step_name(name), "spawn", decode_value, perform)
+            is_async = workflow.is_async and isinstance(messages, AsyncIterable)
+            is_iterable = is_async or isinstance(messages, Iterable) or hasattr(messages, "__getitem__")
+            # A recorded spawn does not read its messages.
+            if not is_iterable and name not in workflow.journal.finished:
+                raise TypeError(f"spawn needs a list or another iterable of messages, not {messages!r}")
+        return workflow.step(call)
 
-        async def perform(call: StepCall) -> str:
-            source: Any = aiter(messages) if is_async else iter(messages)
+    def _join(
+        self, name: str, spawn: str | None, timeout_ms: Duration | None, kind: type[Join]
+    ) -> Coroutine[Any, Any, Join]:
+        def read(text: str | None) -> Join:
+            counts, parent = decode_value(text), self._workflow.message
+            return kind(counts["total"], counts["acknowledged"], counts["failed"], counts["timed_out"], parent, spawn)
 
-            async def take() -> Any:
-                return await anext(source, _END) if is_async else next(source, _END)
+        with checking_arguments():
+            fields = {**_to_timeout(timeout_ms), **({} if spawn is None else {"spawn": limits.check_step_name(spawn)})}
+            call = StepCall(limits.check_step_name(name), "join", read, fields=fields, needs_level_5=spawn is not None)
+        return self._workflow.step(call)
 
-            following, index, count = await take(), 0, 0
-            # The encoded form of `following`, if the previous part had no space for it.
-            child: Json | None = None
-            while True:
-                part: list[Json] = []
-                size = 0
-                with SendSpans(queue.name, workflow.message._session.transport.url) as spans:
-                    while following is not _END and len(part) < limits.BATCH_MESSAGES_MAX:
-                        # An earlier attempt may have recorded more than this one has sent.
-                        if index >= count:
-                            child = child or _encode_child(queue, following, spans)
-                            size += len(to_json(child))
-                            if part and size > _PART_BYTES:
-                                break
-                            part.append(child)
-                        following, index, child = await take(), index + 1, None
-                    workflow.check_lease()
-                    fields = {**target, "first_index": count, "messages": part, "done": following is _END}
-                    reply = await workflow.record(call, "spawn", fields)
-                spans.end(None)
-                if (count := reply.get("count", -1)) < index:
-                    raise PhxQueueError("bad_reply", f'the server has not recorded all children of step "{name}"')
-                if following is _END:
-                    return str(count)
+    def _invoke(
+        self, name: str, given: QueueRef[Any] | str, child: Json, group: str, timeout_ms: Duration | None
+    ) -> Coroutine[Any, Any, Any]:
+        workflow = self._workflow
+        with checking_arguments():
+            queue = workflow.message._target(given, "invoke")
+            fields = {"group": limits.check_group(group), **_to_timeout(timeout_ms)}
+            perform = functools.partial(invoke_child, workflow, queue, fields, child)
+            read = functools.partial(read_invoke, name)
+            call = StepCall(limits.check_step_name(name), "invoke", read, perform, needs_level_5=True)
+        return workflow.step(call)
 
-        return workflow.step(name, "spawn", perform, decode_value)
+    def _continue_as_new(self, value: object) -> Coroutine[Any, Any, NoReturn]:
+        with checking_arguments():
+            fields = {} if value is None else {"value": encode_value("continue_as_new", value)}
+        return self._workflow.step(StepCall("", "continue", decode_value, fields=fields, needs_level_5=True))
 
 
 class Step(BaseStep):
@@ -188,25 +157,45 @@ class Step(BaseStep):
     """
 
     @overload
-    def run(self, name: str, function: Callable[[], Value]) -> Value: ...
+    def run(
+        self, name: str, function: Callable[..., object], *, schema: Schema[Value], **options: Unpack[RunOptions]
+    ) -> Value: ...
     @overload
-    def run(self, name: str, function: Callable[[StepContext], Value]) -> Value: ...
-    def run(self, name: str, function: Callable[..., Any]) -> Any:
+    def run(self, name: str, function: Callable[[], Value], **options: Unpack[RunOptions]) -> Value: ...
+    @overload
+    def run(self, name: str, function: Callable[[StepContext], Value], **options: Unpack[RunOptions]) -> Value: ...
+    def run(self, name: str, function: Callable[..., Any], *, schema: Any = None, **options: Unpack[RunOptions]) -> Any:
         """Calls `function` unless its value is recorded. It may run twice if the worker dies meanwhile.
 
-        The value may have 64 KiB. It passes through JSON on the first run too, so a tuple comes back as a list, a
-        dataclass or a pydantic model as a dictionary, and a datetime, UUID or Decimal as a string. A value that cannot
-        be recorded raises a `NonRetryableError`.
+        The value may have 1 MiB. It passes through JSON on the first run too, so a tuple comes back as a list, a
+        dataclass or a pydantic model as a dictionary, and a datetime, UUID or Decimal as a string. With `schema`,
+        pydantic converts it to that type. A value that cannot be recorded raises a `NonRetryableError`.
         """
-        return _finish(self._run(name, function))
+        return _finish(self._run(name, function, schema, options))
 
-    def sleep(self, name: str, duration_ms: float) -> None:
+    def sleep(self, name: str, duration_ms: Duration) -> None:
         """Waits for up to 366 days, without a lease or a worker. `Queue.reschedule` ends any wait early."""
         _finish(self._sleep(name, duration_ms))
 
-    def wait_for(self, name: str, *, timeout_ms: float | None = None, default: object = None) -> Any:
-        """Returns the value of the signal `name`, which may have come earlier, or `default` after `timeout_ms`."""
+    def sleep_until(self, name: str, time: datetime) -> None:
+        """Waits until a time, which needs a time zone and may be any number of years away."""
+        _finish(self._sleep_until(name, time))
+
+    def wait_for(self, name: str, *, timeout_ms: Duration | None = None, default: object = None) -> Any:
+        """Returns the value of the signal `name`, which may have come earlier, or `default` after `timeout_ms`.
+
+        A signal without a value gives None, so pass another `default` to tell it from a timeout.
+        """
         return _finish(self._wait_for(name, timeout_ms, default))
+
+    def wait_for_any(
+        self, name: str, signal_names: Iterable[str], *, timeout_ms: Duration | None = None
+    ) -> Signal | None:
+        """Returns the oldest unread signal that has one of these names, or None after `timeout_ms`.
+
+        The wait has a name of its own, so a loop can read one value of a signal after another.
+        """
+        return _finish(self._wait_for_any(name, signal_names, timeout_ms))
 
     def spawn(
         self, name: str, queue: QueueRef[Any] | str, messages: Iterable[BatchMessage], *, group: str = "default"
@@ -217,35 +206,83 @@ class Step(BaseStep):
         """
         return _finish(self._spawn(name, queue, messages, group))
 
-    def join(self, name: str, *, timeout_ms: float | None = None) -> Joined:
-        """Waits until all children so far have an outcome, or until `timeout_ms` has passed."""
-        return _finish(self._join(name, timeout_ms, Joined))
+    def join(self, name: str, *, spawn: str | None = None, timeout_ms: Duration | None = None) -> Joined:
+        """Waits until all children so far, or those of the step `spawn`, have an outcome, or for `timeout_ms`."""
+        return _finish(self._join(name, spawn, timeout_ms, Joined))
+
+    def invoke(
+        self,
+        name: str,
+        queue: QueueRef[Value] | str,
+        body: Value,
+        *,
+        group: str = "default",
+        timeout_ms: Duration | None = None,
+        **options: Unpack[ChildOptions],
+    ) -> Any:
+        """Sends one child, waits for its outcome in `group`, and returns its result.
+
+        Any other outcome raises a `StepFailedError` whose `code` names it, such as `dead_lettered`. After `timeout_ms`
+        the code is `timed_out`, and the child keeps running.
+        """
+        return _finish(self._invoke(name, queue, {**options, "body": body}, group, timeout_ms))
+
+    def continue_as_new(self, value: object = None) -> NoReturn:
+        """Starts the workflow afresh, with an empty journal and with `value` as `carried`. It raises `Suspended`.
+
+        The message keeps its id and its unread signals, and the messages of `send_on_ack` are stored.
+        """
+        _finish(self._continue_as_new(value))
 
 
 class AsyncStep(BaseStep):
     """`Step` for asyncio. Await each method. Steps may run together, but only one of them may be a wait."""
 
     @overload
-    def run(self, name: str, function: Callable[[StepContext], Awaitable[Value]]) -> Coroutine[Any, Any, Value]: ...
+    def run(
+        self, name: str, function: Callable[..., object], *, schema: Schema[Value], **options: Unpack[RunOptions]
+    ) -> Coroutine[Any, Any, Value]: ...
     @overload
-    def run(self, name: str, function: Callable[[StepContext], Value]) -> Coroutine[Any, Any, Value]: ...
+    def run(
+        self, name: str, function: Callable[[StepContext], Awaitable[Value]], **options: Unpack[RunOptions]
+    ) -> Coroutine[Any, Any, Value]: ...
     @overload
-    def run(self, name: str, function: Callable[[], Awaitable[Value]]) -> Coroutine[Any, Any, Value]: ...
+    def run(
+        self, name: str, function: Callable[[StepContext], Value], **options: Unpack[RunOptions]
+    ) -> Coroutine[Any, Any, Value]: ...
     @overload
-    def run(self, name: str, function: Callable[[], Value]) -> Coroutine[Any, Any, Value]: ...
-    def run(self, name: str, function: Callable[..., Any]) -> Coroutine[Any, Any, Any]:
+    def run(
+        self, name: str, function: Callable[[], Awaitable[Value]], **options: Unpack[RunOptions]
+    ) -> Coroutine[Any, Any, Value]: ...
+    @overload
+    def run(
+        self, name: str, function: Callable[[], Value], **options: Unpack[RunOptions]
+    ) -> Coroutine[Any, Any, Value]: ...
+    def run(
+        self, name: str, function: Callable[..., Any], *, schema: Any = None, **options: Unpack[RunOptions]
+    ) -> Coroutine[Any, Any, Any]:
         """See `Step.run`. The function may be async."""
-        return self._run(name, function)
+        return self._run(name, function, schema, options)
 
-    def sleep(self, name: str, duration_ms: float) -> Coroutine[Any, Any, None]:
+    def sleep(self, name: str, duration_ms: Duration) -> Coroutine[Any, Any, None]:
         """See `Step.sleep`."""
         return self._sleep(name, duration_ms)
 
+    def sleep_until(self, name: str, time: datetime) -> Coroutine[Any, Any, None]:
+        """See `Step.sleep_until`."""
+        return self._sleep_until(name, time)
+
     def wait_for(
-        self, name: str, *, timeout_ms: float | None = None, default: object = None
+        self, name: str, *, timeout_ms: Duration | None = None, default: object = None
     ) -> Coroutine[Any, Any, Any]:
         """See `Step.wait_for`."""
         return self._wait_for(name, timeout_ms, default)
+
+    def wait_for_any(
+        self, name: str, signal_names: Iterable[str], *, timeout_ms: Duration | None = None
+    ) -> Coroutine[Any, Any, Signal | None]:
+        """See `Step.wait_for_any`."""
+        return self._wait_for_any(name, signal_names, timeout_ms)
 
     def spawn(
         self,
@@ -258,9 +295,28 @@ class AsyncStep(BaseStep):
         """See `Step.spawn`. The iterable may be async."""
         return self._spawn(name, queue, messages, group)
 
-    def join(self, name: str, *, timeout_ms: float | None = None) -> Coroutine[Any, Any, AsyncJoined]:
+    def join(
+        self, name: str, *, spawn: str | None = None, timeout_ms: Duration | None = None
+    ) -> Coroutine[Any, Any, AsyncJoined]:
         """See `Step.join`."""
-        return self._join(name, timeout_ms, AsyncJoined)
+        return self._join(name, spawn, timeout_ms, AsyncJoined)
+
+    def invoke(
+        self,
+        name: str,
+        queue: QueueRef[Value] | str,
+        body: Value,
+        *,
+        group: str = "default",
+        timeout_ms: Duration | None = None,
+        **options: Unpack[ChildOptions],
+    ) -> Coroutine[Any, Any, Any]:
+        """See `Step.invoke`. Several may be awaited together, and beside one wait."""
+        return self._invoke(name, queue, {**options, "body": body}, group, timeout_ms)
+
+    def continue_as_new(self, value: object = None) -> Coroutine[Any, Any, NoReturn]:
+        """See `Step.continue_as_new`. It lets the running steps finish first."""
+        return self._continue_as_new(value)
 
 
 def _finish(coroutine: Coroutine[Any, Any, Value]) -> Value:
@@ -273,6 +329,18 @@ def _finish(coroutine: Coroutine[Any, Any, Value]) -> Value:
     raise AssertionError("a blocking step has yielded")
 
 
+def _validate(name: str, adapter: Any, text: str | None) -> Any:
+    """The value is recorded even if it does not match, because its function has run."""
+    try:
+        return adapter.validate_json("null" if text is None else text)
+    except ValueError as cause:
+        raise mistake(argument_error(f'the value of step "{name}" does not match its schema: {cause}')) from cause
+
+
+def _to_timeout(timeout_ms: Duration | None) -> Json:
+    return {} if timeout_ms is None else {"timeout_ms": _to_duration("timeout_ms", timeout_ms)}
+
+
 def _to_duration(name: str, given_ms: Any) -> int:
     """A handler that waits until a date computes a negative duration when it wakes."""
     number = as_number(name, given_ms)
@@ -280,45 +348,10 @@ def _to_duration(name: str, given_ms: Any) -> int:
     return read_integer(name, max(0, math.ceil(number)) if is_number else given_ms, 0, limits.DELAY_MS_MAX)
 
 
-def _needs_argument(function: Callable[..., object]) -> bool:
-    """A parameter with a default keeps it, as in `lambda item=item: ship(item)`."""
-    try:
-        inner = _behind_decorators(function)
-        inspect.signature(inner, follow_wrapped=_passes_on(inner)).bind()
-    except TypeError:
-        return True
-    except ValueError:
-        # Some built-in functions have no signature.
-        pass
-    return False
-
-
-def _behind_decorators(function: Callable[..., object]) -> Callable[..., object]:
-    """Skips the decorators that pass their arguments on. Any other may supply the arguments of its function."""
-    if inspect.ismethod(function):
-        function = functools.partial(function.__func__, function.__self__)
-    if isinstance(function, functools.partial):
-        return functools.partial(_behind_decorators(function.func), *function.args, **function.keywords)
-    inner: Callable[..., object] = inspect.unwrap(
-        function, stop=lambda each: inspect.ismethod(each) or not _passes_on(each)
-    )
-    return inner if inner is function else _behind_decorators(inner)
-
-
-def _passes_on(function: Callable[..., object]) -> bool:
-    parameters = inspect.signature(function, follow_wrapped=False).parameters
-    return any(each.kind is each.VAR_POSITIONAL for each in parameters.values())
-
-
-def _encode_child(queue: QueueRef[Any], message: BatchMessage, spans: SendSpans) -> Json:
-    body, options = split_message(message)
-    if options.get("dedup_id") is not None:
-        raise argument_error("a child cannot have a dedup_id, because spawn already stores it exactly once")
-    return encode_message(queue._codec, body, spans.start(options))
-
-
-def _to_child(child: Json) -> Child:
-    optional = {name: child.get(name) for name in ("id", "result_omitted", "reason")}
-    return Child(
-        child["index"], queue=child["queue"], outcome=child["outcome"], result=decode_result(child), **optional
-    )
+def _check_signal_names(given: Iterable[str]) -> list[str]:
+    # The letters of a text are not meant as names.
+    listed = given if isinstance(given, Iterable) and not isinstance(given, str) else [given]
+    names = list(dict.fromkeys(limits.check_signal_name(as_text(name)) for name in listed))
+    if not 1 <= len(names) <= limits.AWAITED_SIGNALS_MAX:
+        raise argument_error(f"wait_for_any needs 1 to {limits.AWAITED_SIGNALS_MAX} names, but has {len(names)}")
+    return names

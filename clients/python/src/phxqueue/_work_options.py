@@ -2,12 +2,13 @@
 
 import inspect
 from collections.abc import Callable
-from typing import Any, TypedDict
+from typing import Any, Literal, TypedDict
 
 from . import _limits as limits
+from ._errors import argument_error
 from ._handling import Batching
 from ._json import Json
-from ._options import read_integer, to_seconds
+from ._options import read_choice, read_integer, to_seconds
 from ._runners import NOT_BLOCKING
 
 _HANDLER_TIMEOUT_MS = 15 * 60_000
@@ -37,6 +38,9 @@ class WorkOptions(LeaseOptions, total=False):
     on_dead_letter: Callable[[BaseException, Any], object] | None
     """Gets the last error and its message once the server has stored a dead letter that this worker has made, also
     after a timeout. A crash skips it."""
+    on_abort: Literal["signal", "throw"] | None
+    """With `throw`, an abort fails the next step of a workflow with the code `abort_requested`, so that its handler
+    can clean up. The default is `signal`, which only sets `message.aborted`, and ends a waiting workflow at once."""
 
 
 def check_work(
@@ -48,12 +52,19 @@ def check_work(
     concurrency = read_integer("concurrency", options.get("concurrency"), 1, concurrency_max, 1)
     timeout_s = to_seconds("timeout_ms", options.get("timeout_ms", _HANDLER_TIMEOUT_MS))
     check_handler(handler, is_batch=batching is not None, is_blocking=is_blocking)
+    if throws_on_abort(options) and batching is not None:
+        raise argument_error('on_abort="throw" needs work, because a batch cannot wait for its clean-up')
     for name, hook in {"on_error": options.get("on_error"), "on_dead_letter": options.get("on_dead_letter")}.items():
         if is_blocking and inspect.iscoroutinefunction(hook):
             raise TypeError(NOT_BLOCKING)
         if hook is not None:
             _check_function(name, hook, "error", "message")
     return group, fields, concurrency, timeout_s
+
+
+def throws_on_abort(options: WorkOptions) -> bool:
+    """Reads the option `on_abort`."""
+    return read_choice("on_abort", options.get("on_abort"), ("signal", "throw"), "signal") == "throw"
 
 
 def check_batching(size: int, wait_ms: int) -> Batching:

@@ -128,7 +128,8 @@ class WorkerLoop:
         if batching := self._job.batching:
             has_room = self._batches < concurrency and unsettled <= (2 * concurrency - 1) * batching.size
             return batching.size if has_room else 0
-        return min(concurrency - len(self._handling.running), 2 * concurrency - unsettled)
+        slots = min(concurrency - len(self._handling.running), 2 * concurrency - unsettled)
+        return slots + self._handling.count_without_slots()
 
     async def _run(self) -> None:
         handling, pauses = self._handling, None

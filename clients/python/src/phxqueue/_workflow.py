@@ -1,4 +1,4 @@
-"""The steps of one delivery: skips those in its journal, records the others, and suspends the handler.
+"""One run of a workflow, as its handler sees it: takes each call of a step to its outcome, and judges the run's end.
 
 The logic is written once, as coroutines that run where the handler does. In the blocking form they never yield.
 """
@@ -8,54 +8,41 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
-import inspect
-import itertools
-import json
-import threading
-import weakref
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
-from typing import Any
+from typing import Any, TypeVar
 
-from . import _limits as limits
 from ._calls import Awaiting, block_on, wait_on
 from ._delivery import Delivery
-from ._errors import FULL_CODES, PhxQueueError, Suspended, argument_error, logger
-from ._io import backoff, complete, now
-from ._json import Json, to_json
+from ._errors import (
+    PhxQueueError,
+    Suspended,
+    argument_error,
+    is_final,
+    is_mistake,
+    is_suspension,
+    logger,
+    members_of,
+    mistake,
+)
+from ._io import complete
+from ._journal import Journal, decode_value
+from ._json import Json
+from ._step_awaits import Awaits
+from ._step_calls import Scope, StepCall
+from ._step_errors import from_record, is_abort, to_record
+from ._step_failures import Failure, Failures
+from ._step_scheduler import Scheduler
+from ._step_writer import NoRoom
 
-# The most requests of one message at a time. Each needs a connection, and a handler may gather thousands of steps.
-_REQUESTS_MAX = 16
-# How long a step that finds no room keeps trying, and how long its message then waits without a worker.
-_ROOM_S = 2
-# Before a suspension, the other tasks of a handler get this many turns of the event loop to begin their next steps.
-_TURNS = 10
-# The server's name for what each kind of step waits for.
-_WAITS = {"sleep": "time", "signal": "signal", "join": "children"}
+Result = TypeVar("Result")
 
-_enclosing: contextvars.ContextVar[tuple[StepCall, ...]] = contextvars.ContextVar("phxqueue_steps", default=())
+# A cancellation gets this many turns of the event loop to pass from a handler to its tasks.
+_CANCEL_TURNS = 30
 
-
-class StepCall:
-    """One call of a method of `message.step`."""
-
-    def __init__(self, name: str, kind: str, earlier_failures: int, earlier_wait: StepCall | None) -> None:
-        self.name = name
-        self.kind = kind
-        self.earlier_failures = earlier_failures
-        self.earlier_wait = earlier_wait
-        # The last thing that the call has waited for. A request continues after its caller has been cancelled.
-        self.pending: Future[Any] | None = None
-        self.ended: Future[None] = Future()
-        # Whether the function of another step has made the call, and so gets its error.
-        self.is_nested = False
-        # Set once the call has failed. `task` is the one that has awaited it.
-        self.error: BaseException | None = None
-        self.task: asyncio.Task[Any] | None = None
-
-
-Perform = Callable[[StepCall], Awaitable[str | None]]
-"""Carries out a step that the journal lacks, and returns its value as JSON text."""
+# The attempts of actions in which the current code runs, outermost first. They may belong to several messages.
+_actions: contextvars.ContextVar[tuple[tuple[Workflow, Scope], ...]]
+_actions = contextvars.ContextVar("phxqueue_steps", default=())
 
 
 class Workflow:
@@ -64,327 +51,253 @@ class Workflow:
     def __init__(self, message: Delivery) -> None:
         self.message = message
         self.is_async = isinstance(message, Awaiting)
+        self.journal = Journal(message)
         self._lease = message._lease
-        self._session = message._session
-        self._journal: dict[str, Json] = {entry["name"]: entry for entry in self._lease.json.get("steps", [])}
-        self._lock = threading.Lock()
-        self._requests = asyncio.Semaphore(_REQUESTS_MAX)
+        self._failures = Failures()
+        self._awaits = Awaits()
+        self.scheduler = Scheduler(message, self.journal, self._failures, self._awaits)
         self._names: set[str] = set()
-        self._coroutines: dict[StepCall, Coroutine[Any, Any, Any]] = {}
-        self._failures: list[StepCall] = []
-        # A call whose coroutine the handler has dropped or passed without awaiting it.
-        self._forgotten: StepCall | None = None
-        self._last_wait: StepCall | None = None
-        # The name of the latest step of each task.
-        self._tasks: dict[asyncio.Task[Any], str] = {}
-        # The calls that need the lease. A wait is among them only while it asks the server, and is then alone.
-        self._running: set[StepCall] = set()
-        self._wait: StepCall | None = None
-        self._last_spawn: StepCall | None = None
+        self._call_count = 0
+        # The first failure that is not final, until the handler goes on and is warned. It is warned once.
+        self._passing_failure: StepCall | None = None
+        self._has_warned = False
         # The error to report instead of CancelledError after a suspension has cancelled the handler.
         self._cancellation: BaseException | None = None
+        self._has_ignored_suspension = False
+        self._ends_aborted = False
 
-    def step(
-        self, name: str, kind: str, perform: Perform, read: Callable[[str | None], Any]
-    ) -> Coroutine[Any, Any, Any]:
-        """Returns the coroutine of a step. `read` converts the step's value, whether that is new or recorded."""
-        self._session.check_process()
-        if error := self._find_missing_await():
+    @property
+    def last_attempt(self) -> bool:
+        """After a final failure, the handler must decide as it did when that failure was new."""
+        noted = self._find_scope().last_attempt
+        return self.message._is_last_attempt if noted is None else noted[0]
+
+    @property
+    def is_in_action(self) -> bool:
+        """Whether the caller is the function or the iterable of a step."""
+        return self._find_scope().call is not None
+
+    @property
+    def is_aborted(self) -> bool:
+        """Whether a nack gives the outcome `aborted`."""
+        return self._ends_aborted or (self._lease.abort_request is not None and not self.scheduler.has_thrown_abort)
+
+    def step(self, call: StepCall) -> Coroutine[Any, Any, Any]:
+        """Returns the coroutine of a call."""
+        self.message._session.check_process()
+        if error := self._awaits.find_dropped():
             raise error
-        call = StepCall(limits.check_step_name(name), kind, len(self._failures), self._last_wait)
-        self.message._report_if_late(f'step "{name}"')
-        if self.is_async and asyncio._get_running_loop() and (task := asyncio.current_task()):
-            self._tasks[task] = name
-        coroutine = self._step(call, perform, read)
+        self.message._report_if_late(call.label)
+        with self.scheduler.lock:
+            self._call_count += 1
+            call.number, call.earlier_failures = self._call_count, len(self._failures)
+        coroutine = self._step(call)
         # Python shows this name when it warns of a missing await.
-        coroutine.__qualname__ = f"step {name}"  # type: ignore[attr-defined]
-        if name not in self._journal:
-            self._coroutines[call] = coroutine
-            if self.is_async and kind in _WAITS:
-                self._last_wait = call
+        coroutine.__qualname__ = f"step {call.name or 'continue_as_new'}"  # type: ignore[attr-defined]
+        if self.is_async:
+            if asyncio._get_running_loop() and (task := asyncio.current_task()) and not self.is_in_action:
+                self._awaits.add_task(task, call.name)
+            if call.name not in self.journal.finished:
+                self._awaits.add(call, coroutine)
         return coroutine
 
-    def enclosing(self) -> list[StepCall]:
-        """The steps whose function or iterable is the caller."""
-        return [call for call in _enclosing.get() if call in self._running]
+    async def write(self, call: StepCall, route: str, fields: Json, on_reply: Callable[[Json], None]) -> Json:
+        """Makes a request for a running call. `on_reply` runs on the I/O thread, even if the caller is cancelled."""
+        if timeout := call.scope.find_timeout():
+            raise timeout
+        body = self.scheduler.writer.encode({"name": call.name, **fields})
+        try:
+            return await self._await(self.scheduler.write(call, route, body, on_reply))
+        except PhxQueueError as error:
+            if (lease_error := self.scheduler.find_lease_error(call)) and lease_error is not error:
+                raise lease_error from None
+            raise
 
-    async def record(self, call: StepCall, route: str, fields: Json) -> Json:
-        """Makes a request that adds to the journal. It suspends the handler if the server has no room."""
-        body = to_json({"receipt": self._lease.json["receipt"], "name": call.name, **fields})
-        call.pending = self._session.call(lambda: self._post(route, body))
-        reply: Json = await self._await(call.pending)
-        if not reply.get("suspended"):
-            return reply
-        raise Suspended
+    def free_names(self, action: Scope) -> None:
+        """Lets the next attempt of an action call the steps of the last one."""
+        with self.scheduler.lock:
+            self._names.difference_update(action.names)
 
-    async def suspend(self, call: StepCall, timeout_ms: int | None) -> str | None:
-        """Returns the value of a wait that is over, and otherwise suspends the handler."""
-        timeout = {} if timeout_ms is None else {"timeout_ms": timeout_ms}
-        return (await self.record(call, "suspend", {"for": _WAITS[call.kind], **timeout})).get("value")
-
-    def check_lease(self) -> None:
-        """Raises if no further step could be recorded."""
-        if self._lease.is_suspended:
-            raise Suspended
-        if self._lease.abort_reason is not None:
-            raise self._lease.abort_reason
-        if self._lease.is_given_back:
-            raise Suspended
-        if self._lease.choice is not None:
-            raise PhxQueueError("lease_lost", "a step cannot run after its message has been acknowledged or given back")
+    def drain(self) -> Future[None]:
+        """Notes that the handler has returned. Returns a future for the end of the steps that it has left running."""
+        self._has_ignored_suspension = self._lease.is_suspended
+        return self.scheduler.drain(has_failed=False)
 
     def check_return(self) -> BaseException | None:
-        """Returns the error of a handler that has returned too early, because its ack would skip a step."""
-        if self._lease.is_suspended:
+        """Returns the error of a handler that has returned, if its ack would skip a step or a failure."""
+        # The error would fail the other messages of a batch.
+        if self._has_ignored_suspension and not self._lease.is_in_batch:
             problem = "the handler has returned while its message waits: let phxqueue.Suspended propagate"
-            # The error would fail the other messages of a batch.
-            return None if self._lease.is_in_batch else argument_error(f"{problem}, and do not race a wait")
-        for call, coroutine in self._coroutines.copy().items():
-            if inspect.getcoroutinestate(coroutine) != inspect.CORO_CLOSED:
-                return argument_error(f'the handler has returned before its step "{call.name}" ended: await each step')
-        for task, name in self._tasks.items():
-            # A cancelled task may still be cleaning up. Python 3.10 cannot tell.
-            if not task.done() and not (hasattr(task, "cancelling") and task.cancelling()):
-                return argument_error(f'the handler has returned before the task of its step "{name}" ended: await it')
-        return self._find_missing_await() or self._find_unseen_failure()
+            return argument_error(f"{problem}, and do not race a wait")
+        if self._lease.is_suspended:
+            return None
+        if wait := self.scheduler.skipped_wait:
+            problem = f'the handler has returned before its step "{wait.name}" ended'
+            return mistake(argument_error(f"{problem}: await it, and limit it with timeout_ms instead of a race"))
+        return self._awaits.find_left_behind() or self._failures.find_unseen()
 
     def explain(self, error: BaseException) -> BaseException:
         """Returns the error that counts for a handler that has raised `error`."""
         return (self._cancellation or error) if isinstance(error, asyncio.CancelledError) else error
 
-    def running(self) -> list[Future[None]]:
-        """Returns a future for the end of each step in progress."""
-        with self._lock:
-            return [call.ended for call in self._running]
+    def is_abort(self, error: BaseException) -> bool:
+        """Whether the error is the abort that a worker with `on_abort="throw"` has passed to the handler."""
+        return self.scheduler.throws_on_abort and (is_abort(error) or error is self._lease.abort_request)
 
-    def _find_missing_await(self) -> PhxQueueError | None:
-        """Notices if the handler has dropped its latest step. A payment must not pass the wait for its approval."""
-        call = next(reversed(self._coroutines), None) if self.is_async else None
-        if call and self._is_unstarted(call):
-            # The coroutine survives this only if the handler can still await it.
-            reference = weakref.ref(self._coroutines.pop(call))
-            if coroutine := reference():
-                self._coroutines[call] = coroutine
-            else:
-                self._forgotten = call
-        return argument_error(f'step "{self._forgotten.name}" lacks its await') if self._forgotten else None
+    def is_final(self, error: BaseException) -> bool:
+        """Whether a retry would only get the recorded form of this error."""
+        return self._failures.has_recorded(error)
 
-    def _is_unstarted(self, call: StepCall) -> bool:
-        coroutine = self._coroutines.get(call)
-        return coroutine is not None and inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED
+    def fail(self, error: BaseException) -> Future[None]:
+        """Notes that the attempt fails. Returns a future for the time when the nack may follow.
 
-    def _check_started(self, earlier: Iterable[StepCall]) -> None:
-        """Notices a missing await whose coroutine a variable holds, as in `approved = step.wait_for(...)`."""
-        self._forgotten = self._forgotten or next(filter(self._is_unstarted, earlier), None)
-        if error := self._find_missing_await():
+        The running actions are recorded first, so that the next attempt does not repeat them.
+        """
+        self._ends_aborted = all(map(self.is_abort, members_of(error)))
+        name, drained = self._failures.find_step(error), self.scheduler.drain(has_failed=True)
+        if self._lease.choice is not None or not (name or self._ends_aborted):
+            return drained
+        fields = {"name": name, "then": "end", "aborted": self._ends_aborted}
+        body = self.scheduler.writer.encode({field: value for field, value in fields.items() if value})
+        session, reported = self.message._session, Future[None]()
+
+        async def report() -> None:
+            # Without the report, the status lacks `failed_step`, or the next attempt gets the abort again.
+            with contextlib.suppress(PhxQueueError, NoRoom):
+                await self.scheduler.writer.post("step-failures", body)
+            complete(reported, None)
+
+        drained.add_done_callback(lambda _: session.io.post(lambda: session.start(report())))
+        return reported
+
+    def _find_scope(self) -> Scope:
+        for workflow, scope in reversed(_actions.get()):
+            if workflow is self and (not scope.has_ended or scope.timeout is not None):
+                return scope
+        return self.scheduler.handler
+
+    async def _step(self, call: StepCall) -> Any:
+        self._awaits.start(call)
+        call.scope = self._find_scope()
+        call.task = asyncio.current_task() if self.is_async else None
+        entry: Json | None = None
+        try:
+            self._claim(call)
+            self.scheduler.open(call)
+            entry = await self._await_entry(call)
+            if entry["kind"] == "failure":
+                raise from_record(call.name, decode_value(entry["value"]))
+            value = call.read(entry.get("value"))
+            if call.scope.last_attempt is not None and call.number > call.scope.last_attempt[1]:
+                call.scope.last_attempt = None
+            return value
+        except Suspended:
+            await self._end_tasks(call)
+            raise
+        except Exception as error:
+            self._note_failure(call, error, entry)
+            raise
+        finally:
+            self.scheduler.close(call)
+
+    def _claim(self, call: StepCall) -> None:
+        if error := self.scheduler.find_lease_error(call):
             raise error
+        name, step, outer = call.name, call.label, call.scope.call
+        action = "retry" if call.backoff_ms else {"run": "", "spawn": "", "continue": "run"}.get(call.kind, "wait")
+        if action and self._lease.is_in_batch:
+            problem = f"{step} cannot {action} in work_batch, which would stop the whole batch: use work"
+            raise mistake(argument_error(problem))
+        if outer is not None and (action or call.is_spawn):
+            raise mistake(argument_error(f'{step} cannot {action or "spawn"} inside step "{outer.name}": move it out'))
+        self.journal.check_kind(name, call.kind)
+        with self.scheduler.lock:
+            if name and name in self._names:
+                problem = f'the handler has used the step name "{name}" twice: give each step its own'
+                raise mistake(argument_error(problem))
+            self._names.add(name)
+            for scope in call.scope.outwards():
+                if scope.call is not None:
+                    scope.names.append(name)
+        if (failed := self._passing_failure) and outer is None and not self._has_warned:
+            self._has_warned = True
+            problem = "%r goes on after an unrecorded failure of step %r, which the next run tries again"
+            remedy = "give that step a retry, or catch its error inside it"
+            logger.warning(f"{problem}: {remedy}", self.message, failed.name)
 
-    def _find_unseen_failure(self) -> BaseException | None:
-        """Returns the error of a task whose step has failed, and that nobody has awaited."""
-        for call in self._failures:
-            # asyncio keeps this flag for its warning "exception was never retrieved", and has no public form of it.
-            if call.task is not None and getattr(call.task, "_log_traceback", False):
-                return call.task.exception()
-        return None
+    async def _await_entry(self, call: StepCall) -> Json:
+        while True:
+            if not call.turn.done():
+                self.scheduler.block(call)
+            turn = await self._await(call.turn)
+            if isinstance(turn, BaseException):
+                raise turn
+            if turn != "start":
+                return turn
+            call.turn = Future()
+            await self._perform(call)
 
-    async def _stop_handler(self) -> None:
+    async def _perform(self, call: StepCall) -> None:
+        assert call.perform is not None
+        outer, call.action = _actions.get(), Scope(call)
+        _actions.set((*outer, (self, call.action)))
+        try:
+            await call.perform(call)
+        except Exception as error:
+            if not self.scheduler.fail(call, error):
+                raise
+        finally:
+            call.action.has_ended = True
+            _actions.set(outer)
+
+    def _note_failure(self, call: StepCall, error: Exception, entry: Json | None) -> None:
+        """Decides whether a failure is final. `entry` is set if the error comes from the journal."""
+        failure, was_last = Failure(call, error, is_final=False), self.message._is_last_attempt
+        if entry is not None:
+            failure.is_final = failure.is_recorded = True
+            recorded = decode_value(entry["value"]) if entry["kind"] == "failure" else {}
+            was_last = recorded.get("last_attempt", was_last and self.message.attempt == 1)
+        elif is_mistake(error) or call.kind == "continue" or self.scheduler.find_lease_error(call):
+            pass
+        elif call.name not in self.journal.finished and (was_last or is_final(error)):
+            failure.is_final = True
+            failure.fields = {"name": call.name, "then": "continue", "kind": call.kind, "error": to_record(error)}
+            failure.fields |= {"last_attempt": was_last, **({"aborted": True} if self.is_abort(error) else {})}
+        elif not call.is_nested:
+            self._passing_failure = self._passing_failure or call
+        call.scope.last_attempt = (was_last, self._call_count) if failure.is_final else None
+        self.scheduler.note_failure(failure)
+
+    async def _end_tasks(self, call: StepCall) -> None:
         """Cancels a handler whose message another task has suspended, because it would continue without a lease."""
-        handler, self._lease.task = self._lease.task, None
-        if handler is None or handler is asyncio.current_task():
+        if call.task is None or call.is_nested:
+            return
+        handler = self._lease.task
+        if call.task is not handler and self.message._host is not None:
+            call.task.add_done_callback(_ignore_suspension)
+        if handler is None or not self._lease.is_suspended or self.scheduler.is_blocked_in_call(handler):
+            self._lease.task = None if handler is call.task else handler
+            return
+        self._lease.task, self._cancellation = None, Suspended()
+        handler.cancel()
+        if not self.scheduler.has_lone_wait:
             return
         problem = "the handler does not await the wait that has suspended its message"
         self._cancellation = argument_error(f"{problem}: limit a wait with timeout_ms instead of a race")
-        handler.cancel()
         try:
-            for _ in range(_TURNS):
+            for _ in range(_CANCEL_TURNS):
                 await asyncio.sleep(0)
         except asyncio.CancelledError:
             # `await`, `gather` and `TaskGroup` pass a cancellation on. `asyncio.wait` does not.
             self._cancellation = Suspended()
 
-    async def _step(self, call: StepCall, perform: Perform, read: Callable[[str | None], Any]) -> Any:
-        try:
-            return read(await self._replay_or_perform(call, perform))
-        except Suspended:
-            # A TaskGroup cancels the other steps as soon as it sees the exception.
-            if self._lease.is_suspended and not self.enclosing():
-                for ended in self.running():
-                    await self._await(ended)
-                with contextlib.suppress(PhxQueueError):
-                    await self._await(self._session.call(self._lease.settle))
-                if self.is_async:
-                    await self._stop_handler()
-            raise
-        finally:
-            self._coroutines.pop(call, None)
-
-    async def _replay_or_perform(self, call: StepCall, perform: Perform) -> str | None:
-        outer, call.is_nested = _enclosing.get(), bool(self.enclosing())
-        try:
-            self._claim(call)
-            if entry := self._journal.get(call.name):
-                return entry.get("value")
-            await (self._begin_wait(call) if call.kind in _WAITS else self._begin(call))
-            _enclosing.set((*outer, call))
-            value = await perform(call)
-            # A new entry resets the count of attempts.
-            self.message.last_attempt &= self.message.attempt == 1
-            return value
-        except (Exception, asyncio.CancelledError) as error:
-            call.error, call.task = error, asyncio.current_task() if self.is_async else None
-            self._failures.append(call)
-            raise
-        finally:
-            _enclosing.set(outer)
-            if call.pending is None or call.pending.done():
-                self._end(call)
-            else:
-                call.pending.add_done_callback(lambda _: self._session.io.post(self._end, call))
-
-    def _claim(self, call: StepCall) -> None:
-        self.check_lease()
-        name, is_wait = call.name, call.kind in _WAITS
-        if is_wait and self._lease.is_in_batch:
-            raise argument_error(f'step "{name}" cannot wait in work_batch, which would stop the whole batch: use work')
-        if call.kind != "run" and (outer := self.enclosing()):
-            raise argument_error(f'step "{name}" cannot wait or spawn inside step "{outer[-1].name}": move it out')
-        if (kind := self._journal.get(name, {}).get("kind", call.kind)) != call.kind:
-            raise argument_error(f'step "{name}" is recorded as a {kind}, not as a {call.kind}: give it a new name')
-        with self._lock:
-            if name in self._names:
-                raise argument_error(f'the handler has used the step name "{name}" twice: give each step its own')
-            self._names.add(name)
-
-    async def _begin(self, call: StepCall) -> None:
-        """Waits for the answer to a suspension in progress. A spawn also waits for the earlier ones."""
-        if call.earlier_wait is not None and self._is_unstarted(call.earlier_wait):
-            # `gather` may be about to start that wait, which then leaves this step enough turns to begin.
-            for _ in range(_TURNS // 2):
-                await asyncio.sleep(0)
-            self._check_started([call.earlier_wait])
-        while True:
-            with self._lock:
-                self.check_lease()
-                if (wait := self._wait) is None or wait not in self._running:
-                    self._running.add(call)
-                    if call.kind == "spawn":
-                        call.pending = self._last_spawn.ended if self._last_spawn else None
-                        self._last_spawn = call
-                    break
-            await self._await(wait.ended)
-        if call.pending is not None:
-            await self._await_step(call.pending)
-            self._check_spawns(call)
-
-    async def _begin_wait(self, call: StepCall) -> None:
-        """Waits until no other step needs the lease."""
-        with self._lock:
-            if self._wait is not None:
-                names = f'"{self._wait.name}" and "{call.name}"'
-                raise argument_error(f"a handler waits for one thing at a time, but the steps {names} wait together")
-            self._wait = call
-        while True:
-            for _ in range(_TURNS if self.is_async else 0):
-                await asyncio.sleep(0)
-            with self._lock:
-                self.check_lease()
-                if not self._running:
-                    self._check_failures(call)
-                    if self.is_async:
-                        self._check_started(itertools.takewhile(lambda each: each is not call, self._coroutines))
-                    self._running.add(call)
-                    return
-            for ended in self.running():
-                await self._await_step(ended)
-
-    def _check_failures(self, wait: StepCall) -> None:
-        """The signal or the children may depend on a failed step, so a suspension could hide its error for ever."""
-        # A handler that has caught the error looks like one that is still in a `finally` block.
-        for failed in self._failures[wait.earlier_failures :]:
-            if not failed.is_nested:
-                problem = f'step "{wait.name}" cannot wait beside the failed step "{failed.name}" ({failed.error!r})'
-                raise argument_error(f"{problem}: catch errors inside a step") from failed.error
-        if unseen := self._find_unseen_failure():
-            raise unseen
-
-    def _check_spawns(self, call: StepCall) -> None:
-        """After a concurrent spawn has failed, a later one would take the indexes of its children."""
-        for failed in self._failures[call.earlier_failures :]:
-            if failed.kind == "spawn":
-                raise argument_error(f'step "{call.name}" cannot spawn, because step "{failed.name}" has failed')
-
-    def _end(self, call: StepCall) -> None:
-        with self._lock:
-            self._running.discard(call)
-            if self._wait is call:
-                self._wait = None
-        complete(call.ended, None)
-
-    async def _await(self, future: Future[Any]) -> Any:
-        """Waits for a future. A cancellation of the caller leaves the future alone."""
-        ended: Future[None] = Future()
-        future.add_done_callback(lambda _: complete(ended, None))
-        if self.is_async:
-            await wait_on(ended)
-        else:
-            block_on(ended)
-        return future.result()
-
-    async def _await_step(self, ended: Future[None]) -> None:
-        """Waits for another step, but not beyond the attempt: that step may be waiting for the caller's thread."""
-        woken: Future[None] = Future()
-        ended.add_done_callback(lambda _: complete(woken, None))
-        self._lease.on_abort.append(lambda: complete(woken, None))
-        if self._lease.abort_reason is None:
-            await self._await(woken)
-
-    async def _post(self, route: str, body: bytes) -> Json:
-        """Runs on the I/O thread, so that the lease learns of its end even if the step has been cancelled."""
-        lease, until, pauses = self._lease, now() + _ROOM_S, backoff(0.005, 0.2)
-        path = f"/v1/queues/{self.message.queue}/{route}"
-        while True:
-            lease.is_suspending = route == "suspend"
-            try:
-                async with self._requests:
-                    if lease.abort_reason is not None:
-                        raise lease.abort_reason
-                    # A step that has given its message back has not done its work.
-                    if lease.is_given_back:
-                        return {"suspended": True}
-                    reply = await self._session.transport.request("POST", path, body)
-            except PhxQueueError as error:
-                if error.code == "lease_lost" and lease.is_given_back:
-                    return {"suspended": True}
-                if error.code == "lease_lost" and lease.choice is None:
-                    lease.abort(error)
-                if error.code not in FULL_CODES:
-                    raise
-                if now() >= until:
-                    logger.warning("%r waits for room: %s", self.message, error)
-                    lease.is_suspended = True
-                    lease.choose("release", {"delay_ms": round(next(backoff(_ROOM_S)) * 1000)})
-                    return {"suspended": True}
-            else:
-                if reply.get("suspended"):
-                    lease.end_by_suspension()
-                return reply
-            finally:
-                lease.is_suspending = False
-            await self._session.transport.pause(next(pauses))
+    async def _await(self, future: Future[Result]) -> Result:
+        if not self.is_async:
+            return block_on(future)
+        return future.result() if future.done() else await wait_on(future)
 
 
-def encode_value(owner: str, value: object) -> str:
-    """Converts the value of a step or a signal to JSON text."""
-    try:
-        text = to_json(value)
-    except Exception as cause:
-        raise argument_error(f"the value of {owner} cannot be encoded as JSON: {cause}") from cause
-    if len(text) > limits.STEP_VALUE_BYTES_MAX:
-        problem = f"the value of {owner} may have {limits.STEP_VALUE_BYTES_MAX} bytes (64 KiB), but has {len(text)}"
-        raise PhxQueueError("workflow_limit", problem)
-    return text.decode()
-
-
-def decode_value(text: str | None, default: object = None) -> Any:
-    """Parses the value of a step, which may have none."""
-    return default if text is None else json.loads(text)
+def _ignore_suspension(task: asyncio.Task[Any]) -> None:
+    """Keeps asyncio from logging the task's `Suspended` as an exception that was never retrieved."""
+    if not task.cancelled() and (error := task.exception()) is not None and not is_suspension(error):
+        logger.warning("a task has failed after its workflow had stopped", exc_info=error)

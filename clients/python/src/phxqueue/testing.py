@@ -1,21 +1,36 @@
-"""A throw-away server for the tests of an application.
+"""A throw-away server and other helpers for the tests of an application.
 
 With `pytest_plugins = ["phxqueue.testing"]` in `conftest.py`, pytest gets the fixtures `phxqueue_url` and
-`phxqueue_client`.
+`phxqueue_client`. The word PYTEST_DONT_REWRITE lets that file import this module too, without a warning.
 """
 
 from __future__ import annotations
 
 import importlib.util
+import math
 import os
 import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Coroutine, Iterable, Iterator
+from concurrent.futures import Future
+from datetime import timedelta
+from typing import Any, TypeVar, overload
+from urllib.parse import urlencode
 
-from ._client import Client, connect
-from ._options import read_integer
+from ._calls import Awaiting, block_on, wait_on
+from ._client import AsyncClient, BaseClient, Client, connect
+from ._errors import PhxQueueError, argument_error
+from ._io import now
+from ._limits import check_name
+from ._options import read_integer, to_seconds
+from ._queue import AsyncQueue, BaseQueue, Queue
+from ._session import POLL_MS
 
-__all__ = ["Server", "start_server"]
+__all__ = ["Server", "skip_waits", "start_server", "until_idle"]
+
+_Result = TypeVar("_Result")
+_Queues = Iterable[BaseQueue[Any] | str]
+_Timeout = float | timedelta | None
 
 # The program finds the npm package from one of several files. Its input also ends if the tests are killed.
 _PROGRAM = """
@@ -73,6 +88,66 @@ def start_server(*, port: int = 0) -> Server:
         server.stop()
         raise RuntimeError(f"cannot start the test server: {server.url or 'Node.js has ended'}")
     return server
+
+
+@overload
+def until_idle(client: Client, *, ignore: _Queues = ..., timeout_ms: _Timeout = ...) -> None: ...
+@overload
+def until_idle(
+    client: AsyncClient, *, ignore: _Queues = ..., timeout_ms: _Timeout = ...
+) -> Coroutine[Any, Any, None]: ...
+def until_idle(client: BaseClient, *, ignore: _Queues = (), timeout_ms: _Timeout = 30_000) -> object:
+    """Returns once no message of any queue is ready, in flight or on its way to another queue. Await it in asyncio.
+
+    `ignore` lists the queues that have no worker, because the test inspects their messages. After `timeout_ms`, it
+    raises `timeout` and names a queue that has work. It covers the queues on which the API key has the right `monitor`.
+    """
+    if not isinstance(client, BaseClient):
+        raise argument_error(f"until_idle needs a client, not {client!r}")
+    listed = ignore if isinstance(ignore, Iterable) and not isinstance(ignore, str) else [ignore]
+    names = [each.name if isinstance(each, BaseQueue) else check_name(each) for each in listed if each is not None]
+    session, limit_s = client._session, to_seconds("timeout_ms", timeout_ms)
+
+    async def poll() -> None:
+        until = now() + limit_s
+        while True:
+            wait_ms = math.ceil(max(0, min(POLL_MS, (until - now()) * 1000)))
+            query = urlencode({"wait_ms": wait_ms, **({"ignore": ",".join(names)} if names else {})})
+            reply = await session.transport.request("GET", f"/v1/idle?{query}", wait_s=wait_ms / 1000)
+            if reply["idle"]:
+                return
+            if now() >= until:
+                problem = f'in queue "{reply["queue"]}", {reply["reason"]}'
+                detail = f"the queues are not idle after {limit_s * 1000:.0f} ms: {problem}"
+                raise PhxQueueError("timeout", detail, retryable=True)
+
+    return _in_form_of(client, lambda: session.call(poll, is_poll=True))
+
+
+@overload
+def skip_waits(queue: Queue[Any]) -> int: ...
+@overload
+def skip_waits(queue: AsyncQueue[Any]) -> Coroutine[Any, Any, int]: ...
+def skip_waits(queue: BaseQueue[Any]) -> object:
+    """Ends every delay, backoff, sleep and timeout that is pending in a queue, and returns their number.
+
+    A wait without a timeout continues, and so do the waits that begin afterwards. Await it in asyncio.
+    """
+    if not isinstance(queue, BaseQueue):
+        raise argument_error(f"skip_waits needs a queue, not {queue!r}")
+    session = queue._client._session
+
+    async def skip() -> int:
+        return int((await session.transport.request("POST", f"{queue._path}/skip-waits"))["count"])
+
+    return _in_form_of(queue, lambda: session.call(skip))
+
+
+def _in_form_of(owner: object, start: Callable[[], Future[_Result]]) -> _Result | Coroutine[Any, Any, _Result]:
+    async def awaiting() -> _Result:
+        return await wait_on(start())
+
+    return awaiting() if isinstance(owner, Awaiting) else block_on(start())
 
 
 if importlib.util.find_spec("pytest") is not None:

@@ -1,0 +1,157 @@
+"""The children of a workflow: sends them, and reads their outcomes."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import AsyncIterable, AsyncIterator, Iterator
+from concurrent.futures import Future
+from dataclasses import InitVar, dataclass
+from typing import Any
+from urllib.parse import urlencode
+
+from . import _limits as limits
+from ._bodies import BatchMessage, decode_result, encode_message, split_message
+from ._calls import await_pages, block_on_pages
+from ._delivery import Delivery, QueueRef
+from ._errors import PhxQueueError, argument_error, checking_arguments
+from ._journal import decode_value
+from ._json import Json, to_json
+from ._step_calls import StepCall
+from ._step_errors import from_record
+from ._tracing import SendSpans
+from ._workflow import Workflow
+
+# The size of a request of a spawn that has several children. It is below the default limit of nginx.
+_PART_BYTES = 512 * 1024
+_END: Any = object()
+
+
+@dataclass(frozen=True)
+class Child:
+    """A child that has failed or has a result."""
+
+    index: int
+    """Counts from 0 over all spawns of the parent."""
+    id: str | None
+    """A lost child has none."""
+    queue: str
+    outcome: str
+    """`acknowledged`, `dead_lettered`, `expired`, `purged`, `aborted` or `lost`."""
+    result: Any
+    result_omitted: str | None
+    """Why the result is missing, if the child had one."""
+    reason: str | None
+
+
+@dataclass
+class BaseJoined:
+    """The counts of a message's children when a join ended. `failed` counts every outcome but `acknowledged`."""
+
+    total: int
+    acknowledged: int
+    failed: int
+    timed_out: bool
+    parent: InitVar[Delivery]
+    spawn: InitVar[str | None] = None
+
+    def __post_init__(self, parent: Delivery, spawn: str | None) -> None:
+        self._session = parent._session
+        finished = self.acknowledged + self.failed
+        fields = {"group": parent.group, "finished": finished, "limit": limits.BATCH_MESSAGES_MAX}
+        query = urlencode(fields if spawn is None else {**fields, "spawn": spawn})
+        self._url = f"/v1/queues/{parent.queue}/messages/{parent.id}/children?{query}"
+
+    def _read(self, after: str | None) -> Future[Json]:
+        return self._session.request("GET", self._url + ("" if after is None else f"&{urlencode({'after': after})}"))
+
+
+class Joined(BaseJoined):
+    """The value of `Step.join`."""
+
+    def children(self) -> Iterator[Child]:
+        """Lists, by index, the children that had failed or had a result when the join ended."""
+        return map(_to_child, block_on_pages(self._read, "children"))
+
+
+class AsyncJoined(BaseJoined):
+    """The value of `AsyncStep.join`."""
+
+    def children(self) -> AsyncIterator[Child]:
+        """Lists, by index, the children that had failed or had a result when the join ended."""
+        return (_to_child(child) async for child in await_pages(self._read, "children"))
+
+
+async def spawn_children(workflow: Workflow, queue: QueueRef[Any], group: str, messages: Any, call: StepCall) -> None:
+    """Records a spawn in parts. It holds one part in memory."""
+    is_async = workflow.is_async and isinstance(messages, AsyncIterable)
+    source: Any = aiter(messages) if is_async else iter(messages)
+
+    async def take() -> Any:
+        return await anext(source, _END) if is_async else next(source, _END)
+
+    def finish(is_done: bool, count: int, reply: Json) -> None:
+        if is_done and reply.get("count", -1) >= count:
+            workflow.scheduler.finish(call, {**reply, "value": str(reply["count"])})
+
+    following, index, count = await take(), 0, 0
+    # The encoded form of `following`, if the previous part had no space for it.
+    child: Json | None = None
+    while True:
+        part: list[Json] = []
+        size = 0
+        with SendSpans(queue.name, workflow.message._session.transport.url) as spans:
+            while following is not _END and len(part) < limits.BATCH_MESSAGES_MAX:
+                # An earlier attempt may have recorded more than this one has sent.
+                if index >= count:
+                    child = child or _encode_child(queue, following, spans)
+                    size += len(to_json(child))
+                    if part and size > _PART_BYTES:
+                        break
+                    part.append(child)
+                following, index, child = await take(), index + 1, None
+            is_done = following is _END
+            fields = {"queue": queue.name, "group": group, "first_index": count, "messages": part, "done": is_done}
+            reply = await workflow.write(call, "spawn", fields, functools.partial(finish, is_done, index))
+        spans.end(None)
+        if (count := reply.get("count", -1)) < index:
+            raise PhxQueueError("bad_reply", f'the server has not recorded all children of step "{call.name}"')
+        if is_done:
+            return
+
+
+async def invoke_child(workflow: Workflow, queue: QueueRef[Any], fields: Json, child: Any, call: StepCall) -> None:
+    """Sends the child of an invoke. The server stores nothing if an earlier run has sent it."""
+    with SendSpans(queue.name, workflow.message._session.transport.url) as spans:
+        request = {"queue": queue.name, "messages": [_encode_child(queue, child, spans)], "invoke": True, **fields}
+        await workflow.write(call, "spawn", request, lambda _: workflow.scheduler.wait(call))
+    spans.end(None)
+
+
+def read_invoke(name: str, text: str | None) -> Any:
+    """Returns the result of an invoke's child, or raises its failure."""
+    child = decode_value(text)
+    code = child["outcome"]
+    if code == "acknowledged":
+        if "result_omitted" not in child:
+            return decode_result(child)
+        code, problem = "result_omitted", f"is acknowledged, but its result is gone: {child['result_omitted']}"
+    else:
+        problem = "has timed out" if code == "timed_out" else f"is {code}"
+        problem += f": {child['reason']}" if child.get("reason") else ""
+    message = f'the child of step "{name}" {problem}'
+    raise from_record(name, {"name": "ChildFailedError", "message": message, "code": code})
+
+
+def _encode_child(queue: QueueRef[Any], message: BatchMessage, spans: SendSpans) -> Json:
+    with checking_arguments():
+        body, options = split_message(message)
+        if options.get("dedup_id") is not None:
+            raise argument_error("a child cannot have a dedup_id, because spawn already stores it exactly once")
+        return encode_message(queue._codec, body, spans.start(options))
+
+
+def _to_child(child: Json) -> Child:
+    optional = {name: child.get(name) for name in ("id", "result_omitted", "reason")}
+    return Child(
+        child["index"], queue=child["queue"], outcome=child["outcome"], result=decode_result(child), **optional
+    )

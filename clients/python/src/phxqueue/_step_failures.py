@@ -1,0 +1,97 @@
+"""The failures that a handler has got from its steps. A final one is recorded if the handler goes on."""
+
+from dataclasses import dataclass
+
+from ._errors import PhxQueueError, argument_error, members_of
+from ._json import Json
+from ._step_calls import Scope, StepCall
+
+
+@dataclass(eq=False)
+class Failure:
+    """The error of one call."""
+
+    call: StepCall
+    error: BaseException
+    # Whether every later run gets the error too, provided that this one goes on.
+    is_final: bool
+    # The fields of the request that records it, while that is due.
+    fields: Json | None = None
+    is_recorded: bool = False
+
+
+class Failures:
+    """Keeps the failures in the order in which the handler has got them."""
+
+    def __init__(self) -> None:
+        self._all: list[Failure] = []
+        self._unrecorded: list[Failure] = []
+
+    def __len__(self) -> int:
+        return len(self._all)
+
+    def add(self, failure: Failure) -> None:
+        """Notes that a caller has got an error."""
+        self._all.append(failure)
+        if failure.fields is not None:
+            self._unrecorded.append(failure)
+
+    def precede(self, name: str) -> None:
+        """Notes that the handler gets a new entry, which the unrecorded failures must precede in the journal."""
+        for failure in self._unrecorded:
+            assert failure.fields is not None
+            failure.fields.setdefault("before", name)
+
+    def next_to_record(self, scope: Scope) -> Failure | None:
+        """Returns the failure to record before the next call of a scope begins."""
+        return next((failure for failure in self._unrecorded if failure.call.scope is scope), None)
+
+    def end_record(self, failure: Failure, *, is_recorded: bool) -> None:
+        """Notes that the server has recorded a failure, or is too old to do so."""
+        self._unrecorded.remove(failure)
+        failure.fields, failure.is_final, failure.is_recorded = None, is_recorded, is_recorded
+
+    def find_beside(self, call: StepCall) -> PhxQueueError | None:
+        """Refuses a wait or a spawn beside a step that the next run will try again.
+
+        The wait's signal or children may depend on that step, and the spawn would take the indexes of its children.
+        """
+        for failure in self._all[call.earlier_failures :]:
+            failed = failure.call
+            if failure.is_final or failed.is_nested or failed is call:
+                continue
+            if call.is_wait:
+                # A handler that has caught the error looks like one that is still in a `finally` block.
+                problem = f'step "{call.name}" cannot wait beside the failed step "{failed.name}" ({failure.error!r})'
+                error = argument_error(f"{problem}: give that step a retry, or catch its error inside it")
+                error.__cause__ = failure.error
+                return error
+            if call.is_spawn and failed.is_spawn:
+                return argument_error(f'step "{call.name}" cannot spawn, because step "{failed.name}" has failed')
+        return None
+
+    def find_unseen(self) -> BaseException | None:
+        """Returns the error of a task whose step has failed, and that nobody has awaited."""
+        for failure in self._all:
+            # asyncio keeps this flag for its warning "exception was never retrieved", and has no public form of it.
+            if (task := failure.call.task) is not None and getattr(task, "_log_traceback", False):
+                return task.exception()
+        return None
+
+    def find_step(self, error: BaseException) -> str | None:
+        """Returns the name of the step whose error this is, or from whose error it was raised."""
+        # An outer step fails after its nested one, and a refused wait after the step beside it.
+        names = {id(each.error): each.call.name for each in self._all if not each.call.is_wait}
+        names = {id(each.error): each.call.name for each in self._all} | names
+        errors = [error, *members_of(error)]
+        for each in errors:
+            if id(each) in names:
+                return names[id(each)]
+            if each.__cause__ is not None and not any(each.__cause__ is known for known in errors):
+                errors.append(each.__cause__)
+        return None
+
+    def has_recorded(self, error: BaseException) -> bool:
+        """Whether later runs get a `StepFailedError` in place of this error, or of each error of this group."""
+        recorded = {id(failure.error) for failure in self._all if failure.is_recorded}
+        return all(id(member) in recorded for member in members_of(error))

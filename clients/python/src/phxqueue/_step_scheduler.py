@@ -1,0 +1,546 @@
+"""Decides what happens next in one run of a workflow. docs/internals/workflows.md has its states and rules.
+
+A call is admitted, running, pending or ready. The scheduler acts only while the handler is blocked, and does the first
+of these that it can: it hands one ready call to the handler, starts the admitted calls, or ends the lease.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import math
+import threading
+from collections.abc import Awaitable, Callable
+from concurrent.futures import Future
+
+from . import _limits as limits
+from ._calls import Awaiting
+from ._delivery import Delivery
+from ._errors import PhxQueueError, Suspended, argument_error, is_too_old, mistake, needing_level_5
+from ._io import backoff, complete, now
+from ._journal import Journal
+from ._json import Json
+from ._step_awaits import Awaits
+from ._step_calls import Scope, StepCall
+from ._step_errors import abort_error
+from ._step_failures import Failure, Failures
+from ._step_order import ReadyCalls
+from ._step_pace import LoopPace, Pace, ThreadPace
+from ._step_writer import ROOM_S, NoRoom, Writer
+
+# After a failure, a handler gets this long to end or to call a step, before the calls beside it suspend the message.
+_GRACE_S = 1
+# The longest timer. A longer one would keep the run in memory after its message has been suspended.
+_TIMER_S_MAX = 1
+# The server's name for what each kind of wait waits for.
+_WAITS_FOR = {"sleep": "time", "signal": "signal", "any_signal": "any_signal", "join": "children"}
+
+Outcome = Json | Exception
+# A dictionary serves as a set that keeps its order.
+Calls = dict[StepCall, None]
+
+
+class Scheduler:
+    """Any thread may call the public methods. No code of the application runs while the lock is held."""
+
+    def __init__(self, message: Delivery, journal: Journal, failures: Failures, awaits: Awaits) -> None:
+        self._message = message
+        self._lease = message._lease
+        self._io = message._session.io
+        self._journal = journal
+        self._failures = failures
+        self._awaits = awaits
+        self.lock = threading.RLock()
+        self.handler = Scope()
+        self.throws_on_abort = journal.has_pending_abort or bool(message._host and message._host.throws_on_abort)
+        self.writer = Writer(message, journal.generation, throws_on_abort=self.throws_on_abort)
+        self._pace: Pace
+        if isinstance(message, Awaiting):
+            self._pace = LoopPace(self._advance, self._find_loop, lambda: asyncio.current_task() is self._lease.task)
+        else:
+            self._pace = ThreadPace(self._advance, self._io, has_worker=message._host is not None)
+        self._first_loop: asyncio.AbstractEventLoop | None = None
+
+        # The calls whose callers have yet to continue.
+        self._open: Calls = {}
+        self._admitted: Calls = {}
+        self._running: Calls = {}
+        self._pending: Calls = {}
+        self._ready = ReadyCalls(len(journal.finished))
+        # The call whose caller has yet to take its outcome.
+        self._handed: StepCall | None = None
+        self._requests = 0
+        # While a request must be alone, this list has the others.
+        self._held_requests: list[Callable[[], None]] | None = None
+
+        self.has_recorded = False
+        self.has_thrown_abort = self.throws_on_abort and journal.has_caught_abort()
+        self._is_abort_pending = journal.has_pending_abort
+        self._has_no_room = False
+        self._grace_until = 0.0
+        self._timer_at = math.inf
+        # Whether a single wait has suspended the message, with no backoff or child beside it.
+        self.has_lone_wait = False
+        # A wait that the handler has not awaited before it returned.
+        self.skipped_wait: StepCall | None = None
+        self._has_returned = False
+        self._has_failed = False
+        self._drained: Future[None] | None = None
+        self._lease.on_signal.append(self._on_signal)
+
+    def open(self, call: StepCall) -> None:
+        """Takes a call whose caller is about to wait for its turn."""
+        with self.lock:
+            self._open[call] = None
+            self._first_loop = self._first_loop or (call.task.get_loop() if call.task else None)
+            if not call.is_nested:
+                self._grace_until = 0
+            unfinished = self._journal.unfinished.get(call.name, {})
+            if call.name in self._journal.finished:
+                self._ready.add_recorded(call, *self._journal.finished[call.name])
+            elif unfinished.get("kind") == "retry" and call.backoff_ms is not None:
+                call.failed_attempts = unfinished["attempts"]
+                self._make_pending(call, call.backoff_ms(call.failed_attempts))
+            elif unfinished.get("kind") == "open_invoke" and call.kind == "invoke":
+                self._make_pending(call, math.inf)
+            else:
+                self._admitted[call] = None
+
+    def block(self, call: StepCall) -> None:
+        """Notes that the caller waits for its turn."""
+        if self._has_failed:
+            self._advance()
+        else:
+            self._pace.block(is_nested=call.is_nested)
+
+    def close(self, call: StepCall) -> None:
+        """Notes that a caller has got its outcome, or has been cancelled."""
+        with self.lock:
+            call.is_closed = True
+            for calls in (self._open, self._admitted, self._pending):
+                calls.pop(call, None)
+            if not call.is_writing:
+                self._running.pop(call, None)
+            if self._handed is call:
+                self._handed = None
+            has_work = bool(self._open or self._ready or self._drained)
+        if has_work:
+            self._wake()
+
+    def is_blocked_in_call(self, task: asyncio.Task[object]) -> bool:
+        """Whether a task awaits one of the calls itself."""
+        with self.lock:
+            return any(call.task is task for call in self._open)
+
+    def write(self, call: StepCall, route: str, body: bytes, on_reply: Callable[[Json], None]) -> Future[Json]:
+        """Makes a request for a running call. `on_reply` may pass the call to `finish` or `wait`."""
+        replied: Future[Json] = Future()
+
+        def take(outcome: Outcome) -> None:
+            call.is_writing = False
+            if isinstance(outcome, Exception):
+                complete(replied, None, outcome)
+            else:
+                on_reply(outcome)
+                complete(replied, outcome)
+            if call.is_closed:
+                self._running.pop(call, None)
+
+        with self.lock:
+            call.is_writing = True
+            self._request(lambda: self.writer.post(route, body), take)
+        return replied
+
+    def finish(self, call: StepCall, entry: Json) -> None:
+        """Makes a call ready whose entry the server has confirmed."""
+        with self.lock:
+            self._running.pop(call, None)
+            self._pending.pop(call, None)
+            self._add_entry(entry := {"name": call.name, "kind": call.kind, **entry})
+            self._ready.add_new(call, entry)
+
+    def wait(self, call: StepCall, backoff_ms: float = math.inf) -> None:
+        """Makes a running call wait for its backoff or its child."""
+        with self.lock:
+            self._running.pop(call, None)
+            self._make_pending(call, backoff_ms)
+
+    def fail(self, call: StepCall, error: Exception) -> bool:
+        """Ends the action of a call. Returns False if the error needs no turn, because the call no longer counts."""
+        with self.lock:
+            if call not in self._running or self.find_lease_error(call):
+                return False
+            del self._running[call]
+            if isinstance(error, NoRoom):
+                self._has_no_room, self._admitted[call] = True, None
+            elif error is self._lease.abort_request and self.throws_on_abort and not call.is_nested:
+                self._throw_abort(call)
+            else:
+                self._ready.add_error(call, error)
+            return True
+
+    def note_failure(self, failure: Failure) -> None:
+        """Notes that a caller gets an error."""
+        with self.lock:
+            self._failures.add(failure)
+            if not failure.call.is_nested:
+                self._grace_until = now() + _GRACE_S
+                for call in self._open if failure.is_final else ():
+                    call.is_optional = True
+
+    def time_out(self, action: Scope, error: PhxQueueError) -> None:
+        """Tells an action to stop, and stops waiting for the steps that it has called."""
+        with self.lock:
+            action.timeout = error
+            for call in [*self._admitted, *self._running]:
+                if call.action is action or action in call.scope.outwards():
+                    _tell_to_stop(call, error)
+                if action in call.scope.outwards() and not call.is_writing:
+                    self._running.pop(call, None)
+                    self._reject(call, error)
+
+    def drain(self, *, has_failed: bool) -> Future[None]:
+        """Notes that the handler has ended. Returns a future for the end of the steps that it has left behind."""
+        drained: Future[None] = Future()
+        with self.lock:
+            self._has_returned, self._has_failed = not has_failed, has_failed
+            self._drained = drained
+            is_idle = not self._open and not self._requests
+        if is_idle:
+            self._advance()
+        else:
+            self._wake()
+        return drained
+
+    def find_lease_error(self, call: StepCall) -> BaseException | None:
+        """Returns the error of a call that could not be recorded."""
+        lease = self._lease
+        if lease.is_suspended:
+            return Suspended()
+        if lease.abort_reason is not None:
+            return lease.abort_reason
+        # The nack of a failed handler waits for the actions that are running, and for their nested steps.
+        if lease.is_given_back or (self._has_failed and not call.is_nested and call.action is None):
+            return Suspended()
+        if lease.choice is not None and not self._has_failed:
+            problem = "a step cannot run after its message has been acknowledged or given back"
+            return PhxQueueError("lease_lost", problem)
+        return call.scope.find_timeout()
+
+    def find_stop_reason(self) -> PhxQueueError | None:
+        """Returns the reason for which actions should stop. Those that clean up after an abort should not."""
+        return self._lease.abort_reason or (None if self.has_thrown_abort else self._lease.abort_request)
+
+    def _on_signal(self) -> None:
+        with self.lock:
+            if reason := self.find_stop_reason():
+                for call in self._running:
+                    _tell_to_stop(call, reason)
+        self._wake()
+
+    def _find_loop(self) -> asyncio.AbstractEventLoop | None:
+        """An action may run an event loop in another thread, and block the first one meanwhile."""
+        with self.lock:
+            task = next((call.task for call in reversed(self._open) if call.task is not None), None)
+            return self._first_loop if task is None else task.get_loop()
+
+    def _wake(self) -> None:
+        # The order of outcomes no longer matters to a handler that has failed, and its event loop may have ended.
+        if self._has_failed:
+            self._advance()
+        else:
+            self._pace.wake()
+
+    def _wake_at(self, time: float) -> None:
+        def fire() -> None:
+            self._timer_at = math.inf
+            self._wake()
+
+        if (time := min(time, now() + _TIMER_S_MAX)) < self._timer_at:
+            self._timer_at = time
+            self._io.post(self._io.loop.call_at, time, fire)
+
+    def _advance(self) -> None:
+        with self.lock:
+            while self._handed is None and self._held_requests is None and self._act():
+                pass
+            is_busy = self._requests or self._running or (self._open and not self._has_failed)
+            if self._drained is not None and not is_busy:
+                complete(self._drained, None)
+
+    def _act(self) -> bool:
+        """Makes one change. Returns whether another one may follow at once."""
+        if self._ready:
+            return self._hand_over()
+        if self._has_failed or self._lease.choice is not None or self._lease.abort_reason is not None:
+            for call in [*self._admitted, *self._pending]:
+                if (error := self.find_lease_error(call)) or not call.is_nested:
+                    self._reject(call, error or Suspended())
+        self._end_backoffs()
+        if self._start_admitted():
+            return True
+        return not self._running and not self._requests and self._end_lease()
+
+    def _hand_over(self) -> bool:
+        if (ready := self._ready.take(has_requests=self._requests > 0)) is None:
+            return False
+        call, outcome, is_new = ready
+        # A later run gets the entry of a cancelled call at this place too.
+        if is_new:
+            self._failures.precede(call.name)
+        if not call.is_closed:
+            self._handed = call
+            complete(call.turn, outcome)
+        return True
+
+    def _end_backoffs(self) -> None:
+        """A backoff ends in the worker while other actions keep the message there."""
+        time = now()
+        # The next attempt must find the nested steps that the last one has recorded.
+        if not self._requests:
+            for call in [call for call in self._pending if call.due <= time]:
+                self._admitted[call] = self._pending.pop(call)
+        due = min((call.due for call in self._pending), default=math.inf)
+        if self._running and time < due < math.inf:
+            self._wake_at(due)
+
+    def _start_admitted(self) -> bool:
+        """Returns True as soon as a call has failed or a request must be alone."""
+        last_number = min((call.number for call in self._admitted if call.kind == "continue"), default=math.inf)
+        is_spawning = any(call.is_spawn for call in self._running)
+        for call in list(self._admitted):
+            is_late = call.number > last_number or (call.failed_attempts > 0 and last_number < math.inf)
+            if not call.is_nested and (self._has_no_room or is_late):
+                continue
+            if failure := self._failures.next_to_record(call.scope):
+                return self._record_failure(failure, [call])
+            if self._is_abort_due and not call.is_nested and call.kind != "continue":
+                return self._throw_abort(call)
+            if call.is_spawn and is_spawning:
+                # Spawns run one after another, so that every run gives their children the same indexes.
+                continue
+            if error := self._find_refusal(call):
+                return self._refuse([call], error)
+            if (call.needs_level_5 or self.throws_on_abort) and not self.writer.has_level_5:
+                return self._check_level(call)
+            if call.is_wait:
+                self._pending[call] = self._admitted.pop(call)
+            elif call.perform is not None and not self._must_stop_before(call):
+                self._running[call] = self._admitted.pop(call)
+                is_spawning |= call.is_spawn
+                complete(call.turn, "start")
+        return False
+
+    @property
+    def _is_abort_due(self) -> bool:
+        is_noticed = self.throws_on_abort and self._lease.abort_request is not None and not self.has_thrown_abort
+        return self._is_abort_pending or is_noticed
+
+    def _throw_abort(self, call: StepCall) -> bool:
+        self._is_abort_pending, self.has_thrown_abort = False, True
+        return self._refuse([call], abort_error(call.name))
+
+    def _find_refusal(self, call: StepCall) -> BaseException | None:
+        if error := self._awaits.find_passed(call):
+            return error
+        if call.is_wait:
+            other = next((each for each in self._pending if each.is_wait and not each.is_optional), None)
+            if other is not None:
+                problem = f'the steps "{other.name}" and "{call.name}" wait together'
+                return mistake(argument_error(f"a handler waits for one thing at a time, but {problem}"))
+        if call.perform is None:
+            return None
+        in_progress = len(self._running) + len(self._pending)
+        return self._failures.find_beside(call) or self._journal.find_no_room(call.name, in_progress)
+
+    def _must_stop_before(self, call: StepCall) -> bool:
+        """Whether the message goes back instead, because its worker is stopping or could not record the value."""
+        if call.is_nested or self._lease.is_in_batch:
+            return False
+        return self._lease.is_winding_down or self.writer.has_lost_slot or self._lacks_room
+
+    @property
+    def _lacks_room(self) -> bool:
+        return self._has_no_room or bool(self._message._host and self._message._host.without_room)
+
+    def _end_lease(self) -> bool:
+        """Runs when nothing else can happen in this run. Returns whether a call has failed instead."""
+        if self._admitted and not self._has_no_room:
+            call = min(self._admitted, key=lambda each: (each.failed_attempts > 0, each.number))
+            if call.kind == "continue":
+                return self._continue(call)
+        if self._admitted or (self._pending and self._has_no_room):
+            return self._release()
+        if self._has_returned:
+            self._drop_pending()
+        if not self._pending:
+            return False
+        wait = next((call for call in reversed(self._pending) if call.is_wait), None)
+        if wait and (error := self._failures.find_beside(wait) or self._failures.find_unseen()):
+            return self._refuse([wait], error)
+        if now() < self._grace_until:
+            self._wake_at(self._grace_until)
+            return False
+        if failure := self._failures.next_to_record(self.handler):
+            return self._record_failure(failure, list(self._pending))
+        if self._is_abort_due:
+            return self._throw_abort(wait or next(iter(self._pending)))
+        return self._suspend(wait)
+
+    def _drop_pending(self) -> None:
+        """A handler that has returned leaves its children running, but a step with attempts left gets them."""
+        waits = [call for call in self._pending if call.is_wait]
+        self.skipped_wait = self.skipped_wait or next((call for call in waits if not call.is_optional), None)
+        has_backoffs = any(call.failed_attempts for call in self._pending)
+        for call in waits if has_backoffs and self.skipped_wait is None else list(self._pending):
+            self._reject(call, Suspended())
+
+    def _suspend(self, wait: StepCall | None) -> bool:
+        others = sorted((call for call in self._pending if not call.is_wait), key=lambda call: call.due)
+        others = others[: limits.PENDING_STEPS_MAX]
+        calls = {call.name: call for call in ([wait] if wait else []) + others}
+        fields: Json = {} if wait is None else {"name": wait.name, "for": _WAITS_FOR[wait.kind], **wait.fields}
+        if others:
+            fields["pending"] = [
+                {"name": call.name, **({"attempt": call.failed_attempts} if call.failed_attempts else {})}
+                for call in others
+            ]
+
+        def take(reply: Json) -> None:
+            entries = [entry for entry in reply.get("steps", []) if entry.get("name") in calls]
+            due = [calls[name] for name in reply.get("due", []) if name in calls]
+            is_aborted = bool(reply.get("abort_requested"))
+            self._is_abort_pending |= is_aborted
+            self.has_lone_wait = bool(reply.get("suspended")) and not others
+            if reply.get("suspended"):
+                return
+            if wait and not others and wait.kind != "any_signal" and ("index" in reply or not is_aborted):
+                entries = [{"name": wait.name, **reply}]
+            for entry in entries:
+                self.finish(calls[entry["name"]], entry)
+            for call in due:
+                call.due = 0
+            if not (entries or due or is_aborted):
+                self._refuse(list(calls.values()), PhxQueueError("bad_reply", "the server has ended none of the waits"))
+
+        return self._request_alone(self._poster("suspend", fields), take, [wait] if wait else others)
+
+    def _continue(self, call: StepCall) -> bool:
+        sends = {"send": list(self._lease.sends)} if self._lease.sends else {}
+        return self._request_alone(self._poster("continue", {**call.fields, **sends}), lambda _: None, [call])
+
+    def _release(self) -> bool:
+        """Gives the message back, which costs it no attempt."""
+        delay = {"delay_ms": round(next(backoff(ROOM_S)) * 1000)} if self._lacks_room else {}
+        self._lease.is_suspended = True
+        self._lease.choose("release", delay)
+
+        async def settle() -> Json:
+            await self._lease.settle()
+            return {}
+
+        # A worker repeats and reports a failed release. Otherwise the lease expires.
+        return self._request_alone(settle, lambda _: None, [])
+
+    def _record_failure(self, failure: Failure, waiting: list[StepCall]) -> bool:
+        """The server inserts the failure before the later entries, so no other request may add one meanwhile."""
+        if self._requests:
+            return False
+        fields = failure.fields or {}
+        post = self._poster("step-failures", fields)
+
+        async def record() -> Json:
+            try:
+                return await post()
+            except PhxQueueError as error:
+                if is_too_old(error):
+                    return {}
+                raise
+
+        def take(reply: Json) -> None:
+            self._failures.end_record(failure, is_recorded="step" in reply)
+            if "step" in reply:
+                self._add_entry(reply["step"])
+                self._ready.skip(reply["step"]["index"], is_inserted="before" in fields)
+
+        return self._request_alone(record, take, waiting)
+
+    def _check_level(self, call: StepCall) -> bool:
+        async def check() -> Json:
+            with needing_level_5(call.label if call.needs_level_5 else "on_abort"):
+                return await self.writer.check_level()
+
+        return not self._requests and self._request_alone(check, lambda _: None, [call])
+
+    def _poster(self, route: str, fields: Json) -> Callable[[], Awaitable[Json]]:
+        return functools.partial(self.writer.post, route, self.writer.encode(fields))
+
+    def _request_alone(
+        self, send: Callable[[], Awaitable[Json]], on_reply: Callable[[Json], None], waiting: list[StepCall]
+    ) -> bool:
+        """Makes a request during which nothing else happens. Its error goes to the calls that wait for it."""
+
+        def take(outcome: Outcome) -> None:
+            held, self._held_requests = self._held_requests or [], None
+            if isinstance(outcome, NoRoom):
+                self._has_no_room = True
+            elif not isinstance(outcome, Exception):
+                on_reply(outcome)
+            elif not any(map(self.find_lease_error, waiting)):
+                self._refuse(waiting, outcome)
+            for start in held:
+                start()
+
+        self._request(send, take)
+        self._held_requests = []
+        return True
+
+    def _request(self, send: Callable[[], Awaitable[Json]], take: Callable[[Outcome], None]) -> None:
+        async def run() -> None:
+            outcome: Outcome
+            try:
+                outcome = await send()
+            except Exception as error:
+                outcome = error
+            with self.lock:
+                self._requests -= 1
+                # A reply may be older than the abort that this run has thrown.
+                if isinstance(outcome, dict) and outcome.get("abort_requested") and not self.has_thrown_abort:
+                    self._is_abort_pending = True
+                take(outcome)
+            self._wake()
+
+        if self._held_requests is not None:
+            self._held_requests.append(lambda: self._request(send, take))
+        else:
+            self._requests += 1
+            self._io.post(lambda: self._message._session.start(run()))
+
+    def _add_entry(self, entry: Json) -> None:
+        self._journal.add(entry)
+        # A new entry resets the count of attempts.
+        self.has_recorded = True
+        self._message._is_last_attempt &= self._message.attempt == 1
+
+    def _make_pending(self, call: StepCall, backoff_ms: float) -> None:
+        if not call.is_closed:
+            call.due, self._pending[call] = now() + backoff_ms / 1000, None
+
+    def _refuse(self, calls: list[StepCall], error: BaseException) -> bool:
+        """Fails calls in their turn."""
+        for call in calls:
+            self._admitted.pop(call, None)
+            self._pending.pop(call, None)
+            self._ready.add_error(call, error)
+        return True
+
+    def _reject(self, call: StepCall, error: BaseException) -> None:
+        """Fails a call at once, because nothing that follows can be recorded."""
+        self._admitted.pop(call, None)
+        self._pending.pop(call, None)
+        complete(call.turn, error)
+
+
+def _tell_to_stop(call: StepCall, reason: PhxQueueError) -> None:
+    if call.action is not None and call.action.context is not None:
+        call.action.context._abort(reason)

@@ -1,0 +1,375 @@
+"""Failures, retries, time limits and aborts of steps, in the ways that only Python has."""
+
+import asyncio
+import contextlib
+import dataclasses
+import pickle
+import threading
+import urllib.error
+from datetime import datetime, timedelta, timezone
+from decimal import Decimal
+
+import pydantic
+import pytest
+from flows import DAY_MS, NO_BACKOFF, both_forms, done, entries, fail
+from support import TIMEOUT_S, status, until
+
+import phxqueue
+from phxqueue import NonRetryableError, PhxQueueError, StepFailedError
+from phxqueue._step_errors import from_record, to_record
+
+
+class CardDeclined(NonRetryableError):
+    def __init__(self, card, bank):
+        super().__init__(f"{bank} declines {card}")
+
+    @property
+    def code(self):
+        return 402
+
+
+@dataclasses.dataclass
+class Charge:
+    amount: Decimal
+    at: datetime
+    items: set[str]
+
+
+def validation_error():
+    with pytest.raises(pydantic.ValidationError) as raised:
+        pydantic.TypeAdapter(int).validate_python("x")
+    return raised.value
+
+
+@both_forms
+def test_the_except_clause_that_caught_a_final_failure_catches_it_in_every_run(flow, form):
+    charges, caught = [], []
+
+    async def handler(message):
+        try:
+            await done(message.step.run("charge", lambda: charges.append(1) or fail(CardDeclined("4242", "ING"))))
+        except CardDeclined as error:
+            caught.append((str(error), error.code))
+        await done(message.step.sleep("nap", timedelta(days=1)))
+
+    flow.run(handler, form)
+    assert flow.skip()["outcome"] == "acknowledged"
+    assert caught == [("ING declines 4242", 402)] * 2
+    assert charges == [1]
+
+
+@pytest.mark.parametrize(
+    ("error", "base"),
+    [
+        (ConnectionResetError(104, "reset"), ConnectionResetError),
+        (KeyError("sku"), KeyError),
+        (UnicodeDecodeError("utf-8", b"\xff", 0, 1, "bad"), UnicodeDecodeError),
+        (urllib.error.URLError("down"), urllib.error.URLError),
+        (PhxQueueError("queue_not_found", "no such queue"), PhxQueueError),
+        (validation_error(), ValueError),
+    ],
+    ids=lambda each: getattr(each, "__name__", ""),
+)
+def test_a_recorded_failure_has_the_text_and_the_nearest_class_of_its_error_also_after_pickling(error, base):
+    recorded = pickle.loads(pickle.dumps(from_record("step", to_record(error))))
+    assert isinstance(recorded, base)
+    assert isinstance(recorded, StepFailedError)
+    assert (recorded.step, recorded.name, str(recorded)) == ("step", type(error).__name__, str(error))
+
+
+@pytest.mark.parametrize("path", [None, "this:Error", "builtins:KeyboardInterrupt", "os:system"])
+def test_a_record_that_names_no_loaded_error_class_gives_a_plain_step_failed_error(path):
+    assert type(from_record("step", {"name": "Error", "message": "", "type": path})) is StepFailedError
+
+
+def test_the_record_of_an_error_fits_the_limits_of_the_server_even_if_its_methods_raise():
+    class Broken(Exception):
+        __str__ = code = property(lambda _: 1 / 0)
+
+    assert to_record(Broken()).keys() == {"name", "message", "type"}
+    assert to_record(ValueError("a" + "é" * 9_000))["message"] == "a" + "é" * 4_095
+
+
+@both_forms
+def test_a_saga_compensates_once_after_its_last_attempt_and_books_nothing_afterwards(flow, form):
+    calls, seen = [], []
+
+    async def handler(message):
+        step = message.step
+        await done(step.run("flight", lambda: calls.append("flight")))
+        try:
+            await done(step.run("hotel", lambda: calls.append("hotel") or fail(ConnectionError("down"))))
+        except ConnectionError:
+            seen.append(message.last_attempt)
+            if message.last_attempt:
+                await done(step.run("cancel", lambda: calls.append(("cancel", message.last_attempt))))
+                await done(step.sleep("refund", DAY_MS))
+            raise
+
+    flow.run(handler, form, attempts=2)
+    found = flow.skip()
+    assert calls == ["flight", "hotel", "hotel", ("cancel", False)]
+    assert seen == [False, True, True]
+    assert (found["state"], found["failed_step"]) == ("dead", "hotel")
+
+
+def test_the_original_error_of_a_recorded_failure_makes_a_dead_letter_without_another_run(flow):
+    runs = []
+
+    async def handler(message):
+        runs.append(message.attempt)
+        try:
+            await message.step.run("hotel", lambda: 1 / 0)
+        except ZeroDivisionError:
+            if message.last_attempt:
+                await message.step.run("cancel", int)
+            raise
+
+    assert flow.run(handler, attempts=2)["state"] == "dead"
+    assert runs == [1, 2]
+
+
+def test_a_handler_that_goes_on_after_a_failure_that_is_not_final_is_warned_once(flow, caplog):
+    def handler(message):
+        for name in "abc":
+            with contextlib.suppress(ZeroDivisionError):
+                message.step.run(name, lambda: 1 / 0)
+
+    assert entries(flow.run(handler, "blocking")) == []
+    assert [record.getMessage().count("give that step a retry") for record in caplog.records] == [1]
+
+
+@both_forms
+def test_the_status_names_the_step_from_whose_error_the_handler_has_raised_another(flow, form):
+    async def handler(message):
+        try:
+            await done(message.step.run("charge", lambda: 1 / 0))
+        except ZeroDivisionError as error:
+            raise NonRetryableError("no payment") from error
+
+    assert flow.run(handler, form)["failed_step"] == "charge"
+
+
+@both_forms
+def test_a_step_with_retry_raises_the_same_error_in_the_first_run_and_keeps_its_nested_steps(flow, form):
+    calls = []
+
+    async def handler(message):
+        def book(context):
+            calls.append(context.attempt)
+            return message.step.run("inner", lambda: calls.append("inner"))
+
+        async def book_async(context):
+            await book(context)
+            raise TimeoutError("slow")
+
+        action = book_async if form == "asyncio" else lambda context: book(context) or fail(TimeoutError("slow"))
+        try:
+            await done(message.step.run("hotel", action, retry={"max_attempts": 3, **NO_BACKOFF}))
+        except StepFailedError as error:
+            return [error.step, error.name, error.message, isinstance(error, TimeoutError)]
+
+    assert flow.run(handler, form)["result"] == '["hotel","TimeoutError","slow",true]'
+    assert calls == [1, "inner", 2, 3]
+
+
+def test_a_backoff_ends_in_the_worker_while_another_step_keeps_the_message_there(flow):
+    runs = []
+
+    async def handler(message):
+        runs.append(message.attempt)
+        second = asyncio.Event()
+
+        def flaky(context):
+            return fail(OSError()) if context.attempt == 1 else second.set()
+
+        retry = {"backoff_min_ms": timedelta(milliseconds=20)}
+        await asyncio.gather(message.step.run("slow", second.wait), message.step.run("flaky", flaky, retry=retry))
+
+    assert flow.run(handler)["outcome"] == "acknowledged"
+    assert runs == [1]
+
+
+def test_a_blocking_step_that_times_out_is_told_and_can_record_nothing_afterwards(flow):
+    late, may_end = [], threading.Event()
+
+    def handler(message):
+        def hang(context):
+            context.signal.wait(TIMEOUT_S)
+            may_end.wait(TIMEOUT_S)
+            try:
+                message.step.run("nested", pytest.fail)
+            except PhxQueueError as error:
+                late.append((context.abort_reason.code, error.code))
+
+        try:
+            message.step.run("hotel", hang, timeout_ms=timedelta(milliseconds=10), retry={"max_attempts": 1})
+        except StepFailedError as error:
+            may_end.set()
+            message.step.run("after", lambda: until(lambda: late) and None)
+            return error.code
+
+    found = flow.run(handler, "blocking")
+    assert (found["result"], entries(found)) == ('"step_timeout"', ["failure hotel", "run after"])
+    assert late == [("step_timeout", "step_timeout")]
+
+
+def test_an_async_step_that_times_out_is_cancelled_and_not_awaited(flow):
+    cancelled = []
+
+    async def handler(message):
+        async def stubborn():
+            with contextlib.suppress(asyncio.CancelledError):
+                await message.step.run("nested", asyncio.Future)
+            cancelled.append(True)
+            await asyncio.Future()
+
+        with pytest.raises(PhxQueueError, match="step_timeout"):
+            await message.step.run("hotel", stubborn, timeout_ms=50)
+        await message.step.sleep("nap", DAY_MS)
+
+    assert flow.run(handler)["waiting_step"] == "nap"
+    assert cancelled == [True]
+
+
+def test_a_step_with_a_time_limit_returns_its_value_also_in_a_message_from_receive(queue):
+    queue.send(1)
+    [message] = queue.receive(wait_ms=60_000)
+    assert message.step.run("quick", lambda: message.step.run("nested", lambda: 7), timeout_ms=60_000) == 7
+
+
+def test_a_context_can_be_pickled():
+    context = phxqueue.StepContext("key", 2)
+    assert context.aborted is context.signal
+    assert pickle.loads(pickle.dumps(context)) == context
+
+
+@both_forms
+def test_a_schema_gives_the_same_object_in_every_run(flow, form):
+    charge, seen = Charge(Decimal("3.50"), datetime(2030, 1, 2, tzinfo=timezone.utc), {"tea"}), []
+
+    async def handler(message):
+        seen.append(await done(message.step.run("charge", lambda: charge, schema=Charge)))
+        await done(message.step.sleep_until("nap", datetime(2300, 1, 1, tzinfo=timezone.utc)))
+
+    assert flow.run(handler, form)["due_at"].startswith(("2299-12-31T23:59", "2300-01-01T00:00"))
+    flow.skip()
+    assert seen == [charge, charge]
+
+
+def test_a_value_that_does_not_match_its_schema_is_recorded_and_makes_a_dead_letter_at_once(flow):
+    found = flow.run(lambda message: message.step.run("charge", lambda: {"amount": 1}, schema=Charge), "blocking")
+    assert (found["state"], found["attempts"], entries(found)) == ("dead", 1, ["run charge"])
+
+
+async def never():
+    pytest.fail("a blocking step cannot run this")
+
+
+@pytest.mark.parametrize(
+    "mistake",
+    [
+        lambda step, queue: step.run("a", 7),
+        lambda step, queue: step.run("a", never, retry={}),
+        lambda step, queue: step.sleep("a", "soon"),
+        lambda step, queue: step.run("a", lambda: step.sleep("b", 1)),
+        lambda step, queue: step.invoke("a", queue, object()),
+        lambda step, queue: step.join("a", spawn="unknown"),
+    ],
+    ids=["no function", "async function", "duration", "nested wait", "body", "unknown spawn"],
+)
+def test_a_mistake_makes_a_dead_letter_at_once(flow, mistake):
+    found = flow.run(lambda message: mistake(message.step, flow.queue), "blocking")
+    assert (found["state"], found["attempts"]) == ("dead", 1)
+
+
+def test_an_entry_of_an_unknown_kind_is_no_mistake(queue):
+    queue.send(1)
+    [message] = queue.receive(wait_ms=60_000)
+    message._lease.json["steps"] = [{"name": "a", "kind": "future"}]
+    with pytest.raises(PhxQueueError, match="recorded as a future") as raised:
+        message.step.run("a", pytest.fail)
+    assert not phxqueue._errors.is_final(raised.value)
+
+
+@both_forms
+def test_an_abort_is_caught_once_and_is_neither_an_error_nor_a_dead_letter(flow, form):
+    caught = []
+
+    async def handler(message):
+        try:
+            await done(message.step.wait_for("paid"))
+        except PhxQueueError as error:
+            caught.append(error.code)
+            await done(message.step.sleep("refund", DAY_MS))
+            raise
+
+    flow.run(handler, form, attempts=1, on_abort="throw")
+    flow.queue.abort(flow.sent.id)
+    assert flow.settle()["waiting_step"] == "refund"
+    assert flow.skip()["outcome"] == "aborted"
+    flow.close()
+    assert caught == ["abort_requested"] * 2
+    assert flow.errors == flow.dead_letters == []
+
+
+def test_a_step_that_raises_its_abort_reason_is_not_retried_and_the_clean_up_gets_a_fresh_signal(flow):
+    attempts = []
+
+    def handler(message):
+        def book(context):
+            attempts.append(context.attempt)
+            flow.queue.abort(message.id)
+            context.signal.wait(TIMEOUT_S)
+            raise context.abort_reason
+
+        message.step.run("first", int)
+        try:
+            message.step.run("hotel", book, retry=NO_BACKOFF)
+        except StepFailedError:
+            message.step.run("cancel", lambda context: context.signal.is_set())
+            raise
+
+    found = flow.run(handler, "blocking", on_abort="throw")
+    assert (found["outcome"], found["steps"][-1]["value"], attempts) == ("aborted", "false", [1])
+
+
+def test_a_clean_up_that_finally_fails_makes_a_dead_letter_and_calls_its_hook(flow):
+    def handler(message):
+        message.step.run("first", int)
+        message.step.run("stop", lambda: flow.queue.abort(message.id) and message.extend())
+        try:
+            message.step.run("hotel", pytest.fail)
+        except StepFailedError as error:
+            raise NonRetryableError("no refund") from error
+
+    assert flow.run(handler, "blocking", on_abort="throw")["state"] == "dead"
+    flow.close()
+    assert list(map(str, flow.dead_letters)) == ["no refund"]
+
+
+def test_a_batch_worker_refuses_to_throw_aborts(queue):
+    with pytest.raises(PhxQueueError, match="needs work"):
+        queue.work_batch(print, on_abort="throw")
+
+
+def test_the_option_id_is_that_of_the_signal_unless_nothing_else_names_the_message(queue):
+    sent = queue.send(1, dedup_id="d")
+    queue.signal(id=sent.id, name="turn", value=1)
+    queue.signal(sent.id, "turn", 2, id=7)
+    queue.signal(dedup_id="d", name="turn", value=3, id="c")
+    assert queue.signal(sent.id, "turn", 4, id="7")["duplicate"]
+    [message] = queue.receive(wait_ms=60_000)
+    read = [message.step.wait_for_any(f"turn-{at}", "turn", timeout_ms=0) for at in range(4)]
+    assert read == [*(phxqueue.Signal("turn", value) for value in (1, 2, 3)), None]
+    with pytest.raises(PhxQueueError, match="name the message"):
+        queue.signal(None, "turn", id=sent.id)
+
+
+def test_the_status_names_a_step_that_runs_for_long(flow, monkeypatch):
+    monkeypatch.setattr("phxqueue._running_steps._TICK_S", 0.01)
+
+    def handler(message):
+        return message.step.run("slow", lambda: until(lambda: status(flow.queue, flow.sent).get("running_step")))
+
+    assert flow.run(handler, "blocking")["result"] == '"slow"'

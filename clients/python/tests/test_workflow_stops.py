@@ -1,0 +1,204 @@
+"""Only a crash or a lost lease repeats a step that has succeeded. Old servers get what they got before."""
+
+import asyncio
+import contextlib
+import threading
+import time
+
+import pytest
+from flows import DAY_MS, both_forms, done, entries, fail
+from support import TIMEOUT_MS, TIMEOUT_S, run_async, status, until, until_state
+
+from phxqueue import NonRetryableError, PhxQueueError, _limits
+from phxqueue._transport import Transport
+from phxqueue.testing import skip_waits, until_idle
+
+
+@pytest.fixture
+def refusals(monkeypatch):
+    """Maps the end of a path to the error with which every request on it fails. An outage fails only one."""
+    refusals, request = {}, Transport.request
+
+    async def refusing(self, method, path, *args, **options):
+        if error := refusals.get(route := path.rpartition("/")[2]):
+            if error[0] == "unreachable":
+                del refusals[route]
+            raise PhxQueueError(*error, retryable=error[0] in ("store_full", "unreachable"))
+        return await request(self, method, path, *args, **options)
+
+    monkeypatch.setattr(Transport, "request", refusing)
+    return refusals
+
+
+@both_forms
+def test_a_close_with_a_time_limit_hands_a_workflow_over_between_two_steps(flow, form):
+    calls, started = [], threading.Event()
+
+    async def handler(message):
+        def first():
+            calls.append("first")
+            started.set()
+            until(lambda: message._lease.is_winding_down)
+
+        await done(message.step.run("first", first if form == "blocking" else lambda: asyncio.to_thread(first)))
+        await done(message.step.run("second", lambda: calls.append("second")))
+
+    close = flow.start(handler, form)
+    started.wait(TIMEOUT_S)
+    close(TIMEOUT_MS)
+    found = status(flow.queue, flow.sent)
+    assert (found["state"], found["attempts"], calls, flow.errors) == ("ready", 0, ["first"], [])
+    assert flow.run(handler, form)["outcome"] == "acknowledged"
+    assert calls == ["first", "second"]
+
+
+def test_a_close_with_a_time_limit_stops_neither_a_nested_step_nor_a_batch(queue):
+    sent, started = queue.send(1), threading.Event()
+
+    def handler(messages):
+        started.set()
+        until(lambda: messages[0]._lease.is_winding_down)
+        messages[0].step.run("outer", lambda: messages[0].step.run("inner", int))
+
+    worker = queue.work_batch(handler)
+    started.wait(TIMEOUT_S)
+    worker.close(TIMEOUT_MS)
+    assert status(queue, sent)["outcome"] == "acknowledged"
+
+
+def test_each_recorded_step_restarts_the_time_limit_and_a_slow_record_does_not_count(flow):
+    dues = []
+
+    def handler(message):
+        timer, transport = message._lease.timer, message._session.transport
+        request = transport.request
+
+        def noting(method, path, *args, **options):
+            if path.endswith("/steps"):
+                dues.append(timer.due)
+            return request(method, path, *args, **options)
+
+        transport.request = noting
+        dues.append(timer.due)
+        message.step.run("a", lambda: time.sleep(0.01))
+        dues.append(timer.due)
+
+    flow.run(handler, "blocking")
+    before, while_recording, after = dues
+    assert before < after < while_recording == float("inf")
+
+
+def test_a_step_does_not_begin_in_a_full_journal(flow, monkeypatch):
+    monkeypatch.setattr(_limits, "JOURNAL_ENTRIES_MAX", 2)
+    calls = []
+
+    async def handler(message):
+        await asyncio.gather(*(message.step.run(name, lambda name=name: calls.append(name)) for name in "abc"))
+
+    found = flow.run(handler)
+    assert (found["state"], found["failed_step"]) == ("dead", "c")
+    assert calls == ["a", "b"]
+
+
+def test_large_values_fill_a_journal_without_a_repeated_step(flow):
+    calls = []
+
+    def handler(message):
+        for at in range(9):
+            message.step.run(f"turn-{at}", lambda at=at: calls.append(at) or "x" * 1_000_000)
+
+    found = flow.run(handler, "blocking")
+    assert (found["state"], "workflow_limit" in found["reason"]) == ("dead", True)
+    assert calls == [0, 1, 2, 3, 4]
+
+
+@both_forms
+def test_a_value_without_room_is_kept_without_a_slot_while_other_workflows_stand_back(flow, refusals, form):
+    refusals["steps"], calls, queue = ("store_full", "the disk is full"), [], flow.queue
+
+    async def handler(message):
+        if message.body != "plain":
+            for name in ("first", "second"):
+                await done(message.step.run(name, lambda name=name: calls.append(f"{message.body} {name}")))
+
+    flow.start(handler, form, concurrency=1)
+    until(lambda: calls)
+    other, plain = queue.send("other"), queue.send("plain")
+    until_state(queue, plain, "settled")
+    assert (calls, status(queue, other)["attempts"]) == (["order first"], 0)
+    refusals.clear()
+    until_state(queue, flow.sent, "settled")
+    assert [call for call in calls if call.startswith("order")] == ["order first", "order second"]
+    assert flow.errors == []
+
+
+def test_a_close_ends_although_a_value_has_no_room(flow, refusals, caplog):
+    refusals["steps"] = ("store_full", "the disk is full")
+    flow.start(lambda message: message.step.run("a", int), "blocking", timeout_ms=500)
+    until(lambda: "until there is room" in caplog.text)
+    flow.close()
+    assert [error.code for error in flow.errors] == ["handler_timeout"]
+
+
+def test_a_message_from_receive_keeps_a_value_only_while_its_lease_lasts(queue, refusals):
+    refusals["steps"] = ("store_full", "the disk is full")
+    queue.send(1)
+    [message] = queue.receive(wait_ms=60_000, lease_ms=100)
+    with pytest.raises(PhxQueueError, match=r"lease_lost.*the disk is full"):
+        message.step.run("a", int)
+
+
+@pytest.mark.parametrize("route", ["steps", "suspend"])
+def test_a_handler_sees_nothing_of_an_outage_that_its_lease_outlasts(flow, refusals, route):
+    def handler(message):
+        message.step.run("a", int)
+        message.step.sleep("nap", DAY_MS)
+
+    refusals[route] = ("unreachable", "no server answers")
+    assert flow.run(handler, "blocking")["waiting_step"] == "nap"
+    assert (refusals, flow.errors) == ({}, [])
+
+
+TOO_OLD = [("upgrade_required", "the level is 4"), ("route_not_found", "no such route")]
+
+
+@pytest.mark.parametrize("refusal", TOO_OLD)
+def test_a_handler_goes_on_after_a_final_failure_that_an_old_server_cannot_record(flow, refusals, refusal):
+    refusals["step-failures"] = refusal
+
+    def handler(message):
+        with contextlib.suppress(NonRetryableError):
+            message.step.run("bad", lambda: fail(NonRetryableError()))
+        message.step.run("next", int)
+
+    found = flow.run(handler, "blocking")
+    assert (found["outcome"], entries(found), flow.errors) == ("acknowledged", ["run next"], [])
+
+
+@pytest.mark.parametrize("refusal", TOO_OLD)
+@pytest.mark.parametrize(("step", "worker"), [({"retry": {}}, {}), ({}, {"on_abort": "throw"})])
+def test_an_old_server_refuses_a_new_option_before_the_action_runs(flow, refusals, refusal, step, worker):
+    refusals["workflow-support"] = refusal
+    flow.run(lambda message: message.step.run("a", pytest.fail, **step), "blocking", attempts=1, **worker)
+    flow.close()
+    assert [error.code for error in flow.errors] == ["upgrade_required"]
+
+
+def test_an_old_server_refuses_the_id_of_a_signal_and_a_redrive_from_a_step(queue, refusals):
+    refusals["turn"] = refusals["redrive"] = ("invalid_argument", "this is not a known field")
+    with pytest.raises(PhxQueueError, match="upgrade_required"):
+        queue.signal(queue.send(1).id, "turn", id="a")
+    with pytest.raises(PhxQueueError, match="upgrade_required"):
+        queue.redrive_dead_letters(all=True, from_step="a")
+
+
+def test_until_idle_names_a_queue_without_a_worker_and_skip_waits_counts_in_asyncio(flow):
+    async def use(queue):
+        await queue.send(1, delay_ms=DAY_MS)
+        await until_idle(queue._client)
+        assert await skip_waits(queue) == 1
+        with pytest.raises(PhxQueueError, match=f'timeout: .*"{queue.name}"'):
+            await until_idle(queue._client, timeout_ms=1)
+        await until_idle(queue._client, ignore=[queue])
+
+    run_async(flow.url, flow.queue, use)
