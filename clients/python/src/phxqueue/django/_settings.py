@@ -9,7 +9,6 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-import httpx
 from django.conf import settings as django_settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
@@ -17,6 +16,7 @@ from django.db import DEFAULT_DB_ALIAS, connections
 
 from .._client import AsyncClient, Client, ConnectOptions
 from .._errors import PhxQueueError, argument_error
+from .._http import Url
 from .._json import Json
 from .._limits import check_name
 from .._options import read_flag, read_integer, read_settings, to_seconds
@@ -34,7 +34,7 @@ _QUEUE_NAME_LENGTH_MAX = 80
 class Settings:
     """The checked keys of `PHXQUEUE`. docs/reference/django.md describes them."""
 
-    url: list[httpx.URL]
+    url: list[Url]
     api_key: str | None
     ca_file: ssl.SSLContext | None
     timeout_ms: float
