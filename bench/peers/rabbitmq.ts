@@ -7,8 +7,6 @@ import { freePorts } from '../../harness/free_ports.js';
 import { withFolder } from '../common/cleanup.js';
 import { type Broker, type BrokerQueue, LOOPBACK, REPLICAS, type Servers, withServers } from './broker.js';
 
-const NODES = Array.from({ length: REPLICAS }, (_, node) => `bench${node}@localhost`);
-
 /** Calls `use` with a running cluster. `program` is the path of `rabbitmq-server`, and Erlang must be on the PATH. */
 export function withRabbitMq<T>(program: string, use: (broker: Broker) => Promise<T>): Promise<T> {
   return withFolder((folder) =>
@@ -27,9 +25,23 @@ export function withRabbitMq<T>(program: string, use: (broker: Broker) => Promis
   );
 }
 
-/** Starts a private port mapper and the nodes, all on loopback. Returns the process ids of the nodes. */
+/** Calls `use` with the URL of a single running node. */
+export function withRabbitNode<T>(program: string, use: (url: string) => Promise<T>): Promise<T> {
+  return withFolder((folder) =>
+    withServers(async (servers) => {
+      const ports = await freePorts(1);
+      const url = `amqp://${LOOPBACK}:${ports[0]}`;
+      await startNodes(servers, program, folder, ports);
+      await (await servers.retry(() => connect(url))).close();
+      return use(url);
+    }),
+  );
+}
+
+/** Starts a private port mapper and one node for each port, all on loopback. Returns the process ids of the nodes. */
 async function startNodes(servers: Servers, program: string, folder: string, ports: number[]): Promise<number[]> {
-  const [mapper_port, ...distribution_ports] = await freePorts(1 + REPLICAS);
+  const names = ports.map((_, node) => `bench${node}@localhost`);
+  const [mapper_port, ...distribution_ports] = await freePorts(1 + ports.length);
   const shared = {
     HOME: folder,
     ERL_EPMD_ADDRESS: LOOPBACK,
@@ -45,11 +57,11 @@ async function startNodes(servers: Servers, program: string, folder: string, por
   await writeFile(shared.RABBITMQ_ENABLED_PLUGINS_FILE, '[].');
   servers.start({ program: 'epmd', args: [], env: shared });
   const pids: number[] = [];
-  for (const [node, name] of NODES.entries()) {
+  for (const [node, name] of names.entries()) {
     const config = [
       `listeners.tcp.1 = ${LOOPBACK}:${ports[node]}`,
       'cluster_formation.peer_discovery_backend = classic_config',
-      ...NODES.map((each, index) => `cluster_formation.classic_config.nodes.${index + 1} = ${each}`),
+      ...names.map((each, index) => `cluster_formation.classic_config.nodes.${index + 1} = ${each}`),
     ];
     const path = join(folder, `node${node}.conf`);
     await writeFile(path, `${config.join('\n')}\n`);
