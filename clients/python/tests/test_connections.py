@@ -93,6 +93,8 @@ PACKED = gzip.compress(b'{"a":1}')
 @pytest.mark.parametrize(
     ("parts", "connections"),
     [
+        pytest.param([PLAIN[:-3], PLAIN[-3:]], 1, id="with its content in pieces"),
+        pytest.param([PLAIN.replace(OK, OK + b"Connection: Close\r\n")], 2, id="announcing its close"),
         pytest.param([PLAIN[:9], PLAIN[9:-3], PLAIN[-3:]], 1, id="in pieces"),
         pytest.param(
             [OK + b'transfer-encoding: chunked\r\n\r\n3\r\n{"a\r\n', b'4\r\n":1}\r\n0\r\n\r\n'], 1, id="chunked"

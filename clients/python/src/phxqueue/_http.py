@@ -1,7 +1,9 @@
 """HTTP/1.1 connections on the running event loop. A general client costs several times as much CPU for each request."""
 
 import asyncio
+import functools
 import ipaddress
+import re
 import socket
 import ssl
 import zlib
@@ -16,6 +18,10 @@ REPLY_BYTES_MAX = 64 * 1024 * 1024
 _HEAD_BYTES_MAX = 100 * 1024
 # How long a connection attempt has before the next address is tried beside it, as in RFC 8305.
 _NEXT_ADDRESS_S = 0.25
+# The head of a usual reply. h11 reads all others, which takes as long as the rest of a request.
+_PLAIN_HEAD = re.compile(rb"HTTP/1\.1 ([2-5]\d\d) [ -~]*\r\n((?:[\w-]+: [ -~]*\r\n)*)\r\n")
+_NO_CONTENT = (b"204", b"304")
+_METHOD = re.compile(r"[A-Z]+")
 _PORTS = {"http": 80, "https": 443}
 
 Found = list[tuple[Any, ...]]
@@ -50,6 +56,7 @@ class Url:
         return f"{self.scheme}://{self.authority}{self.path}"
 
 
+@functools.lru_cache(maxsize=256)
 def to_target(path: str) -> str:
     """Escapes the characters of a path and its query that a request cannot have."""
     return quote(path.partition("#")[0], safe="!$%&'()*+,/:;=?@[]")
@@ -71,23 +78,31 @@ class Connection(asyncio.Protocol):
     def __init__(self, address: str) -> None:
         # The IP address of the server.
         self.address = address
-        self._http = h11.Connection(h11.CLIENT, _HEAD_BYTES_MAX)
+        self._is_clean = True
+        self._method = ""
         self._reply: asyncio.Future[Reply] | None = None
-        self._head: h11.Response | None = None
+        # The reply so far. Its status is 0 until its head has come. Either `_length` or `_parser` finds its end.
+        self._status = 0
+        self._headers: dict[str, str] = {}
         self._content = bytearray()
+        self._length: int | None = None
+        self._parser: h11.Connection | None = None
 
     @property
     def is_idle(self) -> bool:
         """Whether the connection can take a request."""
-        return self._http.our_state is h11.IDLE and not self._transport.is_closing()
+        return self._is_clean and not self._transport.is_closing()
 
     async def exchange(self, method: str, target: str, headers: dict[str, str], body: bytes) -> Reply:
-        """Makes a request. After an error or a cancellation, the caller must close the connection."""
+        """Makes a request with a target from `to_target`, and with headers that have no line breaks."""
+        if not _METHOD.fullmatch(method):
+            raise ValueError(f"{method!r} is not a method of HTTP")
         if self._transport.is_closing():
             raise ConnectionResetError("the server has closed the connection")
-        http, length = self._http, [("content-length", str(len(body)))] if method != "GET" or body else []
-        head = http.send(h11.Request(method=method, target=target, headers=[*headers.items(), *length]))
-        self._transport.write(b"".join((head, http.send(h11.Data(body)), http.send(h11.EndOfMessage()))))
+        lines = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
+        length = f"content-length: {len(body)}\r\n" if method != "GET" or body else ""
+        self._is_clean, self._method = False, method
+        self._transport.write(f"{method} {target} HTTP/1.1\r\n{lines}{length}\r\n".encode() + body)
         self._reply = asyncio.get_running_loop().create_future()
         return await self._reply
 
@@ -99,7 +114,7 @@ class Connection(asyncio.Protocol):
         self._transport = cast(asyncio.Transport, transport)
 
     def connection_lost(self, error: Exception | None) -> None:
-        if error is None and self._head is not None:
+        if error is None and self._parser is not None and self._status:
             # A reply without a length ends with its connection.
             self.data_received(b"")
         self._fail(error or ConnectionResetError("the server has closed the connection without a reply"))
@@ -108,32 +123,59 @@ class Connection(asyncio.Protocol):
         if self._reply is None or self._reply.done():
             # A proxy may say 408 before it closes an idle connection.
             return self.close()
-        self._http.receive_data(data)
         try:
-            while (event := self._http.next_event()) is not h11.NEED_DATA:
-                if type(event) is h11.Response:
-                    self._head = event
-                elif type(event) is h11.Data:
-                    self._content += event.data
-                elif type(event) not in (h11.EndOfMessage, h11.InformationalResponse):
-                    raise ConnectionResetError("the server has left the protocol")
-                if type(event) is h11.EndOfMessage or len(self._content) > REPLY_BYTES_MAX:
-                    return self._reply.set_result(self._take_reply())
+            if self._length is None and self._parser is None:
+                data = self._begin_reply(data)
+            if self._parser is not None:
+                self._parse(self._parser, data)
+            elif self._length is not None:
+                self._content += data
+                if (surplus := len(self._content) - self._length) >= 0:
+                    del self._content[self._length :]
+                    self._end_reply(surplus == 0 and "close" not in self._headers.get("connection", "").lower())
+            if len(self._content) > REPLY_BYTES_MAX:
+                self._end_reply(False)
         except (h11.ProtocolError, ConnectionError, zlib.error) as error:
             self._fail(error)
 
-    def _take_reply(self) -> Reply:
-        head, content, self._head, self._content = self._head, self._content, None, bytearray()
-        assert head is not None
-        is_done = self._http.our_state is self._http.their_state is h11.DONE and not self._http.trailing_data[0]
+    def _begin_reply(self, data: bytes) -> bytes:
+        """Chooses how the reply is read, and returns the data that remains for that."""
+        if (head := _PLAIN_HEAD.match(data, 0, _HEAD_BYTES_MAX)) and self._method != "HEAD":
+            lines = [line.partition(": ") for line in head[2].decode().splitlines()]
+            headers = {name.lower(): value for name, _, value in lines}
+            length = headers.get("content-length", "")
+            is_plain = len(headers) == len(lines) and "transfer-encoding" not in headers and head[1] not in _NO_CONTENT
+            if is_plain and length.isdigit() and len(length) < 12:
+                self._status, self._headers, self._length = int(head[1]), headers, int(length)
+                return data[head.end() :]
+        self._parser = h11.Connection(h11.CLIENT, _HEAD_BYTES_MAX)
+        self._parser.send(h11.Request(method=self._method, target="/", headers=[("host", "host")]))
+        self._parser.send(h11.EndOfMessage())
+        return data
+
+    def _parse(self, parser: h11.Connection, data: bytes) -> None:
+        parser.receive_data(data)
+        while (event := parser.next_event()) is not h11.NEED_DATA:
+            if isinstance(event, h11.Response):
+                self._status = event.status_code
+                self._headers = {name.decode(): value.decode("latin-1") for name, value in event.headers}
+            elif isinstance(event, h11.Data):
+                self._content += event.data
+            elif isinstance(event, h11.EndOfMessage):
+                return self._end_reply(parser.their_state is h11.DONE and not parser.trailing_data[0])
+            elif not isinstance(event, h11.InformationalResponse):
+                raise ConnectionResetError("the server has left the protocol")
+
+    def _end_reply(self, keeps_connection: bool) -> None:
+        reply = Reply(self._status, self._headers, self._content)
+        self._status, self._content, self._length, self._parser = 0, bytearray(), None, None
+        if reply.headers.get("content-encoding") in ("gzip", "deflate"):
+            unpacking = zlib.decompressobj(zlib.MAX_WBITS | 32)
+            reply = reply._replace(content=unpacking.decompress(reply.content, REPLY_BYTES_MAX + 1))
         # A server may refuse a request before it has read all of it.
-        if is_done and not self._transport.get_write_buffer_size():
-            self._http.start_next_cycle()
-        headers = {name.decode(): value.decode("latin-1") for name, value in head.headers}
-        if headers.get("content-encoding") in ("gzip", "deflate"):
-            unpacked = zlib.decompressobj(zlib.MAX_WBITS | 32).decompress(content, REPLY_BYTES_MAX + 1)
-            return Reply(head.status_code, headers, unpacked)
-        return Reply(head.status_code, headers, content)
+        self._is_clean = keeps_connection and not self._transport.get_write_buffer_size()
+        assert self._reply is not None
+        self._reply.set_result(reply)
 
     def _fail(self, error: Exception) -> None:
         if self._reply is not None and not self._reply.done():

@@ -246,33 +246,60 @@ def wake(waiter: "asyncio.Future[None]") -> None:
 async def any_done(limit_s: float, *futures: "asyncio.Future[Any]") -> bool:
     """Waits at most `limit_s` for one of the futures, and returns whether one is done. It cancels none of them."""
     due = now() + limit_s
-    timeout = None if limit_s == math.inf else limit_s
-    done, _ = await asyncio.wait(futures, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
-    if not done and limit_s > 0 and now() - due > _STALL_S_MIN:
+    is_done = await _wait(limit_s, futures)
+    if not is_done and limit_s > 0 and now() - due > _STALL_S_MIN:
         # A process that was frozen runs its timers before it has read the replies that wait in its sockets.
-        done, _ = await asyncio.wait(futures, timeout=min(limit_s, _STALL_GRACE_S), return_when=asyncio.FIRST_COMPLETED)
-    return bool(done)
+        return await _wait(min(limit_s, _STALL_GRACE_S), futures)
+    return is_done
+
+
+async def _wait(limit_s: float, futures: "tuple[asyncio.Future[Any], ...]") -> bool:
+    """Costs half as much as `asyncio.wait`, and every request waits here several times."""
+    loop = asyncio.get_running_loop()
+    waiter: asyncio.Future[None] = loop.create_future()
+
+    def end(_: object = None) -> None:
+        wake(waiter)
+
+    timer = None if limit_s == math.inf else loop.call_later(limit_s, end)
+    for future in futures:
+        future.add_done_callback(end)
+    try:
+        await waiter
+    finally:
+        is_done = False
+        for future in futures:
+            future.remove_done_callback(end)
+            is_done |= future.done()
+        if timer is not None:
+            timer.cancel()
+    return is_done
 
 
 class Changes:
     """A condition variable for the tasks of the I/O thread."""
 
     def __init__(self) -> None:
-        self._next: asyncio.Future[None] | None = None
+        self._waiters: dict[asyncio.Future[None], None] = {}
 
     def notify(self) -> None:
         """Makes the waiting tasks check their conditions."""
-        if self._next is not None:
-            self._next.set_result(None)
-            self._next = None
+        if self._waiters:
+            waiters, self._waiters = self._waiters, {}
+            for waiter in waiters:
+                wake(waiter)
 
     async def until(self, holds: Callable[[], object], limit_s: float = math.inf) -> bool:
         """Waits at most `limit_s` for a condition, and returns whether it holds."""
         due = now() + limit_s
-        while not holds() and now() < due:
-            self._next = self._next or asyncio.get_running_loop().create_future()
-            await any_done(due - now(), self._next)
-        return bool(holds())
+        while not (is_true := bool(holds())) and now() < due:
+            waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+            self._waiters[waiter] = None
+            try:
+                await (waiter if due == math.inf else any_done(due - now(), waiter))
+            finally:
+                self._waiters.pop(waiter, None)
+        return is_true
 
 
 def backoff(first_s: float = 0.05, longest_s: float = 1.0) -> Iterator[float]:

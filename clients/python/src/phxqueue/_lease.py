@@ -11,6 +11,7 @@ from ._io import now, spawn
 from ._json import Json
 from ._limits import ACK_SENDS_MAX, LEASE_MS_MAX
 from ._settler import Outcome, Settler
+from ._timers import RoughTimer
 
 # A lease is extended when this share of it is left, which leaves time for a failover.
 _DUE_SHARE = 2 / 3
@@ -90,7 +91,7 @@ class Lease:
         self._settling: Outcome | None = None
         # Concurrent extensions could reach the server in either order.
         self._extending = asyncio.Lock()
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: RoughTimer | None = None
 
     def choose(self, action: str, fields: Json | None = None, failure: BaseException | None = None) -> str:
         """Chooses how the lease ends, unless that is decided. Returns the action that has won."""
@@ -114,7 +115,7 @@ class Lease:
     @property
     def is_kept(self) -> bool:
         """Whether a worker extends the lease."""
-        return self._timer is not None and not self._timer.cancelled()
+        return self._timer is not None and not self._timer.is_cancelled
 
     def needs_confirmation(self, held_count: int) -> bool:
         """Whether the message may have been aborted or cancelled while it has waited among `held_count` messages."""
@@ -214,9 +215,9 @@ class Lease:
     def _left_share(self) -> float:
         return (self.until - now()) * 1000 / self.lease_ms
 
-    def _watch(self, pause_share: float) -> None:
-        wait_s = max(pause_share, self._left_share() - _DUE_SHARE) * self.lease_ms / 1000
-        self._timer = asyncio.get_running_loop().call_later(wait_s, lambda: spawn(self._tick()))
+    def _watch(self, pause_share: float, left_share: float) -> None:
+        wait_s = max(pause_share, left_share - _DUE_SHARE) * self.lease_ms / 1000
+        self._timer = RoughTimer(wait_s, lambda: spawn(self._tick()))
 
     async def _tick(self) -> None:
         if not self._is_live():
@@ -227,7 +228,8 @@ class Lease:
         if self._is_live() and self._left_share() <= 0:
             self._expire()
         if self._is_live():
-            self._watch(min(_RETRY_SHARE, self._left_share()))
+            left_share = self._left_share()
+            self._watch(min(_RETRY_SHARE, left_share), left_share)
 
     def _is_live(self) -> bool:
         return self.abort_reason is None and self.is_kept
@@ -289,10 +291,17 @@ async def renew_all(leases: list[Lease]) -> None:
 
 async def keep_all(leases: list[Lease]) -> None:
     """Extends leases until `drop`. It returns once enough of each lease is left, or the lease is lost."""
-    new = [lease for lease in leases if not lease.is_kept]
-    if short := [lease for lease in new if lease._left_share() < _FRESH_SHARE]:
+    short = []
+    for lease in leases:
+        if lease.is_kept:
+            continue
+        if (left_share := lease._left_share()) < _FRESH_SHARE:
+            short.append(lease)
+        else:
+            lease._watch(0, left_share)
+    if short:
         await renew_all(short)
-    for lease in new:
-        lease._watch(0)
-        if lease._left_share() <= 0:
+    for lease in short:
+        lease._watch(0, left_share := lease._left_share())
+        if left_share <= 0:
             lease._expire()

@@ -11,6 +11,7 @@ from ._io import now, spawn
 from ._lease import Lease, renew_all
 from ._runners import Runner
 from ._session import Session
+from ._timers import RoughTimer
 
 # While a call waits for a blocked event loop or a codec, the worker asks this often about aborts of its messages.
 _CHECK_S = 0.25
@@ -76,7 +77,7 @@ class CallTimer:
         self._give_up_at = now() + stall.wait_s
         # Either the handler takes this lock and starts, or the timer takes it and gives the messages back.
         self._claim = threading.Lock()
-        self._timer = finished.get_loop().call_later(min(_CHECK_S, timeout_s), self._check)
+        self._timer: RoughTimer | asyncio.TimerHandle = RoughTimer(min(_CHECK_S, timeout_s), self._check)
 
     def start(self) -> bool:
         """Runs where the handler does. Returns False if it is too late."""
