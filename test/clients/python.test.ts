@@ -19,8 +19,7 @@ const slowTest = HAS_PYTHON ? fullTest : test.serial.skip;
 /** These tests need a package registry, and the second one installs the last commit. */
 const installTest = existsSync('.git') ? slowTest : test.serial.skip;
 const url = await sharedServer();
-const [blocking = '', awaiting = '', workflow = '', sqlalchemy = '', ...other_examples] =
-  pythonBlocksOf('docs/guide/python.md');
+const [blocking = '', awaiting = '', sqlalchemy = '', ...other_examples] = pythonBlocksOf('docs/guide/python.md');
 
 /** What the recipe for the outbox leaves out. */
 const MODELS = `
@@ -82,21 +81,6 @@ quickTest('the examples of the guide bill an order, and deliver its email', asyn
   const run = start(t, awaiting);
   await Promise.all(['ada', 'user-0', 'user-1', 'user-2'].map((name) => run.prints(`sending to ${name}@example.com`)));
   t.is(run.stderr, '');
-});
-
-quickTest('the workflow of the guide charges once, and counts the failed parcels', async (t) => {
-  const program = `import types, phxqueue
-bank = types.SimpleNamespace(charge=lambda order, key: print("charged"))
-${workflow}
-with phxqueue.connect("http://127.0.0.1:7400") as client:
-    orders = client.create_queue("${newName()}", keep_results=True)
-    parcels = client.create_queue("${newName()}", max_attempts=1)
-    orders.work(fulfil)
-    parcels.work(lambda parcel: 1 / parcel.body, on_error=lambda *_: None)
-    sent = orders.send({"items": [0, 1, 2]})
-    orders.signal(sent.id, "approved", True)
-    print(orders.result(sent.id, timeout_ms=None))`;
-  t.like(await start(t, program).succeeded(), { stdout: 'charged\n1\n' });
 });
 
 const outboxTest = POSTGRES === undefined ? test.serial.skip : quickTest;
