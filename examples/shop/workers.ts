@@ -21,8 +21,7 @@ async function fulfil(message: Message<Order>): Promise<void> {
   const { body: order, step } = message;
   const cents = await step.run('charge', () => charge(message));
   await step.run('e-mail', () => sendEmail(order.customer, `We have charged ${cents} cents for order ${order.id}.`));
-  await step.spawn('shipment', shipments, [{ body: order }]);
-  if ((await step.join('shipped')).failed > 0) throw new NonRetryableError('the warehouse has not taken the order');
+  await step.invoke('shipment', shipments, order);
   await pool.query('update orders set shipped_at = coalesce(shipped_at, now()) where id = $1', [order.id]);
 }
 orders.work(fulfil, { concurrency: 10 });

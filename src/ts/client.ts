@@ -8,7 +8,7 @@ export { NonRetryableError, PhxQueueError } from './sdk/errors.js';
 export { type HandleBatchEvent, type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
 export { Group } from './sdk/group.js';
 export type { PushInfo, PushOptions } from './sdk/push.js';
-export { Queue, type ReceiveOptions } from './sdk/queue.js';
+export { Queue, type ReceiveOptions, type RedriveOptions } from './sdk/queue.js';
 export type { ScheduleInfo, ScheduleOptions } from './sdk/schedules.js';
 export type { MessageOptions } from './sdk/sending/outgoing.js';
 export { type BatchMessage, SendBatchError, type SendOptions } from './sdk/sending/send_calls.js';
@@ -47,7 +47,20 @@ export type {
 export type { TlsOptions } from './sdk/transport/connector.js';
 export type { Outcome } from './sdk/wire.js';
 export type { ChildMessage, ChildOutcome, JoinResult } from './sdk/workflows/children.js';
-export type { AsJson, SpawnOptions, Step, StepContext, WaitOptions } from './sdk/workflows/step.js';
+export { StepFailedError } from './sdk/workflows/errors.js';
+export type { SignalOptions, SignalResult } from './sdk/workflows/signals.js';
+export type {
+  AsJson,
+  InvokeOptions,
+  JoinOptions,
+  ReceivedSignal,
+  RunOptions,
+  SpawnOptions,
+  Step,
+  StepContext,
+  StepRetry,
+  WaitOptions,
+} from './sdk/workflows/step.js';
 export {
   type AckOptions,
   Message,

@@ -27,10 +27,10 @@ export interface SnippetOptions {
   readonly prepare?: (snippet: Snippet) => string | undefined;
 }
 
-/** Lists the guides in the manual's order, other than those whose examples are for other clients or come from the shop. */
+/** Lists the guides in the manual's order, other than those whose examples are for other clients or come from examples/. */
 export function sdkGuides(): string[] {
   const links = linksOf(readFileSync('docs/README.md', 'utf8')).filter((link) =>
-    /^guide\/(?!cli|python|django|sqs|payments)/.test(link),
+    /^guide\/(?!cli|python|django|sqs|payments|workflow-recipes)/.test(link),
   );
   return [...new Set(links)].map((link) => `docs/${link}`);
 }

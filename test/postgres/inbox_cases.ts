@@ -139,7 +139,7 @@ export function inboxCases(url: string): void {
     const message = await receiveOne(queue);
     const booking = (value?: unknown) => inbox.once(pool, (_, tx) => book(message, tx).then(() => value))(message);
     await t.throwsAsync(
-      message.step.run('large', () => booking('x'.repeat(70_000))),
+      message.step.run('large', () => booking('x'.repeat(1_100_000))),
       { code: 'workflow_limit' },
     );
     t.is(await countRows(pool, 'bookings'), 0);
@@ -295,7 +295,7 @@ export function inboxCases(url: string): void {
     const refusing = client.queue(queue.name, { schema: { '~standard': { validate } } });
     const handle = inbox.once(pool, async (message: Message<number>, tx) => {
       await tx.query('set transaction read only');
-      return message.body === 1 ? 'x'.repeat(100_000) : message.sendOnAck(refusing, 0);
+      return message.body === 1 ? 'x'.repeat(1_100_000) : message.sendOnAck(refusing, 0);
     });
     await queue.sendBatch([{ body: 1 }, { body: 2 }]);
     const [first, second] = [await receiveOne(queue), await receiveOne(queue)];
@@ -319,6 +319,32 @@ export function inboxCases(url: string): void {
     await t.throwsAsync(failing(message), { message: 'declined' });
     t.is(await countRows(pool, 'bookings'), 0);
     await inbox.once(pool, releasing)(message);
+    t.is(await countRows(pool, 'bookings'), 1);
+  });
+
+  postgresTest('a step gets a new row in each generation, and generation 0 has the row of release 0.4.0', async (t) => {
+    const { pool, queue } = await setUp(t);
+    const { id } = await queue.send(1);
+    queue.work(async (message) => {
+      await message.step.run('bill', () => inbox.once(pool, book)(message));
+      if (message.step.carried === undefined) await message.step.continueAsNew(1);
+    });
+    await queue.result(id, { timeoutMs: TEST_TIMEOUT_MS });
+    const { rows } = await pool.query('select message_id from phxqueue.inbox order by length(message_id)');
+    t.deepEqual(rows, [{ message_id: `${id}/bill` }, { message_id: `${id}/bill\n1` }]);
+  });
+
+  postgresTest("a step's time limit rolls its transaction back, so that the retry can commit", async (t) => {
+    const { pool, queue } = await setUp(t);
+    const { id } = await queue.send(1);
+    let calls = 0;
+    const hangOnce = inbox.once(pool, async (message: Message<number>, tx) => {
+      await book(message, tx);
+      if (++calls === 1) await gate().opened;
+    });
+    const options = { timeoutMs: 500, retry: { maxAttempts: 100, backoffMaxMs: 1 } };
+    queue.work((message) => message.step.run('bill', () => hangOnce(message), options));
+    await queue.result(id, { timeoutMs: TEST_TIMEOUT_MS });
     t.is(await countRows(pool, 'bookings'), 1);
   });
 

@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { freePorts } from '../../harness/free_ports.js';
 import { startShop } from '../../harness/shop.js';
 import { snippetsOf } from '../guide/snippets.js';
+import { fakeServer } from '../sdk/client/fake_server.js';
 import { open } from '../sdk/client/fixture.js';
 import { assertEventually, until } from '../support/waiting.js';
 import { newDatabase, postgresTest } from './fixture.js';
@@ -14,7 +15,7 @@ function withoutIndentation(code: string): string {
 /** Declares the tests. `url` is that of the PhxQueue server. */
 export function shopCases(url: string): void {
   postgresTest(
-    'the shop charges, mails and ships an order, explains a declined one, and sends its report',
+    'the shop charges, mails and ships an order, explains a declined one, sends its report, and repeats a failed shipment',
     async (t) => {
       const [[port = 0], postgres_url] = [await freePorts(1), await newDatabase()];
       const client = await open(t, url);
@@ -49,6 +50,21 @@ export function shopCases(url: string): void {
       await until('the schedule exists', async () => (await client.queue('reports').schedules()).length > 0);
       await client.queue('reports').runSchedule('nightly');
       await printed('e-mail to accounting: The shop has booked 350 cents');
+
+      const [orders, shipments] = [client.queue('orders'), client.queue('shipments')];
+      await shipments.group().update({ maxAttempts: 1 });
+      const broken = await fakeServer(t, () => ({ status: 422 }));
+      await shipments.group().push({ url: broken.url });
+      await call('/orders', { ...order, id: '1004' });
+      await until('the order has failed', async () => (await orders.group().info()).dead === 2);
+      t.is(await call('/orders/1004'), 'paid 350 cents, not shipped yet');
+      // The web server sets the address of the warehouse when it starts.
+      programs.web.kill();
+      await until('the shop listens again', () => lines.filter((line) => line.includes('listening')).length === 2);
+      const { id } = await orders.get({ dedupId: '1004', tenant: 'c-42' });
+      await orders.redriveDeadLetters({ ids: [id] }, { fromStep: 'shipment' });
+      await assertEventually(t, () => call('/orders/1004'), 'paid 350 cents, shipped');
+      t.is(lines.filter((line) => line.includes('for order 1004')).length, 1);
     },
   );
 

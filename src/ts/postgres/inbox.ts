@@ -6,6 +6,8 @@ import { argumentError, PhxQueueError, warnOnce } from '../sdk/errors.js';
 import { checkRange } from '../sdk/limits.js';
 import { OptionReader } from '../sdk/options.js';
 import { onAbort } from '../sdk/waiting.js';
+import type { Action } from '../sdk/workflows/actions.js';
+import { checkingArguments, mistake } from '../sdk/workflows/errors.js';
 import { encodeValue } from '../sdk/workflows/values.js';
 import type { Lease } from '../sdk/working/lease.js';
 import { Message } from '../sdk/working/message.js';
@@ -118,7 +120,7 @@ interface Handled<Result> extends Pick<StoredAck, 'follow_ups'> {
 }
 
 /** The transactions that have ended in each delivery. */
-const ROW_USERS = new WeakMap<Lease, { pool: Pool; step: string | undefined; handler: unknown }[]>();
+const ROW_USERS = new WeakMap<Lease, { pool: Pool; step: Action | undefined; handler: unknown }[]>();
 
 const INBOX_OPTIONS = new OptionReader<InboxOptions>('inbox', { keepMs: 'number' });
 
@@ -138,7 +140,8 @@ function once<Body, Result>(
     }
     const senders = FollowUpSenders.of(pool, Message.sessionOf(message), message.queue);
     // `message.signal` also fires at a request to abort, after which the handler decides whether to commit.
-    const { loss_signal, json } = Message.leaseOf(message);
+    const { json, execution } = Message.leaseOf(message);
+    const { loss_signal } = execution?.actions.current ?? Message.leaseOf(message);
     // The first use of the signal asks the server to report a revoked lease at once.
     void message.signal;
     const connection = new InboxConnection(pool, await takeUnlessAborted(pool, loss_signal));
@@ -170,11 +173,11 @@ function once<Body, Result>(
 
 /** A second handler that shares a row looks like a repetition. A program without steps may rely on that. */
 function noteRowUser(lease: Lease, pool: Pool, handler: unknown): void {
-  const [step, users] = [lease.execution?.calling_step, ROW_USERS.get(lease) ?? []];
+  const [step, users] = [lease.execution?.actions.current, ROW_USERS.get(lease) ?? []];
   if (step === undefined) lease.has_inbox_row = true;
   if (users.some((user) => user.pool === pool && user.step === step && user.handler !== handler)) {
     const problem = 'inbox.once has skipped a second handler of one message: call each in a step of its own';
-    if (lease.execution?.has_steps) throw argumentError(problem);
+    if (lease.execution?.has_steps) throw mistake(problem);
     warnOnce('shared inbox row', problem);
   }
   users.push({ pool, step, handler });
@@ -207,12 +210,12 @@ async function callHandler<Body, Result>(
 ): Promise<Result> {
   Object.defineProperty(message, 'ack', { value: refuseAck, configurable: true });
   const lease = Message.leaseOf(message);
-  const step = lease.execution?.calling_step;
+  const step = lease.execution?.actions.current;
   // A step refuses waits by itself, and the handler may wait beside it.
   if (step === undefined) lease.cannot_wait_in ??= 'inbox.once';
   const checkStep = (): void => {
-    if ((lease.execution?.calling_step ?? step) === step) return;
-    throw argumentError('a step that uses tx would stay recorded after a rollback: call inbox.once inside the step');
+    if ((lease.execution?.actions.current ?? step) === step) return;
+    throw mistake('a step that uses tx would stay recorded after a rollback: call inbox.once inside the step');
   };
   try {
     return await connection.lend((tx) => handler(message, tx), checkStep);
@@ -280,10 +283,10 @@ async function transact<Body, Result>(
   // The handler may have switched to a role without rights on our tables, as for row-level security.
   const { role: handler_role } = (await connection.query(SWAP_ROLE, [claimed.role]).catch(explainCaught)).rows[0];
   // The value of a step must survive a crash after the commit. The sends are then the workflow's, and wait for its ack.
-  const is_step = lease.execution?.calling_step !== undefined;
+  const is_step = lease.execution?.actions.current !== undefined;
   const sends = is_step ? undefined : lease.sends && (await Promise.all(lease.sends));
   const kept = is_step
-    ? { result: encodeValue('inbox.once in a step', result) }
+    ? { result: checkingArguments(() => encodeValue('inbox.once in a step', result)) }
     : lease.json.keep_results && resultFields(result);
   if (sends && !sender) FollowUpSenders.of(pool, Message.sessionOf(message), message.queue).reportMissingTable();
   const follow_ups = sends && (await sender?.store(connection, row, sends, keep_ms));
@@ -302,11 +305,14 @@ function explainCaught(error: unknown): never {
   throw codeOf(error) === IN_FAILED_TRANSACTION ? caughtError() : error;
 }
 
-/** The primary key of a message's row in the inbox. Each step of a workflow has its own row. */
+/** The primary key of a message's row in the inbox. Each step of a workflow has its own row in each generation. */
 function rowOf<Body>(message: Message<Body>): string[] {
-  const step = Message.leaseOf(message).execution?.calling_step;
+  const { actions, journal } = Message.leaseOf(message).execution ?? {};
+  const step = actions?.current?.call.name;
+  // JSON has escaped any line feed in the name. Generation 0 keeps the rows of release 0.4.0.
+  const generation = journal?.generation ? `\n${journal.generation}` : '';
   // PostgreSQL's text cannot hold the character NUL, which JSON escapes.
-  const suffix = step === undefined ? '' : `/${JSON.stringify(step).slice(1, -1)}`;
+  const suffix = step === undefined ? '' : `/${JSON.stringify(step).slice(1, -1)}${generation}`;
   return [identityOf(message) + suffix, message.queue, message.group];
 }
 

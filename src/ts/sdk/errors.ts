@@ -47,6 +47,11 @@ export class NonRetryableError extends Error {
   }
 }
 
+/** Whether an error is a `NonRetryableError`, also of a subclass or from another copy of this package. */
+export function isNonRetryable(error: unknown): boolean {
+  return error instanceof NonRetryableError || (error instanceof Error && error.name === 'NonRetryableError');
+}
+
 /** An RFC 9457 problem document of the HTTP API. */
 export interface Problem {
   readonly code: string;

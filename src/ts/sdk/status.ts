@@ -139,6 +139,11 @@ export interface AbortOptions {
   readonly group?: string | undefined;
   /** A text of up to 1 KiB, which the message's status keeps. */
   readonly reason?: string | undefined;
+  /**
+   * Ends a waiting workflow at once, even if its worker has `onAbort: 'throw'` or its clean-up has begun.
+   * @default false
+   */
+  readonly force?: boolean | undefined;
 }
 
 /**

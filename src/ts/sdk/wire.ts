@@ -27,6 +27,11 @@ export interface StepJson {
   readonly kind: RecordedStep['kind'] | 'start' | 'retry' | 'open_invoke';
   readonly value?: string;
   readonly at: string;
+  /** The failed attempts of a `retry`. */
+  readonly attempts?: number;
+  /** Only a `start` has these two. */
+  readonly generation?: number;
+  readonly abort_requested?: boolean;
 }
 
 /** How a group has finished with a message. It is `unknown` if the message was settled below feature level 3. */

@@ -64,8 +64,11 @@
     - { call: work, scripts: { a 1: [{ wait_for: { name: x, timeout_ms: 1 } }, { wait_for: { name: y } }] } }
     - { status: a, until: { waiting_step: y } }
     - { call: signal, message: a, name: x, value: 1 }
+    # A signal of any name wakes the workflow.
+    - { events: [step x null, step x null], only: step }
+    - { status: a, until: { waiting_step: y } }
     - { call: signal, message: a, name: y, value: 2 }
-    - { events: [step x null, step x null, step y 2], only: step }
+    - { events: [step x null, step x null, step x null, step y 2], only: step }
 
 - title: a signal whose reply is dropped gets its first answer
   steps:
@@ -151,15 +154,21 @@
     - { call: open, gate: gate }
     - { status: a, until: { waiting_for: signal, steps: [{ name: x }] } }
 
-- title: a name that is used twice, or for another kind of step, fails the attempt
+- title: a name that is used twice makes a dead letter at once
   steps:
     - { put: [a] }
-    - call: work
-      scripts: { a 1: [{ run: { name: x } }, { run: { name: x } }], a 2: [{ sleep: { name: x, ms: 1 } }] }
-    - { events: [error invalid_argument, error invalid_argument], only: error }
-    - { events: [start a 1, step x null, start a 2, start a 3], only: st }
+    - { call: work, scripts: { a 1: [{ run: { name: x } }, { run: { name: x } }] } }
+    - { events: [error invalid_argument], only: error }
+    - { status: a, until: { outcome: dead_lettered, attempts: 1, steps: [{ name: x }] } }
 
-- title: a second concurrent wait fails the attempt, after the running steps are recorded
+- title: a name that is recorded as another kind of step makes a dead letter at once
+  steps:
+    - { put: [a] }
+    - { call: work, scripts: { a 1: [{ run: { name: x } }, { fail: boom }], a 2: [{ sleep: { name: x, ms: 1 } }] } }
+    - { events: [error invalid_argument], only: error }
+    - { status: a, until: { outcome: dead_lettered } }
+
+- title: a second concurrent wait makes a dead letter, after the running steps are recorded
   steps:
     - { put: [a] }
     - call: work
@@ -167,15 +176,14 @@
         { a 1: [{ together: [{ run: { name: x, gate: gate } }, { wait_for: { name: y } }, { join: { name: z } }] }] }
     - { events: [refused invalid_argument], only: refused }
     - { call: open, gate: gate }
-    - { events: [start a 1, start a 2], only: start }
-    - { status: a, until: { outcome: acknowledged, steps: [{ name: x }] } }
+    - { status: a, until: { outcome: dead_lettered, attempts: 1, steps: [{ name: x }] } }
 
 - title: a batch handler cannot wait
   steps:
     - { put: [a] }
     - { call: work_batch, scripts: { a 1: [{ sleep: { name: nap, ms: 3600000 } }] } }
     - { events: [error invalid_argument], only: error }
-    - { status: a, until: { outcome: acknowledged } }
+    - { status: a, until: { outcome: dead_lettered } }
 
 - title: a handler that has lost its lease runs no further step
   steps:

@@ -1,4 +1,5 @@
 // Runs every code block of the guides to the SDK.
+import { readFileSync } from 'node:fs';
 import test from 'ava';
 import { runSnippets, type Snippet, sdkGuides, snippetsOf } from '../../guide/snippets.js';
 import { fakeServer } from './fake_server.js';
@@ -41,7 +42,11 @@ test('every code block of the guides runs', async (t) => {
   t.regex(outputOf('Receiving without a worker'), /to reader@example.com/);
   t.regex(outputOf('Handle messages in batches'), /to reader@example.com/);
   t.is(outputOf('Unique jobs and debouncing'), '2\n');
-  t.is(outputOf('Workflows'), 'to ada@example.com\n8\n');
+  const workflows = readFileSync('docs/guide/workflows.md', 'utf8');
+  t.true(workflows.includes(`\`\`\`text\n${outputOf('One handler, run by run')}\`\`\``));
+  t.is(outputOf('Many children'), '8\n');
+  t.regex(outputOf('Over HTTP'), /"suspended":true.*"suspended":false,"value":"true".*"ok":true/s);
+  t.regex(outputOf('Clean up after an abort'), /^the room is held\nto ada@example.com\n.* was aborted\n$/);
   t.is(outputOf('Stop a job'), 'aborted\n');
   t.is(outputOf('Coming from BullMQ or Celery'), '400\nacknowledged 2\n');
   t.regex(outputOf('Groups'), /^audit [\da-f-]{36}$/m);

@@ -1,74 +1,15 @@
 // Runs handlers against a scripted server, to check which requests their steps make, and in which order.
-import { setTimeout as delay } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import test, { type ExecutionContext } from 'ava';
-import { type Message, PhxQueueError, type Queue, type WorkOptions } from '../../../src/ts/index.js';
+import test from 'ava';
+import { type Message, PhxQueueError } from '../../../src/ts/index.js';
 import { assertEventually, until } from '../../support/waiting.js';
-import { type Answer, fakeServer, problem, type Seen } from '../client/fake_server.js';
-import { all, gate, open, range, SETTINGS } from '../client/fixture.js';
-import '../client/without_abort_check.js';
+import { fakeServer, problem } from '../client/fake_server.js';
+import { all, gate, open, range } from '../client/fixture.js';
+import { check, FULL, fail, type Handler, handle, never, ONE, type Script, slow, start } from './scripted.js';
 
 setFlagsFromString('--expose-gc');
 const collectGarbage: () => void = runInNewContext('gc');
-
-type Handler = (message: Message, queue: Queue) => unknown;
-interface Script {
-  /** May delay or replace the answer to a request, which it gets as "route name". */
-  readonly answer?: (call: string, request: Seen) => Answer | undefined | Promise<Answer | undefined>;
-  readonly message?: object;
-  readonly options?: WorkOptions;
-  readonly is_batch?: boolean;
-}
-
-const FULL = problem(429, 'queue_full', { retryable: true });
-const ONE = [{ body: 1 }];
-const slow = () => delay(50, 1);
-const fail = () => Promise.reject(new Error('declined'));
-const never = () => new Promise(() => undefined);
-
-/** Delivers one message to a worker, and resolves once the handler has started. */
-async function start(t: ExecutionContext, handler: Handler, script: Script = {}) {
-  const [calls, errors, started] = [[] as string[], [] as string[], gate()];
-  const messages = [{ id: 'id', receipt: 'r', body: '1', headers: {}, attempt: 1, ...script.message }];
-  const { url, seen } = await fakeServer(t, async (request) => {
-    const { path, body } = request;
-    const route = path.split('/')[4];
-    if (route === undefined) return { body: { queues: [] } };
-    if (route === 'receive') return { body: { messages: messages.splice(0), lease_ms: SETTINGS.leaseMs } };
-    const call = `${route} ${body?.name ?? ''}`.trim();
-    if (calls.at(-1) !== call) calls.push(call);
-    const count = body?.first_index + body?.messages?.length;
-    const usual = { results: [{ ok: true }], value: body?.value, suspended: true, count };
-    return (await script.answer?.(call, request)) ?? { body: usual };
-  });
-  const queue = (await open(t, url)).queue('any');
-  const options = { onError: (error: unknown) => errors.push(String(error)), ...script.options };
-  const handle = (message?: Message): unknown => {
-    started.open();
-    return message && handler(message, queue);
-  };
-  const worker = script.is_batch ? queue.workBatch(([one]) => handle(one), options) : queue.work(handle, options);
-  await started.opened;
-  const bodies = (route: string) => seen.filter(({ path }) => path.endsWith(route)).map(({ body }) => body);
-  return { calls, errors, worker, bodies };
-}
-
-/** Like `start`, but also waits until the worker has finished with the message. */
-async function handle(t: ExecutionContext, handler: Handler, script?: Script) {
-  const run = await start(t, handler, script);
-  await run.worker.close();
-  return run;
-}
-
-/** Declares a test of the requests that a handler causes, and of the error that its worker reports. */
-function check(title: string, calls: string, error: RegExp | null, handler: Handler, script?: Script): void {
-  test(title, async (t) => {
-    const run = await handle(t, handler, script);
-    t.is(run.calls.join(', '), calls);
-    t.regex(run.errors.join(), error ?? /^$/);
-  });
-}
 
 check('no catch or finally sees a suspension', 'suspend nap', null, (message) =>
   message.step.sleep('nap', 1).finally(() => message.nack()),
@@ -91,7 +32,7 @@ check('a handler may wait after it has caught a failed step', 'suspend nap', nul
 });
 check(
   'a second concurrent wait is an error, and neither holds the message',
-  'nack',
+  'dead',
   /one thing at a time/,
   ({ step }) => Promise.race([step.waitFor('a'), step.sleep('b', 1)]).finally(slow),
 );
@@ -104,22 +45,22 @@ check(
 check('a wait continues beside a step that catches an error inside', 'steps a, suspend nap', null, ({ step }) =>
   Promise.all([step.sleep('nap', 1), step.run('a', () => step.run('inner', fail).catch(slow))]),
 );
-check('a join fails with a concurrent spawn, even if that error is caught', 'nack', /each child/, ({ step }, queue) =>
+check('a join fails with a concurrent spawn, even if that error is caught', 'dead', /each child/, ({ step }, queue) =>
   Promise.all([step.join('all'), step.spawn('a', queue, [1] as never).catch(slow)]),
 );
-check('a wait that has lost a race fails the attempt', 'steps a, nack', /instead of a race/, ({ step }) =>
+check('a wait that has lost a race makes a dead letter', 'steps a, dead', /instead of a race/, ({ step }) =>
   Promise.race([step.run('a', slow), step.waitFor('cancel')]),
 );
-check('so does a wrapped wait', 'steps a, nack', /instead of a race/, ({ step }) =>
+check('so does a wrapped wait', 'steps a, dead', /instead of a race/, ({ step }) =>
   Promise.race([step.run('a', slow), step.sleep('limit', 1).then(fail)]),
 );
-check('a wait without await fails the attempt', 'nack', /await it/, ({ step }) => void step.sleep('nap', 1));
-check('so does a wait that begins after its handler has returned', 'steps a, nack', /wait "ok"/, ({ step }) => {
+check('a wait without await makes a dead letter', 'dead', /await it/, ({ step }) => void step.sleep('nap', 1));
+check('so does a wait that begins after its handler has returned', 'steps a, dead', /wait "ok"/, ({ step }) => {
   void step.run('a', slow).then(() => step.waitFor('ok'));
 });
 check(
   'no step passes a wait without await, even if its error is caught',
-  'nack',
+  'dead',
   /lacks its await/,
   async ({ step }) => {
     void step.waitFor('approved');
@@ -159,20 +100,23 @@ check('a step is not recorded after it has failed to give its message back', 'na
 check('the suspension of another message is reported', 'nack', /other/, () => {
   throw new PhxQueueError('suspended', 'other');
 });
-check('a batch cannot wait', 'nack', /inside workBatch/, ({ step }) => step.join('all'), { is_batch: true });
-check('a step cannot wait', 'nack', /cannot wait inside another step/, ({ step }) =>
+check('a batch cannot wait', 'dead', /inside workBatch/, ({ step }) => step.join('all'), { is_batch: true });
+check('a step cannot wait', 'dead', /cannot wait inside another step/, ({ step }) =>
   step.run('a', () => slow().then(() => step.sleep('nap', 1))),
 );
 check('a step may run another one', 'steps inner, steps outer, ack', null, ({ step }) =>
   step.run('outer', () => step.run('inner', slow)),
 );
-check('a step cannot call sendOnAck', 'nack', /outside of steps/, (message, queue) =>
+check('a step cannot call sendOnAck', 'dead', /outside of steps/, (message, queue) =>
   message.step.run('a', () => message.sendOnAck(queue, 1)),
 );
-check('a name cannot be used twice', 'steps a, nack', /"a" twice/, ({ step }) =>
+check('a name cannot be used twice', 'steps a, dead', /"a" twice/, ({ step }) =>
   step.run('a', slow).then(() => step.run('a', slow)),
 );
-check('a recorded name cannot change its kind', 'nack', /recorded as a sleep/, ({ step }) => step.run('a', slow), {
+check('a second call of a failed step fails only the attempt', 'nack', /"a" twice.*retry/, ({ step }) =>
+  step.run('a', fail).catch(() => step.run('a', slow)),
+);
+check('a recorded name cannot change its kind', 'dead', /recorded as a sleep/, ({ step }) => step.run('a', slow), {
   message: { steps: [{ name: 'a', kind: 'sleep' }] },
 });
 check('no step starts after the ack', 'ack', /already ended the lease/, (message) =>
@@ -190,17 +134,6 @@ check('a step that hangs ends at the timeout', 'nack', /did not finish/, ({ step
 });
 check('an old server is named as the cause', 'steps a, nack', /too old/, ({ step }) => step.run('a', slow), {
   answer: (call) => (call === 'steps a' ? problem(404, 'route_not_found') : undefined),
-});
-check(
-  'a nested step without space postpones the message',
-  'steps b, release',
-  null,
-  ({ step }) => step.run('a', () => step.run('b', slow)),
-  { answer: (call) => (call === 'steps b' ? FULL : undefined) },
-);
-check('a step without space releases its batch', 'steps a, release', null, ({ step }) => step.run('a', slow), {
-  is_batch: true,
-  answer: (call) => (call === 'steps a' ? FULL : undefined),
 });
 
 test('a spawn into a full queue postpones the parent, before its later spawns and its join', async (t) => {
@@ -324,7 +257,18 @@ test('invalid arguments are explained, and reach no server', async (t) => {
       [/1 to 256 bytes/, () => queue.signal('id', 'é'.repeat(129))],
       [/needs a function/, () => step.run('a', slow() as never)],
       [/step "b" cannot be encoded/, () => step.run('b', () => new Map())],
-      [/65536 bytes/, () => step.run('c', () => 'x'.repeat(65_535))],
+      [/1048576 bytes/, () => step.run('c', () => 'x'.repeat(1_048_575))],
+      [/65536 bytes/, () => queue.signal('id', 'big', 'x'.repeat(65_535))],
+      [/retry.maxAttempts must be/, () => step.run('o', fail, { retry: { maxAttempts: 0 } })],
+      [/"attempts"/, () => step.run('p', fail, { retry: { attempts: 3 } as never })],
+      [/options of retry must be an object|retry must be an object/, () => step.run('q', fail, { retry: 3 as never })],
+      [/timeoutMs must be/, () => step.run('r', fail, { timeoutMs: -1 })],
+      [/valid Date/, () => step.sleepUntil('s', new Date(Number.NaN))],
+      [/array of 1 to 100 names/, () => step.waitForAny('t', 'cancel' as never)],
+      [/array of 1 to 100 names/, () => step.waitForAny('u', [])],
+      [/unknown invoke option "dedupId"/, () => step.invoke('v', queue, 1, { dedupId: 'x' } as never)],
+      [/invoke needs a queue/, () => step.invoke('w', 'name' as never, 1)],
+      [/continueAsNew cannot be encoded/, () => step.continueAsNew(new Map())],
       [/durationMs/, () => step.sleep('d', undefined as never)],
       [/options of wait must be an object/, () => step.waitFor('e', 5 as never)],
       [/timeoutMs/, () => step.join('f', { timeoutMs: Number.NaN })],
@@ -341,7 +285,7 @@ test('invalid arguments are explained, and reach no server', async (t) => {
     ];
     for (const [message, call] of mistakes) await t.throwsAsync(call, { message });
   });
-  t.deepEqual([calls, errors], [['ack'], []]);
+  t.deepEqual([calls, errors], [['failure b', 'failure c', 'ack'], []]);
 });
 
 test('a program may assign its own step and parent', async (t) => {
@@ -361,7 +305,7 @@ test('a wait that begins after the ack is reported', async (t) => {
 });
 
 test('a step whose value cannot be recorded makes a dead letter, so that its effect is not repeated', async (t) => {
-  for (const value of [new Map(), 'x'.repeat(65_535)]) {
+  for (const value of [new Map(), 'x'.repeat(1_048_575)]) {
     const { bodies } = await handle(t, ({ step }) => step.run('charge', () => value));
     t.like(bodies('nack'), [{ dead: true }]);
   }

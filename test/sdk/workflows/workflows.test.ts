@@ -77,8 +77,8 @@ test('sleeps use no attempts, and each step gets all of them', async (t) => {
 test('a signal may come early, the first value wins, and a timeout is final', async (t) => {
   const { queue, id, status, waitsAt, wake, result } = await setUp(t);
   const early = `a/b?%# ${'é'.repeat(124)}`;
-  t.like(await queue.signal({ dedupId: 'first', key: 'k' }, early, { by: 1 }), { duplicate: false });
-  t.like(await queue.signal(id, early, 2), { duplicate: true });
+  t.deepEqual(await queue.signal({ dedupId: 'first', key: 'k' }, early, { by: 1 }), { duplicate: false, late: false });
+  t.deepEqual(await queue.signal(id, early, 2), { duplicate: true, late: false });
   t.like(await status(), { signals: [{ name: early }] });
   queue.work(async ({ step }) => ({
     early: await step.waitFor(early),

@@ -1,15 +1,18 @@
 /** Spawns the children of a workflow, and lists their outcomes. */
 import { describeValue } from '../../common/describe.js';
 import { NameCheck } from '../../common/option_check.js';
-import { argumentError } from '../errors.js';
 import { BATCH_MESSAGES_MAX } from '../limits.js';
 import type { Queue } from '../queue.js';
 import { toForwarded } from '../sending/ack_send.js';
-import { MESSAGE_NAMES } from '../sending/outgoing.js';
-import type { BatchMessage } from '../sending/send_calls.js';
+import { MESSAGE_NAMES, type Outgoing } from '../sending/outgoing.js';
+import type { BatchMessage, SendDestination } from '../sending/send_calls.js';
 import { type ChildCounts, type GroupStatus, toResult } from '../status.js';
 import { pathOf, type StatusJson } from '../wire.js';
-import type { Execution, StepSource } from './execution.js';
+import type { Call } from './call.js';
+import { asMistake, checkingArguments, mistake, StepFailedError } from './errors.js';
+import type { Execution } from './execution.js';
+import type { WriteReply } from './journal_writer.js';
+import type { StepSource } from './source.js';
 import { decodeValue } from './values.js';
 
 /** The size of a part of a spawn that has several messages. It is below the default limit of nginx. */
@@ -43,64 +46,106 @@ interface ChildrenPage {
   readonly next: string | number | null;
 }
 
-/** Records a spawn in parts, and resolves to the value of its entry. It holds one part in memory. */
-export async function spawnChildren<Input, Body>(
+/** The value of the entry of an `invoke`. */
+interface InvokedJson extends Pick<StatusJson, 'reason' | 'result' | 'result_base64' | 'result_omitted'> {
+  readonly outcome: ChildOutcome['outcome'] | 'timed_out';
+}
+
+/** The fields of a spawn that all of its parts share. */
+interface SpawnFields {
+  readonly group: string | undefined;
+  readonly invoke?: true;
+  readonly timeout_ms?: number | undefined;
+}
+
+/** Records a spawn in parts, and resolves to the reply to the last one. It holds one part in memory. */
+export function spawnChildren<Input, Body>(
   execution: Execution,
-  name: string,
+  call: Call,
   queue: Queue<Input, Body>,
   children: Iterable<BatchMessage<Input>> | AsyncIterable<BatchMessage<Input>>,
-  group: string | undefined,
-): Promise<string> {
+  fields: SpawnFields,
+): Promise<WriteReply> {
   if (typeof queue?.forwardingFrom !== 'function') {
-    throw argumentError(`spawn needs a queue, such as client.queue(name), not ${describeValue(queue)}`);
+    throw mistake(`${call.kind} needs a queue, such as client.queue(name), not ${describeValue(queue)}`);
   }
   if (!(Symbol.iterator in Object(children) || Symbol.asyncIterator in Object(children))) {
-    throw argumentError(`spawn needs an array or another iterable of messages, not ${describeValue(children)}`);
+    throw mistake(`spawn needs an array or another iterable of messages, not ${describeValue(children)}`);
   }
-  const destination = queue.forwardingFrom(execution.source.session, 'spawn');
+  const destination = checkingArguments(() => queue.forwardingFrom(execution.source.session, call.kind));
   let messages: object[] = [];
   let [seen, stored, bytes] = [0, 0, 0];
-  const store = async (done: boolean): Promise<void> => {
-    const part = { name, queue: queue.name, group, first_index: stored, messages, done };
-    stored = (await execution.request('spawn', part)).count ?? 0;
-    [messages, bytes] = [[], 0];
+  const store = async (done: boolean): Promise<WriteReply> => {
+    const part = { name: call.name, queue: queue.name, first_index: stored, messages, done, ...fields };
+    const reply = await execution.write('spawn', part);
+    [stored, messages, bytes] = [reply.count ?? 0, [], 0];
+    return reply;
   };
-  for await (const child of children) {
-    seen += 1;
-    if (seen <= stored) continue;
-    if (typeof child !== 'object' || child === null || !('body' in child)) {
-      throw argumentError(`each child must be an object such as { body }, not ${describeValue(child)}`);
+  return execution.spawnInTurn(call, async () => {
+    for await (const child of children) {
+      seen += 1;
+      if (seen <= stored) continue;
+      const outgoing = await encodeChild(destination, child);
+      const is_full = messages.length === BATCH_MESSAGES_MAX || (bytes > 0 && bytes + outgoing.bytes > PART_BYTES_MAX);
+      if (is_full) await store(false);
+      // The reply may show that an earlier attempt has stored this child too.
+      if (seen <= stored) continue;
+      messages.push(outgoing.json);
+      bytes += outgoing.bytes;
     }
-    if ((child.dedupId ?? undefined) !== undefined) {
-      throw argumentError('a child cannot have a dedupId: spawn stores it once anyway');
-    }
-    CHILD_CHECK.check(child);
-    const outgoing = await toForwarded(destination, child.body, child);
-    const is_full = messages.length === BATCH_MESSAGES_MAX || (bytes > 0 && bytes + outgoing.bytes > PART_BYTES_MAX);
-    if (is_full) await store(false);
-    // The reply may show that an earlier attempt has stored this child too.
-    if (seen <= stored) continue;
-    messages.push(outgoing.json);
-    bytes += outgoing.bytes;
+    return store(true);
+  });
+}
+
+async function encodeChild<Input>(
+  destination: Omit<SendDestination<Input>, 'sender'>,
+  child: BatchMessage<Input>,
+): Promise<Outgoing> {
+  if (typeof child !== 'object' || child === null || !('body' in child)) {
+    throw mistake(`each child must be an object such as { body }, not ${describeValue(child)}`);
   }
-  await store(true);
-  return String(stored);
+  if ((child.dedupId ?? undefined) !== undefined) {
+    throw mistake('a child cannot have a dedupId: spawn stores it once anyway');
+  }
+  try {
+    CHILD_CHECK.check(child);
+    return await toForwarded(destination, child.body, child);
+  } catch (error) {
+    throw asMistake(error);
+  }
+}
+
+/** Converts the value of the entry of an `invoke` to the child's result. Throws `StepFailedError` if there is none. */
+export function toInvokeResult<Result>(step: string, text: string | undefined): Result {
+  const json = decodeValue<InvokedJson>(text);
+  const { outcome, reason, result_omitted } = json;
+  if (outcome === 'acknowledged' && result_omitted === undefined) return toResult<Result>(json).result as Result;
+  const [code, problem] =
+    outcome === 'acknowledged'
+      ? ['result_omitted', `is acknowledged, but its result was not stored (${result_omitted})`]
+      : [outcome, outcome === 'timed_out' ? 'has timed out' : `is ${outcome}`];
+  const message = `the child of step "${step}" ${problem}${reason ? `: ${reason}` : ''}`;
+  throw new StepFailedError(step, { name: 'ChildFailedError', message, code });
 }
 
 /** Converts the value of a join's entry. */
-export function toJoinResult<Result>(source: StepSource, text: string | undefined): JoinResult<Result> {
+export function toJoinResult<Result>(source: StepSource, text: string | undefined, spawn?: string): JoinResult<Result> {
   const { total, acknowledged, failed, timed_out } = decodeValue<ChildCounts & { timed_out: boolean }>(text);
-  const children = () => listChildren<Result>(source, acknowledged + failed);
+  const children = () => listChildren<Result>(source, acknowledged + failed, spawn);
   const joined = { total, acknowledged, failed, timedOut: timed_out, children };
   return Object.defineProperty(joined, 'children', { enumerable: false });
 }
 
-async function* listChildren<Result>(source: StepSource, finished: number): AsyncGenerator<ChildOutcome<Result>, void> {
+async function* listChildren<Result>(
+  source: StepSource,
+  finished: number,
+  spawn: string | undefined,
+): AsyncGenerator<ChildOutcome<Result>, void> {
   if (finished === 0) return;
   const { session, queue, group, id } = source;
   let after: string | number | undefined;
   do {
-    const query = { group, finished, after, limit: BATCH_MESSAGES_MAX };
+    const query = { group, spawn, finished, after, limit: BATCH_MESSAGES_MAX };
     const page: ChildrenPage = await session.request('GET', pathOf(queue, 'messages', id, 'children'), { query });
     for (const json of page.children) {
       const { result, result_base64, result_omitted, ...child } = json;

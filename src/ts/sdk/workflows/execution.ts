@@ -1,332 +1,408 @@
-/** One run of a workflow's handler: it skips the recorded steps, and ends the lease only while no step is running. */
-
-import { AsyncLocalStorage } from 'node:async_hooks';
-import { Backoff, type BackoffLimits } from '../../common/backoff.js';
-import { FrameKind } from '../../common/stream_frames.js';
-import { errorMessage } from '../../errors.js';
-import { now } from '../clock.js';
-import { argumentError, asPhxQueueError, PhxQueueError } from '../errors.js';
-import type { Session } from '../session.js';
-import { ConditionVariable, endOfTurn, pause } from '../waiting.js';
-import type { StepJson } from '../wire.js';
+/** One run of a workflow's handler: it admits calls, hands over their outcomes one at a time, and ends the lease when idle. */
+import { startTimer, stopTimer } from '../clock.js';
+import { ConditionVariable, endOfTurn, oncePerTurn } from '../waiting.js';
 import type { Lease } from '../working/lease.js';
-import { checkName } from './values.js';
+import { Abort, isAbortError } from './abort.js';
+import { type Action, Actions } from './actions.js';
+import { type Call, type CallKind, StepCall } from './call.js';
+import { CallRules } from './call_rules.js';
+import { type ErrorSummary, isMistake, StepFailedError } from './errors.js';
+import { FailureLog, isFinal } from './failure_log.js';
+import { type Entry, type EntryJson, Journal } from './journal.js';
+import { checkLevel, checkNotSettled, isFull, JournalWriter, type Route, type WriteReply } from './journal_writer.js';
+import { OutcomeOrder } from './outcome_order.js';
+import type { StepSource } from './source.js';
+import { Stop } from './stop.js';
+import { decodeValue } from './values.js';
+import { type Pending, toSuspension, type WaitFields, Waits } from './waits.js';
 
-const CALL_KINDS = { steps: FrameKind.STEP, suspend: FrameKind.SUSPEND, spawn: FrameKind.SPAWN };
-/** A call that is refused for lack of space is repeated with these pauses, for this long. */
-const FULL_BACKOFF: BackoffLimits = { first_ms: 5, longest_ms: 200 };
-const FULL_MS_MAX = 2_000;
-/** The message is then postponed for one to three times this long. */
-const FULL_DELAY_MS = 1_000;
-/** The most requests of one message at a time. Over HTTP, each needs a connection. */
-const REQUESTS_MAX = 64;
+/** After a final failure, a handler gets this long to end or go on before its other calls suspend the message. */
+const REACTION_MS = 1_000;
 
-/** Identifies the `run` or `spawn` from whose code a call comes. It is a symbol, because timers and sockets retain it. */
-const current_step = new AsyncLocalStorage<symbol>();
-
-/** The message whose steps run. */
-export interface StepSource {
-  readonly session: Session;
-  readonly queue: string;
-  readonly group: string;
-  readonly id: string;
-  /** Reports an error to the worker, if the message has one. */
-  readonly onFailure: ((error: unknown) => void) | undefined;
-}
-
-/** The fields of the replies of the routes `steps`, `spawn` and `suspend`. */
-type StepReply = Readonly<{ value?: string; count?: number; suspended?: boolean }>;
-
-/** Does the work of a step that is not recorded yet, and resolves to the value of its new entry. */
-type Perform = () => Promise<string | undefined>;
-
-/** A promise that knows whether anything awaits it. That tells a handled failure from one that the handler missed. */
-class StepPromise<Value> extends Promise<Value> {
-  static override readonly [Symbol.species] = Promise;
-  is_awaited = false;
-
-  // biome-ignore lint/suspicious/noThenProperty: `await`, `catch` and `Promise.all` all call this method
-  override then<A = Value, B = never>(
-    onValue?: ((value: Value) => A | PromiseLike<A>) | null,
-    onError?: ((error: unknown) => B | PromiseLike<B>) | null,
-  ): Promise<A | B> {
-    this.is_awaited = true;
-    return super.then(onValue, onError);
-  }
-}
+/** Does the work of a step that is not recorded yet, and resolves to its new entry. */
+type Perform = (call: Call) => Promise<EntryJson>;
 
 /** Schedules the steps of one delivery. */
 export class Execution {
   readonly source: StepSource;
-  /** Whether this delivery has added an entry, which resets the message's attempts. */
-  has_recorded = false;
+  readonly journal: Journal;
+  readonly actions: Actions;
   readonly #lease: Lease;
-  readonly #journal: ReadonlyMap<string, StepJson>;
-  readonly #used_names = new Set<string>();
+  readonly #writer: JournalWriter;
+  readonly #order: OutcomeOrder;
+  readonly #failures: FailureLog;
+  readonly #abort: Abort;
+  readonly #rules: CallRules;
+  readonly #stop: Stop;
+  readonly #waits = new Waits();
   readonly #changes = new ConditionVariable();
-  /** The calls of `run` and `spawn` in progress. */
-  readonly #running = new Set<symbol>();
-  /** The calls of any kind that have not ended, and those that have failed. */
-  readonly #open = new Set<StepPromise<unknown>>();
-  readonly #failed: { readonly call: StepPromise<unknown>; readonly name: string; readonly error: unknown }[] = [];
-  /** The requests in progress, and the functions that start the further ones. */
-  #requests = 0;
-  readonly #queued_requests: (() => void)[] = [];
+  readonly #schedule = oncePerTurn(() => this.#takeTurn());
+  readonly #delivered_entries: number;
+  /** The calls that have no outcome yet, including the pending ones. */
+  readonly #open = new Set<Call>();
+  /** Whether a request that may end the lease is in progress. */
+  #is_leaving = false;
   /** The last of the spawns in progress. They run one after another, so that every attempt gives the same indexes. */
   #last_spawn: Promise<unknown> | undefined;
-  /** The name of the wait in progress, and the promise of the latest wait. */
-  #waiting: string | undefined;
-  #wait_call: StepPromise<unknown> | undefined;
-  #has_ended = false;
-  /** Set once `end` has allowed the ack. A later wait cannot fail the attempt, so it is only reported. */
-  #has_succeeded = false;
-  /** A wait that was in progress when the handler ended, or that began afterwards. */
-  #skipped_wait: string | undefined;
-  /** Set once the handler has passed a wait without awaiting it. No further step starts. */
-  #missing_await: PhxQueueError | undefined;
-  /** Reports that the handler has continued after its suspension. */
-  #reportLate: ((cause?: unknown) => void) | undefined;
-  /** Set once the message is suspended, or is to be postponed for lack of space. No further step starts. */
-  #stop: PhxQueueError | undefined;
+  #reaction_timer: NodeJS.Timeout | undefined;
+  /** How the handler has ended, and the number of failures by then. */
+  #ending: { readonly has_thrown: boolean; readonly failures: number } | undefined;
+  /** Set once the handler has ended, and nothing that it has left behind runs any more. */
+  #is_finished = false;
 
   constructor(source: StepSource, lease: Lease) {
+    const journal = new Journal(lease.json.steps);
+    const abort = new Abort(lease, source.worker?.throws_abort === true, journal.has_abort);
+    const listener = { onIdle: this.#schedule, onAbort: () => abort.noteReported() };
     this.source = source;
+    this.journal = journal;
+    this.actions = new Actions(lease);
     this.#lease = lease;
-    this.#journal = new Map(lease.json.steps?.map((entry) => [entry.name, entry]));
-  }
-
-  /** The name of the running step whose code reads this, if there is one. */
-  get calling_step(): string | undefined {
-    const step = current_step.getStore();
-    return step !== undefined && this.#running.has(step) ? step.description : undefined;
+    this.#delivered_entries = journal.size;
+    this.#abort = abort;
+    this.#writer = new JournalWriter(source, lease, journal.generation, listener);
+    this.#order = new OutcomeOrder(journal);
+    this.#failures = new FailureLog({ journal, abort, writer: this.#writer, order: this.#order });
+    this.#rules = new CallRules(source, lease, this.#failures);
+    this.#stop = new Stop(source, lease);
   }
 
   /** Whether the handler has called a step. Merely reading `message.step` does not make it a workflow. */
   get has_steps(): boolean {
-    return this.#used_names.size > 0;
+    return this.#rules.has_names;
   }
 
-  /** Starts a step, and returns the promise that the handler gets. */
-  start<Value>(name: string, kind: StepJson['kind'], perform: Perform, read: (text?: string) => Value): Promise<Value> {
-    const [is_nested, earlier_wait] = [this.calling_step !== undefined, this.#waiting];
-    const call = new StepPromise<Value>((resolve, reject) => {
-      const onError = async (error: unknown): Promise<void> => {
-        const is_stopped = error instanceof PhxQueueError && error === this.#stop;
-        // This keeps the rejection from ending the process, without counting as an `await`.
-        if (this.#lease.is_kept || is_stopped) void Promise.prototype.then.call(call, undefined, () => undefined);
-        // The outer step gets the error of a nested one.
-        if (is_nested && (call.is_awaited || is_stopped)) return reject(error);
-        if (is_stopped) await this.#giveBack(error);
-        else this.#failed.push({ call, name, error });
-        // A transaction, a batch and a caller of `receive` cannot be left waiting for ever.
-        if (!is_stopped || !this.#lease.is_kept || this.#lease.cannot_wait_in !== undefined) reject(error);
-        else this.#lease.onSuspended?.(undefined);
-      };
-      void this.#valueOf(name, kind, perform, is_nested)
-        .then(read)
-        .then(resolve, onError)
-        .then(() => {
-          this.#open.delete(call);
-          this.#changes.notify();
-        });
-    });
-    this.#open.add(call);
-    if (this.#waiting !== earlier_wait) this.#wait_call = call;
-    return call;
+  /** The message's attempt, which a new entry resets. */
+  get attempt(): number {
+    return this.journal.size > this.#delivered_entries ? 1 : this.#lease.json.attempt;
   }
 
-  /** Suspends the message once the running steps are recorded. Resolves to the wait's value if it is already over. */
-  async wait(name: string, what: 'time' | 'signal' | 'children', timeout_ms?: number): Promise<string | undefined> {
-    if (this.#waiting !== undefined) {
-      const problem = `a handler waits for one thing at a time, but "${name}" began during "${this.#waiting}"`;
-      throw argumentError(`${problem}: await each wait, and limit it with timeoutMs`);
-    }
-    this.#waiting = name;
-    const earlier_failures = this.#failed.length;
-    try {
-      await endOfTurn();
-      await this.#untilEmpty(this.#running);
-      if (this.#has_ended) {
-        this.#skipped_wait = name;
-        if (this.#has_succeeded) this.source.onFailure?.(skippedWaitError(name));
-        if (this.#wait_call !== undefined) this.#open.delete(this.#wait_call);
-        // The wait must not hold the message, and a rejection could reach a promise that the handler no longer awaits.
-        return new Promise(() => undefined);
-      }
-      this.#checkMayStart();
-      // The signal or the children may depend on a failed step, so a suspension could hide its error for ever. A handler
-      // that has caught the error looks like one that is still in a `finally` block.
-      const failure = this.#failed.find(({ call }, at) => !call.is_awaited || at >= earlier_failures);
-      if (failure?.call.is_awaited === false) throw failure.error;
-      if (failure !== undefined) {
-        const problem = `step "${name}" cannot wait beside the failed step "${failure.name}"`;
-        throw argumentError(`${problem} (${errorMessage(failure.error)}): catch errors inside a step`, failure.error);
-      }
-      this.#lease.is_suspending = true;
-      const { suspended, value } = await this.request('suspend', { name, for: what, timeout_ms });
-      if (!suspended) return value;
-      this.#lease.noteSuspended();
-      this.#reportLate = (cause) => {
-        this.#reportLate = undefined;
-        const problem = `the handler has continued while its message waits at step "${name}"`;
-        this.source.onFailure?.(argumentError(`${problem}: await the wait, and do not race it`, cause));
-      };
-      const report = (cause?: unknown): void => this.#reportLate?.(cause);
-      Promise.resolve(this.#lease.handling).then(() => report(), report);
-      this.#stop = new PhxQueueError('suspended', `the message waits at step "${name}", and will be delivered again`);
-      throw this.#stop;
-    } finally {
-      this.#waiting = undefined;
-      this.#lease.is_suspending = false;
-      this.#changes.notify();
-    }
+  /** The value of `message.lastAttempt` for the code that reads this. */
+  get last_attempt(): boolean {
+    return this.#failures.lastAttemptIn(this.actions.current) ?? this.#is_last_attempt;
   }
 
-  /** Calls a route that adds to the journal. */
-  async request(route: 'steps' | 'spawn' | 'suspend', fields: object): Promise<StepReply> {
-    const is_queued = ++this.#requests > REQUESTS_MAX;
-    try {
-      if (is_queued) await new Promise<void>((start) => this.#queued_requests.push(start));
-      if (is_queued && this.#lease.abort_reason !== undefined) throw this.#lease.abort_reason;
-      return await this.#post(route, fields);
-    } finally {
-      this.#requests -= 1;
-      this.#queued_requests.shift()?.();
-    }
+  get #is_last_attempt(): boolean {
+    const { attempt, last_attempt } = this.#lease.json;
+    return last_attempt === true && attempt === this.attempt;
   }
 
-  async #post(route: keyof typeof CALL_KINDS, fields: object): Promise<StepReply> {
-    const { session, queue } = this.source;
-    const options = { body: { receipt: this.#lease.json.receipt, ...fields }, repeatable: true };
-    const [backoff, until_ms] = [new Backoff(FULL_BACKOFF), now() + FULL_MS_MAX];
-    for (;;) {
-      this.#checkNotSettled();
-      try {
-        return await session.call<StepReply>({ kind: CALL_KINDS[route], queue }, options);
-      } catch (caught) {
-        const error = asPhxQueueError(caught);
-        if (error.code === 'lease_lost') {
-          this.#checkNotSettled();
-          this.#lease.abort(error);
-        }
-        if (error.code === 'route_not_found') {
-          throw new PhxQueueError(error.code, 'the server is too old for workflows: upgrade it', error);
-        }
-        if (error.code !== 'queue_full' && error.code !== 'store_full') throw error;
-        if (now() >= until_ms || this.#stop !== undefined) {
-          this.#stop ??= new PhxQueueError('suspended', `the message is postponed: ${error.message}`, { cause: error });
-          throw this.#stop;
-        }
-      }
-      await pause(backoff.next());
-    }
+  /** Starts a call, and returns the promise that the handler gets. `read` converts its value, whether new or recorded. */
+  start<Value>(name: string, kind: CallKind, perform: Perform, read: (text?: string) => Value): Promise<Value> {
+    const call = new StepCall<Value>(name, kind, this.actions.current, this.#failures.count);
+    if (call.parent === undefined) this.#endReaction();
+    void this.#carryOut(call, perform, read);
+    return call.promise;
   }
 
-  /** Lets the steps finish that a handler has left behind. It throws if the ack would skip a failure or a wait. */
-  async end(ending: 'returned' | 'threw'): Promise<void> {
-    this.#has_ended = true;
-    this.#skipped_wait = this.#waiting;
-    const earlier_failures = this.#failed.length;
-    await this.#untilEmpty(this.#open);
-    if (ending === 'threw') return;
-    // The handler cannot have seen a later failure, even if something awaits it, such as a callback of `forEach`.
-    const unseen = this.#failed.find(({ call }, at) => !call.is_awaited || at >= earlier_failures);
-    if (unseen !== undefined) throw unseen.error;
-    if (this.#stop !== undefined) return;
-    if (this.#skipped_wait !== undefined) throw skippedWaitError(this.#skipped_wait);
-    this.#has_succeeded = true;
+  /** Calls `work` once an action of the call may start, at once if possible. A `feature` needs feature level 5. */
+  async begin<Value>(call: Call, work: (action: Action) => Promise<Value>, feature?: string): Promise<Value> {
+    const needed = feature ?? (this.source.worker?.throws_abort ? "onAbort: 'throw'" : undefined);
+    const level_check = needed && checkLevel(this.source, needed);
+    if (level_check) await level_check;
+    const recording = this.#failures.recordingIn(call.parent);
+    if (recording !== undefined) await recording;
+    const { wait } = this.#waits;
+    if (wait !== undefined) await endOfTurn();
+    if (wait !== undefined && wait === this.#waits.wait) this.#rules.noteActionBeside(wait.call);
+    // An action that started during a suspension could not be recorded.
+    while (this.#is_leaving) await this.#changes.until(() => !this.#is_leaving);
+    // An action needs its nested steps in order to finish.
+    if (call.parent === undefined) this.#checkMayGoOn(call);
+    else this.checkLease();
+    this.#rules.checkAwaits();
+    this.journal.reserve(call.name);
+    return work(this.actions.create(call));
   }
 
-  async #valueOf(name: string, kind: StepJson['kind'], perform: Perform, is_nested: boolean): ReturnType<Perform> {
-    checkName(kind === 'signal' ? kind : 'step', name);
-    const is_wait = kind !== 'run' && kind !== 'spawn';
-    const place = is_nested && kind !== 'run' ? 'another step' : is_wait ? this.#lease.cannot_wait_in : undefined;
-    if (place !== undefined) throw argumentError(`step "${name}" cannot ${is_wait ? 'wait' : 'spawn'} inside ${place}`);
-    if (this.#lease.has_inbox_row) {
-      throw argumentError(`step "${name}" cannot follow inbox.once outside a step: call inbox.once inside step.run`);
-    }
-    this.#reportLate?.();
-    if (this.#used_names.has(name)) {
-      throw argumentError(`the handler has used the step name "${name}" twice: in a loop, add the index to the name`);
-    }
-    this.#used_names.add(name);
-    const entry = this.#journal.get(name);
-    if (entry?.kind === kind) return entry.value;
-    if (entry !== undefined) throw argumentError(`step "${name}" is recorded as a ${entry.kind}: rename the ${kind}`);
-    const value = await (is_wait ? perform() : this.#run(name, kind, perform));
-    this.has_recorded = true;
-    return value;
-  }
-
-  async #run(name: string, kind: 'run' | 'spawn', perform: Perform): ReturnType<Perform> {
-    // A step that started during a suspension could not be recorded.
-    if (this.#lease.is_suspending) await this.#changes.until(() => !this.#lease.is_suspending);
-    this.#checkMayStart();
-    const step = Symbol(name);
-    this.#running.add(step);
-    try {
-      const begin = this.#waiting === undefined ? perform : this.#besideWait(this.#waiting, perform);
-      return await current_step.run(step, kind === 'spawn' ? () => this.#spawn(begin) : begin);
-    } finally {
-      this.#running.delete(step);
-      this.#changes.notify();
-    }
-  }
-
-  /** A payment must not pass the wait for its approval because that lacks its `await`. */
-  #besideWait(wait: string, perform: Perform): Perform {
-    return async () => {
-      await endOfTurn();
-      if (this.#wait_call?.is_awaited === false && this.#waiting === wait) {
-        this.#missing_await ??= argumentError(`step "${wait}" lacks its await: await it before the next step`);
-      }
-      this.#checkMayStart();
-      return perform();
-    };
-  }
-
-  #spawn(perform: Perform): ReturnType<Perform> {
-    const spawn = (this.#last_spawn?.then(perform) ?? perform()).finally(() => {
+  /** Calls the action of a spawn after those of the earlier ones. */
+  spawnInTurn(call: Call, work: () => Promise<WriteReply>): Promise<WriteReply> {
+    const begin = () => this.begin(call, (action) => this.actions.run(action, work));
+    const spawn = (this.#last_spawn?.then(begin) ?? begin()).finally(() => {
       if (this.#last_spawn === spawn) this.#last_spawn = undefined;
     });
     this.#last_spawn = spawn;
     return spawn;
   }
 
-  /** Postpones a message that has not been suspended, after its running steps. That counts no attempt. */
-  async #giveBack({ message: error }: PhxQueueError): Promise<void> {
-    await this.#untilEmpty(this.#running);
-    const { session, queue, id } = this.source;
-    if (this.#lease.settlement === undefined) session.logger.warn({ queue, id, error }, 'no space for a step');
-    const delay_ms = Math.round(FULL_DELAY_MS * (1 + 2 * Math.random()));
-    // A worker repeats and reports a failed release. Otherwise the lease expires.
-    await this.#lease.finish('release', { delay_ms }).catch(() => undefined);
+  /** Resolves to the entry of a sleep, a join or a wait for signals. Until then, the message may be suspended. */
+  wait(call: Call, fields: WaitFields): Promise<EntryJson> {
+    this.#rules.checkWait(call, this.#waits.wait?.call);
+    if (this.#stop.error !== undefined) throw this.#stop.error;
+    if (this.#ending !== undefined) this.#rules.noteSkipped(call);
+    return this.#waits.untilFinished(call, fields);
   }
 
-  /** The end of one step often starts the next one in the same turn of the event loop. */
-  async #untilEmpty(steps: { readonly size: number }): Promise<void> {
-    while (steps.size > 0) {
-      await this.#changes.until(() => steps.size === 0);
-      await endOfTurn();
+  /** Resolves to the entry of an `invoke` whose child is stored. */
+  awaitChild(call: Call): Promise<EntryJson> {
+    this.#schedule();
+    return this.#waits.untilFinished(call);
+  }
+
+  /** Resolves once the backoff after a step's failed attempt is over. */
+  backOff(call: Call, attempt: number, delay_ms: number): Promise<void> {
+    this.#schedule();
+    return this.#waits.untilDue(call, attempt, delay_ms);
+  }
+
+  /** Ends the run with a new journal, once no action runs. The promise rejects only if that fails. */
+  continueAsNew(call: Call, value: string | undefined): Promise<never> {
+    if (this.#stop.error !== undefined) throw this.#stop.error;
+    this.#open.delete(call);
+    return new Promise((_, reject) => {
+      const stop = this.#stop.begin('the workflow continues as new, and will be delivered again', async () => {
+        try {
+          await this.#restart(call, value);
+          reject(stop);
+        } catch (refusal) {
+          this.#stop.error = undefined;
+          if (!isFull(refusal)) this.#stop.rejectCalls(refusal);
+          reject(isFull(refusal) ? this.#stop.postpone(refusal) : refusal);
+        }
+      });
+    });
+  }
+
+  /** Makes a request for a call. A spawn that finds no space postpones the message. */
+  write(route: Route, fields: object): Promise<WriteReply> {
+    const writing = this.#writer.write(route, fields);
+    if (route !== 'spawn') return writing;
+    return writing.catch((error: unknown) => {
+      throw isFull(error) ? this.#stop.postpone(error) : error;
+    });
+  }
+
+  /** Lets the next attempt of a step use the names of the steps inside its failed action again. */
+  async freeNamesOf({ nested_calls }: Action): Promise<void> {
+    await this.#changes.until(() => !nested_calls.some((call) => this.#open.has(call)));
+    this.#rules.free(nested_calls);
+  }
+
+  /** Throws unless the call could suspend the message. */
+  checkMayWait(call: Call, purpose: string): void {
+    this.#rules.checkPlace(call, purpose);
+  }
+
+  /** Throws if the lease is lost or has been ended. */
+  checkLease(): void {
+    if (this.#lease.abort_reason !== undefined) throw this.#lease.abort_reason;
+    checkNotSettled(this.#lease);
+  }
+
+  /** Lets the steps finish that a returning handler has left behind. It throws if the ack would skip a failure or a wait. */
+  async afterReturn(): Promise<void> {
+    const { failures } = this.#end(false);
+    const { wait } = this.#waits;
+    if (wait !== undefined) this.#rules.noteSkipped(wait.call);
+    await this.#changes.until(() => this.#is_finished);
+    const problem = this.#findProblemOfReturn(failures);
+    if (problem !== undefined) throw problem.error;
+    this.#rules.noteSuccess();
+  }
+
+  /** Lets the running steps of a handler that has thrown be recorded, and tells the server which step has failed. */
+  async afterError(error: unknown): Promise<void> {
+    this.#end(true);
+    const lease = this.#lease;
+    if (lease.abort_reason === undefined) await this.#changes.until(() => this.#is_finished);
+    const is_timeout = error === lease.abort_reason && lease.abort_reason?.code === 'handler_timeout';
+    if (lease.settlement !== undefined || (lease.abort_reason !== undefined && !is_timeout)) return;
+    const call = is_timeout ? this.actions.oldest?.call : this.#failures.findBehind(error)?.call;
+    const [step, is_aborted] = [call?.kind === 'continue' ? undefined : call?.name, this.isAbort(error)];
+    if (step !== undefined || is_aborted) await this.#writer.writeEnd(step, is_aborted);
+  }
+
+  /** Whether a handler that ends with this error has given in to an abort. */
+  isAbort(error: unknown): boolean {
+    return isAbortError(error) && (this.#abort.is_enabled || error instanceof StepFailedError);
+  }
+
+  /** Whether every later run would end with this error too, so that a retry is useless. */
+  isLasting(error: unknown): boolean {
+    return isMistake(error) || this.#failures.since(0).some((each) => each.is_recorded && each.error === error);
+  }
+
+  async #carryOut<Value>(call: StepCall<Value>, perform: Perform, read: (text?: string) => Value): Promise<void> {
+    this.#open.add(call);
+    this.#schedule();
+    try {
+      const recorded = this.#rules.claim(call, this.journal);
+      const entry = recorded ?? this.journal.add(await this.#perform(call, perform));
+      this.#order.addEntry(entry, recorded === undefined, () =>
+        this.#deliver(call, entry, read, recorded === undefined),
+      );
+    } catch (error) {
+      this.#noteError(call, error);
+    }
+    this.#open.delete(call);
+    this.#changes.notify();
+    this.#schedule();
+  }
+
+  #perform(call: Call, perform: Perform): Promise<EntryJson> {
+    if (this.#ending?.has_thrown !== true) {
+      this.#failures.recordIn(call.parent);
+      this.#rules.warnOfUnrecordedFailure(call);
+    }
+    return perform(call);
+  }
+
+  #noteError(call: Call, caught: unknown): void {
+    if (caught !== undefined && caught === this.#stop.error) return void this.#stop.hold(call);
+    const is_abort = this.#abort.is_enabled && call.parent === undefined && isAbortError(caught);
+    const error = is_abort ? this.#abort.takeFor(call.name) : caught;
+    const deliver = (): void => {
+      const { abort_reason, settlement, may_ack } = this.#lease;
+      const last_attempt = this.#is_last_attempt;
+      const may_record = (abort_reason ?? settlement) === undefined && may_ack && !this.#rules.isRefused(call);
+      const is_final = may_record && isFinal(error, last_attempt);
+      this.#failures.add(call, error, { is_final, last_attempt, is_recorded: false });
+      if (is_final) this.#awaitReaction(call);
+      call.reject(error, !this.#lease.is_kept);
+    };
+    // A wrong call fails at the same point of every run.
+    if (isMistake(error) && !isFinal(error, false)) deliver();
+    else this.#order.addFailure(deliver);
+  }
+
+  #deliver<Value>(call: StepCall<Value>, entry: Entry, read: (text?: string) => Value, is_new: boolean): void {
+    // A new entry resets the attempts, so only a message with a single attempt is on its last one afterwards.
+    let last_attempt = this.#lease.json.last_attempt === true && this.#lease.json.attempt === 1;
+    try {
+      if (entry.kind === 'failure') {
+        const failure = decodeValue<ErrorSummary & { last_attempt?: boolean }>(entry.value);
+        last_attempt = failure.last_attempt === true;
+        throw new StepFailedError(call.name, failure);
+      }
+      call.resolve(read(entry.value));
+      this.#failures.noteValue(call);
+    } catch (error) {
+      this.#failures.add(call, error, { is_final: true, last_attempt, is_recorded: true });
+      if (is_new || this.#waits.wait !== undefined) this.#awaitReaction(call);
+      call.reject(error, !this.#lease.is_kept);
     }
   }
 
-  #checkMayStart(): void {
-    const reason = this.#stop ?? this.#lease.abort_reason ?? this.#missing_await;
-    if (reason !== undefined) throw reason;
-    this.#checkNotSettled();
+  /** The handler runs until it blocks between two turns. */
+  #takeTurn(): void {
+    if (this.#order.deliverNext(this.#writer.is_busy)) this.#schedule();
+    else if (!this.#writer.is_busy && !this.#is_leaving && this.#open.size === this.#waits.size) this.#whenIdle();
   }
 
-  #checkNotSettled(): void {
-    const { settlement, abort_reason, may_ack } = this.#lease;
-    // Even after a nack that has failed, the step has not done its work, and must not be recorded.
-    if (!may_ack) throw abort_reason ?? new PhxQueueError('suspended', 'the message is given back, so its steps stop');
-    if (settlement === undefined) return;
-    throw abort_reason ?? new PhxQueueError('lease_lost', `${settlement}() has already ended the lease`);
+  /** Decides what happens once no action runs and no outcome is left to deliver. */
+  #whenIdle(): void {
+    const ending = this.#ending;
+    const has_failed = ending !== undefined && (ending.has_thrown || this.#findProblemOfReturn(ending.failures));
+    const endLease = has_failed ? undefined : this.#stop.takeEndOfLease();
+    if (endLease !== undefined) return void this.#leave(endLease);
+    const asked = this.#waits.select(ending !== undefined);
+    const [first] = asked;
+    const has_finished = has_failed || (ending !== undefined && first === undefined);
+    if (has_finished || this.#stop.error !== undefined) return void this.#abandonCalls();
+    if (first === undefined) return;
+    if (this.#abort.is_due) return void this.#waits.fail(first, this.#abort.takeFor(first.call.name));
+    const hidden = first.wait && this.#rules.findFailureBeside(first.call);
+    if (hidden !== undefined) this.#waits.fail(first, hidden.error);
+    else if (this.#reaction_timer === undefined) void this.#leave(() => this.#suspend(asked, first));
   }
-}
 
-function skippedWaitError(name: string): PhxQueueError {
-  const remedy = 'await it, and limit it with timeoutMs instead of a race';
-  return argumentError(`the handler has returned before its wait "${name}" ended: ${remedy}`);
+  async #leave(endLease: () => Promise<void>): Promise<void> {
+    this.#is_leaving = true;
+    this.#lease.is_suspending = true;
+    await endLease();
+    this.#is_leaving = false;
+    this.#lease.is_suspending = false;
+    this.#changes.notify();
+    this.#schedule();
+  }
+
+  /** Suspends the message, unless one of the calls is over. */
+  async #suspend(asked: readonly Pending[], first: Pending): Promise<void> {
+    const was_running = this.#ending === undefined;
+    try {
+      this.checkLease();
+      this.#rules.checkAwaits();
+      await this.#recordFailures();
+      const reply = await this.#writer.write('suspend', toSuspension(asked));
+      if (!reply.suspended) return this.#waits.apply(asked, reply);
+      this.#lease.noteSuspended();
+      this.#stop.begin(`the message waits at step "${first.call.name}", and will be delivered again`);
+      if (was_running) this.#rules.noteSuspension(first.call);
+    } catch (error) {
+      if (isFull(error)) this.#stop.postpone(error);
+      // A wait that has reached a missed signal fails alone.
+      else for (const each of first.wait && isMistake(error) ? [first] : asked) this.#waits.fail(each, error);
+    }
+  }
+
+  async #restart(call: Call, value: string | undefined): Promise<void> {
+    const hidden = this.#rules.findFailureBeside(call);
+    if (hidden !== undefined) throw hidden.error;
+    // The server would otherwise give an abort that the handler has caught to the next run too.
+    await this.#recordFailures();
+    const send = this.#lease.sends && (await Promise.all(this.#lease.sends));
+    await this.#writer.write('continue', { value, send });
+    this.#lease.noteSuspended();
+  }
+
+  /** Settles what is left once the run is over. A transaction, a batch and a caller of `receive` cannot wait for ever. */
+  #abandonCalls(): void {
+    const [{ error }, lease] = [this.#stop, this.#lease];
+    this.#waits.stopTimers();
+    this.#endReaction();
+    this.#is_finished = this.#ending !== undefined;
+    this.#changes.notify();
+    if (error === undefined) return;
+    if (lease.is_kept && lease.cannot_wait_in === undefined) return void lease.onSuspended?.(undefined);
+    for (const pending of this.#waits.all) this.#waits.fail(pending, error);
+    this.#stop.rejectCalls(error);
+  }
+
+  /** Throws if the run must not start another action. */
+  #checkMayGoOn(call: Call): void {
+    const [stop, { worker }] = [this.#stop, this.source];
+    if (stop.error !== undefined) throw stop.error;
+    if (this.#ending?.has_thrown) throw stop.begin('the handler has failed, so no further step starts');
+    this.checkLease();
+    if (this.#abort.is_due) throw this.#abort.takeFor(call.name);
+    if (worker === undefined || this.#lease.cannot_wait_in !== undefined) return;
+    if (worker.writes_without_space > 0) throw stop.postpone();
+    if (worker.is_handing_over || this.#writer.has_lost_slot) throw stop.handOver();
+  }
+
+  #recordFailures(): Promise<void> | undefined {
+    this.#failures.recordIn(undefined);
+    return this.#failures.recordingIn(undefined);
+  }
+
+  /** A suspension would hide the error from a handler that is still in a `finally` block, or about to compensate. */
+  #awaitReaction({ parent }: Call): void {
+    if (parent !== undefined || this.#ending !== undefined || this.#open.size === 0) return;
+    stopTimer(this.#reaction_timer);
+    this.#reaction_timer = startTimer(() => {
+      this.#reaction_timer = undefined;
+      this.#schedule();
+    }, REACTION_MS);
+  }
+
+  #endReaction(): void {
+    stopTimer(this.#reaction_timer);
+    this.#reaction_timer = undefined;
+  }
+
+  #end(has_thrown: boolean): { readonly failures: number } {
+    this.#ending = { has_thrown, failures: this.#failures.count };
+    this.#endReaction();
+    // A lost lease ends the run without a wait for its actions.
+    if (this.#lease.abort_reason !== undefined) this.#waits.stopTimers();
+    this.#schedule();
+    return this.#ending;
+  }
+
+  /** The handler cannot have seen a later failure, even if something awaits it, such as a callback of `forEach`. */
+  #findProblemOfReturn(earlier_failures: number): { readonly error: unknown } | undefined {
+    const unseen = this.#failures.findUnawaited() ?? this.#failures.since(earlier_failures)[0];
+    if (unseen !== undefined || this.#stop.error !== undefined) return unseen;
+    return this.#rules.findSkipped(this.#waits.all.map(({ call }) => call));
+  }
 }

@@ -1,18 +1,10 @@
 /**
- * This folder holds workflows: handlers that record their progress in their message's journal. This file has the calls
- * of `message.step`, and `execution.ts` decides when they run.
+ * This folder holds workflows: handlers that record their progress in their message's journal. This file has the public
+ * types of `message.step`, `step_calls.ts` implements its methods, and `execution.ts` decides when they run.
+ * docs/internals/workflows.md has the states and events.
  */
-import { createHash } from 'node:crypto';
-import { describeValue } from '../../common/describe.js';
-import { asNumber } from '../../common/option_values.js';
-import { errorMessage } from '../../errors.js';
-import { argumentError, NonRetryableError } from '../errors.js';
-import { checkRange, DELAY_MS_MAX } from '../limits.js';
-import { OptionReader } from '../options.js';
 import type { Queue } from '../queue.js';
-import { type ChildMessage, type JoinResult, spawnChildren, toJoinResult } from './children.js';
-import type { Execution } from './execution.js';
-import { decodeValue, encodeValue } from './values.js';
+import type { ChildMessage, JoinResult } from './children.js';
 
 /** The type of a value after a round trip through JSON, in which a Date becomes a string. */
 export type AsJson<Value> = unknown extends Value
@@ -35,17 +27,67 @@ type PlainJson =
 
 /** The argument of the function of `Step.run`. */
 export interface StepContext {
-  /** The same in every attempt of this step, message and group. Pass it to a service that must act only once. */
+  /**
+   * The same in every attempt of this step, message and group. Pass it to a service that must act only once. It changes
+   * with `continueAsNew` and with a redrive from a step.
+   */
   readonly idempotencyKey: string;
+  /** Counts the attempts of this step from 1. Without `retry`, they are those of the message since its last new step. */
+  readonly attempt: number;
+  /** Fires like `message.signal`, and with the code `step_timeout` after the step's `timeoutMs`. */
+  readonly signal: AbortSignal;
 }
 
-/** Options of `Step.waitFor` and `Step.join`. */
+/** The retries of one step. The message is suspended during a backoff, and uses none of its own attempts. */
+export interface StepRetry {
+  /**
+   * From 1 to 1,000.
+   * @default 5
+   */
+  readonly maxAttempts?: number | undefined;
+  /**
+   * The wait before the first retry. It doubles with each further one, and gets up to 50 % added at random.
+   * @default 1000
+   */
+  readonly backoffMinMs?: number | undefined;
+  /**
+   * The longest wait before a retry.
+   * @default 300000
+   */
+  readonly backoffMaxMs?: number | undefined;
+}
+
+/** Options of `Step.run`. */
+export interface RunOptions {
+  /**
+   * Retries this step alone, so that the handler sees only its final failure, as a `StepFailedError`. It needs feature
+   * level 5, and is refused inside another step, `inbox.once` and `workBatch`.
+   * @default an error reaches the handler
+   */
+  readonly retry?: StepRetry | undefined;
+  /**
+   * Fails an attempt with `step_timeout` after this long, fires its signal and discards a later value; 0 means no limit.
+   * @default no limit besides the worker's `timeoutMs`
+   */
+  readonly timeoutMs?: number | undefined;
+}
+
+/** Options of `Step.waitFor` and `Step.waitForAny`. */
 export interface WaitOptions {
   /**
    * How long to wait, up to 366 days from the first time that the handler reaches the wait. 0 or less does not wait.
    * @default no limit
    */
   readonly timeoutMs?: number | undefined;
+}
+
+/** Options of `Step.join`. */
+export interface JoinOptions extends WaitOptions {
+  /**
+   * The name of the spawn whose children count. It needs feature level 5.
+   * @default all children so far
+   */
+  readonly spawn?: string | undefined;
 }
 
 /** Options of `Step.spawn`. */
@@ -57,22 +99,46 @@ export interface SpawnOptions {
   readonly group?: string | undefined;
 }
 
+/** Options of `Step.invoke`: those of the child's message, its group, and the limit of the wait for it. */
+export interface InvokeOptions extends Omit<ChildMessage, 'body'>, SpawnOptions, WaitOptions {}
+
+/** The signal that has ended a `Step.waitForAny`. */
+export interface ReceivedSignal<Value = unknown> {
+  readonly name: string;
+  readonly value: Value;
+}
+
 /**
  * The durable steps of a message. Each has a name of 1 to 256 bytes, which one run of a handler may use only once.
  *
- * `sleep`, `waitFor` and `join` may suspend the message. In a worker, their promise then never settles, and the handler
- * later runs again from its start. For a message from `receive`, the promise rejects with the code `suspended`.
+ * A wait, a step's backoff and a graceful stop may end the run. In a worker, the promise then never settles, and the
+ * handler later runs again from its start. For a message from `receive`, the promise rejects with the code `suspended`.
  */
 export interface Step {
   /**
-   * Calls `action` and records its value, of up to 64 KiB as JSON. Later runs get that value without the call. An error
-   * is not recorded. The action runs again if its worker dies before the value is recorded.
+   * Calls `action` and records its value, of up to 1 MiB as JSON. Later runs get that value without the call. Only a
+   * crash or a lost lease repeats an action that has succeeded. A final failure is recorded if the handler goes on.
    */
-  run<Value>(name: string, action: (context: StepContext) => Value): Promise<AsJson<Awaited<Value>>>;
+  run<Value>(
+    name: string,
+    action: (context: StepContext) => Value,
+    options?: RunOptions,
+  ): Promise<AsJson<Awaited<Value>>>;
   /** Waits for up to 366 days. A negative duration counts as 0. `Queue.reschedule` moves the end. */
   sleep(name: string, durationMs: number): Promise<void>;
+  /** Waits until a time, given as a date or in milliseconds since 1970. It needs feature level 5. */
+  sleepUntil(name: string, date: Date | number): Promise<void>;
   /** Resolves to the value of the `Queue.signal` with this name, which may come first, or to undefined after a timeout. */
   waitFor<Value = unknown>(name: string, options?: WaitOptions): Promise<Value | undefined>;
+  /**
+   * Resolves to the oldest unread signal with one of up to 100 names, or to undefined after a timeout. A signal that
+   * comes too late stays for the next wait. It needs feature level 5.
+   */
+  waitForAny<Value = unknown>(
+    name: string,
+    signalNames: readonly string[],
+    options?: WaitOptions,
+  ): Promise<ReceivedSignal<Value> | undefined>;
   /**
    * Stores each message once, as a child in a queue of the same client, and resolves to their number. They must come in
    * the same order in every attempt, because a later attempt continues after the stored ones.
@@ -83,58 +149,23 @@ export interface Step {
     messages: Iterable<ChildMessage<NoInfer<Input>>> | AsyncIterable<ChildMessage<NoInfer<Input>>>,
     options?: SpawnOptions,
   ): Promise<number>;
-  /** Waits until all children so far have an outcome. A failed child does not make it reject. */
-  join<Result = unknown>(name: string, options?: WaitOptions): Promise<JoinResult<Result>>;
-}
-
-const SPAWN_OPTIONS = new OptionReader<SpawnOptions>('spawn', { group: 'value' }, 'refuse');
-const WAIT_OPTIONS = new OptionReader<WaitOptions>('wait', { timeoutMs: 'number' }, 'refuse');
-
-/** Returns the `step` of one delivery. */
-export function newStep(execution: Execution): Step {
-  return {
-    run: (name, action) => execution.start(name, 'run', () => runAction(execution, name, action), decodeValue<never>),
-    sleep: (name, durationMs) =>
-      execution.start(name, 'sleep', () => sleep(execution, name, durationMs), decodeValue<undefined>),
-    waitFor: (name, options = {}) =>
-      execution.start(name, 'signal', () => execution.wait(name, 'signal', timeoutOf(options)), decodeValue<never>),
-    spawn(name, queue, messages, options = {}) {
-      const spawn = () => spawnChildren(execution, name, queue, messages, SPAWN_OPTIONS.read(options).group);
-      return execution.start(name, 'spawn', spawn, Number);
-    },
-    join(name, options = {}) {
-      const wait = () => execution.wait(name, 'children', timeoutOf(options));
-      return execution.start(name, 'join', wait, (text) => toJoinResult(execution.source, text));
-    },
-  };
-}
-
-async function runAction(execution: Execution, name: string, action: unknown): Promise<string | undefined> {
-  if (typeof action !== 'function') throw argumentError(`step.run needs a function, not ${describeValue(action)}`);
-  const { id, group } = execution.source;
-  const idempotencyKey = createHash('sha256').update(`${id}\n${group}\n${name}`).digest('hex').slice(0, 32);
-  const returned: unknown = await action({ idempotencyKey });
-  let value: string | undefined;
-  try {
-    value = encodeValue(`step "${name}"`, returned);
-  } catch (error) {
-    // Each retry would repeat the action's effect, and then fail in the same way.
-    throw new NonRetryableError(errorMessage(error));
-  }
-  return (await execution.request('steps', { name, value })).value;
-}
-
-function sleep(execution: Execution, name: string, duration_ms: number): Promise<string | undefined> {
-  return execution.wait(name, 'time', toDuration('durationMs', asNumber(duration_ms ?? Number.NaN) as number));
-}
-
-function timeoutOf(options: WaitOptions): number | undefined {
-  return toDuration('timeoutMs', WAIT_OPTIONS.read(options).timeoutMs);
-}
-
-/** A handler that waits until a date computes a negative duration when it wakes. */
-function toDuration(name: string, given_ms: number | undefined): number | undefined {
-  const duration_ms = typeof given_ms === 'number' ? Math.max(0, Math.ceil(given_ms)) : given_ms;
-  checkRange(name, duration_ms, 0, DELAY_MS_MAX);
-  return duration_ms;
+  /** Waits until all children so far, or those of one spawn, have an outcome. A failed child does not make it reject. */
+  join<Result = unknown>(name: string, options?: JoinOptions): Promise<JoinResult<Result>>;
+  /**
+   * Spawns one child, waits for it and resolves to its result. Otherwise it rejects with a `StepFailedError` whose `code`
+   * is the child's outcome, `timed_out` or `result_omitted`. It needs feature level 5.
+   */
+  invoke<Input, Body, Result>(
+    name: string,
+    queue: Queue<Input, Body, Result>,
+    body: NoInfer<Input>,
+    options?: InvokeOptions,
+  ): Promise<Result>;
+  /**
+   * Ends this run once its running steps have finished, and starts the handler again with an empty journal. The message
+   * keeps its id and its unread signals, and those of `sendOnAck` are sent. It needs feature level 5.
+   */
+  continueAsNew(value?: unknown): Promise<never>;
+  /** The value of the latest `continueAsNew`, of up to 1 MiB as JSON. It is undefined before the first. */
+  readonly carried: ReturnType<typeof JSON.parse>;
 }

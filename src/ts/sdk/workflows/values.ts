@@ -16,7 +16,7 @@ export function checkName(kind: 'step' | 'signal', name: string): void {
 }
 
 /** Returns the JSON text of the value of a step or signal, which `owner` names in errors. */
-export function encodeValue(owner: string, value: unknown): string | undefined {
+export function encodeValue(owner: string, value: unknown, bytes_max = STEP_VALUE_BYTES_MAX): string | undefined {
   if (value === undefined) return undefined;
   let text: string;
   try {
@@ -25,8 +25,8 @@ export function encodeValue(owner: string, value: unknown): string | undefined {
     throw argumentError(`the value of ${owner} cannot be encoded: ${errorMessage(cause)}`, cause);
   }
   const bytes = Buffer.byteLength(text);
-  if (bytes <= STEP_VALUE_BYTES_MAX) return text;
-  const problem = `the value of ${owner} may have ${STEP_VALUE_BYTES_MAX} bytes as JSON, but has ${bytes}`;
+  if (bytes <= bytes_max) return text;
+  const problem = `the value of ${owner} may have ${bytes_max} bytes as JSON, but has ${bytes}`;
   throw new PhxQueueError('workflow_limit', problem);
 }
 

@@ -2,7 +2,9 @@
 import { now } from '../clock.js';
 import { PhxQueueError } from '../errors.js';
 import { queue_events } from '../events.js';
-import { type Delivery, type HandlerRunner, isNonRetryable, renew } from './handler_runner.js';
+import type { Execution } from '../workflows/execution.js';
+import { StepClock } from '../workflows/source.js';
+import { type Delivery, type HandlerRunner, isLasting, renew } from './handler_runner.js';
 import { expiryError } from './lease.js';
 import type { Held } from './lease_keeper.js';
 import type { BatchHandler } from './worker_options.js';
@@ -45,16 +47,18 @@ export async function runBatch<Body>(
   let settle = (delivery: Delivery<Body>, { isWanted }: KeyRun<Body>): Promise<unknown> | undefined =>
     runner.acknowledge(delivery, undefined, isWanted)?.catch((error) => runner.fail(delivery, error, false));
   try {
+    const step_clock = new StepClock();
     for (const { held } of batch) {
       held.lease.cannot_wait_in = 'workBatch';
+      held.lease.step_clock = step_clock;
       runner.keeper.start(held, now_ms);
     }
     await untilInterrupted(batch, () => scope.runInAsyncScope(call, undefined, handler, batch, runner.url));
-    await endSteps(batch, 'returned');
+    await endSteps(batch, (execution) => execution.afterReturn());
   } catch (error) {
-    await endSteps(batch, 'threw')?.catch(() => undefined);
+    await endSteps(batch, (execution) => execution.afterError(error))?.catch(() => undefined);
     // An error does not say which message is at fault, so it ends the attempts of a single message at most.
-    const is_dead = batch.length === 1 && isNonRetryable(error);
+    const is_dead = batch.length === 1 && batch.every(({ held }) => isLasting(held.lease, error));
     settle = (delivery) => void runner.fail(delivery, error, is_dead, delivery === batch[0]);
     // The signal of an aborted or lost message has stopped the handler, which is no failure of the others.
     if (batch.some((delivery) => isStoppedBy(delivery, error))) {
@@ -85,10 +89,15 @@ export async function runBatch<Body>(
 }
 
 /** Waits for the steps that the handler has left running, if there are any. */
-function endSteps<Body>(batch: readonly Delivery<Body>[], ending: 'returned' | 'threw'): Promise<unknown> | undefined {
+function endSteps<Body>(
+  batch: readonly Delivery<Body>[],
+  end: (execution: Execution) => Promise<void>,
+): Promise<unknown> | undefined {
   const stepping = batch.filter(({ held: { lease } }) => lease.execution && lease.abort_reason === undefined);
   if (stepping.length === 0) return undefined;
-  return untilInterrupted(batch, () => Promise.all(stepping.map(({ held }) => held.lease.execution?.end(ending))));
+  return untilInterrupted(batch, () =>
+    Promise.all(stepping.map(({ held: { lease } }) => lease.execution && end(lease.execution))),
+  );
 }
 
 /** Whether the error is or wraps a reason to stop that concerns only this message. A timeout concerns the whole batch. */

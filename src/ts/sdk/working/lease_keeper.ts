@@ -1,6 +1,7 @@
 /** Extends the leases of one worker and times its handlers, with one timer for all of them. */
 import { now, startTimer, stopTimer } from '../clock.js';
 import { PhxQueueError } from '../errors.js';
+import type { WorkerState } from '../workflows/source.js';
 import { expiryError, type Lease } from './lease.js';
 
 /** A lease is extended when this share of it is left, which leaves time for a failover. */
@@ -25,6 +26,7 @@ export interface Held {
 
 /** Keeps leases alive from their receipt until their handlers end. */
 export class LeaseKeeper {
+  readonly workflows: WorkerState;
   readonly #timeout_ms: number;
   readonly #held = new Set<Held>();
   /** The held messages that take no slot, with their sizes. */
@@ -35,7 +37,9 @@ export class LeaseKeeper {
   #timer_at_ms = Number.POSITIVE_INFINITY;
   #watch_timer: NodeJS.Timeout | undefined;
 
-  constructor(timeout_ms: number, onFreeSlot: () => void = () => undefined) {
+  constructor(timeout_ms: number, onFreeSlot: () => void = () => undefined, throws_abort = false) {
+    const freeSlot = (lease: Lease): boolean => this.#freeSlot(lease);
+    this.workflows = { throws_abort, is_closing: false, is_handing_over: false, writes_without_space: 0, freeSlot };
     this.#onFreeSlot = onFreeSlot;
     this.#timeout_ms = timeout_ms;
   }
@@ -60,7 +64,10 @@ export class LeaseKeeper {
    * messages of its key wait with it. Their handlers' time stops. Returns false if too many messages wait already.
    */
   setAside(held: Held): boolean {
-    if (this.#aside.has(held)) return true;
+    if (this.#aside.has(held)) {
+      held.timeout_at_ms = Number.POSITIVE_INFINITY;
+      return true;
+    }
     if (this.#aside.size >= ASIDE_LIMITS.messages_max || this.#aside_size >= ASIDE_LIMITS.size_max) return false;
     const { key, tenant } = held.lease.json;
     const hasKey = ({ lease: { json } }: Held): boolean => json.key === key && json.tenant === tenant;
@@ -112,6 +119,14 @@ export class LeaseKeeper {
     stopTimer(this.#timer);
   }
 
+  /** Sets a message aside whose step waits for space. Its handler has yet to end, so it keeps its time limit. */
+  #freeSlot(lease: Lease): boolean {
+    const held = [...this.#held].find((each) => each.lease === lease);
+    if (held === undefined || !this.setAside(held)) return false;
+    this.start(held);
+    return true;
+  }
+
   /** Makes the timer fire no later than at the next event of this lease. */
   #watch({ lease, timeout_at_ms, extend_after_ms }: Held): void {
     const extend_at_ms = Math.max(extend_after_ms, lease.until_ms - lease.lease_ms * DUE_SHARE);
@@ -127,6 +142,9 @@ export class LeaseKeeper {
     this.#timer_at_ms = Number.POSITIVE_INFINITY;
     for (const held of this.#held) {
       const { lease } = held;
+      if (now_ms >= held.timeout_at_ms && lease.step_clock !== undefined) {
+        held.timeout_at_ms = lease.step_clock.restartedMs(this.workflows.is_closing) + this.#timeout_ms;
+      }
       if (now_ms >= held.timeout_at_ms) {
         held.timeout_at_ms = Number.POSITIVE_INFINITY;
         const problem = `the handler did not finish within ${this.#timeout_ms} ms: raise the worker's timeoutMs`;

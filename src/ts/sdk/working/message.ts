@@ -11,8 +11,11 @@ import type { MessageOptions } from '../sending/outgoing.js';
 import type { Session } from '../session.js';
 import { type MessageParent, type RecordedStep, toRecordedStep } from '../status.js';
 import { type MessageJson, toCamelCase } from '../wire.js';
+import { mistake } from '../workflows/errors.js';
 import { Execution } from '../workflows/execution.js';
-import { newStep, type Step } from '../workflows/step.js';
+import type { WorkerState } from '../workflows/source.js';
+import type { Step } from '../workflows/step.js';
+import { newStep } from '../workflows/step_calls.js';
 import type { Lease } from './lease.js';
 import { resultFields, toProgress, toReason } from './outcome.js';
 
@@ -47,6 +50,14 @@ export interface NackOptions {
    * @default false
    */
   readonly dead?: boolean | undefined;
+}
+
+/** The worker, or the call of `receive`, that has got a message. */
+export interface Receiver {
+  readonly session: Session;
+  readonly queue: string;
+  readonly group: string | undefined;
+  readonly worker?: WorkerState;
 }
 
 const ACK_OPTIONS = new OptionReader<AckOptions>('ack', { result: 'exact' });
@@ -125,7 +136,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   /** Whether the last two leases expired, so that the message may be one that crashes its worker. */
   readonly isolate: boolean;
   readonly #lease: Lease;
-  readonly #session: Session;
+  readonly #from: Receiver;
   readonly #onFailure: ((error: unknown) => void) | undefined;
   #step: Step | undefined;
 
@@ -134,19 +145,14 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   }
 
   /** @internal */
-  constructor(
-    lease: Lease,
-    from: { readonly session: Session; readonly queue: string; readonly group: string | undefined },
-    decoded: DecodedBody<Body>,
-    onFailure?: (error: unknown) => void,
-  ) {
+  constructor(lease: Lease, from: Receiver, decoded: DecodedBody<Body>, onFailure?: (error: unknown) => void) {
     super(lease.json, decoded);
     this.queue = from.queue;
     this.group = from.group ?? 'default';
     this.attempt = lease.json.attempt;
     this.isolate = lease.json.isolate;
     this.#lease = lease;
-    this.#session = from.session;
+    this.#from = from;
     this.#onFailure = onFailure;
   }
 
@@ -157,25 +163,28 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
 
   /** @internal */
   static sessionOf<Body>(message: Message<Body>): Session {
-    return message.#session;
+    return message.#from.session;
   }
 
-  /** Whether a failure now makes the message a dead letter. Servers before release 0.4.0 never say so. */
+  /**
+   * Whether a failure now makes the message a dead letter. Right after a step's recorded failure, it is as it was when
+   * that step failed. Servers before release 0.4.0 never say so.
+   */
   get lastAttempt(): boolean {
     const { json, execution } = this.#lease;
-    // A new step makes this the first attempt again.
-    return json.last_attempt === true && (json.attempt === 1 || !execution?.has_recorded);
+    return execution?.last_attempt ?? json.last_attempt === true;
   }
 
   /** The steps that were recorded before this delivery, if there are any. */
   get steps(): readonly RecordedStep[] | undefined {
-    return this.#lease.json.steps?.flatMap(toRecordedStep);
+    const finished = this.#lease.json.steps?.flatMap(toRecordedStep);
+    return finished?.length ? finished : undefined;
   }
 
   /** The calls that make a handler a workflow: durable steps, waits and children. They need feature level 4. */
   get step(): Step {
-    const [lease, { queue, group, id }] = [this.#lease, this];
-    lease.execution ??= new Execution({ session: this.#session, queue, group, id, onFailure: this.#onFailure }, lease);
+    const [lease, { queue, group, id }, { session, worker }] = [this.#lease, this, this.#from];
+    lease.execution ??= new Execution({ session, queue, group, id, worker, onFailure: this.#onFailure }, lease);
     this.#step ??= newStep(lease.execution);
     return this.#step;
   }
@@ -208,12 +217,12 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     if (lease.settlement !== undefined || !lease.may_ack) {
       throw new PhxQueueError('lease_lost', 'call sendOnAck before the message is acknowledged or given back');
     }
-    if (lease.execution?.calling_step !== undefined) {
-      throw argumentError('call sendOnAck outside of steps: a later run skips the step, and would lose the message');
+    if (lease.execution?.actions.current !== undefined) {
+      throw mistake('call sendOnAck outside of steps: a later run skips the step, and would lose the message');
     }
     const sends = lease.sends ?? [];
     if (sends.length === ACK_SENDS_MAX) throw argumentError(`an ack may send at most ${ACK_SENDS_MAX} messages`);
-    lease.sends = [...sends, queue.prepareAckSend(this.#session, body, options)];
+    lease.sends = [...sends, queue.prepareAckSend(this.#from.session, body, options)];
   }
 
   /** Reports a failure. The message is retried, or becomes a dead letter after its last attempt. */
@@ -247,7 +256,8 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   /** A message from `receive` has no `onError`. */
   #reportOmission(error: PhxQueueError): void {
     if (this.#onFailure !== undefined) this.#onFailure(error);
-    else this.#session.logger.warn({ queue: this.queue, id: this.id, error: error.message }, 'result is not stored');
+    else
+      this.#from.session.logger.warn({ queue: this.queue, id: this.id, error: error.message }, 'result is not stored');
   }
 
   async #postpone(delayMs: number): Promise<void> {

@@ -47,9 +47,17 @@ export interface WorkOptions<Body = unknown> extends LeaseOptions {
   readonly concurrency?: number | undefined;
   /**
    * How long a handler may run; 0 means no limit. The worker then fires `message.signal` and fails the attempt.
+   * Each recorded step of a workflow restarts this time.
    * @default 900000 (15 minutes)
    */
   readonly timeoutMs?: number | undefined;
+  /**
+   * What `Queue.abort` does to a workflow. With `signal`, it ends one that waits, and fires `message.signal` of one that
+   * runs. With `throw`, the next step or wait fails once with the code `abort_requested`, so that a `catch` can clean up.
+   * That needs feature level 5.
+   * @default 'signal'
+   */
+  readonly onAbort?: 'signal' | 'throw' | undefined;
   /** Closes the worker. */
   readonly signal?: AbortSignal | undefined;
   /**
@@ -61,7 +69,7 @@ export interface WorkOptions<Body = unknown> extends LeaseOptions {
 }
 
 /** Options of `Queue.workBatch`. With `perKey`, a batch may have several messages of a key, in their order. */
-export interface BatchOptions<Body = unknown> extends WorkOptions<Body> {
+export interface BatchOptions<Body = unknown> extends Omit<WorkOptions<Body>, 'onAbort'> {
   /**
    * The most messages in a batch, up to 10,000.
    * @default 100
@@ -83,7 +91,8 @@ export interface BatchOptions<Body = unknown> extends WorkOptions<Body> {
 export interface CloseOptions {
   /**
    * How long to wait for running handlers. After that their signals fire and their messages are released. The
-   * call then waits at most 3 s more for a server that does not answer.
+   * call then waits at most 3 s more for a server that does not answer. With this option, a workflow is released as
+   * soon as its running steps are recorded.
    * @default no limit besides each worker's `timeoutMs`
    */
   readonly timeoutMs?: number | undefined;

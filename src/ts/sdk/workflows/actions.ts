@@ -1,0 +1,118 @@
+/** Runs the application's code inside a step, and tells from which step a call comes. */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { startTimer, stopTimer } from '../clock.js';
+import { PhxQueueError } from '../errors.js';
+import { onAbort } from '../waiting.js';
+import type { Lease } from '../working/lease.js';
+import type { Call } from './call.js';
+
+/** Identifies the action whose code runs. It is a symbol, because timers and sockets retain it. */
+const current_action = new AsyncLocalStorage<symbol>();
+
+/** One call of the function of `step.run`, or one pass over the children of a spawn. */
+export class Action {
+  readonly call: Call;
+  /** The calls that this action's code has made, also through further actions. */
+  readonly nested_calls: Call[] = [];
+  /** Set once the time of this action, or of one around it, is over. */
+  timeout: PhxQueueError | undefined;
+  readonly #lease: Lease;
+  readonly #timeout_listeners: ((error: PhxQueueError) => void)[] = [];
+  readonly #cleanups: (() => void)[] = [];
+  #signal: AbortSignal | undefined;
+  #loss_signal: AbortSignal | undefined;
+
+  constructor(call: Call, lease: Lease) {
+    this.call = call;
+    this.#lease = lease;
+  }
+
+  /** Fires like `message.signal`, and when the action's time is over. It is created on demand, because it is expensive. */
+  get signal(): AbortSignal {
+    this.#signal ??= this.#withTimeout(this.#lease.signal);
+    return this.#signal;
+  }
+
+  /** Fires once the action's value can no longer be recorded. */
+  get loss_signal(): AbortSignal {
+    this.#loss_signal ??= this.#withTimeout(this.#lease.loss_signal);
+    return this.#loss_signal;
+  }
+
+  /** Calls `listener` when the action's time is over. */
+  onTimeout(listener: (error: PhxQueueError) => void): void {
+    if (this.timeout === undefined) this.#timeout_listeners.push(listener);
+    else listener(this.timeout);
+  }
+
+  /** Ends the action's time. */
+  timeOut(error: PhxQueueError): void {
+    this.timeout ??= error;
+    for (const listener of this.#timeout_listeners.splice(0)) listener(error);
+  }
+
+  /** Detaches the action from the signals of its message. */
+  close(): void {
+    for (const cleanUp of this.#cleanups.splice(0)) cleanUp();
+  }
+
+  #withTimeout(signal: AbortSignal): AbortSignal {
+    const controller = new AbortController();
+    if (signal.aborted) controller.abort(signal.reason);
+    else this.#cleanups.push(onAbort(signal, () => controller.abort(signal.reason)));
+    this.onTimeout((error) => controller.abort(error));
+    return controller.signal;
+  }
+}
+
+/** The actions of one run. */
+export class Actions {
+  readonly #lease: Lease;
+  /** An action stays here after its timeout, so that its further calls are not taken for the handler's. */
+  readonly #unfinished = new Map<symbol, Action>();
+
+  constructor(lease: Lease) {
+    this.#lease = lease;
+  }
+
+  /** The action whose code reads this, if there is one. */
+  get current(): Action | undefined {
+    const key = this.#unfinished.size > 0 ? current_action.getStore() : undefined;
+    return key && this.#unfinished.get(key);
+  }
+
+  /** The action that has run longest, and still has time. */
+  get oldest(): Action | undefined {
+    return [...this.#unfinished.values()].find(({ timeout }) => timeout === undefined);
+  }
+
+  /** Returns a new action for a call. */
+  create(call: Call): Action {
+    return new Action(call, this.#lease);
+  }
+
+  /** Calls `work` as an action. After `timeout_ms`, this rejects with `step_timeout` and ignores the outcome of `work`. */
+  run<Value>(action: Action, work: () => Value, timeout_ms = Number.POSITIVE_INFINITY): Promise<Awaited<Value>> {
+    const { name, parent } = action.call;
+    const key = Symbol(name);
+    const expire = (): void =>
+      action.timeOut(new PhxQueueError('step_timeout', `step "${name}" did not finish within ${timeout_ms} ms`));
+    return new Promise((resolve, reject) => {
+      action.onTimeout(reject);
+      parent?.onTimeout((error) => action.timeOut(error));
+      if (action.timeout !== undefined) return;
+      const timer = startTimer(expire, timeout_ms);
+      this.#unfinished.set(key, action);
+      void current_action.run(key, async () => {
+        try {
+          resolve(await work());
+        } catch (error) {
+          reject(error);
+        }
+        stopTimer(timer);
+        if (action.timeout === undefined) this.#unfinished.delete(key);
+        action.close();
+      });
+    });
+  }
+}

@@ -1,0 +1,183 @@
+/** Finds the wrong uses of steps, such as a name that is used twice or a wait that lacks its `await`. */
+import { errorMessage } from '../../errors.js';
+import { argumentError, type PhxQueueError } from '../errors.js';
+import type { Lease } from '../working/lease.js';
+import type { Call } from './call.js';
+import { checkingArguments, isMistake, mistake } from './errors.js';
+import type { FailureLog } from './failure_log.js';
+import type { Entry, Journal } from './journal.js';
+import type { StepSource } from './source.js';
+import { checkName } from './values.js';
+
+/** The kinds of entries that stand for a value. A worker of a later release may record others. */
+const VALUE_KINDS: readonly string[] = ['run', 'spawn', 'sleep', 'signal', 'any_signal', 'join', 'invoke'];
+
+/** An error, in an object because any value can be thrown. */
+type Problem = { readonly error: unknown };
+
+/** Checks the calls of one run. */
+export class CallRules {
+  readonly #source: StepSource;
+  readonly #lease: Lease;
+  readonly #failures: FailureLog;
+  readonly #names = new Map<string, Call>();
+  /** The calls that have been given the failure of another one. */
+  readonly #refused = new Set<Call>();
+  /** Set once the handler has passed a wait without awaiting it. No further step starts. */
+  #missing_await: PhxQueueError | undefined;
+  /** A wait that was in progress when the handler ended, or that began afterwards. */
+  #skipped_wait: Call | undefined;
+  /** Set once the ack is allowed. A later wait cannot fail the attempt, so it is only reported. */
+  #has_succeeded = false;
+  /** Reports that the handler has continued after its suspension. */
+  #reportLate: ((cause?: unknown) => void) | undefined;
+  /** The number of failures that `warnOfUnrecordedFailure` has looked at. */
+  #checked_failures = 0;
+
+  constructor(source: StepSource, lease: Lease, failures: FailureLog) {
+    this.#source = source;
+    this.#lease = lease;
+    this.#failures = failures;
+  }
+
+  /** Whether any call has taken a name. */
+  get has_names(): boolean {
+    return this.#names.size > 0;
+  }
+
+  /** Takes the name of a call, and returns its entry if the journal has one. Throws for a wrong call. */
+  claim(call: Call, journal: Journal): Entry | undefined {
+    const { name, kind, parent } = call;
+    if (parent?.timeout !== undefined) throw parent.timeout;
+    checkingArguments(() => checkName(kind === 'signal' ? kind : 'step', name));
+    if (kind === 'spawn' && parent !== undefined) throw mistake(`step "${name}" cannot spawn inside another step`);
+    if (kind !== 'run' && kind !== 'spawn') this.checkPlace(call, kind === 'continue' ? 'end the run' : 'wait');
+    if (this.#lease.has_inbox_row) {
+      throw mistake(`step "${name}" cannot follow inbox.once outside a step: call inbox.once inside step.run`);
+    }
+    this.#reportLate?.();
+    if (kind === 'continue') return undefined;
+    const earlier = this.#names.get(name);
+    if (earlier !== undefined) throw this.#secondUseError(call, earlier);
+    this.#names.set(name, call);
+    for (let action = parent; action !== undefined; action = action.call.parent) action.nested_calls.push(call);
+    const entry = journal.get(name);
+    if (entry === undefined || entry.kind === kind || entry.kind === 'failure') return entry;
+    const problem = `step "${name}" is recorded as a ${entry.kind}`;
+    if (VALUE_KINDS.includes(entry.kind)) throw mistake(`${problem}: rename the ${kind}`);
+    throw argumentError(`${problem}, which this client does not know: upgrade it`);
+  }
+
+  /** Lets later calls use the names of these again. */
+  free(calls: readonly Call[]): void {
+    for (const { name } of calls) this.#names.delete(name);
+  }
+
+  /** Throws if a suspension at this call would leave something unfinished. */
+  checkPlace({ name, parent }: Call, purpose: string): void {
+    const place = parent === undefined ? this.#lease.cannot_wait_in : 'another step';
+    if (place !== undefined) throw mistake(`step "${name}" cannot ${purpose} inside ${place}`);
+  }
+
+  /** Throws if a wait begins during another one that the handler still needs. */
+  checkWait({ name }: Call, earlier: Call | undefined): void {
+    if (earlier === undefined || this.#isInterrupted(earlier)) return;
+    const problem = `a handler waits for one thing at a time, but "${name}" began during "${earlier.name}"`;
+    throw mistake(`${problem}: await each wait, and limit it with timeoutMs`);
+  }
+
+  /** A payment must not pass the wait for its approval because that lacks its `await`. */
+  noteActionBeside({ name, promise }: Call): void {
+    if (!promise.is_awaited)
+      this.#missing_await ??= mistake(`step "${name}" lacks its await: await it before the next step`);
+  }
+
+  /** Throws if the handler has passed a wait without awaiting it. */
+  checkAwaits(): void {
+    if (this.#missing_await !== undefined) throw this.#missing_await;
+  }
+
+  /**
+   * Returns the error for a wait whose suspension could hide a failure for ever, because the signal or the children may
+   * depend on the failed step. A handler that has caught the error looks like one that is still in a `finally` block.
+   */
+  findFailureBeside(wait: Call): Problem | undefined {
+    const unawaited = this.#failures.findUnawaited();
+    const failure = unawaited ?? this.#failures.since(wait.earlier_failures).find(({ is_final }) => !is_final);
+    if (failure === undefined) return undefined;
+    this.#refused.add(wait);
+    if (failure === unawaited || isMistake(failure.error)) return failure;
+    const { call, error } = failure;
+    const problem = `step "${wait.name}" cannot wait beside the failed step "${call.name}" (${errorMessage(error)})`;
+    return { error: argumentError(`${problem}: give that step the option retry, or catch errors inside it`, error) };
+  }
+
+  /** Whether the error of a call is that of another one, so that it must not be recorded. */
+  isRefused(call: Call): boolean {
+    return this.#refused.has(call);
+  }
+
+  /** Warns once if the handler goes on after a failure that a later run may not see. */
+  warnOfUnrecordedFailure(next: Call): void {
+    if (next.parent !== undefined || this.#checked_failures >= this.#failures.count) return;
+    const failure = this.#failures
+      .since(this.#checked_failures)
+      .find(({ call, error, is_final }) => !is_final && call.promise.is_awaited && !isMistake(error));
+    this.#checked_failures = failure === undefined ? this.#failures.count : Number.POSITIVE_INFINITY;
+    if (failure === undefined || this.#lease.abort_reason !== undefined || !this.#lease.may_ack) return;
+    const { session, queue, id } = this.#source;
+    const line =
+      'handler goes on after a failure that is not recorded, so a later run may differ: give the step a retry';
+    session.logger.warn({ queue, id, step: failure.call.name }, line);
+  }
+
+  /** Notes a wait that the handler has not waited for, because it has ended. */
+  noteSkipped(wait: Call): void {
+    if (this.#isInterrupted(wait)) return;
+    this.#skipped_wait = wait;
+    if (this.#has_succeeded) this.#source.onFailure?.(skippedWaitError(wait));
+  }
+
+  /** Returns the error of a handler that has returned before a wait ended. It may leave a child that has lost a race. */
+  findSkipped(pending: readonly Call[]): Problem | undefined {
+    const wait = this.#skipped_wait ?? pending.find(({ kind, promise }) => kind === 'invoke' && !promise.is_awaited);
+    return wait && { error: skippedWaitError(wait) };
+  }
+
+  /** Notes that the handler's return leads to an ack. */
+  noteSuccess(): void {
+    this.#has_succeeded = true;
+  }
+
+  /** Reports it once if the handler ends or calls a step after the suspension at this call. */
+  noteSuspension({ name }: Call): void {
+    this.#reportLate = (cause) => {
+      this.#reportLate = undefined;
+      const problem = `the handler has continued while its message waits at step "${name}"`;
+      this.#source.onFailure?.(argumentError(`${problem}: await the wait, and do not race it`, cause));
+    };
+    const report = (cause?: unknown): void => this.#reportLate?.(cause);
+    Promise.resolve(this.#lease.handling).then(() => report(), report);
+  }
+
+  /** A handler that calls a failed step again needs no second call once a retry of its message has succeeded. */
+  #secondUseError(call: Call, earlier: Call): PhxQueueError {
+    const problem = `the handler has used the step name "${call.name}" twice`;
+    const may_pass = this.#failures
+      .since(earlier.earlier_failures)
+      .some((each) => each.call === earlier && !each.is_final);
+    if (!may_pass) return mistake(`${problem}: in a loop, add the index to the name`);
+    this.#refused.add(call);
+    return argumentError(`${problem}: to try a step again, give it the option retry`);
+  }
+
+  /** A final failure beside a wait, as in `Promise.all`, may have taken the handler to a `catch` block. */
+  #isInterrupted({ promise, earlier_failures }: Call): boolean {
+    return promise.is_awaited && this.#failures.since(earlier_failures).some(({ is_final }) => is_final);
+  }
+}
+
+function skippedWaitError({ name }: Call): PhxQueueError {
+  const remedy = 'await it, and limit it with timeoutMs instead of a race';
+  return mistake(`the handler has returned before its wait "${name}" ended: ${remedy}`);
+}

@@ -1,0 +1,103 @@
+/** The errors of steps: how a journal keeps them, and which ones no retry can mend. */
+import { describeError } from '../../common/describe.js';
+import { cutText, cutToLength } from '../../common/error_text.js';
+import { argumentError, NonRetryableError, PhxQueueError } from '../errors.js';
+import { ERROR_BYTES_MAX } from '../limits.js';
+
+/** The most characters in the name or the code of a recorded error. */
+const LABEL_LENGTH_MAX = 256;
+
+/** The parts of an error that a journal keeps. */
+export interface ErrorSummary {
+  readonly name: string;
+  readonly message: string;
+  readonly code?: string | number | undefined;
+}
+
+/**
+ * The final failure of a workflow's step. It has the `name`, `message` and `code` of the original error, which are the
+ * same in every run of the handler. A handler that ends with it makes its message a dead letter at once.
+ */
+export class StepFailedError extends NonRetryableError {
+  /** The name of the step that has failed. */
+  readonly step: string;
+  /** The code of the original error, if that was a string or a number. */
+  readonly code: string | number | undefined;
+
+  constructor(step: string, { name, message, code }: ErrorSummary, options?: { cause?: unknown }) {
+    super(message, options);
+    this.name = name;
+    this.step = step;
+    this.code = code;
+  }
+}
+
+const mistakes = new WeakSet<PhxQueueError>();
+
+/** Returns the parts of a thrown value that a journal keeps, cut to the server's limits. */
+export function summarize(error: unknown): ErrorSummary {
+  const { name, message, code }: Partial<Record<keyof ErrorSummary, unknown>> = Object(error);
+  const text = typeof message === 'string' ? message : typeof error === 'string' ? error : describeError(error);
+  return {
+    name: typeof name === 'string' && name !== '' ? toLabel(name) : 'Error',
+    message: cutText(text.toWellFormed(), ERROR_BYTES_MAX),
+    code: typeof code === 'string' ? toLabel(code) : Number.isFinite(code) ? Number(code) : undefined,
+  };
+}
+
+/** Returns the error that later runs get in place of `cause`. */
+export function toStepFailure(step: string, cause: unknown): StepFailedError {
+  return new StepFailedError(step, summarize(cause), { cause });
+}
+
+/** Returns the error for a wrong use of a step, which every retry would repeat. */
+export function mistake(message: string): PhxQueueError {
+  return asMistake(argumentError(message));
+}
+
+/** Marks an error of the SDK as one that every retry would repeat, and returns it. */
+export function asMistake<Thrown>(error: Thrown): Thrown {
+  if (error instanceof PhxQueueError) mistakes.add(error);
+  return error;
+}
+
+/** Calls a function that checks the arguments of a step, and marks its error as a mistake. */
+export function checkingArguments<Value>(check: () => Value): Value {
+  try {
+    return check();
+  } catch (error) {
+    throw asMistake(error);
+  }
+}
+
+/** Whether every retry would repeat this error of the SDK. */
+export function isMistake(error: unknown): error is PhxQueueError {
+  return error instanceof PhxQueueError && mistakes.has(error);
+}
+
+/** Whether a server has refused a request because it is below feature level 5, or lacks a route or field of that level. */
+export function isTooOld({ code, message, field }: PhxQueueError): boolean {
+  if (code === 'upgrade_required' || code === 'route_not_found') return true;
+  if (code === 'invalid_request') return message.includes('knows no field');
+  return code === 'invalid_argument' && (field === 'for' || message.includes('is not a known'));
+}
+
+/** Says what to do about a request that an older server has refused as malformed. */
+export function toUpgradeError(cause: PhxQueueError, what: string): PhxQueueError {
+  if (cause.code === 'upgrade_required') return cause;
+  const problem = `${what} needs release 0.5.0 and feature level 5 on the server: upgrade it`;
+  return new PhxQueueError('upgrade_required', problem, { status: cause.status, cause });
+}
+
+/** Awaits a reply, and says what to do if an older server has refused `field`, which carries `what`. */
+export function namingUpgrade<Reply>(what: string, field: string, reply: Promise<Reply>): Promise<Reply> {
+  return reply.catch((error: unknown) => {
+    throw error instanceof PhxQueueError && error.field === field && isTooOld(error)
+      ? toUpgradeError(error, what)
+      : error;
+  });
+}
+
+function toLabel(text: string): string {
+  return cutToLength(text.toWellFormed(), LABEL_LENGTH_MAX);
+}

@@ -1,0 +1,219 @@
+/** Sends the requests that change a journal, and repeats them for as long as the lease lasts. */
+import { Backoff, type BackoffLimits } from '../../common/backoff.js';
+import { FrameKind } from '../../common/stream_frames.js';
+import { now } from '../clock.js';
+import { asPhxQueueError, PhxQueueError } from '../errors.js';
+import type { Session } from '../session.js';
+import { endOfTurn, pause } from '../waiting.js';
+import { pathOf } from '../wire.js';
+import type { Lease } from '../working/lease.js';
+import { asMistake, isTooOld, toUpgradeError } from './errors.js';
+import type { EntryJson } from './journal.js';
+import { StepClock, type StepSource } from './source.js';
+
+/** The pauses between the repetitions of a request. */
+const REPEAT_BACKOFF: BackoffLimits = { first_ms: 5, longest_ms: 500 };
+/** A request that a later run can make again waits this long for space. */
+const SPACE_WAIT_MS_MAX = 2_000;
+/** A request gets this many attempts if its outcome is unknown, although its error is not a passing one. */
+const DOUBTFUL_ATTEMPTS_MAX = 5;
+/** The most requests of one message at a time. Over HTTP, each needs a connection. */
+const REQUESTS_MAX = 64;
+/** The failure of a handler waits this long for the request that names its step. */
+const END_TIMEOUT_MS = 3_000;
+
+/** The routes that the stream can carry. */
+const FRAME_KINDS: Readonly<Partial<Record<Route, number>>> = {
+  steps: FrameKind.STEP,
+  suspend: FrameKind.SUSPEND,
+  spawn: FrameKind.SPAWN,
+};
+/** By client: the queues whose servers have feature level 5. */
+const upgraded_queues = new WeakMap<Session, Set<string>>();
+
+/** A route that changes a journal. */
+export type Route = 'steps' | 'step-failures' | 'spawn' | 'suspend' | 'continue';
+
+/** The fields of the replies of all such routes. */
+export interface WriteReply extends Pick<EntryJson, 'value' | 'index'> {
+  readonly count?: number;
+  readonly suspended?: boolean;
+  readonly step?: EntryJson;
+  readonly steps?: readonly EntryJson[];
+  readonly due?: readonly string[];
+  readonly abort_requested?: boolean;
+}
+
+/** What a writer tells its run. */
+export interface WriteListener {
+  /** The last request has ended. */
+  onIdle(): void;
+  /** A reply has said that an abort is still to be thrown. */
+  onAbort(): void;
+}
+
+/** Whether a server has refused a request only for now, because its disk, its memory or a queue is full. */
+export function isFull(error: unknown): error is PhxQueueError & { readonly code: 'queue_full' | 'store_full' } {
+  return error instanceof PhxQueueError && (error.code === 'queue_full' || error.code === 'store_full');
+}
+
+/** Throws if the handler has settled its message. */
+export function checkNotSettled({ settlement, abort_reason, may_ack }: Lease): void {
+  // Even after a nack that has failed, the step has not done its work, and must not be recorded.
+  if (!may_ack) throw abort_reason ?? new PhxQueueError('suspended', 'the message is given back, so its steps stop');
+  if (settlement === undefined) return;
+  throw abort_reason ?? new PhxQueueError('lease_lost', `${settlement}() has already ended the lease`);
+}
+
+/** Rejects with `upgrade_required` below feature level 5. It returns no promise once the level is known. */
+export function checkLevel({ session, queue }: StepSource, feature: string): Promise<void> | undefined {
+  const queues = upgraded_queues.get(session) ?? new Set();
+  if (queues.has(queue)) return undefined;
+  upgraded_queues.set(session, queues);
+  return session.request('GET', pathOf(queue, 'workflow-support')).then(
+    () => void queues.add(queue),
+    (error: PhxQueueError) => {
+      // Any other failure shows in the write, which is repeated.
+      if (isTooOld(error)) throw toUpgradeError(error, feature);
+    },
+  );
+}
+
+/** Writes to the journal of one leased message. */
+export class JournalWriter {
+  /** Set once the worker has given the message's slot to others. The run must not start another action. */
+  has_lost_slot = false;
+  readonly #source: StepSource;
+  readonly #lease: Lease;
+  readonly #generation: number | undefined;
+  readonly #listener: WriteListener;
+  readonly #clock: StepClock;
+  readonly #on_abort: 'throw' | undefined;
+  /** A request takes one permit, and one that must be alone takes all. */
+  #free_permits = REQUESTS_MAX;
+  readonly #queued: { readonly permits: number; readonly start: () => void }[] = [];
+
+  constructor(source: StepSource, lease: Lease, generation: number, listener: WriteListener) {
+    this.#source = source;
+    this.#lease = lease;
+    this.#generation = generation || undefined;
+    this.#listener = listener;
+    this.#on_abort = source.worker?.throws_abort ? 'throw' : undefined;
+    lease.step_clock ??= new StepClock();
+    this.#clock = lease.step_clock;
+  }
+
+  /** Whether a request is in progress. */
+  get is_busy(): boolean {
+    return this.#free_permits < REQUESTS_MAX;
+  }
+
+  /** Makes a request. If the server has no space, only the outcome of an action waits for more than two seconds. */
+  write(route: Route, fields: object): Promise<WriteReply> {
+    return this.#withPermits(1, () => this.#repeat(route, fields));
+  }
+
+  /** Makes a request while no other is in progress. `getFields` sees the effects of all earlier replies. */
+  writeAlone(route: Route, getFields: () => object): Promise<WriteReply> {
+    return this.#withPermits(REQUESTS_MAX, async () => {
+      await endOfTurn();
+      return this.#repeat(route, getFields());
+    });
+  }
+
+  /** Tells the server with which step's error the handler has ended. Only the note of an abort is worth a long wait. */
+  async writeEnd(name: string | undefined, aborted: boolean): Promise<void> {
+    // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
+    const fields = { name, then: 'end', aborted: aborted || undefined };
+    const writing = aborted ? this.write('step-failures', fields) : this.#post('step-failures', fields, END_TIMEOUT_MS);
+    // The nack that follows reports a server that fails.
+    await writing.catch(() => undefined);
+  }
+
+  async #withPermits(permits: number, work: () => Promise<WriteReply>): Promise<WriteReply> {
+    const is_queued = this.#queued.length > 0 || permits > this.#free_permits;
+    this.#clock.beginWrite();
+    if (is_queued) await new Promise<void>((start) => this.#queued.push({ permits, start }));
+    else this.#free_permits -= permits;
+    try {
+      if (is_queued && this.#lease.abort_reason !== undefined) throw this.#lease.abort_reason;
+      return await work();
+    } finally {
+      this.#clock.endWrite();
+      this.#free_permits += permits;
+      for (let [next] = this.#queued; next !== undefined && next.permits <= this.#free_permits; [next] = this.#queued) {
+        this.#free_permits -= next.permits;
+        this.#queued.shift()?.start();
+      }
+      if (!this.is_busy) this.#listener.onIdle();
+    }
+  }
+
+  async #repeat(route: Route, fields: object): Promise<WriteReply> {
+    const [lease, began_ms, backoff] = [this.#lease, now(), new Backoff(REPEAT_BACKOFF)];
+    const is_outcome = route === 'steps' || route === 'step-failures';
+    let stopWaiting: (() => void) | undefined;
+    try {
+      for (let attempts = 1; ; attempts += 1) {
+        checkNotSettled(lease);
+        try {
+          return await this.#post(route, fields);
+        } catch (caught) {
+          const error = asPhxQueueError(caught);
+          const may_repeat = isFull(error)
+            ? is_outcome || now() - began_ms < SPACE_WAIT_MS_MAX
+            : error.retryable || (error.outcomeUnknown && error.code !== 'closed' && attempts < DOUBTFUL_ATTEMPTS_MAX);
+          if (!may_repeat || error.code === 'lease_lost' || (!lease.is_kept && now() >= lease.until_ms)) {
+            throw this.#explain(route, error);
+          }
+          if (is_outcome && isFull(error)) stopWaiting ??= this.#waitForSpace(error);
+        }
+        await pause(backoff.next(), lease.loss_signal);
+        if (lease.abort_reason !== undefined) throw lease.abort_reason;
+      }
+    } finally {
+      stopWaiting?.();
+    }
+  }
+
+  /** Makes the worker postpone its other workflows, and returns the function that ends this. */
+  #waitForSpace({ message: error }: PhxQueueError): () => void {
+    const { session, queue, id, worker } = this.#source;
+    session.logger.warn({ queue, id, error }, 'no space for a step');
+    if (worker === undefined) return () => undefined;
+    worker.writes_without_space += 1;
+    // Only other messages can make space. A batch or a transaction could not hand its message over afterwards.
+    if (this.#lease.cannot_wait_in === undefined) this.has_lost_slot ||= worker.freeSlot(this.#lease);
+    return () => {
+      worker.writes_without_space -= 1;
+    };
+  }
+
+  async #post(route: Route, fields: object, timeoutMs?: number): Promise<WriteReply> {
+    const { session, queue } = this.#source;
+    const { receipt } = this.#lease.json;
+    const body = { receipt, generation: this.#generation, on_abort: this.#on_abort, ...fields };
+    const [kind, options] = [FRAME_KINDS[route], { body, repeatable: true, timeoutMs }];
+    const reply = await (kind === undefined
+      ? session.request<WriteReply>('POST', pathOf(queue, route), options)
+      : session.call<WriteReply>({ kind, queue }, options));
+    if (reply.abort_requested) this.#listener.onAbort();
+    return reply;
+  }
+
+  /** Returns the error with which a request ends. */
+  #explain(route: Route, error: PhxQueueError): PhxQueueError {
+    if (error.code === 'lease_lost') {
+      checkNotSettled(this.#lease);
+      this.#lease.abort(error);
+    }
+    if (error.code === 'route_not_found' && route !== 'step-failures' && route !== 'continue') {
+      return new PhxQueueError(error.code, 'the server is too old for workflows: upgrade it', error);
+    }
+    if (isTooOld(error)) return toUpgradeError(error, 'this step');
+    // The next delivery tells a worker without the option `onAbort` of the abort.
+    if (error.field === 'on_abort') return error;
+    const is_lasting = error.code === 'workflow_limit' || error.code === 'invalid_argument' || error.status === 413;
+    return is_lasting ? asMistake(error) : error;
+  }
+}

@@ -1,0 +1,115 @@
+/** `step.run`: the attempts of one action, and the record of its value. */
+import { createHash } from 'node:crypto';
+import { describeValue } from '../../common/describe.js';
+import { RETRY_FIELDS } from '../../common/message_fields.js';
+import { errorMessage } from '../../errors.js';
+import { isNonRetryable, NonRetryableError } from '../errors.js';
+import { checkRange, DELAY_MS_MAX } from '../limits.js';
+import { OptionReader, readTimeout } from '../options.js';
+import { isAbortError } from './abort.js';
+import type { Action } from './actions.js';
+import type { Call } from './call.js';
+import { checkingArguments, isMistake, mistake, summarize, toStepFailure } from './errors.js';
+import type { Execution } from './execution.js';
+import type { EntryJson } from './journal.js';
+import type { RunOptions, StepContext, StepRetry } from './step.js';
+import { encodeValue } from './values.js';
+
+type Retry = Readonly<Record<keyof StepRetry, number>>;
+
+const RUN_OPTIONS = new OptionReader<RunOptions>('step.run', { retry: 'record', timeoutMs: 'number' });
+const RETRY_OPTIONS = new OptionReader<StepRetry>(
+  'retry',
+  { maxAttempts: 'number', backoffMinMs: 'number', backoffMaxMs: 'number' },
+  'refuse',
+);
+/** These are also the defaults of a queue. */
+const RETRY_DEFAULTS: Retry = { maxAttempts: 5, backoffMinMs: 1_000, backoffMaxMs: 300_000 };
+const NO_OPTIONS = { retry: undefined, timeout_ms: Number.POSITIVE_INFINITY };
+
+/** Calls the function of a step until it succeeds or fails for the handler, and records its value. */
+export async function runStep(
+  execution: Execution,
+  call: Call,
+  work: (context: StepContext) => unknown,
+  options: RunOptions | undefined,
+): Promise<EntryJson> {
+  const { name } = call;
+  if (typeof work !== 'function') throw mistake(`step.run needs a function, not ${describeValue(work)}`);
+  const { retry, timeout_ms } = options === undefined ? NO_OPTIONS : checkingArguments(() => readOptions(options));
+  const attempt = (action: Action, number: number): Promise<unknown> =>
+    execution.actions.run(action, () => work(newContext(execution, action, number)), timeout_ms);
+  const returned = await (retry === undefined
+    ? execution.begin(call, (action) => attempt(action, execution.attempt))
+    : withRetries(execution, call, retry, attempt));
+  let text: string | undefined;
+  try {
+    text = encodeValue(`step "${name}"`, returned);
+  } catch (error) {
+    // Each retry would repeat the action's effect, and then fail in the same way.
+    const failure = new NonRetryableError(errorMessage(error));
+    throw retry === undefined ? failure : toStepFailure(name, failure);
+  }
+  const { value, index } = await execution.write('steps', { name, value: text });
+  return { name, kind: 'run', value, index };
+}
+
+async function withRetries(
+  execution: Execution,
+  call: Call,
+  retry: Retry,
+  attempt: (action: Action, number: number) => Promise<unknown>,
+): Promise<unknown> {
+  const { name } = call;
+  execution.checkMayWait(call, 'have the option retry');
+  let failures = execution.journal.failedAttempts(name);
+  // Only the server knows how much of an earlier run's backoff is left, and it is asked once no action runs.
+  if (failures > 0) await execution.backOff(call, failures, backoffMs(retry, failures));
+  for (; ; failures += 1) {
+    const number = failures + 1;
+    const run = (action: Action) =>
+      attempt(action, number).then(
+        (value) => ({ value }),
+        (error: unknown) => ({ error, action }),
+      );
+    const outcome = await execution.begin(call, run, 'the option retry of a step');
+    if ('value' in outcome) return outcome.value;
+    const { error, action } = outcome;
+    execution.checkLease();
+    if (isMistake(error) || isAbortError(error)) throw error;
+    if (number >= retry.maxAttempts || isNonRetryable(error)) throw toStepFailure(name, error);
+    const delay_ms = backoffMs(retry, number);
+    // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
+    await execution.write('step-failures', { name, then: 'retry', error: summarize(error), attempt: number, delay_ms });
+    await execution.freeNamesOf(action);
+    await execution.backOff(call, number, delay_ms);
+  }
+}
+
+function readOptions(options: RunOptions): { retry: Retry | undefined; timeout_ms: number } {
+  const read = RUN_OPTIONS.read(options);
+  const timeout_ms = readTimeout('timeoutMs', read.timeoutMs, Number.POSITIVE_INFINITY);
+  if (read.retry === undefined) return { retry: undefined, timeout_ms };
+  const retry = { ...RETRY_DEFAULTS, ...RETRY_OPTIONS.read(read.retry) } as Retry;
+  checkRange('retry.maxAttempts', retry.maxAttempts, 1, RETRY_FIELDS.max_attempts.maximum);
+  checkRange('retry.backoffMinMs', retry.backoffMinMs, 0, DELAY_MS_MAX);
+  checkRange('retry.backoffMaxMs', retry.backoffMaxMs, 0, DELAY_MS_MAX);
+  return { retry, timeout_ms };
+}
+
+function backoffMs({ backoffMinMs, backoffMaxMs }: Retry, failures: number): number {
+  return Math.min(backoffMaxMs, Math.round(backoffMinMs * 2 ** (failures - 1) * (1 + Math.random() / 2)));
+}
+
+function newContext({ source: { id, group }, journal }: Execution, action: Action, attempt: number): StepContext {
+  // Generation 0 keeps the keys of release 0.4.0.
+  const prefix = journal.generation > 0 ? `${journal.generation}\n` : '';
+  const hash = createHash('sha256').update(`${prefix}${id}\n${group}\n${action.call.name}`);
+  return {
+    idempotencyKey: hash.digest('hex').slice(0, 32),
+    attempt,
+    get signal() {
+      return action.signal;
+    },
+  };
+}

@@ -1,0 +1,50 @@
+/** What a workflow's run needs from its message and from its worker. */
+import { now } from '../clock.js';
+import type { Session } from '../session.js';
+import type { Lease } from '../working/lease.js';
+
+/** The message whose steps run. */
+export interface StepSource {
+  readonly session: Session;
+  readonly queue: string;
+  readonly group: string;
+  readonly id: string;
+  /** Reports an error to the worker, if the message has one. */
+  readonly onFailure: ((error: unknown) => void) | undefined;
+  readonly worker: WorkerState | undefined;
+}
+
+/** The state that the workflows of one worker share. */
+export interface WorkerState {
+  /** The worker's option `onAbort` is `throw`. */
+  readonly throws_abort: boolean;
+  is_closing: boolean;
+  /** Set by a `close` with a time limit. Workflows then give their messages back before their next action. */
+  is_handing_over: boolean;
+  /** The number of writes that wait for space on the server. Workflows are postponed while there is one. */
+  writes_without_space: number;
+  /** Gives the slot of a message to others. Returns false if too many messages take no slot already. */
+  freeSlot(lease: Lease): boolean;
+}
+
+/** Tells a worker how long a handler has gone without progress. The messages of a batch share one. */
+export class StepClock {
+  #writes = 0;
+  #written_ms = Number.NEGATIVE_INFINITY;
+
+  /** Stops the handler's time until `endWrite`. */
+  beginWrite(): void {
+    this.#writes += 1;
+  }
+
+  /** Restarts the handler's time. */
+  endWrite(): void {
+    this.#writes -= 1;
+    this.#written_ms = now();
+  }
+
+  /** When the handler's time has last restarted, by `now()`. A worker that closes must not wait for a write for ever. */
+  restartedMs(is_closing: boolean): number {
+    return this.#writes > 0 && !is_closing ? now() : this.#written_ms;
+  }
+}

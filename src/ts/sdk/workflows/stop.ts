@@ -1,0 +1,66 @@
+/** The end of a run before its handler has ended: a suspension, a hand-over, a postponement or `continueAsNew`. */
+import { PhxQueueError } from '../errors.js';
+import type { Lease } from '../working/lease.js';
+import type { Call } from './call.js';
+import type { StepSource } from './source.js';
+
+/** A message that is postponed for lack of space waits one to three times this long. */
+const FULL_DELAY_MS = 1_000;
+
+/** Knows why no further action starts, and how the lease ends once the running ones have finished. The first reason wins. */
+export class Stop {
+  /** Calls that meet the stop throw this. In a worker, their promises then never settle. */
+  error: PhxQueueError | undefined;
+  readonly #source: StepSource;
+  readonly #lease: Lease;
+  readonly #calls: Call[] = [];
+  #endLease: (() => Promise<void>) | undefined;
+
+  constructor(source: StepSource, lease: Lease) {
+    this.#source = source;
+    this.#lease = lease;
+  }
+
+  /** Stops the run, and returns the error. `endLease` is absent if something else ends the lease. */
+  begin(reason: string, endLease?: () => Promise<void>): PhxQueueError {
+    if (this.error === undefined) this.#endLease = endLease;
+    this.error ??= new PhxQueueError('suspended', reason);
+    return this.error;
+  }
+
+  /** Stops the run, so that another worker can continue at once. */
+  handOver(): PhxQueueError {
+    return this.begin('the worker hands the message over', () => this.#release());
+  }
+
+  /** Stops the run, so that it continues when the server may have space. `refusal` is the server's error. */
+  postpone(refusal?: PhxQueueError): PhxQueueError {
+    const { session, queue, id } = this.#source;
+    return this.begin(`the message is postponed: ${refusal?.message ?? 'the server has no space'}`, () => {
+      if (refusal !== undefined) session.logger.warn({ queue, id, error: refusal.message }, 'no space for a step');
+      return this.#release({ delay_ms: Math.round(FULL_DELAY_MS * (1 + 2 * Math.random())) });
+    });
+  }
+
+  /** Returns the function that ends the lease, if that has yet to be done. */
+  takeEndOfLease(): (() => Promise<void>) | undefined {
+    const endLease = this.#endLease;
+    this.#endLease = undefined;
+    return endLease;
+  }
+
+  /** Keeps a call that has met the stop. */
+  hold(call: Call): void {
+    this.#calls.push(call);
+  }
+
+  /** Rejects the calls that have met the stop. */
+  rejectCalls(error: unknown): void {
+    for (const call of this.#calls.splice(0)) call.reject(error, false);
+  }
+
+  /** A release counts no attempt. A worker repeats and reports a failed one, and otherwise the lease expires. */
+  #release(fields?: object): Promise<void> {
+    return this.#lease.finish('release', fields).catch(() => undefined);
+  }
+}

@@ -1,0 +1,98 @@
+/** Generated handlers keep the rules of workflows in every client, through wakes, stops, kills and a full disk. */
+import { join, resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import test, { type ExecutionContext } from 'ava';
+import { HAS_PYTHON, PYTHON } from '../../../harness/python.js';
+import { releaseBuild } from '../../compat/release_build.js';
+import { sharedServer } from '../../sdk/client/fixture.js';
+import { SEED } from '../../support/seeded.js';
+import { fullTest, IS_FULL } from '../../support/tiers.js';
+import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
+import { type Report, runCampaign } from './campaign.js';
+import { findDifferentPaths, findDifferentValues, findRepeatedActions, type SeenEvent } from './checker.js';
+
+const SIZE = IS_FULL ? { waves: 18, wave_size: 10 } : { waves: 3, wave_size: 4 };
+/** The reasons for which a program may become a dead letter: its own failures, its time limits and killed workers. */
+const EXPECTED_REASON = /planned failure|did not finish within|lease.*expired|abort/;
+const PYTHON_WORKER = 'test/clients/programs/worker.py';
+
+const nodeWorker = (checkout: string): string[] => [
+  process.execPath,
+  'dist/test/clients/programs/worker.js',
+  pathToFileURL(join(checkout, 'dist', 'src', 'ts', 'client.js')).href,
+];
+
+const CLIENTS = [
+  { name: 'Node', command: nodeWorker(resolve('.')), has_branches: true, is_quick: true },
+  { name: 'Python asyncio', command: [PYTHON, PYTHON_WORKER, 'async'], has_branches: true, is_quick: true },
+  { name: 'Python sync', command: [PYTHON, PYTHON_WORKER, 'sync'], has_branches: false, is_quick: false },
+];
+
+const url = await sharedServer();
+
+function assertCommonRules(t: ExecutionContext, { events, statuses }: Report): void {
+  const count = (wanted: string): number => events.filter(({ event }) => event === wanted).length;
+  const runs = new Set(events.map(({ run }) => run)).size - 1;
+  t.log(`${statuses.length} programs, ${runs} runs, ${count('begin')} actions, ${count('error')} errors`);
+  t.true(runs > statuses.length, 'some handlers have run again');
+  t.deepEqual(findDifferentValues(events), []);
+  t.deepEqual(findRepeatedActions(events), []);
+  const unexpected = statuses.filter(({ state, reason = '' }) => state === 'dead' && !EXPECTED_REASON.test(reason));
+  t.deepEqual(unexpected, []);
+}
+
+for (const { name, command, has_branches, is_quick } of CLIENTS) {
+  const can_run = command[0] !== PYTHON || HAS_PYTHON;
+  const declare = !can_run ? test.serial.skip : is_quick ? test.serial : fullTest;
+  declare(`${name}: every run takes the same path, and only a kill repeats an action that has succeeded`, async (t) => {
+    t.timeout(5 * TEST_TIMEOUT_MS);
+    const plan = { seed: SEED, commands: [command, command], has_branches, has_new_calls: true, ...SIZE } as const;
+    const report = await runCampaign(t, url, plan);
+    t.deepEqual(findDifferentPaths(report.events), []);
+    assertCommonRules(t, report);
+  });
+}
+
+fullTest('workers of release 0.4.0 and of this one share a group, and see the same values', async (t) => {
+  t.timeout(10 * TEST_TIMEOUT_MS);
+  const commands = [nodeWorker(resolve('.')), nodeWorker(await releaseBuild('0.4.0'))] as const;
+  const dialect = { has_branches: true, has_new_calls: false };
+  const report = await runCampaign(t, url, {
+    seed: SEED,
+    commands,
+    spares_second: true,
+    ...dialect,
+    ...SIZE,
+    waves: 9,
+  });
+  assertCommonRules(t, report);
+  const has_refused = report.events.some(({ error }) => String(error?.[1]).includes('is recorded as a failure'));
+  t.true(has_refused, 'the old worker has met a recorded failure, and has not taken it for a value');
+});
+
+const process_of_test = { was_killed: false };
+
+/** Converts lines such as "call a" and "value a 1" to the events of one run. */
+function eventsOf(run: string, lines: string, process = process_of_test): SeenEvent[] {
+  return lines.split(', ').map((line) => {
+    const [event, step = '', value] = line.split(' ');
+    const outcome = event === 'error' ? { final: true, error: [value] } : value ? { value: Number(value) } : {};
+    return { event: event as SeenEvent['event'], id: 'm', round: 1, run, step, process, ...outcome };
+  });
+}
+
+test('the checker notices another winner of a race, and a caught failure that a later run does not see', (t) => {
+  const paths = (first: string, second: string) =>
+    findDifferentPaths([...eventsOf('1', first), ...eventsOf('2', second)]);
+  t.is(paths('call a, call b, value b 1', 'call a, call b, value a 1').length, 1);
+  t.is(paths('call a, error a x, call b, begin b', 'call a, value a 1').length, 1);
+  t.is(paths('call a, error a x', 'call a, value a 1').length, 0);
+});
+
+test('the checker notices a repeated action, unless its worker was killed before the record', (t) => {
+  const repeats = (first: string, was_killed: boolean) =>
+    findRepeatedActions([...eventsOf('1', first, { was_killed }), ...eventsOf('2', 'begin a')]).length;
+  t.is(repeats('begin a, success a', false), 1);
+  t.is(repeats('begin a, success a', true), 0);
+  t.is(repeats('begin a, success a, value a 1', true), 1);
+});

@@ -1,0 +1,260 @@
+// Runs the calls of feature level 5, and the programs of examples/workflows, against a real node.
+import { createHash } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import test, { type ExecutionContext } from 'ava';
+import { startApprovals } from '../../../examples/workflows/approval.js';
+import { startChats } from '../../../examples/workflows/conversation.js';
+import { startSubscriptions } from '../../../examples/workflows/subscription.js';
+import { startTrips } from '../../../examples/workflows/trip.js';
+import { STEP_VALUE_BYTES_MAX } from '../../../src/ts/common/api_limits.js';
+import { NonRetryableError, type Queue, StepFailedError } from '../../../src/ts/index.js';
+import { skipWaits, untilIdle } from '../../../src/ts/testing.js';
+import { snippetsOf } from '../../guide/snippets.js';
+import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
+import { all, newName, open, range, readyBodies, SETTINGS, sharedServer } from '../client/fixture.js';
+
+const DAY_MS = 86_400_000;
+const PATIENT = { timeoutMs: TEST_TIMEOUT_MS };
+const url = await sharedServer();
+
+/** The tests are serial, because `untilIdle` looks at all queues. */
+async function connect(t: ExecutionContext) {
+  const client = await open(t, url);
+  t.teardown(async () => {
+    for (const { name } of await client.listQueues()) await client.queue(name).delete();
+  });
+  const idle = (...ignore: { name: string }[]) => untilIdle(client, { ignore, ...PATIENT });
+  const skip = <Body>(queue: Queue<Body>) =>
+    idle()
+      .then(() => skipWaits(queue))
+      .then(() => idle());
+  return { client, idle, skip };
+}
+
+async function setUp(t: ExecutionContext, settings: object = {}) {
+  const { client, idle, skip } = await connect(t);
+  const queue = await client.createQueue<number>(newName(), { keepResults: true, ...SETTINGS, ...settings });
+  const children = await client.createQueue<number>(newName(), SETTINGS);
+  const { id } = await queue.send(0);
+  return {
+    queue,
+    children,
+    id,
+    idle,
+    skip,
+    status: () => statusOf(queue, id),
+    result: () => queue.result(id, PATIENT),
+  };
+}
+
+async function statusOf<Body>(queue: Queue<Body>, id: string) {
+  return (await queue.get(id)).groups[0];
+}
+
+test.serial(
+  'steps with retry wait together, use no attempt of the message, and show only their final failure',
+  async (t) => {
+    const { queue, idle, skip, result } = await setUp(t, { maxAttempts: 1 });
+    const [attempts, failures] = [[] as string[], [] as unknown[]];
+    queue.work(async ({ step }) => {
+      const run = (name: string, good_attempt: number) =>
+        step.run(
+          name,
+          ({ attempt }) => {
+            attempts.push(`${name} ${attempt}`);
+            if (attempt < good_attempt) throw Object.assign(new RangeError(`attempt ${attempt}`), { code: 7 });
+            return attempt;
+          },
+          { retry: { maxAttempts: 3, backoffMinMs: DAY_MS, backoffMaxMs: DAY_MS } },
+        );
+      const caught = (error: StepFailedError) =>
+        failures.push([error instanceof StepFailedError, error.step, error.name, error.message, error.code]);
+      const [value] = await Promise.all([run('a', 2), run('b', 9).catch(caught)]);
+      await step.sleep('nap', 1);
+      return value;
+    });
+    await idle();
+    t.deepEqual(attempts, ['a 1', 'b 1']);
+    for (const _ of range(2)) await skip(queue);
+    t.is(await result(), 2);
+    t.deepEqual(attempts.sort(), ['a 1', 'a 2', 'b 1', 'b 2', 'b 3']);
+    t.deepEqual(failures, Array(2).fill([true, 'b', 'RangeError', 'attempt 3', 7]));
+  },
+);
+
+test.serial('waitForAny takes the oldest signal, and a sender learns of duplicates and late signals', async (t) => {
+  const { queue, id, idle, result } = await setUp(t);
+  const send = (name: string, value: number) => queue.signal(id, name, value, { id: `request-${value}` });
+  for (const [at, name] of ['b', 'a', 'b'].entries())
+    t.deepEqual(await send(name, at), { duplicate: false, late: false });
+  t.deepEqual(await send('b', 0), { duplicate: true, late: false });
+  queue.work(async ({ step }) => {
+    const signals = [];
+    for (const n of range(4)) signals.push(await step.waitForAny(`turn-${n}`, ['a', 'b'], { timeoutMs: 0 }));
+    await step.waitFor('cancel', { timeoutMs: 0 });
+    await step.waitFor('end');
+    return signals.map((signal) => signal && `${signal.name} ${signal.value}`);
+  });
+  await idle();
+  t.deepEqual(await queue.signal(id, 'cancel'), { duplicate: false, late: true });
+  await queue.signal(id, 'end');
+  t.deepEqual(await result(), ['b 0', 'a 1', 'b 2', null]);
+});
+
+test.serial('sleepUntil waits for years, and not for the past', async (t) => {
+  const { queue, idle, status } = await setUp(t);
+  const date = new Date(Date.now() + 1_000 * DAY_MS);
+  queue.work(({ step }) => step.sleepUntil('past', Date.now() - 1).then(() => step.sleepUntil('renewal', date)));
+  await idle();
+  t.like(await status(), { waitingStep: 'renewal', dueAt: date });
+});
+
+test.serial(
+  'invokes wait together, and a redrive from one sends a new child and gives later steps new keys',
+  async (t) => {
+    const { queue, children, id, result } = await setUp(t);
+    let is_repaired = false;
+    const keys: string[] = [];
+    children.work(({ body }) =>
+      body === 2 && !is_repaired ? Promise.reject(new NonRetryableError('broken')) : 10 * body,
+    );
+    queue.work(async ({ step }) => {
+      await step.run('first', ({ idempotencyKey }) => keys.push(idempotencyKey));
+      const results = await Promise.all([1, 2, 3].map((body) => step.invoke(`part-${body}`, children, body)));
+      await step.run('last', ({ idempotencyKey }) => keys.push(idempotencyKey));
+      return results;
+    });
+    await t.throwsAsync(result(), { message: /the child of step "part-2" is dead_lettered: .*broken/ });
+    is_repaired = true;
+    t.is(await queue.redriveDeadLetters({ ids: [id] }, { fromStep: 'part-2' }), 1);
+    t.deepEqual(await result(), [10, 20, 30]);
+    const keyOf = (text: string) => createHash('sha256').update(text).digest('hex').slice(0, 32);
+    t.deepEqual(keys, [keyOf(`${id}\ndefault\nfirst`), keyOf(`1\n${id}\ndefault\nlast`)]);
+  },
+);
+
+test.serial('an invoke may time out, and a join may wait for one spawn', async (t) => {
+  const { queue, children, result } = await setUp(t);
+  children.work(({ body }) => body);
+  queue.work(async ({ step }) => {
+    const code = await step.invoke('slow', children, 1, { delayMs: DAY_MS, timeoutMs: 1 }).catch((error) => error.code);
+    await step.spawn('other', children, [{ body: 2 }]);
+    await step.spawn('quick', children, [{ body: 3 }]);
+    const joined = await step.join('joined', { spawn: 'quick' });
+    return [code, (await all(joined.children())).map((child) => child.result)];
+  });
+  t.deepEqual(await result(), ['timed_out', [3]]);
+});
+
+test.serial(
+  'continueAsNew carries a value of 1 MiB, empties the journal and sends the follow-ups of its run',
+  async (t) => {
+    const { queue, children, idle, result } = await setUp(t);
+    const large = 'x'.repeat(STEP_VALUE_BYTES_MAX - 2);
+    queue.work(async (message) => {
+      const { step, steps } = message;
+      message.sendOnAck(children, step.carried?.length ?? 0);
+      const value = await step.run('a', () => large);
+      return step.carried === undefined ? step.continueAsNew(value) : { steps };
+    });
+    t.deepEqual(await result(), {});
+    await idle(children);
+    t.deepEqual(await readyBodies(children), [0, large.length]);
+  },
+);
+
+test.serial('a forced abort skips the clean-up, and a clean-up that fails makes a dead letter', async (t) => {
+  const { queue, id, idle, status } = await setUp(t);
+  const other = await queue.send(1);
+  const undo = () => Promise.reject(new NonRetryableError('no refund'));
+  queue.work(({ step }) => step.waitFor('paid').catch(() => step.run('undo', undo)), { onAbort: 'throw' });
+  await idle();
+  await queue.abort(id, { force: true });
+  await queue.abort(other.id);
+  await idle();
+  t.like(await status(), { outcome: 'aborted' });
+  t.like(await statusOf(queue, other.id), { outcome: 'dead_lettered', reason: 'NonRetryableError: no refund' });
+});
+
+test.serial('the saga cancels what it has begun after a final failure and after an abort', async (t) => {
+  const { client, idle, skip } = await connect(t);
+  const calls: Record<string, string[]> = { paid: [], full: [], aborted: [] };
+  const trips = await startTrips(client, {
+    async book(part, { reference }) {
+      calls[reference]?.push(`+${part}`);
+      if (reference === 'full' && part === 'hotel') throw new Error('no room');
+    },
+    cancel: async (part, { reference }) => void calls[reference]?.push(`-${part}`),
+  });
+  const sent = await trips.sendBatch(Object.keys(calls).map((reference) => ({ body: { reference } })));
+  for (const _ of range(2)) await skip(trips);
+  await trips.signal(sent[0]?.id ?? '', 'paid');
+  await trips.abort(sent[2]?.id ?? '');
+  await idle();
+  t.deepEqual(calls, {
+    paid: ['+flight', '+hotel', '+car'],
+    full: ['+flight', '+hotel', '+hotel', '+hotel', '-hotel', '-flight'],
+    aborted: ['+flight', '+hotel', '+car', '-car', '-hotel', '-flight'],
+  });
+  const outcomes = await Promise.all(sent.map(async ({ id }) => (await statusOf(trips, id))?.outcome));
+  t.deepEqual(outcomes, ['acknowledged', 'dead_lettered', 'aborted']);
+});
+
+test.serial(
+  'the subscription bills each month under a key of its own, until a cancellation during a bill',
+  async (t) => {
+    const { client, skip } = await connect(t);
+    const [months, keys] = [[] as number[], new Set<string>()];
+    const plans = await startSubscriptions(client, async ({ customer }, month, key) => {
+      months.push(month);
+      keys.add(key);
+      if (month === 3) await plans.signal({ dedupId: customer }, 'cancel');
+    });
+    const { id } = await plans.send({ customer: 'ada', cents: 900 }, { dedupId: 'ada', dedupMode: 'pending' });
+    for (const _ of range(3)) await skip(plans);
+    t.deepEqual([months, keys.size], [[1, 2, 3], 3]);
+    t.like(await statusOf(plans, id), { outcome: 'acknowledged' });
+  },
+);
+
+test.serial('the approval reminds twice, pays after a late yes, and expires without one', async (t) => {
+  const { client, skip } = await connect(t);
+  const calls: Record<string, string[]> = { ada: [], eve: [] };
+  const expenses = await startApprovals(client, {
+    notify: async (subject, { manager }) => void calls[manager]?.push(subject),
+    pay: async ({ manager }) => void calls[manager]?.push('pay'),
+  });
+  const sent = await expenses.sendBatch(Object.keys(calls).map((manager) => ({ body: { manager, cents: 900 } })));
+  await skip(expenses);
+  await expenses.signal(sent[0]?.id ?? '', 'approved');
+  for (const _ of range(2)) await skip(expenses);
+  t.deepEqual(calls, { ada: ['request', 'reminder', 'pay'], eve: ['request', 'reminder', 'last-reminder'] });
+  t.deepEqual(await Promise.all(sent.map(({ id }) => expenses.result(id))), ['approved', 'expired']);
+});
+
+test.serial('the conversation answers each question once and in order, with a bounded history', async (t) => {
+  const { client } = await connect(t);
+  const shown: string[] = [];
+  const chats = await startChats(client, {
+    answer: async (question, history) => `${question} after ${history.length}`,
+    show: async (_, answer) => void shown.push(answer),
+  });
+  const { id } = await chats.send({ user: 'ada' });
+  for (const turn of [...range(22), 0]) await chats.signal(id, 'question', `q${turn}`, { id: `request-${turn}` });
+  await chats.signal(id, 'close');
+  await chats.result(id, PATIENT);
+  t.deepEqual(
+    shown,
+    range(22).map((turn) => `q${turn} after ${Math.min(turn, 20)}`),
+  );
+});
+
+test('the handlers on the page of recipes are those of the examples', (t) => {
+  const flatten = (code: string): string => code.replace(/^ +/gm, '');
+  const files = ['trip', 'subscription', 'approval', 'conversation'].map((name) => `examples/workflows/${name}.ts`);
+  const excerpts = snippetsOf('docs/guide/workflow-recipes.md');
+  t.is(excerpts.length, files.length);
+  for (const [at, { code }] of excerpts.entries()) {
+    t.true(flatten(readFileSync(files[at] ?? '', 'utf8')).includes(flatten(code)), code);
+  }
+});

@@ -1,0 +1,366 @@
+// Checks the order of outcomes, recorded failures, stops and aborts against a scripted server.
+import { once } from 'node:events';
+import { setTimeout as delay } from 'node:timers/promises';
+import test from 'ava';
+import { JOURNAL_BYTES_MAX, JOURNAL_ENTRIES_MAX } from '../../../src/ts/common/api_limits.js';
+import { type Message, NonRetryableError, type StepContext, StepFailedError } from '../../../src/ts/index.js';
+import { until } from '../../support/waiting.js';
+import { problem } from '../client/fake_server.js';
+import { gate, range } from '../client/fixture.js';
+import { check, FULL, fail, type Handler, handle, never, type Script, slow, start } from './scripted.js';
+
+const LAST = { attempt: 3, last_attempt: true };
+const RETRY = { retry: { maxAttempts: 2, backoffMinMs: 60_000 } };
+const ABORTED = { steps: [{ name: '', kind: 'start', abort_requested: true }] };
+const refuse = () => Promise.reject(new NonRetryableError('refused'));
+const ignore = () => undefined;
+const recorded = (...names: string[]) => names.map((name) => ({ name, kind: 'run', value: JSON.stringify(name) }));
+const failure = (name: string, fields: object) => ({ name, kind: 'failure', value: JSON.stringify(fields) });
+const refusing = (refused: string, answer: ReturnType<typeof problem>): Script => ({
+  answer: (call) => (call === refused ? answer : undefined),
+});
+
+test('recorded steps resolve in the order of the journal, and the handler runs between them', async (t) => {
+  const seen: string[] = [];
+  const handler: Handler = ({ step }) => {
+    const chain = async (...names: string[]) => {
+      for (const name of names) seen.push(await step.run(name, fail));
+    };
+    return Promise.all([chain('c'), chain('a', 'b'), chain('d')]);
+  };
+  await handle(t, handler, { message: { steps: recorded('removed', 'a', 'b', 'd', 'c') } });
+  t.deepEqual(seen, ['a', 'b', 'd', 'c']);
+});
+
+test('new steps resolve in the order of their records, even if a reply overtakes another', async (t) => {
+  const second_answered = gate();
+  const handler: Handler = async ({ step }) => t.is(await Promise.race([step.run('a', slow), step.run('b', slow)]), 0);
+  await handle(t, handler, {
+    async answer(call) {
+      if (call === 'steps a') return second_answered.opened.then(slow).then(() => ({ body: { value: '0', index: 0 } }));
+      second_answered.open();
+      return call === 'steps b' ? { body: { value: '1', index: 1 } } : undefined;
+    },
+  });
+});
+
+test('a new failure comes after the recorded steps', async (t) => {
+  const handler: Handler = async ({ step }) => {
+    const chain = () => step.run('a', fail).then(() => step.run('b', fail));
+    t.is<unknown, string>(await Promise.race([step.run('new', fail), chain()]), 'b');
+  };
+  await handle(t, handler, { message: { steps: recorded('a', 'b') } });
+});
+
+const saga: Handler = async ({ step }) => {
+  await step.run('hotel', fail).catch(async (error) => {
+    await step.run('undo', slow);
+    throw error;
+  });
+};
+check(
+  'a failure on the last attempt is recorded first, and ends the attempts',
+  'failure hotel, steps undo, dead',
+  /declined/,
+  saga,
+  {
+    message: LAST,
+  },
+);
+check('an earlier failure is not recorded', 'steps undo, nack', /declined/, saga);
+check(
+  'below feature level 5, the handler goes on without the record',
+  'failure hotel, steps undo, nack',
+  /declined/,
+  saga,
+  {
+    message: LAST,
+    ...refusing('failure hotel', problem(409, 'upgrade_required')),
+  },
+);
+check('no step passes a failure that cannot be recorded', 'failure hotel, nack', /forbidden/, saga, {
+  message: LAST,
+  ...refusing('failure hotel', problem(403, 'forbidden')),
+});
+check('a final failure with which the handler ends is not recorded', 'steps b, dead', /refused/, async ({ step }) => {
+  const [first] = await Promise.allSettled([step.run('a', refuse), step.run('b', slow)]);
+  if (first.status === 'rejected') throw first.reason;
+});
+check('no step starts after the handler has thrown', 'steps b, dead', /refused/, ({ step }) =>
+  Promise.all([step.run('a', refuse), step.run('b', slow).then(() => step.run('c', slow))]),
+);
+check('a failure that nothing awaits is not recorded', 'steps b, steps c, dead', /refused/, async ({ step }) => {
+  void step.run('a', refuse);
+  await step.run('b', slow);
+  await step.run('c', slow);
+});
+check('a wait goes on beside a final failure that is caught', 'failure a, suspend reply', null, ({ step }) =>
+  Promise.all([step.run('a', refuse).catch(ignore), step.waitFor('reply')]),
+);
+check('a suspension does not hide a final failure from a slow finally block', 'dead', /refused/, ({ step }) =>
+  Promise.all([step.waitFor('reply'), step.run('a', refuse)]).finally(slow),
+);
+check('a handler may give up a wait after a final failure beside it', 'failure a, suspend nap', null, ({ step }) =>
+  Promise.all([step.waitFor('reply'), step.run('a', refuse)]).catch(() => step.sleep('nap', 1)),
+);
+check(
+  'a step that goes on after a nested failure records it',
+  'failure in, steps undo, steps out, ack',
+  null,
+  ({ step }) => step.run('out', () => step.run('in', refuse).catch(() => step.run('undo', slow))),
+);
+check(
+  'an entry of an unknown kind only fails the attempt',
+  'nack',
+  /does not know/,
+  ({ step }) => step.run('a', slow),
+  {
+    message: { steps: [{ name: 'a', kind: 'later' }] },
+  },
+);
+
+test('a failure is recorded before the steps that the handler has got after it', async (t) => {
+  const error = Object.assign(new TypeError('é'.repeat(5_000)), { code: 42 });
+  const { bodies } = await handle(
+    t,
+    async (message) => {
+      await Promise.allSettled([message.step.run('a', () => Promise.reject(error)), message.step.run('b', slow)]);
+      t.true(message.lastAttempt);
+      await message.step.run('c', () => t.false(message.lastAttempt));
+    },
+    { message: LAST },
+  );
+  const summary = { name: 'TypeError', message: 'é'.repeat(4_096), code: 42 };
+  t.like(bodies('step-failures'), [{ name: 'a', before: 'b', last_attempt: true, error: summary }]);
+});
+
+test('a later run gets a recorded failure without the call, and lastAttempt as it was', async (t) => {
+  const summary = { name: 'HotelError', message: 'full', code: 'E_FULL' };
+  const steps = [failure('hotel', { last_attempt: true, ...summary }), ...recorded('undo')];
+  const handler: Handler = async (message) => {
+    const error = await t.throwsAsync(message.step.run('hotel', slow), { instanceOf: StepFailedError, ...summary });
+    t.is(error.step, 'hotel');
+    t.true(message.lastAttempt);
+    await message.step.run('undo', fail);
+    t.false(message.lastAttempt);
+  };
+  t.deepEqual((await handle(t, handler, { message: { steps } })).calls, ['ack']);
+});
+
+test('a handler that goes on after a failure that is not final gets one warning', async (t) => {
+  const { warnings } = await handle(t, async ({ step }) => {
+    for (const name of ['a', 'b', 'c']) await step.run(name, fail).catch(ignore);
+  });
+  t.is(warnings.length, 1);
+  t.regex(warnings.join(), /retry/);
+});
+
+test('the server learns the step with whose error the handler has ended, or in which it hangs', async (t) => {
+  const wrap = (cause: unknown) => Promise.reject(new Error('the order has failed', { cause }));
+  const failed = await handle(t, ({ step }) => Promise.all([step.run('a', slow), step.run('b', fail)]).catch(wrap));
+  t.like(failed.bodies('step-failures'), [{ name: 'b' }]);
+  const hung = await handle(t, ({ step }) => step.run('c', never), { options: { timeoutMs: 20 } });
+  t.like(hung.bodies('step-failures'), [{ name: 'c' }]);
+});
+
+check('a step with retry suspends for its backoff', 'retry a, suspend', null, ({ step }) => step.run('a', fail, RETRY));
+check('it does so even after its handler has returned', 'retry a, suspend', null, ({ step }) => {
+  step.run('a', fail, RETRY).catch(ignore);
+});
+check('a NonRetryableError skips the retries of a step', 'dead', /refused/, ({ step }) => step.run('a', refuse, RETRY));
+check('retry is refused inside a step', 'dead', /retry inside another step/, ({ step }) =>
+  step.run('a', () => step.run('b', fail, RETRY)),
+);
+check('retry is refused in a batch', 'dead', /retry inside workBatch/, ({ step }) => step.run('a', fail, RETRY), {
+  is_batch: true,
+});
+for (const [option, step_options, options] of [
+  ['retry', RETRY, {}],
+  ['onAbort', {}, { onAbort: 'throw' }],
+] as const) {
+  const script = { options, ...refusing('workflow-support', problem(404, 'route_not_found')) };
+  const handler: Handler = ({ step }) => step.run('a', slow, step_options);
+  check(`an old server makes ${option} fail before the action`, 'nack', /feature level 5/, handler, script);
+}
+
+test('a step retries at once while another action runs, with the names of its nested steps free again', async (t) => {
+  const [finished, attempts] = [gate(), [] as number[]];
+  const { calls } = await handle(t, ({ step }) => {
+    const action = async ({ attempt }: StepContext) => {
+      await step.run('once', () => attempts.push(0));
+      if (attempts.push(attempt) < 3) throw new Error('again');
+    };
+    const retried = step.run('a', action, { retry: { backoffMinMs: 1 } }).then(finished.open);
+    return Promise.all([retried, step.run('b', () => finished.opened)]);
+  });
+  t.deepEqual(attempts, [0, 1, 2]);
+  t.deepEqual(calls, ['steps once', 'retry a', 'steps a', 'steps b', 'ack']);
+});
+
+test('the time limit of a step fires its signal, and discards its value and its further steps', async (t) => {
+  const late = gate<unknown>();
+  const { calls } = await handle(t, async ({ step }) => {
+    const action = async ({ signal }: StepContext) => {
+      await once(signal, 'abort');
+      late.open(await step.run('nested', slow).catch((error) => error));
+    };
+    await t.throwsAsync(step.run('a', action, { timeoutMs: 10 }), { code: 'step_timeout' });
+    t.like(await late.opened, { code: 'step_timeout' });
+  });
+  t.deepEqual(calls, ['ack']);
+});
+
+for (const [limit, steps] of [
+  ['entries', recorded(...range(JOURNAL_ENTRIES_MAX).map(String))],
+  ['bytes', [{ name: 'big', kind: 'run', value: `"${'x'.repeat(JOURNAL_BYTES_MAX)}"` }]],
+] as const) {
+  const handler: Handler = ({ step }) => step.run('a', fail);
+  check(`no action starts in a journal that is full of ${limit}`, 'dead', RegExp(limit), handler, {
+    message: { steps },
+  });
+}
+check(
+  'a value that the server will never take makes a dead letter',
+  'steps a, dead',
+  /workflow_limit/,
+  ({ step }) => step.run('a', slow),
+  refusing('steps a', problem(422, 'workflow_limit')),
+);
+
+const twoSteps: Handler = ({ step }) =>
+  step.run('a', () => slow().then(() => step.run('in', slow))).then(() => step.run('b', slow));
+
+test('a close with a time limit lets the running step finish, and then releases the message', async (t) => {
+  const { calls, errors, worker, bodies } = await start(t, twoSteps);
+  await worker.close({ timeoutMs: 60_000 });
+  t.deepEqual([calls, errors], [['steps in', 'steps a', 'release'], []]);
+  t.is(bodies('release')[0].delay_ms, undefined);
+});
+
+test('a close with a time limit lets a batch finish all of its steps', async (t) => {
+  const { calls, worker } = await start(t, twoSteps, { is_batch: true });
+  await worker.close({ timeoutMs: 60_000 });
+  t.deepEqual(calls, ['steps in', 'steps a', 'steps b', 'ack']);
+});
+
+for (const is_batch of [false, true]) {
+  test(`a recorded step restarts the time limit of ${is_batch ? 'a batch' : 'a handler'}`, async (t) => {
+    const timeoutMs = 1_000;
+    const handler: Handler = async ({ step }) => {
+      for (const n of range(12)) await step.run(`${n}`, () => delay(timeoutMs / 10));
+    };
+    t.is((await handle(t, handler, { is_batch, options: { timeoutMs } })).calls.at(-1), 'ack');
+  });
+}
+
+test('a value without space is kept beyond the time limit, while plain handlers run and workflows are postponed', async (t) => {
+  const [began_ms, timeoutMs, actions] = [performance.now(), 500, [] as string[]];
+  let is_full = true;
+  const handler = async ({ id, step }: Message) => {
+    if (id !== 'plain') for (const name of ['a', 'b']) await step.run(name, () => actions.push(`${id} ${name}`));
+  };
+  const { calls, errors, messages, bodies, worker } = await start(t, handler, {
+    options: { timeoutMs },
+    answer: (call) => (call === 'steps a' && is_full ? FULL : undefined),
+  });
+  await until('the value is refused', () => calls.includes('steps a'));
+  for (const [id, call] of [
+    ['plain', 'ack'],
+    ['other', 'release'],
+  ] as const) {
+    messages.push({ id, receipt: id, body: '1', headers: {}, attempt: 1 });
+    await until(`the worker has handled ${id}`, () => calls.includes(call));
+  }
+  await until('the time limit has passed', () => performance.now() > began_ms + 2 * timeoutMs);
+  is_full = false;
+  await until('the first message is handed over, because its slot is gone', () => bodies('release').length === 2);
+  await worker.close();
+  t.deepEqual([actions, errors], [['id a'], []]);
+  t.deepEqual(
+    bodies('release').map(({ receipts, delay_ms }) => [receipts, delay_ms >= 1_000]),
+    [
+      [['other'], true],
+      [['r'], false],
+    ],
+  );
+});
+
+check(
+  'a close does not wait for space beyond the time limit',
+  'steps a, nack',
+  /did not finish/,
+  ({ step }) => step.run('a', () => 1),
+  {
+    options: { timeoutMs: 300 },
+    ...refusing('steps a', FULL),
+  },
+);
+
+test('a value is sent again after an error that leaves its outcome unknown', async (t) => {
+  const answers = [problem(500, 'internal', { outcome_unknown: true })];
+  const { calls, bodies } = await handle(t, ({ step }) => step.run('a', slow), { answer: () => answers.pop() });
+  t.deepEqual([calls, bodies('steps').length], [['steps a', 'ack'], 2]);
+});
+
+check('continueAsNew lets a running step finish, and starts no other', 'steps a, continue', null, ({ step }) =>
+  Promise.all([step.run('a', slow).then(() => step.run('b', slow)), step.continueAsNew(1)]),
+);
+check('continueAsNew does not hide the failure of a running step', 'nack', /declined/, ({ step }) => {
+  void step.run('a', () => slow().then(fail));
+  return step.continueAsNew();
+});
+const restart: Handler = ({ step }) => step.continueAsNew();
+check(
+  'continueAsNew without space postpones the message',
+  'continue, release',
+  null,
+  restart,
+  refusing('continue', FULL),
+);
+check(
+  'continueAsNew names the level that it needs',
+  'continue, nack',
+  /feature level 5/,
+  restart,
+  refusing('continue', problem(404, 'route_not_found')),
+);
+check('a batch cannot continue as new', 'dead', /inside workBatch/, restart, { is_batch: true });
+
+test('an abort fails the first unrecorded step once, and the handler ends as aborted', async (t) => {
+  const handler: Handler = async (message) => {
+    const { step } = message;
+    await step.run('flight', fail);
+    const error = await t.throwsAsync(step.run('hotel', slow), { code: 'abort_requested' });
+    await step.run('undo', ({ signal }) => t.false(signal.aborted));
+    throw error;
+  };
+  const { calls, errors, bodies } = await handle(t, handler, {
+    message: { steps: [...ABORTED.steps, ...recorded('flight')] },
+  });
+  t.deepEqual([calls, errors], [['failure hotel', 'steps undo', 'dead'], []]);
+  t.deepEqual(
+    bodies('step-failures').map(({ aborted }) => aborted),
+    [true, true],
+  );
+});
+
+test('an abort that a reply reports fires the signal of a running step, whose failure is then the abort', async (t) => {
+  const handler: Handler = async ({ step }) => {
+    const hotel = step.run('hotel', ({ signal }) => delay(60_000, 0, { signal }), RETRY);
+    await t.throwsAsync(Promise.all([hotel, step.run('a', slow)]), { code: 'abort_requested' });
+    await step.run('undo', ({ signal }) => t.false(signal.aborted));
+  };
+  const { calls } = await handle(t, handler, {
+    options: { onAbort: 'throw' },
+    answer: (call) => (call === 'steps a' ? { body: { abort_requested: true } } : undefined),
+  });
+  t.deepEqual(calls, ['steps a', 'failure hotel', 'steps undo', 'ack']);
+});
+
+check(
+  'an abort that is caught is recorded before continueAsNew',
+  'failure paid, continue',
+  null,
+  ({ step }) => step.waitFor('paid').catch(() => step.continueAsNew()),
+  { message: ABORTED },
+);
