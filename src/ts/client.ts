@@ -42,6 +42,7 @@ export type {
   RecordedStep,
   RescheduleOptions,
   ResultOptions,
+  RetryingStep,
   StatusDetails,
 } from './sdk/status.js';
 export type { TlsOptions } from './sdk/transport/connector.js';

@@ -1,7 +1,8 @@
 /** Follows a workflow in Chromium. */
 import { connect } from '../../src/ts/client.js';
 import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
-import { browserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
+import { untilIdle } from '../../src/ts/testing.js';
+import { browserTest, fullBrowserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
 
 const { url, api, fill } = sharedNode();
 
@@ -36,6 +37,12 @@ browserTest('a workflow shows its steps and children, takes a signal, and is abo
 
   const tab = await Tab.open(t, url(), `queues/orders/messages/${id}`);
   await tab.sees('Its step is approved');
+  t.false(await tab.page.getByText('the mail server is down').first().isVisible());
+  await tab.visit('queues/orders/messages');
+  await tab.follow('approved');
+  await tab.page.waitForURL(/waiting_step=approved/);
+  t.notRegex(`${await tab.row('Messages', 'approved').textContent()}`, /mail server/);
+  await tab.follow(id ?? '');
   await tab.press('Send a signal');
   await tab.submit('Send', { Value: 'yes' });
   await tab.page.getByRole('dialog').getByRole('alert').getByText('JSON').waitFor();
@@ -94,6 +101,8 @@ browserTest(
     await api('POST', `queues/long/messages/${id}/signals/rated`, {});
     const tab = await Tab.open(t, url(), `queues/long/messages/${id}`, PHONE);
     await tab.sees('Its step is www');
+    const poll = await tab.page.waitForResponse(/steps_since/);
+    t.false((await poll.text()).includes('the end'), 'a poll leaves out the known steps');
     await tab.press('Show all');
     await tab.page.getByText('Value', { exact: true }).click();
     await tab.sees('x the end');
@@ -115,5 +124,59 @@ browserTest(
     await tab.press('End the wait');
     await tab.submit('End');
     await tab.sees('not approved');
+  },
+);
+
+fullBrowserTest(
+  'a failed step is named and redriven from an earlier one, and a clean-up can be forced to end',
+  async (t) => {
+    const [id] = await fill('trips', [{ body: '1' }], { max_attempts: 1 });
+    const client = await connect(url(), { logger: SILENT_LOGGER });
+    t.teardown(() => client.close({ timeoutMs: 0 }));
+    let flights = 0;
+    client.queue('trips').work(
+      async ({ step }) => {
+        const flight = await step.run('flight', () => `LH ${++flights}`);
+        await step.waitFor('coupon', { timeoutMs: 0 });
+        await step.run('hotel', () => (flight === 'LH 1' ? Promise.reject(new Error('sold out')) : 'Ritz'));
+        const retry = { backoffMinMs: HOUR_MS, backoffMaxMs: HOUR_MS };
+        const car = step.run('car', () => Promise.reject(new Error('no cars')), { retry });
+        await Promise.all([car, step.waitForAny('answer', ['paid', 'cancel'])]).catch(() =>
+          step.sleep('refund', HOUR_MS),
+        );
+      },
+      { onAbort: 'throw' },
+    );
+    await untilIdle(client);
+
+    const tab = await Tab.open(t, url(), 'queues/trips/dead-letters');
+    await tab
+      .row('Dead letters', /sold out.*hotel/)
+      .getByRole('link')
+      .click();
+    await tab.sees('It has failed in the step hotel');
+    await tab.press('Redrive from a step');
+    await tab.page.getByRole('dialog').getByLabel('Step').selectOption({ label: 'flight' });
+    await tab.submit('Redrive');
+    for (const text of ['Generation 1', '"LH 2"', 'It awaits paid, cancel', 'Error: no cars']) await tab.sees(text);
+    t.is(await tab.page.getByText('"LH 1"').count(), 0);
+
+    await tab.press('Send a signal');
+    t.is(await tab.page.getByRole('dialog').getByLabel('Name').first().inputValue(), 'paid');
+    await tab.submit('Send', { Name: 'coupon', ID: 'mail-1' });
+    await tab.sees('The signal is late');
+    await tab.submit('Cancel');
+    await tab.sees('No step will read it');
+    t.deepEqual(await tab.audit(), []);
+
+    await tab.press('Abort');
+    await tab.submit('Abort');
+    await tab.sees('Its step is refund');
+    await tab.seesStatus('Aborting');
+    await tab.press('Abort');
+    await tab.page.getByRole('dialog').getByLabel('Clean-up').selectOption('skip');
+    await tab.submit('Abort');
+    await tab.seesStatus('Aborted');
+    t.like(await api('GET', `queues/trips/messages/${id}`), { groups: [{ outcome: 'aborted' }] });
   },
 );

@@ -3,6 +3,27 @@
 /** The counts of a message's children, as the HTTP API returns them. */
 export type ChildCounts = Readonly<Record<'total' | 'acknowledged' | 'failed', number>>;
 
+/** What a step has done. */
+export interface StepText {
+  readonly text: string;
+  /** The JSON text of the application, or the error, if the step has either. */
+  readonly value?: string | undefined;
+  readonly has_failed?: boolean;
+}
+
+/** The reply to a signal. A server before release 0.5.0 does not tell whether it is `late`. */
+export interface SignalReply {
+  readonly duplicate: boolean;
+  readonly late?: boolean;
+}
+
+type StepNames = Partial<Record<'running_step' | 'waiting_step' | 'failed_step', string>>;
+
+/** The value of an `invoke`. */
+interface Invocation extends Partial<Record<'reason' | 'result' | 'result_omitted', string>> {
+  readonly outcome: string;
+}
+
 const format = (count: number): string => count.toLocaleString('en');
 
 /** Returns a text such as "7 of 10 acknowledged, 1 failed, 2 unfinished". */
@@ -11,12 +32,53 @@ export function describeChildren({ total, acknowledged, failed }: ChildCounts): 
   return `${format(acknowledged)} of ${format(total)} acknowledged, ${format(failed)} failed, ${format(open)} unfinished`;
 }
 
-/** Says what a recorded step has done. `value` is the JSON text of the application, if the step has any. */
-export function describeStep({ kind, value }: { kind: string; value?: string }): { text: string; value?: string } {
+/** Says what a recorded step has done. */
+export function describeStep({ kind, value }: { kind: string; value?: string }): StepText {
   if (kind === 'sleep') return { text: 'slept' };
-  if (value === undefined) return { text: kind === 'signal' ? 'timed out without a signal' : 'ran' };
-  if (kind === 'spawn') return { text: `spawned ${format(Number(value))} ${value === '1' ? 'child' : 'children'}` };
-  if (kind !== 'join') return { text: kind === 'signal' ? 'received its signal' : 'ran', value };
-  const joined: ChildCounts & { readonly timed_out: boolean } = JSON.parse(value);
-  return { text: `${joined.timed_out ? 'timed out' : 'joined'} with ${describeChildren(joined)}` };
+  if (value === undefined) return { text: kind.endsWith('signal') ? 'timed out without a signal' : 'ran' };
+  switch (kind) {
+    case 'signal':
+      return { text: 'received its signal', value };
+    case 'any_signal': {
+      const signal: { readonly name: string; readonly value: unknown } = JSON.parse(value);
+      return { text: `received the signal ${signal.name}`, value: JSON.stringify(signal.value) };
+    }
+    case 'spawn':
+      return { text: `spawned ${format(Number(value))} ${value === '1' ? 'child' : 'children'}` };
+    case 'join': {
+      const joined: ChildCounts & { readonly timed_out: boolean } = JSON.parse(value);
+      return { text: `${joined.timed_out ? 'timed out' : 'joined'} with ${describeChildren(joined)}` };
+    }
+    case 'invoke':
+      return describeInvocation(JSON.parse(value));
+    case 'failure':
+      return { text: 'failed, and the handler went on', value: describeStepError(value), has_failed: true };
+    default:
+      return { text: 'ran', value };
+  }
+}
+
+/** Converts the JSON text of a step's error to a text such as "TimeoutError: no answer (ETIMEDOUT)". */
+export function describeStepError(json: string): string {
+  const { name, message, code }: { name: string; message: string; code?: string | number } = JSON.parse(json);
+  return `${name}: ${message}${code === undefined ? '' : ` (${code})`}`;
+}
+
+/** The step that a workflow runs, at which it waits, or in which its last attempt has failed. */
+export function currentStep({ running_step, waiting_step, failed_step }: StepNames): string | undefined {
+  return running_step ?? waiting_step ?? failed_step;
+}
+
+/** Says what has become of a signal. */
+export function describeSignalReply({ duplicate, late }: SignalReply, has_id: boolean): string {
+  if (late) return 'The signal is late: the wait for it has ended, so the workflow will not read it.';
+  if (!duplicate) return 'Sent the signal.';
+  return `The message already has ${has_id ? 'a signal with this id' : 'this signal'}, and keeps its first value.`;
+}
+
+function describeInvocation({ outcome, reason, result, result_omitted }: Invocation): StepText {
+  if (outcome === 'timed_out') return { text: 'timed out while its child ran', has_failed: true };
+  if (result_omitted !== undefined) return { text: 'invoked a child, whose result was not stored', has_failed: true };
+  if (outcome === 'acknowledged') return { text: 'invoked a child', value: result };
+  return { text: `invoked a child, which was ${outcome.replace('_', ' ')}`, value: reason, has_failed: true };
 }

@@ -41,6 +41,17 @@ export interface RecordedStep {
   readonly at: Date;
 }
 
+/** A step with its own `retry` that has failed, and is not finished. */
+export interface RetryingStep {
+  readonly name: string;
+  /** The attempts that have failed. */
+  readonly attempts: number;
+  /** The end of its backoff. */
+  readonly dueAt: Date;
+  /** Its last error. */
+  readonly error: { readonly name: string; readonly message: string; readonly code?: string | number };
+}
+
 /** The workflow that has spawned a message. */
 export type MessageParent = Readonly<{ queue: string; group: string; id: string }>;
 
@@ -56,7 +67,7 @@ export interface ChildCounts {
 export interface StatusDetails {
   /** Set once the group is done with the message. */
   readonly outcome?: Outcome;
-  /** Set while a handler still holds a message for which `abort` was called. */
+  /** Set after `abort`, while a handler still holds the message or a workflow has yet to finish its clean-up. */
   readonly abortRequested?: boolean;
   /** With the outcome `replaced`: the id of the last message of its series. */
   readonly replacedBy?: string;
@@ -77,14 +88,28 @@ export interface StatusDetails {
     | 'sleep'
     | 'signal'
     | 'children';
-  /** The name of the step at which a workflow waits. Listings lack it. */
+  /** The name of the step that a workflow has been running for a second or more. A failover loses it for a while. */
+  readonly runningStep?: string;
+  /** The name of the step at which a workflow waits. */
   readonly waitingStep?: string;
+  /** The name of the step with whose error the last attempt has ended. */
+  readonly failedStep?: string;
+  /** The names of the signals for which a `waitForAny` waits. Listings lack them. */
+  readonly awaitedSignals?: readonly string[];
+  /** The steps that are between their own attempts. Listings lack them. */
+  readonly retries?: readonly RetryingStep[];
+  /** How often a workflow has continued as new, or was redriven from a step. Listings lack it. */
+  readonly generation?: number;
+  /** The value with which a workflow has last continued as new. Listings lack it. */
+  readonly carried?: unknown;
   /** A workflow's finished steps, oldest first. Listings lack them. */
   readonly steps?: readonly RecordedStep[];
   /** Set if the reply had no space for the steps. */
   readonly stepsOmitted?: boolean;
-  /** The signals that no `waitFor` has read yet. Listings lack them. */
-  readonly signals?: readonly { readonly name: string; readonly at: Date }[];
+  /** The signals that no wait has read yet. No wait will read a `late` one. Listings lack them. */
+  readonly signals?: readonly { readonly name: string; readonly at: Date; readonly late?: boolean }[];
+  /** The number of signals that the group lacks, because it had too many unread ones. Listings lack it. */
+  readonly missedSignals?: number;
   readonly children?: ChildCounts;
   /** The end of the delay, the backoff, the lease or a workflow's wait. */
   readonly dueAt?: Date;
@@ -170,10 +195,11 @@ export interface ResultOptions {
 }
 
 /** The new time of `Queue.reschedule`. Without `group`, the retries of all groups move. */
-export type RescheduleOptions = { readonly group?: string | undefined } & (
-  | { readonly delayMs: number }
-  | { readonly deliverAt: Date | number }
-);
+export type RescheduleOptions = {
+  readonly group?: string | undefined;
+  /** Moves only a workflow's wait at this step. If it has left that step, the call rejects with `conflict`. */
+  readonly waitingStep?: string | undefined;
+} & ({ readonly delayMs: number } | { readonly deliverAt: Date | number });
 
 /** The reply with a message and its status. */
 export interface FoundJson extends MessageJson {
@@ -207,9 +233,8 @@ export function locateMessage(
 
 /** Converts a status. */
 export function toGroupStatus<Result>(json: StatusJson): GroupStatus<Result> {
-  const { group, state, attempts, reason, outcome, waiting_for, due_at, errors, worker, progress } = json;
+  const { group, state, attempts, reason, outcome, waiting_for, due_at, errors, worker, progress, parent } = json;
   const { errors_omitted, abort_requested, replaced_by, started_at, finished_at } = json;
-  const { waiting_step, steps, steps_omitted, signals, parent, children } = json;
   return {
     group,
     state,
@@ -226,13 +251,34 @@ export function toGroupStatus<Result>(json: StatusJson): GroupStatus<Result> {
     ...(errors_omitted === true && { errorsOmitted: true }),
     ...(worker !== undefined && { worker }),
     ...(progress !== undefined && { progress: parseOrKeep(progress) }),
+    ...(parent !== undefined && { parent }),
+    ...toWorkflowDetails(json),
+    ...toResult<Result>(json),
+  };
+}
+
+function toWorkflowDetails(json: StatusJson): StatusDetails {
+  const { running_step, waiting_step, failed_step, awaited_signals, retries, generation, carried } = json;
+  const { steps, steps_omitted, signals, missed_signals, children } = json;
+  return {
+    ...(running_step !== undefined && { runningStep: running_step }),
     ...(waiting_step !== undefined && { waitingStep: waiting_step }),
+    ...(failed_step !== undefined && { failedStep: failed_step }),
+    ...(awaited_signals !== undefined && { awaitedSignals: awaited_signals }),
+    ...(retries !== undefined && {
+      retries: retries.map(({ due_at, error, ...rest }) => ({
+        ...rest,
+        dueAt: new Date(due_at),
+        error: JSON.parse(error),
+      })),
+    }),
+    ...(generation !== undefined && { generation }),
+    ...(carried !== undefined && { carried: parseOrKeep(carried) }),
     ...(steps !== undefined && { steps: steps.flatMap(toRecordedStep) }),
     ...(steps_omitted === true && { stepsOmitted: true }),
-    ...(signals !== undefined && { signals: signals.map(({ name, at }) => ({ name, at: new Date(at) })) }),
-    ...(parent !== undefined && { parent }),
+    ...(signals !== undefined && { signals: signals.map((signal) => ({ ...signal, at: new Date(signal.at) })) }),
+    ...(missed_signals !== undefined && { missedSignals: missed_signals }),
     ...(children !== undefined && { children }),
-    ...toResult<Result>(json),
   };
 }
 

@@ -53,10 +53,17 @@ export interface StatusJson
   readonly started_at?: string;
   readonly finished_at?: string;
   readonly waiting_for?: GroupStatus['waitingFor'];
+  readonly running_step?: string;
   readonly waiting_step?: string;
+  readonly failed_step?: string;
+  readonly awaited_signals?: readonly string[];
+  readonly retries?: readonly (Readonly<Record<'name' | 'due_at' | 'error', string>> & { readonly attempts: number })[];
+  readonly generation?: number;
+  readonly carried?: string;
+  readonly missed_signals?: number;
   readonly steps?: readonly StepJson[];
   readonly steps_omitted?: boolean;
-  readonly signals?: readonly { readonly name: string; readonly at: string }[];
+  readonly signals?: readonly { readonly name: string; readonly at: string; readonly late?: boolean }[];
   readonly due_at?: string;
   readonly errors?: readonly { readonly attempt: number; readonly at: string; readonly reason: string }[];
   readonly errors_omitted?: boolean;

@@ -47,6 +47,7 @@ test('every code block of the guides runs', async (t) => {
   t.is(outputOf('Many children'), '8\n');
   t.regex(outputOf('Over HTTP'), /"suspended":true.*"suspended":false,"value":"true".*"ok":true/s);
   t.regex(outputOf('Clean up after an abort'), /^the room is held\nto ada@example.com\n.* was aborted\n$/);
+  for (const title of ['Test a handler', 'Test a workflow']) t.regex(outputOf(title), /\bpass 2\b/);
   t.is(outputOf('Stop a job'), 'aborted\n');
   t.is(outputOf('Coming from BullMQ or Celery'), '400\nacknowledged 2\n');
   t.regex(outputOf('Groups'), /^audit [\da-f-]{36}$/m);

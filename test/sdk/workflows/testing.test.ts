@@ -1,7 +1,8 @@
-/** `untilIdle` and `skipWaits` against a real server. */
+/** `untilIdle`, `skipWaits` and the status of a workflow against a real server. */
 import test from 'ava';
 import { skipWaits, untilIdle } from '../../../src/ts/testing.js';
-import { newName, open, range, SETTINGS, sharedServer } from '../client/fixture.js';
+import { assertEventually } from '../../support/waiting.js';
+import { all, gate, newName, open, range, SETTINGS, sharedServer } from '../client/fixture.js';
 
 const url = await sharedServer();
 const DAY_MS = 86_400_000;
@@ -61,4 +62,34 @@ test.serial('both calls refuse an argument of the wrong kind', async (t) => {
   await t.throwsAsync(call(untilIdle, client.queue('orders')), { message: /needs a client/ });
   await t.throwsAsync(call(untilIdle, client, { ignore: [1] }), { message: /ignore must list queues/ });
   await t.throwsAsync(call(skipWaits, 'orders'), { message: /needs a queue/ });
+});
+
+test.serial('a status names the step that runs, is retried, waits and has failed', async (t) => {
+  const client = await open(t, url);
+  const trips = await client.createQueue(newName(), { ...SETTINGS, maxAttempts: 1 });
+  const flight = gate();
+  trips.work(async ({ step }) => {
+    if (step.carried === undefined) await step.continueAsNew({ month: 2 });
+    await step.run('flight', () => flight.opened);
+    const retry = { maxAttempts: 2, backoffMinMs: DAY_MS, backoffMaxMs: DAY_MS };
+    await step.run('hotel', () => Promise.reject(new RangeError('sold out')), { retry });
+  });
+  const { id } = await trips.send('trip');
+  const status = async () => (await trips.get(id)).groups[0];
+  await assertEventually(t, async () => (await status())?.runningStep, 'flight');
+
+  flight.open();
+  await untilIdle(client);
+  t.like(await status(), {
+    waitingStep: 'hotel',
+    generation: 1,
+    carried: { month: 2 },
+    retries: [{ name: 'hotel', attempts: 1, error: { name: 'RangeError', message: 'sold out' } }],
+  });
+  t.like(await all(trips.peek({ waitingStep: 'hotel' })), [{ id, waitingStep: 'hotel' }]);
+  await t.throwsAsync(trips.reschedule(id, { delayMs: 0, waitingStep: 'flight' }), { code: 'conflict' });
+
+  t.is(await skipWaits(trips), 1);
+  await untilIdle(client);
+  t.like(await all(trips.deadLetters()), [{ id, failedStep: 'hotel' }]);
 });

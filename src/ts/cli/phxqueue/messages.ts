@@ -4,8 +4,9 @@ import { isUtf8 } from 'node:buffer';
 import type { Command } from 'commander';
 import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY } from '../../common/api_limits.js';
 import type { MessageJson } from '../../common/message_fields.js';
-import { describeChildren, describeStep } from '../../common/step_text.js';
+import { currentStep, describeChildren, describeStep, describeStepError } from '../../common/step_text.js';
 import type { StatusJson } from '../../sdk/wire.js';
+import { formatCount } from '../table.js';
 import { type Api, queuePath } from './api.js';
 import type { ClientOptions } from './command.js';
 import { type Cell, print, printable, printError, printFields, printResult } from './output.js';
@@ -104,6 +105,18 @@ export function withLanes(
   ];
 }
 
+/** Returns the table of a listing with a column for steps after the attempts, if some message is at a step. */
+export function withSteps(
+  messages: readonly (Message & Progress)[],
+  header: readonly string[],
+  rows: readonly (readonly Cell[])[],
+): [header: readonly string[], rows: readonly (readonly Cell[])[]] {
+  const steps = messages.map((message) => currentStep(message) ?? message.origin?.failed_step);
+  if (steps.every((step) => step === undefined)) return [header, rows];
+  const column = header.indexOf('ATTEMPTS') + 1;
+  return [header.toSpliced(column, 0, 'STEP'), rows.map((row, at) => row.toSpliced(column, 0, steps[at]))];
+}
+
 /** Fetches and prints one message in full. */
 export async function showMessage(api: Api, queue: string, id: string, options: ClientOptions): Promise<void> {
   printMessage(await api.request('GET', queuePath(queue, 'messages', id)), options);
@@ -124,6 +137,7 @@ export function printMessage(message: MessageWithStatus, options: ClientOptions)
     for (const [name, value] of Object.entries(headers_base64)) fields.push(['header', `${name}=base64:${value}`]);
     if (origin !== undefined)
       fields.push(['origin', `queue ${origin.queue}, group ${origin.group}, ${failures(origin)}`]);
+    if (origin?.failed_step !== undefined) fields.push(['failed step', origin.failed_step]);
     if (parent !== undefined) fields.push(['parent', `${parent.id} in queue ${parent.queue}, group ${parent.group}`]);
     for (const each of groups) {
       fields.push(['group', `${each.group}: ${each.state}, ${failures(each)}`], ...statusFields(each));
@@ -153,11 +167,32 @@ function timeline({ steps = [], errors = [], signals = [] }: Progress): [string,
       };
     }),
     ...errors.map(({ attempt, at, reason }) => ({ label: `attempt ${attempt}`, at, text: reason })),
-    ...signals.map(({ name, at }) => ({ label: 'signal', at, text: `${printable(name)}: unread` })),
+    ...signals.map(({ name, at, late }) => ({
+      label: 'signal',
+      at,
+      text: `${printable(name)}: ${late ? 'late, so no wait will read it' : 'unread'}`,
+    })),
   ];
   return events
     .sort((a, b) => Date.parse(a.at) - Date.parse(b.at))
     .map(({ label, at, text }) => [label, `${at} ${text}`]);
+}
+
+/** Where a workflow is, and what holds it up. */
+function workflowFields(status: Progress): [string, string | undefined][] {
+  const { running_step, failed_step, awaited_signals, retries = [], missed_signals, generation, carried } = status;
+  return [
+    ['runs step', running_step && printable(running_step)],
+    ['failed step', failed_step && printable(failed_step)],
+    ['awaits', awaited_signals && printable(awaited_signals.join(', '))],
+    ...retries.map(({ name, attempts, due_at, error }): [string, string] => [
+      'step retry',
+      printable(`${name}: attempt ${attempts + 1} is due at ${due_at}, after ${preview(describeStepError(error))}`),
+    ]),
+    ['missed', missed_signals ? `${formatCount(missed_signals, 'signal')}, because too many were unread` : undefined],
+    ['generation', generation ? String(generation) : undefined],
+    ['carried', carried && printable(preview(carried))],
+  ];
 }
 
 /** The indented lines below a group. Each line of an error or a result gets a line of its own. */
@@ -170,6 +205,7 @@ function statusFields(status: Progress): [string, Cell][] {
     ['started', status.started_at],
     ['finished', status.finished_at],
     ['waits for', waiting_step === undefined ? waiting_for : `${waiting_for}, in step ${printable(waiting_step)}`],
+    ...workflowFields(status),
     ['children', children && describeChildren(children)],
     [status.state === 'in_flight' ? 'lease ends' : 'due', status.due_at],
     ['worker', status.worker],

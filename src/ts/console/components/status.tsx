@@ -1,5 +1,6 @@
 /** Puts the status of a message in one group into words and colours. */
 import type { JSX } from 'preact';
+import { currentStep } from '../../common/step_text.js';
 import type { MessageStatus } from '../api_types.js';
 import { Badge, type Tone } from './feedback.js';
 
@@ -39,7 +40,10 @@ const STATES: Readonly<Record<MessageStatus['state'], Wording>> = {
 
 /** The label, the colour and the explanation of a status. Only an acknowledged message is green. */
 export function wordingOf({ state, outcome, waiting_for, abort_requested }: MessageStatus): Wording {
-  if (abort_requested) return ['Aborting', 'warning', 'The handler is asked to stop. Its ack would still count.'];
+  if (abort_requested && state === 'in_flight')
+    return ['Aborting', 'warning', 'The handler is asked to stop. Its ack would still count.'];
+  if (abort_requested && outcome === undefined)
+    return ['Aborting', 'warning', 'The workflow is asked to stop, and cleans up first.'];
   if (state === 'dead' && outcome !== undefined && outcome !== 'dead_lettered') {
     const replay = OUTCOMES[outcome][0].toLowerCase();
     return ['Dead', 'bad', `The message is a dead letter, although a replay of it has been ${replay}.`];
@@ -52,4 +56,22 @@ export function wordingOf({ state, outcome, waiting_for, abort_requested }: Mess
 export function StatusBadge({ status }: { status: MessageStatus }): JSX.Element {
   const [label, tone] = wordingOf(status);
   return <Badge tone={tone}>{label}</Badge>;
+}
+
+/** The last error or reason, unless a recorded step, a wait or a redrive has since made it history. */
+export function presentError({
+  errors,
+  reason,
+  attempts,
+  state,
+  outcome,
+  waiting_step,
+}: MessageStatus): string | undefined {
+  const failed_attempts = attempts - Number(state === 'in_flight' || outcome === 'acknowledged');
+  return (failed_attempts > 0 && waiting_step === undefined ? errors?.at(-1)?.reason : undefined) ?? reason;
+}
+
+/** Whether the status of one message shows that its handler uses steps. */
+export function isWorkflow(status: MessageStatus): boolean {
+  return (status.step_count ?? status.generation ?? currentStep(status)) !== undefined;
 }

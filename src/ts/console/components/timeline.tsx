@@ -1,14 +1,14 @@
 /** What has happened to a message in one group, from its send to its present status. */
-import type { ComponentChildren, JSX } from 'preact';
+import { type ComponentChildren, Fragment, type JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { formatElapsed } from '../../common/duration.js';
-import { describeStep } from '../../common/step_text.js';
+import { describeStep, describeStepError } from '../../common/step_text.js';
 import type { MessageStatus } from '../api_types.js';
 import { formatJson } from '../body_format.js';
 import { parseError, plural } from '../format.js';
 import type { Tone } from './feedback.js';
 import { Time, TimeFromNow } from './message_cells.js';
-import { wordingOf } from './status.js';
+import { isWorkflow, presentError, wordingOf } from './status.js';
 
 /** A journal may have thousands of steps. The timeline begins with the latest ones. */
 const SHOWN_EVENTS_MAX = 50;
@@ -32,6 +32,7 @@ export function Timeline({ sent_at, status }: { sent_at: string; status: Message
       Show all
     </button>
   );
+  const has_recovered = isWorkflow(status) && presentError(status) === undefined;
   const earlier = (errors[0]?.attempt ?? 1) - 1;
   return (
     <ol class="timeline">
@@ -42,20 +43,15 @@ export function Timeline({ sent_at, status }: { sent_at: string; status: Message
         <Step tone="neutral" title="The steps are missing" detail="those of other groups have filled the reply" />
       )}
       {hidden > 0 && <Step tone="neutral" title={plural(hidden, 'earlier event')} detail={show_all} />}
-      {events.slice(hidden).map((event) =>
-        'kind' in event ? (
-          <RecordedStep key={event.name} step={event} />
-        ) : (
-          <Step
-            key={`${event.attempt} ${event.at}`}
-            tone="bad"
-            title={`Attempt ${event.attempt} failed`}
-            detail={<Time instant={event.at} />}
-          >
-            <ErrorText text={event.reason} />
-          </Step>
-        ),
-      )}
+      {events
+        .slice(hidden)
+        .map((event) =>
+          'kind' in event ? (
+            <RecordedStep key={event.name} step={event} />
+          ) : (
+            <FailedAttempt key={`${event.attempt} ${event.at}`} failure={event} is_overcome={has_recovered} />
+          ),
+        )}
       {errors.length === 0 && reason !== undefined && !isAborted(status) && (
         <Step tone="bad" title="The last attempt failed">
           <ErrorText text={reason} />
@@ -66,11 +62,36 @@ export function Timeline({ sent_at, status }: { sent_at: string; status: Message
   );
 }
 
-function RecordedStep({ step }: { step: NonNullable<MessageStatus['steps']>[number] }): JSX.Element {
-  const { text, value = '' } = describeStep(step);
+/** The error of an attempt after which a workflow has continued is folded away, so that it alarms nobody. */
+function FailedAttempt(props: {
+  failure: NonNullable<MessageStatus['errors']>[number];
+  is_overcome: boolean;
+}): JSX.Element {
+  const { failure, is_overcome } = props;
+  const text = <ErrorText text={failure.reason} />;
   return (
     <Step
-      tone="info"
+      tone={is_overcome ? 'neutral' : 'bad'}
+      title={`Attempt ${failure.attempt} failed`}
+      detail={<Time instant={failure.at} />}
+    >
+      {is_overcome ? (
+        <details>
+          <summary>Earlier error</summary>
+          {text}
+        </details>
+      ) : (
+        text
+      )}
+    </Step>
+  );
+}
+
+function RecordedStep({ step }: { step: NonNullable<MessageStatus['steps']>[number] }): JSX.Element {
+  const { text, value = '', has_failed } = describeStep(step);
+  return (
+    <Step
+      tone={has_failed ? 'warning' : 'info'}
       title={step.name}
       detail={
         <>
@@ -92,7 +113,7 @@ function isAborted({ state, outcome, abort_requested }: MessageStatus): boolean 
 }
 
 function Present({ sent_at, status }: { sent_at: string; status: MessageStatus }): JSX.Element {
-  const { started_at, finished_at, reason, waiting_step, signals = [] } = status;
+  const { started_at, finished_at, reason, waiting_step, generation, carried } = status;
   const { state, attempts, due_at, worker, progress, result, result_base64, result_omitted } = status;
   const [label, tone, explanation] = wordingOf(status);
   const is_running = state === 'in_flight';
@@ -107,18 +128,18 @@ function Present({ sent_at, status }: { sent_at: string; status: MessageStatus }
             The worker <code>{worker}</code> holds the message.
           </>
         )}
-        {waiting_step !== undefined && (
-          <>
-            {' '}
-            Its step is <code>{waiting_step}</code>.
-          </>
-        )}
+        <Named before="It runs the step" name={status.running_step} />
+        <Named before="Its step is" name={waiting_step} />
+        <Named before="It awaits" name={status.awaited_signals?.join(', ')} />
+        <Named before="It has failed in the step" name={status.failed_step} />
       </p>
-      {signals.map(({ name, at }) => (
-        <p key={name}>
-          The signal <code>{name}</code> arrived at <Time instant={at} />, and no step has read it.
-        </p>
-      ))}
+      {generation !== undefined && (
+        <p>This is generation {generation}: the workflow has continued as new, or was redriven from a step.</p>
+      )}
+      {carried !== undefined && (
+        <Value label="Carried value" text={carried} is_folded={carried.length > INLINE_CHARACTERS_MAX} />
+      )}
+      <RetriesAndSignals status={status} />
       {isAborted(status) && reason && <div class="reason neutral">{reason}</div>}
       {finished_at !== undefined && (
         <p>
@@ -130,7 +151,7 @@ function Present({ sent_at, status }: { sent_at: string; status: MessageStatus }
       )}
       {due_at !== undefined && (
         <p>
-          {is_running ? 'The lease ends' : waiting_step === undefined ? 'It is due' : 'The wait ends'} at{' '}
+          {is_running ? 'The lease ends' : waiting_step === undefined ? 'It is due' : 'The workflow wakes'} at{' '}
           <TimeFromNow instant={due_at} />.
         </p>
       )}
@@ -139,6 +160,51 @@ function Present({ sent_at, status }: { sent_at: string; status: MessageStatus }
       {result_base64 !== undefined && <Value label="Result (base64)" text={result_base64} />}
       {result_omitted !== undefined && <p>The result was not stored, because {OMISSIONS[result_omitted]}.</p>}
     </Step>
+  );
+}
+
+/** A sentence that ends with a name, if there is one. */
+function Named({ before, name }: { before: string; name: string | undefined }): JSX.Element | null {
+  if (name === undefined) return null;
+  return (
+    <>
+      {' '}
+      {before} <code>{name}</code>.
+    </>
+  );
+}
+
+function RetriesAndSignals({ status }: { status: MessageStatus }): JSX.Element {
+  const { retries = [], signals = [], missed_signals = 0, outcome } = status;
+  return (
+    <>
+      {retries.map(({ name, attempts, due_at, error }) => (
+        <Fragment key={name}>
+          <p>
+            The step <code>{name}</code> has had {plural(attempts, 'failed attempt')}.
+            {outcome === undefined && (
+              <>
+                {' '}
+                The next is due at <TimeFromNow instant={due_at} />.
+              </>
+            )}
+          </p>
+          <div class="reason">{describeStepError(error)}</div>
+        </Fragment>
+      ))}
+      {signals.map(({ name, at, late }, index) => (
+        <p key={index}>
+          The signal <code>{name}</code> arrived at <Time instant={at} />,{' '}
+          {late ? 'after its wait had ended. No step will read it.' : 'and no step has read it.'}
+        </p>
+      ))}
+      {missed_signals > 0 && (
+        <p>
+          The group has missed {plural(missed_signals, 'signal')}, because it had too many unread ones. The wait that
+          reaches the gap fails.
+        </p>
+      )}
+    </>
   );
 }
 

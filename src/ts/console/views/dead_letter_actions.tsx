@@ -1,9 +1,10 @@
 /** The buttons that redrive or drop dead letters. */
 import type { JSX } from 'preact';
 import { queuePath, request } from '../api.js';
-import type { ListedMessage, Queue } from '../api_types.js';
+import type { ListedMessage, MessageStatus, Queue } from '../api_types.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';
 import { act } from '../components/feedback.js';
+import { Choice, Field, type FieldReader } from '../components/fields.js';
 import { formatNumber, plural } from '../format.js';
 import { may } from '../session.js';
 
@@ -16,7 +17,10 @@ export interface LetterFilter {
   readonly reason?: string | undefined;
 }
 
-type Selection = LetterFilter & ({ readonly ids: string[] } | { readonly all: true });
+type Selection = LetterFilter & { readonly from_step?: string | undefined } & (
+    | { readonly ids: string[] }
+    | { readonly all: true }
+  );
 
 /** Whether the key may redrive the dead letters of a queue, which may have moved to another queue. */
 export function mayRedrive({ name, dead_letter_queue }: Queue): boolean {
@@ -61,6 +65,30 @@ export function DeadLetterActions(props: {
   );
 }
 
+/** The button that redrives a workflow from one of its recorded steps. It shows nothing if there are none. */
+export function RedriveFromStep(props: { queue: string; id: string; status: MessageStatus }): JSX.Element | null {
+  const { group, steps = [] } = props.status;
+  if (steps.length === 0) return null;
+  // An object would sort the names that are numbers.
+  const choices = Object.fromEntries(steps.toReversed().map(({ name }) => [`:${name}`, name]));
+  const submit = (field: FieldReader): Promise<string> =>
+    apply(props.queue, 'redrive', [{ group, ids: [props.id], from_step: field('step').slice(1) }]);
+  const dialog = (
+    <FormDialog title="Redrive from a step" verb="Redrive" submit={submit}>
+      <p>
+        The workflow forgets this step and all later ones, and runs them again with new idempotency keys. Their side
+        effects happen again, and a spawn sends new children.
+      </p>
+      <Choice label="Step" name="step" choices={choices} />
+    </FormDialog>
+  );
+  return (
+    <DialogButton class="small" dialog={dialog}>
+      Redrive from a step
+    </DialogButton>
+  );
+}
+
 /** The buttons for all dead letters that a filter selects. */
 export function AllActions(props: { queue: string; filter: LetterFilter; can_drop: boolean }): JSX.Element {
   const { queue, filter, can_drop } = props;
@@ -69,10 +97,18 @@ export function AllActions(props: { queue: string; filter: LetterFilter; can_dro
   const owner = group === undefined ? queue : `the group ${group}`;
   const what = `all ${reason === undefined ? '' : 'matching '}dead letters of ${owner}`;
   const scope = reason !== undefined && <p>This applies to every dead letter whose last error contains “{reason}”.</p>;
+  const submit = (field: FieldReader): Promise<string> =>
+    apply(queue, 'redrive', [{ ...filter, all: true, from_step: field('from_step') || undefined }]);
   const redrive = (
-    <FormDialog title={`Redrive ${what}`} verb="Redrive" submit={() => apply(queue, 'redrive', selections)}>
+    <FormDialog title={`Redrive ${what}`} verb="Redrive" submit={submit}>
       <p>Each message returns to the end of its group's backlog, with its attempts reset. This includes other pages.</p>
       {scope}
+      <Field
+        label="From step"
+        name="from_step"
+        placeholder="None"
+        hint="A workflow runs this step and all later ones again."
+      />
     </FormDialog>
   );
   const drop = (

@@ -9,7 +9,7 @@ import { onSubmit, VERBATIM } from '../components/fields.js';
 import { Card } from '../components/layout.js';
 import { MessageSummary, Time } from '../components/message_cells.js';
 import { type Column, Count, Pager, Table, usePageLinks } from '../components/table.js';
-import { formatNumber, plural } from '../format.js';
+import { formatNumber, NONE, plural } from '../format.js';
 import { searchMessages } from '../message_search.js';
 import { reloadAll, useResource } from '../resource.js';
 import { go, linkTo, linkWith, place } from '../router.js';
@@ -66,6 +66,10 @@ export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
     },
     { label: 'Message', kind: 'title', cell: (row) => <MessageSummary queue={queue} message={row} /> },
     { label: 'Last error', kind: 'wide', cell: (row) => <div class="reason brief">{row.reason}</div> },
+    rows.some(({ failed_step }) => failed_step !== undefined) && {
+      label: 'Step',
+      cell: (row) => <span class="clipped">{row.failed_step ?? NONE}</span>,
+    },
     lease_groups.length > 1 && { label: 'Group', cell: (row) => row.group },
     { label: 'Attempts', kind: 'number', cell: ({ attempts }) => <Count value={attempts} /> },
     { label: 'Sent', cell: ({ sent_at }) => <Time instant={sent_at} /> },

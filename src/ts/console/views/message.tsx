@@ -1,36 +1,33 @@
 /** One message: its properties, its timeline in each group, and its body. */
 
 import { Fragment, type JSX } from 'preact';
-import { queuePath, request } from '../api.js';
+import { queuePath, RequestError, request } from '../api.js';
 import type { Message, MessageStatus, Queue } from '../api_types.js';
 import { clusterNow } from '../change_stamp.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';
 import { act, Loaded } from '../components/feedback.js';
-import { Field, type FieldReader, TimeField } from '../components/fields.js';
+import { Choice, Field, type FieldReader, TimeField } from '../components/fields.js';
 import { Card, type Fact, Facts } from '../components/layout.js';
 import { MessageBody } from '../components/message_body.js';
 import { MessageLink, Time } from '../components/message_cells.js';
-import { StatusBadge } from '../components/status.js';
+import { isWorkflow, StatusBadge } from '../components/status.js';
 import { Timeline } from '../components/timeline.js';
 import { NONE, plural } from '../format.js';
-import { useGet } from '../resource.js';
+import { type FoundMessage, useMessage } from '../message_status.js';
 import { go, linkTo } from '../router.js';
 import { may, mayReadSome } from '../session.js';
-import { DeadLetterActions, mayRedrive } from './dead_letter_actions.js';
+import { DeadLetterActions, mayRedrive, RedriveFromStep } from './dead_letter_actions.js';
 import { Children, SendSignal } from './workflow.js';
 
 /** The view of a message. It polls, so the user can watch a redriven message being handled. */
 export function MessageView({ queue, id }: { queue: Queue; id: string }): JSX.Element {
   const { name } = queue;
-  const resource = useGet<Message & { groups: MessageStatus[] }>(queuePath(name, 'messages', id));
+  const resource = useMessage(queuePath(name, 'messages', id));
   const groups = resource.data?.groups ?? [];
   const actions = may('admin', name) && groups.some(({ state }) => state !== 'settled') && (
     <div class="actions">
-      {groups.some(({ outcome, abort_requested }) => outcome === undefined && !abort_requested) && (
-        <DialogButton
-          class="small"
-          dialog={<AbortMessage queue={name} id={id} is_parent={groups.some(({ children }) => children)} />}
-        >
+      {groups.some((each) => each.outcome === undefined && (!each.abort_requested || isWorkflow(each))) && (
+        <DialogButton class="small" dialog={<AbortMessage queue={name} id={id} groups={groups} />}>
           Abort
         </DialogButton>
       )}
@@ -75,17 +72,16 @@ function StatusActions({ queue, id, status }: { queue: Queue; id: string; status
   const { state, outcome, group, due_at, waiting_step } = status;
   const has_moved = outcome === 'dead_lettered' && queue.dead_letter_queue !== null;
   if (state === 'dead' || (has_moved && mayRedrive(queue))) {
-    return <DeadLetterActions queue={queue.name} letters={[{ id, group }]} can_drop={state === 'dead'} />;
+    return (
+      <>
+        <DeadLetterActions queue={queue.name} letters={[{ id, group }]} can_drop={state === 'dead'} />
+        <RedriveFromStep queue={queue.name} id={id} status={status} />
+      </>
+    );
   }
   if (state !== 'delayed') return null;
   const reschedule = async (time: object, confirmation: string): Promise<string> => {
-    const path = queuePath(queue.name, 'messages', id);
-    // While a dialog is open, the workflow may reach its next wait, such as that for an approval.
-    const { groups } = await request<{ groups: MessageStatus[] }>('GET', path);
-    if (groups.some((each) => each.group === group && each.waiting_step !== waiting_step)) {
-      throw new Error('The workflow has continued meanwhile, so nothing was changed.');
-    }
-    await request('POST', `${path}/reschedule`, { ...time, group: group || undefined });
+    await rescheduleWait(queuePath(queue.name, 'messages', id), status, time);
     return confirmation;
   };
   const move = (field: FieldReader): Promise<string> =>
@@ -120,7 +116,31 @@ function StatusActions({ queue, id, status }: { queue: Queue; id: string; status
   );
 }
 
-function factsOf(queue: string, message: Message & { groups: MessageStatus[] }): (Fact | false)[] {
+/** While a dialog is open, the workflow may reach its next wait, such as that for an approval. That one must stay. */
+async function rescheduleWait(
+  path: string,
+  { group, waiting_step, generation = 0 }: MessageStatus,
+  time: object,
+): Promise<void> {
+  const has_continued = new Error('The workflow has continued meanwhile, so nothing was changed.');
+  const fields = { ...time, group: group || undefined };
+  try {
+    await request('POST', `${path}/reschedule`, {
+      ...fields,
+      ...(waiting_step !== undefined && { waiting_step, generation }),
+    });
+  } catch (error) {
+    if (!(error instanceof RequestError) || waiting_step === undefined) throw error;
+    if (error.code === 'conflict') throw has_continued;
+    if (error.code !== 'upgrade_required') throw error;
+    // Below feature level 5, the server cannot make the check.
+    const { groups } = await request<FoundMessage>('GET', path);
+    if (groups.some((each) => each.group === group && each.waiting_step !== waiting_step)) throw has_continued;
+    await request('POST', `${path}/reschedule`, fields);
+  }
+}
+
+function factsOf(queue: string, message: FoundMessage): (Fact | false)[] {
   const { id, key, tenant, priority, sent_at, dedup_id, origin, parent, groups } = message;
   const successor = groups.find(({ replaced_by }) => replaced_by)?.replaced_by;
   const shown_dedup_id = dedup_id ?? origin?.dedup_id;
@@ -143,6 +163,7 @@ function factsOf(queue: string, message: Message & { groups: MessageStatus[] }):
       <a href={linkTo(queuePath(queue, 'messages', successor))}>{successor}</a>,
     ],
     origin !== undefined && ['Failed in', <Origin origin={origin} holder={queue} />],
+    origin?.failed_step !== undefined && ['Failed step', <code>{origin.failed_step}</code>],
     origin !== undefined && ['Last error', <div class="reason">{origin.reason}</div>],
   ];
 }
@@ -174,10 +195,10 @@ function HeaderList({ message: { headers, headers_base64 = {} } }: { message: Me
   );
 }
 
-function AbortMessage({ queue, id, is_parent }: { queue: string; id: string; is_parent: boolean }): JSX.Element {
+function AbortMessage(props: { queue: string; id: string; groups: readonly MessageStatus[] }): JSX.Element {
   const submit = async (field: FieldReader): Promise<string> => {
-    const [path, body] = [queuePath(queue, 'messages', id, 'abort'), { reason: field('reason') || undefined }];
-    const { groups } = await request<{ groups: MessageStatus[] }>('POST', path, body);
+    const body = { reason: field('reason') || undefined, force: field('clean_up') === 'skip' || undefined };
+    const { groups } = await request<FoundMessage>('POST', queuePath(props.queue, 'messages', props.id, 'abort'), body);
     if (groups.some(({ abort_requested }) => abort_requested)) return 'Asked the handler to stop.';
     return groups.some(({ outcome }) => outcome === 'aborted') ? 'Aborted the message.' : 'The message had finished.';
   };
@@ -187,7 +208,19 @@ function AbortMessage({ queue, id, is_parent }: { queue: string; id: string; is_
         This ends the message in every group that has not finished it. A running handler is asked to stop, and may still
         succeed.
       </p>
-      {is_parent && <p>Aborting the message also aborts its unfinished children, and theirs.</p>}
+      {props.groups.some(({ children }) => children) && (
+        <p>Aborting the message also aborts its unfinished children, and theirs.</p>
+      )}
+      {props.groups.some(isWorkflow) && (
+        <Choice
+          label="Clean-up"
+          name="clean_up"
+          choices={{
+            run: 'Let the workflow clean up, if it catches aborts',
+            skip: 'Force the abort, without a clean-up',
+          }}
+        />
+      )}
       <Field label="Reason" name="reason" placeholder="None" />
     </FormDialog>
   );

@@ -1,4 +1,4 @@
-/** The form that finds messages by key, tenant, id or deduplication id. */
+/** The form that finds messages by key, tenant, id, deduplication id or the step at which they wait. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { queuePath } from '../api.js';
@@ -8,17 +8,21 @@ import { findByDedupId } from '../message_search.js';
 import { reloadAll } from '../resource.js';
 import { go, linkTo, linkWith, place } from '../router.js';
 
-/** A key or a tenant filters the list, and an id opens its message. `onError` gets the reason why none was found. */
+/** A key, a tenant or a step filters the list, and an id opens its message. `onError` gets the reason why none was found. */
 export function MessageFinder({ queue, onError }: { queue: Queue; onError: (text?: string) => void }): JSX.Element {
-  const { key = '', tenant = '' } = place.value.query;
+  const { key = '', tenant = '', waiting_step } = place.value.query;
   const [by, setBy] = useState('key');
-  const [text, setText] = useState(key);
-  useEffect(() => setText(key), [key]);
+  const [text, setText] = useState(waiting_step ?? key);
+  useEffect(() => {
+    setText(waiting_step ?? key);
+    setBy((old) => (waiting_step !== undefined ? 'waiting_step' : old === 'waiting_step' ? 'key' : old));
+  }, [key, waiting_step]);
   const open = (id: string): void => go(linkTo(queuePath(queue.name, 'messages', id)));
   const find = (field: FieldReader): void => {
     onError();
-    if (by === 'key' || text.trim() === '') {
-      go(linkWith({ key: text, tenant: field('tenant'), from: undefined }));
+    if (by === 'key' || by === 'waiting_step' || text.trim() === '') {
+      const filter = by === 'waiting_step' ? { key: '', waiting_step: text } : { key: text, waiting_step: '' };
+      go(linkWith({ ...filter, tenant: field('tenant'), from: undefined }));
       reloadAll();
     } else if (by === 'id') {
       open(text.trim());
@@ -36,6 +40,7 @@ export function MessageFinder({ queue, onError }: { queue: Queue; onError: (text
         <option value="key">Key</option>
         <option value="id">ID</option>
         <option value="dedup_id">Deduplication ID</option>
+        <option value="waiting_step">Waiting step</option>
       </select>
       <input
         type="search"

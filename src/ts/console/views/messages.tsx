@@ -5,11 +5,12 @@ import { useState } from 'preact/hooks';
 import { DEFAULT_PRIORITY } from '../../common/api_limits.js';
 import { formatElapsed } from '../../common/duration.js';
 import { cutToLength } from '../../common/error_text.js';
+import { currentStep } from '../../common/step_text.js';
 import { queuePath, withQuery } from '../api.js';
 import type { ListedMessage, Queue } from '../api_types.js';
 import { Empty, Loaded, Notice } from '../components/feedback.js';
 import { MessageSummary, Time } from '../components/message_cells.js';
-import { OUTCOMES, StatusBadge } from '../components/status.js';
+import { OUTCOMES, presentError, StatusBadge } from '../components/status.js';
 import { type Column, Count, Pager, Table, usePageLinks } from '../components/table.js';
 import { formatDistance, NONE, parseError, plural } from '../format.js';
 import { searchMessages } from '../message_search.js';
@@ -42,10 +43,11 @@ const FINISHED_COLUMNS: readonly Column<ListedMessage>[] = [
 /** The Messages tab. Its list does not poll, because rows would move while the user reads them. */
 export function Messages({ queue }: { queue: Queue }): JSX.Element {
   const groups = readableGroups(queue).map(({ name }) => name);
-  const { state = '', outcome, key = '', tenant = '', from } = place.value.query;
+  const { outcome, key = '', tenant = '', waiting_step, from } = place.value.query;
+  const state = waiting_step === undefined ? (place.value.query['state'] ?? '') : 'delayed';
   const is_finished = state === 'settled';
-  const filter = { key, tenant, ...(is_finished && { outcome, order: 'desc' }) };
-  const is_search = key !== '' || tenant !== '';
+  const filter = { key, tenant, waiting_step, ...(is_finished && { outcome, order: 'desc' }) };
+  const is_search = key !== '' || tenant !== '' || waiting_step !== undefined;
   // A search covers all groups by default. A plain list shows one, because it would repeat most messages for each.
   const { group = is_search ? '' : groups.includes('default') ? 'default' : groups[0] } = place.value.query;
   const searched = group === '' && groups.length > 0 ? groups : [group];
@@ -57,12 +59,19 @@ export function Messages({ queue }: { queue: Queue }): JSX.Element {
   const rows = page.data?.messages ?? [];
   const links = usePageLinks(page.data?.next);
   const choose = (name: string) => (event: JSX.TargetedEvent<HTMLSelectElement>) =>
-    go(linkWith({ [name]: event.currentTarget.value, from: undefined }));
+    go(
+      linkWith({
+        [name]: event.currentTarget.value,
+        from: undefined,
+        ...(name === 'state' && { waiting_step: undefined }),
+      }),
+    );
   const columns: (Column<ListedMessage> | false)[] = [
     { label: 'Message', kind: 'title', cell: (message) => <MessageSummary queue={queue.name} message={message} /> },
     searched.length > 1 && { label: 'Group', cell: (message) => message.group },
     { label: 'State', cell: (message) => <State message={message} /> },
-    rows.some(({ errors, reason }) => errors ?? reason) && {
+    rows.some((row) => currentStep(row) !== undefined) && { label: 'Step', cell: (row) => <StepName message={row} /> },
+    rows.some(presentError) && {
       label: is_finished ? 'Reason' : 'Last error',
       kind: 'wide',
       cell: lastError,
@@ -132,6 +141,10 @@ export function Messages({ queue }: { queue: Queue }): JSX.Element {
               />
             ) : is_cut_short ? (
               <Empty title="No match so far">The search has covered a part of the queue.</Empty>
+            ) : waiting_step !== undefined ? (
+              <Empty title={`No ${from ? 'further ' : ''}workflow waits at this step`}>
+                To see all that wait, clear the search and choose the state Delayed or waiting.
+              </Empty>
             ) : (
               <Empty
                 title={`No ${from ? 'further ' : ''}messages${key !== '' ? ' with this key' : is_search ? ' of this tenant' : ''}`}
@@ -166,7 +179,15 @@ function State({ message }: { message: ListedMessage }): JSX.Element {
   );
 }
 
-function lastError({ errors, reason }: ListedMessage): JSX.Element | null {
-  const text = errors?.at(-1)?.reason ?? reason;
+/** The step of a workflow. That of a wait links to all workflows that wait there. */
+function StepName({ message }: { message: ListedMessage }): JSX.Element {
+  const { waiting_step } = message;
+  const link =
+    waiting_step !== undefined && linkWith({ waiting_step, key: undefined, state: undefined, from: undefined });
+  return <span class="clipped">{link ? <a href={link}>{waiting_step}</a> : (currentStep(message) ?? NONE)}</span>;
+}
+
+function lastError(message: ListedMessage): JSX.Element | null {
+  const text = presentError(message);
   return text ? <div class="reason brief">{parseError(text).message}</div> : null;
 }

@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { withoutStack } from '../../common/error_text.js';
-import { describeChildren } from '../../common/step_text.js';
+import { describeChildren, describeSignalReply, type SignalReply } from '../../common/step_text.js';
 import { queuePath, request, withQuery } from '../api.js';
 import type { ChildPage, MessageStatus } from '../api_types.js';
 import { FormDialog } from '../components/dialog.js';
@@ -105,21 +105,29 @@ function ChildResult({ child: { result, result_base64, result_omitted, reason } 
 
 /** Sends a signal to a message. The form proposes the name for which one of its groups waits. */
 export function SendSignal(props: { queue: string; id: string; groups: readonly MessageStatus[] }): JSX.Element {
-  const awaited = props.groups.find(({ waiting_for }) => waiting_for === 'signal')?.waiting_step;
+  const awaited = props.groups
+    .filter(({ waiting_for }) => waiting_for === 'signal')
+    .map(({ awaited_signals, waiting_step }) => awaited_signals?.[0] ?? waiting_step)[0];
   const submit = async (field: FieldReader): Promise<string> => {
     if (/^\.\.?$/.test(field('name'))) throw new Error('This name cannot be part of a URL, so no signal can have it.');
     const path = queuePath(props.queue, 'messages', props.id, 'signals', field('name'));
-    const { duplicate } = await request<{ duplicate: boolean }>('POST', path, {
-      value: field('value').trim() || undefined,
-    });
-    if (duplicate) throw new Error('The message already has a signal of this name, and keeps its first value.');
-    return 'Sent the signal.';
+    const body = { value: field('value').trim() || undefined, id: field('id') || undefined };
+    const reply = await request<SignalReply>('POST', path, body);
+    const text = describeSignalReply(reply, body.id !== undefined);
+    if (reply.duplicate || reply.late) throw new Error(text);
+    return text;
   };
   return (
     <FormDialog title="Send a signal" verb="Send" submit={submit}>
       <p>Every group that has not finished the message keeps the signal until its handler waits for that name.</p>
       <Field label="Name" name="name" defaultValue={awaited} required />
       <TextArea label="Value" name="value" placeholder="null" hint='JSON, such as {"by": "finance"} or "yes".' />
+      <Field
+        label="ID"
+        name="id"
+        placeholder="None"
+        hint="Each new ID adds a value. Without one, the first value wins."
+      />
     </FormDialog>
   );
 }

@@ -5,6 +5,8 @@ import { PhxQueueError } from '../errors.js';
 import { onAbort } from '../waiting.js';
 import type { Lease } from '../working/lease.js';
 import type { Call } from './call.js';
+import { RunningSteps } from './running_steps.js';
+import type { StepSource } from './source.js';
 
 /** Identifies the action whose code runs. It is a symbol, because timers and sockets retain it. */
 const current_action = new AsyncLocalStorage<symbol>();
@@ -67,11 +69,13 @@ export class Action {
 
 /** The actions of one run. */
 export class Actions {
+  readonly #source: StepSource;
   readonly #lease: Lease;
   /** An action stays here after its timeout, so that its further calls are not taken for the handler's. */
   readonly #unfinished = new Map<symbol, Action>();
 
-  constructor(lease: Lease) {
+  constructor(source: StepSource, lease: Lease) {
+    this.#source = source;
     this.#lease = lease;
   }
 
@@ -103,6 +107,9 @@ export class Actions {
       if (action.timeout !== undefined) return;
       const timer = startTimer(expire, timeout_ms);
       this.#unfinished.set(key, action);
+      const { session, queue } = this.#source;
+      const endReports = RunningSteps.of(session).add({ queue, receipt: this.#lease.json.receipt, name });
+      action.onTimeout(endReports);
       void current_action.run(key, async () => {
         try {
           resolve(await work());
@@ -110,6 +117,7 @@ export class Actions {
           reject(error);
         }
         stopTimer(timer);
+        endReports();
         if (action.timeout === undefined) this.#unfinished.delete(key);
         action.close();
       });

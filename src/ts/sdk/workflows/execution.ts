@@ -56,7 +56,7 @@ export class Execution {
     const listener = { onIdle: this.#schedule, onAbort: () => abort.noteReported() };
     this.source = source;
     this.journal = journal;
-    this.actions = new Actions(lease);
+    this.actions = new Actions(source, lease);
     this.#lease = lease;
     this.#delivered_entries = journal.size;
     this.#abort = abort;

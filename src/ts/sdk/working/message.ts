@@ -28,6 +28,8 @@ export interface MessageOrigin {
   readonly attempts: number;
   readonly sentAt: Date;
   readonly dedupId?: string;
+  /** The step in which its workflow has failed. */
+  readonly failedStep?: string;
 }
 
 /** Options of `Message.ack`. */

@@ -16,6 +16,7 @@ import {
   preview,
   showMessage,
   withLanes,
+  withSteps,
 } from '../messages.js';
 import { print, printError, printResult, printTable, printWarning, withElapsedTime } from '../output.js';
 
@@ -30,6 +31,7 @@ interface Selection extends ClientOptions, ConfirmOptions {
   readonly group?: string;
   readonly all?: boolean;
   readonly reason?: string;
+  readonly fromStep?: string;
 }
 
 /** Adds `dead-letters` and its subcommands. */
@@ -66,12 +68,22 @@ export function register(program: Command): void {
   addSelecting('redrive', {
     summary: 'Deliver dead letters again.',
     details: `Each goes to the end of its own group's backlog, with its attempts reset. If the queue has a
-      --dead-letter-queue, they come back from there, unless a worker there holds or has acknowledged them.`,
-    examples: ['phxqueue dead-letters redrive emails "$id"', 'phxqueue dead-letters redrive emails --reason timeout'],
-  }).action(async (queue: string, ids: string[], options: Selection) => {
-    checkSelection(ids, options);
-    await apply(queue, 'redrive', ids, options);
-  });
+      --dead-letter-queue, they come back from there, unless a worker there holds or has acknowledged them.
+      A workflow keeps its recorded steps, and continues with the one that has failed.`,
+    examples: [
+      'phxqueue dead-letters redrive emails "$id"',
+      'phxqueue dead-letters redrive emails --reason timeout',
+      'phxqueue dead-letters redrive trips "$id" --from-step hotel',
+    ],
+  })
+    .option(
+      '--from-step <name>',
+      'Run this step again, and all later ones. A message that lacks the step is redriven as usual.',
+    )
+    .action(async (queue: string, ids: string[], options: Selection) => {
+      checkSelection(ids, options);
+      await apply(queue, 'redrive', ids, options);
+    });
 
   addSelecting('drop', {
     summary: 'Delete dead letters.',
@@ -99,8 +111,9 @@ async function listDeadLetters(api: Api, queue: string, options: Selection & Pag
       const { id, group, key, attempts, reason } = message;
       return [id, group, key, attempts, reason ? preview(reason) : null, preview(bodyText(message))];
     });
+    const header = ['ID', 'GROUP', 'KEY', 'ATTEMPTS', 'REASON', 'BODY'];
     if (rows.length === 0) printError(`There are no ${options.reason === undefined ? '' : 'such '}dead letters.`);
-    else printTable(...withLanes(page.messages, ['ID', 'GROUP', 'KEY', 'ATTEMPTS', 'REASON', 'BODY'], rows));
+    else printTable(...withLanes(page.messages, ...withSteps(page.messages, header, rows)));
     noteNextPage(page);
   });
   await noteDeadLetterQueue(api, queue, options);
@@ -127,7 +140,7 @@ async function apply(
   options: Selection,
 ): Promise<void> {
   const path = queuePath(queue, 'dead-letters', action);
-  const { group, reason } = options;
+  const { group, reason, fromStep: from_step } = options;
   const all = ids.length === 0;
   const selections: object[] = all ? [{ all }] : [];
   for (let start = 0; start < ids.length; start += BATCH_MESSAGES_MAX) {
@@ -138,7 +151,7 @@ async function apply(
   await withApi(options, async (api) => {
     await withElapsedTime('Waiting for the server', async () => {
       for (const selection of selections) {
-        const request = { body: { group, reason, ...selection }, waitMs: all ? ALL_MS_MAX : 0 };
+        const request = { body: { group, reason, from_step, ...selection }, waitMs: all ? ALL_MS_MAX : 0 };
         count += (await api.request<{ count: number }>('POST', path, request)).count;
       }
     }).catch((error: unknown) => {

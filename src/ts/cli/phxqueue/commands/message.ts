@@ -2,10 +2,11 @@
 import { type Command, Option } from 'commander';
 import { UsageError } from '../../../common/command_line.js';
 import { withoutStack } from '../../../common/error_text.js';
+import { describeSignalReply, type SignalReply } from '../../../common/step_text.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
-import { type MessageWithStatus, preview, printMessage } from '../messages.js';
+import { type MessageWithStatus, type Progress, preview, printMessage } from '../messages.js';
 import { print, printError, printResult, printWarning, write } from '../output.js';
 import { parseDurationOption, parseTime } from '../values.js';
 
@@ -23,8 +24,13 @@ interface WaitOptions extends Selection {
   readonly timeout?: number;
 }
 
+interface SignalOptions extends Selection {
+  readonly id?: string;
+}
+
 interface RescheduleOptions extends Selection {
   readonly group?: string;
+  readonly waitingStep?: string;
   readonly now?: boolean;
   readonly delay?: number;
   readonly at?: string;
@@ -33,6 +39,7 @@ interface RescheduleOptions extends Selection {
 interface AbortOptions extends Selection {
   readonly group?: string;
   readonly reason?: string;
+  readonly force?: boolean;
 }
 
 /** Adds `message` and its subcommands. */
@@ -51,8 +58,8 @@ export function register(program: Command): void {
 
   add('show', {
     summary: 'Show a message with its status, errors and result in each group.',
-    details:
-      'A workflow also shows its steps, the progress of its children and its parent. --json has the full values.',
+    details: `A workflow also shows the step that runs, waits or has failed, its recorded steps, the progress of its
+      children and its parent. --json has the full values.`,
     examples: ['phxqueue message show refunds "$id"', 'phxqueue message show refunds --dedup-id refund-17 --json'],
   }).action((queue: string, id: string | undefined, options: Selection) =>
     withApi(options, async (api) => printMessage(await find(api, queue, id, options), options)),
@@ -75,21 +82,25 @@ export function register(program: Command): void {
 
   add('signal', {
     summary: 'Send a signal to a workflow.',
-    details: 'The message keeps the signal until its handler waits for it. The first value of a name wins.',
+    details: `The message keeps the signal until its handler waits for it. Without --id, the first value of a name wins.
+      The command says if the signal is late, so that no wait will read it.`,
     examples: [
       `phxqueue message signal orders "$id" approved '{"by":"finance"}'`,
       'phxqueue message signal orders --dedup-id order-17 approved',
+      `phxqueue message signal chats "$id" turn '"hello"' --id request-42`,
     ],
   })
     .argument('[name]', 'The name of the signal. It is required.')
     .argument('[value]', 'Its value, as JSON. (default: null)')
-    .action((queue: string, _id, _name, _value, options: Selection, { args }: Command) =>
+    .option('--id <id>', 'An id for this signal. Each new id adds a value, and a repeated one adds nothing.')
+    .action((queue: string, _id, _name, _value, options: SignalOptions, { args }: Command) =>
       signal(queue, args.slice(1), options),
     );
 
   add('reschedule', {
     summary: 'Run a delayed or retrying message now, or move its time.',
-    details: 'A waiting workflow then continues as if its time were up, even without its signal or children.',
+    details: `A waiting workflow then continues as if its time were up, even without its signal or children. In a queue
+      with several groups, such a wait moves only with --group.`,
     examples: [
       'phxqueue message reschedule refunds "$id" --now',
       'phxqueue message reschedule refunds "$id" --delay 2h',
@@ -103,16 +114,18 @@ export function register(program: Command): void {
         .conflicts('delay'),
     )
     .option('--group <group>', 'Move only the retry of this group instead of those of all groups.')
+    .option('--waiting-step <name>', 'Move only the wait at this step, and fail if the workflow has left it.')
     .action(reschedule);
 
   add('abort', {
     summary: 'End a waiting message, or ask the handler of a running one to stop.',
     details: `A running handler decides: its ack still counts, and any other end is not retried.
-      Once a workflow is aborted, so are its unfinished children, and theirs.`,
+      A workflow whose worker catches aborts cleans up first. Once it is aborted, so are its unfinished children, and theirs.`,
     examples: ['phxqueue message abort exports "$id" --reason "the customer left"'],
   })
     .option('--group <group>', 'Abort the message in this group instead of in all.')
     .option('--reason <text>', "A text that the message's status keeps.")
+    .option('--force', "Do not wait for a workflow's clean-up.")
     .action(abort);
 
   add('cancel', {
@@ -163,7 +176,8 @@ async function wait(api: Api, queue: string, id: string | undefined, options: Wa
     // The deduplication window may end before the handler does, so later requests use the id.
     message = await find(api, queue, replaced_by ?? message.id, { url: options.url }, waiting());
   }
-  const { outcome, state, reason, errors, result, result_base64, result_omitted } = statusIn(message) ?? {};
+  const { outcome, state, reason, errors, result, result_base64, result_omitted, failed_step } =
+    statusIn(message) ?? {};
   printResult(options, message, () => {
     if (result !== undefined) print(result);
     else if (result_omitted !== undefined)
@@ -174,14 +188,16 @@ async function wait(api: Api, queue: string, id: string | undefined, options: Wa
     await write(process.stdout.isTTY ? `base64:${result_base64}\n` : Buffer.from(result_base64, 'base64'));
   }
   if (outcome === undefined) throw new Error(`the time is up, and the message is still ${state?.replace('_', ' ')}`);
-  if (outcome === 'dead_lettered')
-    throw new Error(`the message has failed: ${withoutStack(errors?.at(-1)?.reason ?? '')}`);
+  if (outcome === 'dead_lettered') {
+    const place = failed_step === undefined ? '' : `\nThe step that has failed is "${failed_step}".`;
+    throw new Error(`the message has failed: ${withoutStack(errors?.at(-1)?.reason ?? '')}${place}`);
+  }
   if (outcome !== 'acknowledged')
     throw new Error(`the outcome of the message is "${outcome}"${reason ? `: ${reason}` : ''}`);
 }
 
 /** `words` are the id, unless --dedup-id takes its place, then the name, and then the value. */
-async function signal(queue: string, words: readonly string[], options: Selection): Promise<void> {
+async function signal(queue: string, words: readonly string[], options: SignalOptions): Promise<void> {
   const { dedupId: dedup_id, key, tenant } = options;
   const [id, name, value = 'null', extra] = dedup_id === undefined ? words : [undefined, ...words];
   checkSelection(id ?? extra, options);
@@ -193,17 +209,15 @@ async function signal(queue: string, words: readonly string[], options: Selectio
   }
   // Looking the id up first would need the right to read, which a sender may lack.
   const path = queuePath(queue, 'messages', id ?? 'by-dedup-id', 'signals', name);
-  const request = { body: { dedup_id, key, tenant, value }, repeatable: true };
-  const reply = await withApi(options, (api) => api.request<{ duplicate: boolean }>('POST', path, request));
-  printResult(options, reply, () =>
-    print(reply.duplicate ? 'The message already has this signal, and keeps its first value.' : 'Sent the signal.'),
-  );
+  const request = { body: { dedup_id, key, tenant, value, id: options.id }, repeatable: true };
+  const reply = await withApi(options, (api) => api.request<SignalReply>('POST', path, request));
+  printResult(options, reply, () => print(describeSignalReply(reply, options.id !== undefined)));
 }
 
 async function reschedule(queue: string, id: string | undefined, options: RescheduleOptions): Promise<void> {
-  const { group, now, delay, at } = options;
+  const { group, waitingStep: waiting_step, now, delay, at } = options;
   if ((now ?? delay ?? at) === undefined) throw new UsageError('give --now, --delay or --at');
-  const body = { group, delay_ms: now ? 0 : delay, deliver_at: at };
+  const body = { group, waiting_step, delay_ms: now ? 0 : delay, deliver_at: at };
   const reply = await withApi(options, async (api) => {
     const path = await pathOf(api, queue, id, options);
     const groups = group === undefined ? [] : (await api.request<MessageWithStatus>('GET', path)).groups;
@@ -216,20 +230,23 @@ async function reschedule(queue: string, id: string | undefined, options: Resche
 }
 
 async function abort(queue: string, id: string | undefined, options: AbortOptions): Promise<void> {
-  const { group, reason } = options;
-  const request = { body: { group, reason }, repeatable: true };
+  const { group, reason, force } = options;
+  const request = { body: { group, reason, force }, repeatable: true };
   const message = await withApi(options, async (api) =>
     api.request<MessageWithStatus>('POST', `${await pathOf(api, queue, id, options)}/abort`, request),
   );
   const selected = message.groups.filter((each) => (group ?? each.group) === each.group);
   printResult(options, message, () => {
-    for (const { group: name, outcome, state } of selected) {
-      const text = outcome === undefined && state === 'in_flight' ? 'its handler is asked to stop' : (outcome ?? state);
-      print(`${name || 'no group'}: ${text.replace('_', ' ')}`);
-    }
+    for (const status of selected) print(`${status.group || 'no group'}: ${describeAbort(status)}`);
   });
   if (selected.length > 0 && selected.every(({ outcome }) => outcome !== undefined && outcome !== 'aborted'))
     printWarning('the message had already ended, so nothing was aborted');
+}
+
+function describeAbort({ outcome, state, abort_requested }: Progress): string {
+  if (outcome === undefined && state === 'in_flight') return 'its handler is asked to stop';
+  if (outcome === undefined && abort_requested) return 'the workflow cleans up first; --force ends it at once';
+  return (outcome ?? state).replace('_', ' ');
 }
 
 function cancel(queue: string, id: string | undefined, options: Selection & ConfirmOptions): Promise<void> {

@@ -15,6 +15,7 @@ import {
   preview,
   showMessage,
   withLanes,
+  withSteps,
 } from '../messages.js';
 import { type Cell, printError, printResult, printTable } from '../output.js';
 
@@ -22,6 +23,7 @@ interface PeekOptions extends ClientOptions, PagingOptions {
   readonly group?: string;
   readonly state: string;
   readonly outcome?: string;
+  readonly waitingStep?: string;
   readonly key?: string;
   readonly tenant?: string;
   readonly id?: string;
@@ -35,6 +37,7 @@ export function register(program: Command): void {
       'phxqueue peek emails',
       'phxqueue peek orders --group billing --state in_flight --key user-42',
       'phxqueue peek exports --state settled',
+      'phxqueue peek expenses --waiting-step approval',
     ],
   })
     .argument('<queue>', 'The queue.')
@@ -49,6 +52,11 @@ export function register(program: Command): void {
         state: 'settled',
       }),
     )
+    .addOption(
+      new Option('--waiting-step <name>', 'Show the workflows that wait at this step.')
+        .implies({ state: 'delayed' })
+        .conflicts('outcome'),
+    )
     .option('--key <key>', 'Show only the messages with this key. Without --tenant, among those that have none.')
     .option('--tenant <tenant>', 'Show only the messages of this tenant.')
     .addOption(
@@ -56,6 +64,7 @@ export function register(program: Command): void {
         'group',
         'state',
         'outcome',
+        'waitingStep',
         'key',
         'tenant',
         'after',
@@ -70,9 +79,9 @@ export function register(program: Command): void {
 }
 
 async function peek(api: Api, queue: string, options: PeekOptions): Promise<void> {
-  const { group, state, outcome, key, tenant } = options;
+  const { group, state, outcome, waitingStep: waiting_step, key, tenant } = options;
   const is_finished = state === 'settled';
-  const query = { group, state, outcome, order: is_finished ? 'desc' : undefined, key, tenant };
+  const query = { group, state, outcome, order: is_finished ? 'desc' : undefined, waiting_step, key, tenant };
   const page = await listMessages(api, queuePath(queue, 'messages'), query, options);
   printResult(options, page, () => {
     const header = [
@@ -91,8 +100,9 @@ async function peek(api: Api, queue: string, options: PeekOptions): Promise<void
       ...(is_finished ? finishedCells(each) : []),
       preview(bodyText(each)),
     ]);
-    if (rows.length === 0) printError(`No such message is ${state.replace('_', ' ')}. --state shows the others.`);
-    else printTable(...withLanes(page.messages, header, rows));
+    if (rows.length > 0) printTable(...withLanes(page.messages, ...withSteps(page.messages, header, rows)));
+    else if (waiting_step !== undefined) printError('No such workflow waits at this step. --state delayed shows all.');
+    else printError(`No such message is ${state.replace('_', ' ')}. --state shows the others.`);
     noteNextPage(page);
   });
 }
