@@ -364,9 +364,14 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 3 },
     changes: [
       {
-        file: 'gateway/stream/subscription.js',
-        from: 'this.#credit.limit - this.#delivered',
-        to: 'this.#credit.limit',
+        file: 'store/named/master/subscriptions/subscription.js',
+        from: 'this.#limit - this.#delivered',
+        to: 'this.#limit',
+      },
+      {
+        file: 'store_client/queues/subscription.js',
+        from: 'this.#limit - this.#delivered',
+        to: 'this.#limit',
       },
     ],
   },

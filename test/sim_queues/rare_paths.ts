@@ -57,6 +57,7 @@ const RARE_PATHS: readonly string[] = [
   'a status has the outcome expired',
   'a status has the outcome purged',
   'a subscription delivers again',
+  'a subscription delivers again from its credit at the master',
   'a tenant waits at its concurrency',
   'a tenant waits for its rate',
   'a subscription waits and gets messages',

@@ -66,6 +66,8 @@ export class QueueApplication implements Application {
   readonly #workflows: SimulatedWorkflows;
   readonly #statuses: Statuses;
   readonly #timed: TimedQueue;
+  /** The latest process of each replica. */
+  readonly #servers = new Map<number, Server>();
   readonly #drain = new Drain();
   #is_prepared: boolean;
 
@@ -104,7 +106,7 @@ export class QueueApplication implements Application {
       for (let count = 0; count < SENDERS; count += 1) clients.keepRunning('sender', produce);
       for (let count = 0; count < consumers; count += 1) clients.keepRunning('worker', consume);
       for (let count = 0; count < STREAM_WORKERS; count += 1)
-        clients.keepRunning('stream worker', (each) => new StreamWorker(clients, each).run());
+        clients.keepRunning('stream worker', (each) => new StreamWorker(clients, each, this.#servers).run());
       for (let count = 0; count < ADMINISTRATORS; count += 1) clients.keepRunning('admin', administer);
       clients.keepRunning('observer', (each) => this.#statuses.observe(each));
     });
@@ -116,6 +118,7 @@ export class QueueApplication implements Application {
 
   serve(replica: Replica, node: PaxosNode, environment: Environment): Server {
     const server = new Server(this.#world, this.#rpc, this.#settings, { replica, node, environment });
+    this.#servers.set(replica.id, server);
     const { store } = replica;
     const listener = store.partition_listener;
     store.partition_listener = {

@@ -1,12 +1,18 @@
 /** Runs the production service of named queues in the process of a simulated replica. */
+
 import type { Environment } from '../../src/ts/common/environment.js';
+import { FairBudget } from '../../src/ts/common/fair_budget.js';
 import { lineLogger } from '../../src/ts/common/logger.js';
+import { PhxError } from '../../src/ts/errors.js';
 import type { PaxosNode } from '../../src/ts/paxos/node.js';
+import { RetCode } from '../../src/ts/protocol/ret_code.js';
+import { DirectCaller } from '../../src/ts/rpc/server/direct_caller.js';
 import type { QueueView } from '../../src/ts/store/config/queue_view.js';
 import { NamedQueues } from '../../src/ts/store/named/named_queues.js';
 import { QueueService } from '../../src/ts/store/named/service.js';
 import { describeFinding } from '../../src/ts/store/shared/findings.js';
 import { ProposeGate } from '../../src/ts/store/shared/propose_gate.js';
+import type { OwnStore } from '../../src/ts/store_client/queues/direct_calls.js';
 import type { Random } from '../sim/random.js';
 import type { Replica } from '../sim/replica.js';
 import type { Service } from '../sim/scenario.js';
@@ -47,6 +53,8 @@ export class Server implements Service, Listener {
   readonly name: string;
   readonly replica_id: number;
   readonly methods: Listener['methods'];
+  /** The replica as a gateway in its process calls it. */
+  readonly own_store: OwnStore;
   readonly #replica: Replica;
   readonly #rpc: SimRpc;
   readonly #queues: NamedQueues;
@@ -97,6 +105,13 @@ export class Server implements Service, Listener {
     const service = new QueueService();
     service.serve(this.#queues);
     this.methods = checkRepeatedChanges(world, service.methods);
+    const replies = new FairBudget<number>({ bytes_max: Infinity, owner_bytes_max: Infinity });
+    const failDirect = (_method: string, error: unknown): number => {
+      if (!(error instanceof PhxError)) onFatal(error);
+      return RetCode.SYS;
+    };
+    const server = { beginDirect: () => new DirectCaller(replies), endDirect: () => undefined, failDirect };
+    this.own_store = service.direct(server, { ip: this.name, port: 0, paxos_port: 0 });
     rpc.listen(this);
   }
 

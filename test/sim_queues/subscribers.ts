@@ -1,17 +1,18 @@
 /**
- * A worker on a stream of version 2. A gateway of its own runs the production `Subscription` for each of its streams.
- * Limits get lost, delayed and repeated. A lost reply breaks the stream, and the worker resumes with its request id.
+ * A worker on a stream of version 2. A gateway of its own runs the production `Subscription` for each of its streams,
+ * either beside the master, which then keeps the credit, or as a relay. Limits get lost, delayed and repeated. A lost
+ * reply breaks the stream, and the worker resumes with its request id.
  */
 import { nextRequestId } from '../../src/ts/common/stream_versions.js';
-import type { OperationCall } from '../../src/ts/gateway/api/operation.js';
-import { type ReceiveInput, subscribe } from '../../src/ts/gateway/api/receive.js';
-import type { Answer } from '../../src/ts/gateway/stream/calls.js';
-import { type DeliveryCall, Subscription } from '../../src/ts/gateway/stream/subscription.js';
-import type { NewLeases, ReceivedMessage } from '../../src/ts/store_client/queues/receiver.js';
+import type { QueueTarget } from '../../src/ts/protocol/messages.js';
+import type { OwnStore } from '../../src/ts/store_client/queues/direct_calls.js';
+import { type ReceivedMessage, readLeases } from '../../src/ts/store_client/queues/receiver.js';
+import type { Delivery } from '../../src/ts/store_client/queues/subscription.js';
 import type { Client, Clients } from './clients.js';
 import { handle } from './consumers.js';
-import { describe, NEVER, type Receive } from './history.js';
+import { describe, type Receive } from './history.js';
 import { anyQueue } from './queues.js';
+import type { Server } from './server.js';
 
 const LATENCY_MEAN_MS = 1;
 /** The probabilities of the faults of one frame, and the delay of a late one. */
@@ -21,57 +22,22 @@ const [STAY_MEAN_MS, CANCEL_MS] = [700, 500];
 /** A gateway notices a broken stream late, so the old subscription may run beside the resumed one. */
 const NOTICE_MEANS_MS = [1, 300];
 const RESUMPTIONS_MAX = 3;
+/** The probability that a gateway shares the process of the master. */
+const BESIDE_MASTER_CHANCE = 0.7;
 
-/** The gateway's side of one delivery. It stands for the parts of an `Exchange` that a receive uses. */
-class Call implements DeliveryCall {
-  fields: object | undefined;
-  has_waited = false;
-  leases: NewLeases | undefined;
-  delivers: DeliveryCall['delivers'];
-  is_closed = false;
-  onClosed: (() => void) | undefined;
-  messages: readonly ReceivedMessage[] = [];
-  /** The earliest possible start of the leases, and whether the master wants them confirmed. */
-  leased_ms = NEVER;
-  needs_confirmation = false;
-  undo: (() => Promise<unknown>) | undefined;
-  readonly #interruption = new AbortController();
-  readonly signal = this.#interruption.signal;
-
-  constructor(readonly arrived_ms: number) {}
-
-  readonly onLeases = (leases: NewLeases): void => {
-    this.leases = leases;
-    this.needs_confirmation = leases.confirm !== undefined;
-  };
-
-  checkQueue(): void {}
-
-  checkReplyShare(): void {}
-
-  whileWaiting<Result>(_queue: string, receive: () => Promise<Result>): Promise<Result> {
-    return receive();
-  }
-
-  ifUndelivered(undo: () => Promise<unknown>): void {
-    this.undo = undo;
-  }
-
-  interrupt(): void {
-    this.#interruption.abort();
-  }
-
-  close(): void {
-    this.is_closed = true;
-    this.interrupt();
-    this.onClosed?.();
-  }
+/** A reply on the stream. */
+interface Reply {
+  readonly messages: readonly ReceivedMessage[];
+  readonly delivery: Delivery | undefined;
+  readonly continues: boolean;
+  readonly has_failed: boolean;
 }
 
 /** The program of the worker. It handles its messages like any other worker, so all rules on leases apply. */
 export class StreamWorker {
   readonly #clients: Clients;
   readonly #client: Client;
+  readonly #servers: ReadonlyMap<number, Server>;
   /** The receipts of the replies that broken streams have lost. */
   readonly #lost = new Set<string>();
   #free_slots: number;
@@ -79,7 +45,8 @@ export class StreamWorker {
   /** States the limit of the current stream. */
   #onFreeSlot: (() => void) | undefined;
 
-  constructor(clients: Clients, client: Client) {
+  constructor(clients: Clients, client: Client, servers: ReadonlyMap<number, Server>) {
+    this.#servers = servers;
     this.#clients = clients;
     this.#client = client;
     this.#free_slots = client.world.random.pick([1, 3, 8]);
@@ -109,14 +76,9 @@ export class StreamWorker {
     const { group, per_key, lease_ms } = request;
     const fields = { group, per_key, lease_ms, max: this.#free_slots, request_id: this.#request_id, repeated };
     const gateway = this.#clients.run('gateway', async () => undefined);
-    const subscription = new Subscription<Call>(
-      {
-        begin: () => new Call(timeline.now_ms),
-        answer: (call) => answer(gateway, request, call),
-        now: () => timeline.now_ms,
-      },
-      fields,
-    );
+    const is_beside_master = random.chance(BESIDE_MASTER_CHANCE);
+    /** When each limit first reached the gateway. */
+    const arrivals_ms = new Map([[fields.max, timeline.now_ms]]);
     let [limit, received, last_reply_ms] = [fields.max, 0, 0];
     let [is_open, is_closed_at_gateway] = [true, false];
     const latency = (): number => random.wait(world.strikes(LATE_CHANCE) ? LATE_MEAN_MS : LATENCY_MEAN_MS);
@@ -136,7 +98,7 @@ export class StreamWorker {
         gateway.environment.after(random.wait(random.pick(NOTICE_MEANS_MS)), () => {
           is_closed_at_gateway = true;
           if (world.strikes(LOSS_CHANCE)) gateway.kill();
-          else subscription.close();
+          else subscription.interrupt();
         });
         // Its watches would otherwise outlast it.
         timeline.after(2 * CANCEL_MS, () => gateway.kill());
@@ -145,46 +107,92 @@ export class StreamWorker {
       this.#onFreeSlot = () => {
         const stated = Math.max(limit, received + this.#free_slots);
         limit = stated;
-        tell(() => subscription.raise(stated));
+        tell(() => {
+          if (!arrivals_ms.has(stated)) arrivals_ms.set(stated, timeline.now_ms);
+          subscription.raise(stated);
+        });
       };
       environment.after(stay_ms, () => tell(() => subscription.interrupt()));
       timeline.after(stay_ms + CANCEL_MS, () => end(false));
 
-      const onReply = (call: Call, { status }: Answer, continues: boolean): void => {
-        const confirm = call.leases?.confirm;
-        if (confirm !== undefined) tell(confirm);
-        if (call.messages.length > 0) {
+      const onReply = ({ messages, delivery, continues, has_failed }: Reply): void => {
+        if (delivery !== undefined) {
+          if (delivery.confirm !== undefined) tell(delivery.confirm);
           if (received > 0) world.sometimes('a subscription delivers again');
-          received += call.messages.length;
+          received += messages.length;
           if (received > limit) history.violate('limit exceeded', `${this.#request_id} made ${received} of ${limit}`);
-          if (repeated && call.messages.some(({ receipt }) => this.#lost.has(receipt)))
+          if (repeated && messages.some(({ receipt }) => this.#lost.has(receipt)))
             world.sometimes('a resumed subscription finds a lost delivery');
-          this.#start({ ...request }, call).catch(reject);
+          const leased_ms =
+            (arrivals_ms.get(delivery.limit) ?? Number.NaN) + delivery.waited_ms / (1 + world.plan.faults.drift);
+          this.#start({ ...request }, messages, leased_ms, delivery.reply.needs_confirmation).catch(reject);
         }
-        if (!continues) end(status === 200);
+        if (!continues) end(!has_failed);
       };
-      const write = (call: Call, reply: Answer, continues: boolean): void => {
+      const write = async (delivery: Delivery | undefined, continues: boolean, has_failed = false): Promise<void> => {
+        const messages = delivery === undefined ? [] : await readLeases(delivery);
+        const receipts = messages.map(({ receipt }) => receipt);
+        if (!gateway.alive) return;
         if (is_closed_at_gateway) {
-          const undoing = call.undo?.();
-          if (undoing !== undefined) gateway.attempt(request.queue, group, undoing).catch(reject);
-        } else {
-          const is_lost = world.strikes(LOSS_CHANCE);
-          // Replies keep their order. Those behind a lost one are lost too.
-          last_reply_ms = Math.max(last_reply_ms + 0.001, timeline.now_ms + latency());
-          environment.after(last_reply_ms - timeline.now_ms, () => {
-            if (is_lost) end(false);
-            if (is_open) onReply(call, reply, continues);
-            else for (const { receipt } of call.messages) this.#lost.add(receipt);
-          });
+          const releasing = gateway.queues.leases.release(request.queue.name, receipts, { unless_repeated: true });
+          await gateway.attempt(request.queue, group, releasing);
+          return;
         }
-        call.close();
+        const is_lost = world.strikes(LOSS_CHANCE);
+        // Replies keep their order. Those behind a lost one are lost too.
+        last_reply_ms = Math.max(last_reply_ms + 0.001, timeline.now_ms + latency());
+        environment.after(last_reply_ms - timeline.now_ms, () => {
+          if (is_lost) end(false);
+          if (is_open) onReply({ messages, delivery, continues, has_failed });
+          else for (const receipt of receipts) this.#lost.add(receipt);
+        });
+        if (continues) subscription.resume(messages.length);
       };
-      subscription.run((call, reply, _credit, continues) => write(call, reply, continues)).catch(reject);
+      const subscription = gateway.queues.subscribe(request.queue.name, {
+        ...fields,
+        onDelivery: (delivery) => void write(delivery, true).catch(reject),
+        ownMaster: (target) => (is_beside_master ? this.#masterOf(target, gateway) : undefined),
+      });
+      const running = gateway.attempt(request.queue, group, subscription.run());
+      running.then((last) => write(last ?? undefined, false, last === null)).catch(reject);
     });
   }
 
+  /** Returns the master of a partition. While its process is paused or dead, so is the subscription there. */
+  #masterOf(target: QueueTarget, gateway: Client): Pick<OwnStore, 'subscribe'> | undefined {
+    const server = [...this.#servers.values()].find(({ alive, own_store }) => alive && own_store.leads(target));
+    if (server === undefined) return undefined;
+    return {
+      subscribe(request, { onDelivery, onEnd }) {
+        let deliveries = 0;
+        const inner = server.own_store.subscribe(request, {
+          onDelivery(reply, limit) {
+            deliveries += 1;
+            if (deliveries > 1) gateway.world.sometimes('a subscription delivers again from its credit at the master');
+            gateway.deliver(() => onDelivery(reply, limit));
+          },
+          onEnd: (has_failed) => gateway.deliver(() => onEnd(has_failed)),
+        });
+        return (
+          inner && {
+            start: () => server.deliver(() => inner.start()),
+            raise: (limit) => server.deliver(() => inner.raise(limit)),
+            resume: (count) => server.deliver(() => inner.resume(count)),
+            cancel: () => server.deliver(() => inner.cancel()),
+            confirm: (leases) => server.deliver(() => inner.confirm(leases)),
+          }
+        );
+      },
+    };
+  }
+
   /** Each delivery is a receive of its own, so getting a lease twice breaks a rule. */
-  async #start(request: Receive, { messages, leased_ms, needs_confirmation }: Call): Promise<void> {
+  async #start(
+    request: Receive,
+    messages: readonly ReceivedMessage[],
+    leased_ms: number,
+    needs_confirmation: boolean,
+  ): Promise<void> {
     const client = this.#client;
     const deliveries = client.history.received(request, messages, leased_ms);
     for (const delivery of deliveries) {
@@ -197,15 +205,4 @@ export class StreamWorker {
     this.#free_slots += deliveries.length;
     this.#onFreeSlot?.();
   }
-}
-
-/** Runs the operation of a SUBSCRIBE for a caller with all rights. */
-async function answer(gateway: Client, { queue, group }: Receive, call: Call): Promise<Answer> {
-  const caller = { address: gateway.name, may: () => true, checkKey: () => undefined };
-  const operation = { client: gateway.queues, caller, exchange: call } as unknown as OperationCall;
-  gateway.leased_ms = NEVER;
-  const messages = await gateway.attempt(queue, group, subscribe(operation, queue.name, call.fields as ReceiveInput));
-  call.messages = messages ?? [];
-  call.leased_ms = gateway.leased_ms;
-  return { status: messages === null ? 503 : 200, payload: Buffer.alloc(0) };
 }

@@ -15,6 +15,8 @@ function newConnection(...codes: number[]) {
   const store: OwnStore = {
     address: ADDRESS,
     leads: () => true,
+    subscribe: () => undefined,
+    run: (method, request, onAnswer) => store.call(method, request as never, onAnswer as never),
     call(_method, _request, onAnswer) {
       const code = codes[counts.direct++];
       if (code !== undefined) queueMicrotask(() => onAnswer(code));

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { Exchange } from '../../../src/ts/gateway/api/exchange.js';
 import type { OperationCall } from '../../../src/ts/gateway/api/operation.js';
-import { receiveMessages, subscribe } from '../../../src/ts/gateway/api/receive.js';
+import { receiveMessages } from '../../../src/ts/gateway/api/receive.js';
 import { Traffic } from '../../../src/ts/gateway/api/traffic.js';
 
 class BodilessExchange extends Exchange {
@@ -12,16 +12,20 @@ class BodilessExchange extends Exchange {
   checkQueue() {}
 }
 
-/** A call whose caller has every right, and whose client has nothing but `receive`. */
+/** A call whose caller has every right, and whose client has nothing but `lease`. */
 function callWith(receive: (queue: string, options: object) => Promise<unknown>, traffic: Traffic): OperationCall {
   const caller = { may: () => true, checkKey: () => undefined };
-  return { client: { receive }, caller, exchange: new BodilessExchange(traffic, false) } as unknown as OperationCall;
+  return {
+    client: { lease: receive },
+    caller,
+    exchange: new BodilessExchange(traffic, false),
+  } as unknown as OperationCall;
 }
 
 test('a gateway bounds the receives that wait, for each queue and in all, and frees their places', async (t) => {
   const traffic = new Traffic(256 * 1024 * 1024);
   const ends: (() => void)[] = [];
-  const receive = () => new Promise((resolve) => ends.push(() => resolve([])));
+  const receive = () => new Promise((resolve) => ends.push(() => resolve(undefined)));
   const start = (queue: string, wait_ms: number) => receiveMessages(callWith(receive, traffic), queue, { wait_ms });
   const outcomes: Promise<string>[] = [];
   /** Starts receives, and returns how many of them have reached the stores. */
@@ -35,20 +39,4 @@ test('a gateway bounds the receives that wait, for each queue and in all, and fr
   for (const end of ends) end();
   t.deepEqual(new Set(await Promise.all(outcomes)), new Set(['', 'overloaded']));
   t.is(admitted(1, 'jobs'), 1);
-});
-
-test('a subscription receives until it has messages or is interrupted, and leaves its input unchanged', async (t) => {
-  const message = { receipt: 'one', buffer_type: 0 };
-  const replies = [[], [], [message]];
-  const requests: object[] = [];
-  const call = callWith(async (_queue, options) => {
-    requests.push(options);
-    if (replies.length === 0) call.exchange.interrupt();
-    return replies.shift() ?? [];
-  }, new Traffic(1_000_000));
-  const input = Object.freeze({ wait_ms: 1, max: 7 });
-  t.like(await subscribe(call, 'jobs', input), [message]);
-  t.deepEqual(await subscribe(call, 'jobs', input), []);
-  t.is(requests.length, 4);
-  for (const request of requests) t.like(request, { wait_ms: 30_000, master_wait_ms: 5_000, max: 7 });
 });

@@ -52,6 +52,7 @@ export async function addKeyedGateway(
   store: StoreCluster,
   keys: KeyOptions = KEYS_ON,
   push?: PushOptions,
+  ownStore?: StoreCluster['ownStore'],
 ) {
   const lines: string[] = [];
   const clock = { ahead_ms: 0, wall_ahead_ms: 0 };
@@ -65,6 +66,7 @@ export async function addKeyedGateway(
     { host: '127.0.0.1', port: 0, keys: { environment, ...keys }, push },
     {
       topology: () => topology,
+      ownStore,
       logger: lineLogger((level, line) => lines.push(`${level} ${line}`)),
       pubs: { global_config_path: join(store.folder, 'global.conf'), topic: 'test' },
       registry: store.registries.get(0) ?? new Registry(),

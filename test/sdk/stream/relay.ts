@@ -1,13 +1,20 @@
 /** A proxy on loopback that speaks WebSocket itself, so that a test can see and hold the messages of a stream. */
+
 import { once } from 'node:events';
 import { createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import type { ExecutionContext } from 'ava';
 import { WebSocket, WebSocketServer } from 'ws';
+import { EXTENSIONS_HEADER, RECORDS_EXTENSION } from '../../../src/ts/common/stream_records.js';
 import { type FramePart, versionOf } from '../../../src/ts/common/stream_versions.js';
 
-/** Starts the proxy. It answers every upgrade with the given subprotocol. */
-export async function relay(t: ExecutionContext, url: string, protocol: string | false = 'phxqueue.v2') {
+/** Starts the proxy. It answers every upgrade with the given subprotocol, and announces `records` unless told not to. */
+export async function relay(
+  t: ExecutionContext,
+  url: string,
+  protocol: string | false = 'phxqueue.v2',
+  has_records = true,
+) {
   const sockets = new Set<WebSocket>();
   const proxy = {
     url: '',
@@ -37,6 +44,7 @@ export async function relay(t: ExecutionContext, url: string, protocol: string |
     incoming.pipe(onward.on('error', () => reply.destroy()));
   });
   const upgrades = new WebSocketServer({ noServer: true, handleProtocols: () => protocol });
+  if (has_records) upgrades.on('headers', (lines) => lines.push(`${EXTENSIONS_HEADER}: ${RECORDS_EXTENSION}`));
   const partsOf = (bytes: Buffer) => versionOf(protocol || '').decode(bytes, 'client') ?? [];
   server.on('upgrade', (incoming, socket, head) => {
     const far = new WebSocket(`${url.replace('http', 'ws')}${incoming.url}`, protocol || []);

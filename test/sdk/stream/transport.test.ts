@@ -284,7 +284,7 @@ for (const [variant, key, is_busy] of [
     await until('the backlog is drained', () => handled === 200);
     await worker.close();
     t.deepEqual(new Set(steps), new Set(['1 1']));
-    t.is(proxy.calls.flat().filter(({ kind }) => kind === FrameKind.SUBSCRIBE).length, 1);
+    t.is(proxy.calls.flat().filter(({ kind }) => kind === FrameKind.SUBSCRIBE_RECORDS).length, 1);
   });
 }
 

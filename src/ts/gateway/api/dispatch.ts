@@ -21,7 +21,7 @@ export function admit(
   params: object,
 ): Caller | Promise<Caller> {
   const { traffic, guard } = context;
-  if (traffic.is_closing) throw new ApiError('unavailable', 'the server is shutting down: use another node');
+  traffic.checkOpen();
   if (route.access === 'public') return UNAUTHENTICATED;
   traffic.checkCapacity();
   return guard.authenticate(context, route, request, params);
@@ -29,7 +29,7 @@ export function admit(
 
 /**
  * Admits a request, reads and checks its fields, and resolves to the result of its route. `params` are the parameters
- * of the route's path. Only the query of `url` is read.
+ * of the route's path. Only the query of `url` is read, and a call on a stream has none.
  */
 export async function runRoute(
   context: GatewayContext,
@@ -37,7 +37,7 @@ export async function runRoute(
   request: RequestHead & SchemaCompiler,
   exchange: Exchange,
   params: object,
-  url: string,
+  url = '',
 ): Promise<unknown> {
   const { client, topology, peer_tls, logger, pubs, traffic, routes, guard, clock } = context;
   const { access } = route;
@@ -59,7 +59,8 @@ export async function runRoute(
     decoded === undefined ? await measureJsonBody(bytes, headers) : bytes.length + VALUE_BYTES * decoded.count;
   // A send in JSON is parsed only after its wait.
   if (size > bytes.length && (decoded !== undefined || !exchange.may_send)) exchange.countBody(size - bytes.length);
-  if (exchange.may_send) await exchange.waitToSend(size);
+  const waiting = exchange.may_send ? exchange.waitToSend(size) : undefined;
+  if (waiting !== undefined) await waiting;
   // Node.js drops a connection whose body is longer than its Content-Length. The first part must not be used.
   if (request.socket.destroyed) throw new ApiError('invalid_request', 'the connection has ended');
   const body = decoded?.value ?? (await parseJsonBody(bytes));

@@ -37,12 +37,8 @@ export abstract class Exchange {
   may_send = false;
   /** Whether the `body` of each message in the reply should stay bytes. */
   takes_bytes = false;
-  /** Whether the client has been silent since before this receive. See `ReceiveOptions.has_waited`. */
-  has_waited = false;
-  /** Set by a receive whose reply has messages. `isolates` means that one must run alone. */
-  delivers: { readonly count: number; readonly isolates: boolean; readonly has_many_headers?: boolean } | undefined;
-  /** Set if the client confirms its leases itself. See `ReceiveOptions.onLeases`. */
-  readonly onLeases: ((leases: NewLeases) => void) | undefined;
+  /** Set by a receive whose reply has messages. */
+  delivers: { readonly count: number; readonly has_many_headers?: boolean } | undefined;
   readonly #traffic: Traffic;
   readonly #only_reads: boolean;
   #bytes = 0;
@@ -103,10 +99,26 @@ export abstract class Exchange {
     this.#growBody(bytes + parsed_bytes);
   }
 
-  /** Waits until the gateway may work on a send of this size, which counts until `end`. Rejects with ApiError. */
-  async waitToSend(bytes: number): Promise<void> {
-    if (!(await this.#sendsOf(bytes).take(this.queue, bytes, SEND_WAIT_MS_MAX))) this.#refuseBody();
+  /**
+   * Admits a send of this size, which counts until `end`. It returns a promise only if the send must wait for earlier
+   * ones, and that may reject with ApiError.
+   */
+  waitToSend(bytes: number): Promise<void> | undefined {
+    const sends = this.#sendsOf(bytes);
+    if (!sends.hasRoom(this.queue)) return this.#awaitRoom(sends, bytes);
+    sends.hold(this.queue, bytes);
     this.#send_bytes = bytes;
+    return undefined;
+  }
+
+  async #awaitRoom(sends: FairBudget<string>, bytes: number): Promise<void> {
+    if (!(await sends.take(this.queue, bytes, SEND_WAIT_MS_MAX))) this.#refuseBody();
+    this.#send_bytes = bytes;
+  }
+
+  /** Is told about the leases of a receive. It confirms them, unless the client does that itself. */
+  noteLeases({ confirm }: NewLeases): void {
+    confirm?.();
   }
 
   /** Runs a call that may wait for messages or a result. Rejects with ApiError if too many calls wait already. */

@@ -8,7 +8,7 @@ import { listOfMessages } from './json_reply.js';
 import { MESSAGE_FIELDS, messageJson } from './message_json.js';
 import type { OperationCall } from './operation.js';
 import { invalidField, Problem, problemOf } from './problem.js';
-import { receiveMessages, subscribe, watchLeases } from './receive.js';
+import { receiveMessages, watchLeases } from './receive.js';
 import { OMISSION_NOTES } from './result_json.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
@@ -38,7 +38,7 @@ export const Received = Type.Object(
   { title: 'ReceivedMessage' },
 );
 
-const RECEIVE_FIELDS = {
+const receive = route({
   method: 'POST',
   url: '/v1/queues/:queue/receive',
   name: 'receive',
@@ -68,17 +68,7 @@ const RECEIVE_FIELDS = {
       lease_ms: Type.Optional(leaseMs('The duration of the leases, if there are any.')),
     }),
   },
-} as const;
-
-const receive = route({
-  ...RECEIVE_FIELDS,
   handle: async (call) => receivedReply(call, await receiveMessages(call, call.params.queue, call.body)),
-});
-
-/** A receive without a time limit. Only the stream offers it, because a stream notices a client that is gone. */
-export const SUBSCRIBE_ROUTE = route({
-  ...RECEIVE_FIELDS,
-  handle: async (call) => receivedReply(call, await subscribe(call, call.params.queue, call.body)),
 });
 
 const receipts = Type.Array(Type.String(), { maxItems: BATCH_MESSAGES_MAX });
@@ -239,7 +229,8 @@ const release = route({
 /** The routes of this file. */
 export const LEASE_ROUTES: readonly Route[] = [receive, ack, nack, extend, release, watch];
 
-function receivedReply({ exchange }: OperationCall, all: readonly ReceivedMessage[]): object {
+/** The reply to a receive. */
+export function receivedReply({ exchange }: OperationCall, all: readonly ReceivedMessage[]): object {
   const { takes_bytes, delivers } = exchange;
   const convert = (each: ReceivedMessage): object => receivedJson(each, takes_bytes);
   const messages = takes_bytes && !delivers?.has_many_headers ? all.map(convert) : listOfMessages(all, convert);

@@ -2,6 +2,7 @@
 
 import { STATUS_CODES } from 'node:http';
 import { cutToLength } from '../../common/error_text.js';
+import { HANDLE_CLOSED_STATUS } from '../../common/stream_records.js';
 import { PhxError } from '../../errors.js';
 import { QueueError, type QueueErrorReason } from '../../protocol/queues/errors.js';
 import { StoreDownError } from '../../store_client/queues/store_outages.js';
@@ -61,6 +62,7 @@ export const PROBLEM_STATUS = {
   method_not_allowed: 405,
   request_timeout: 408,
   conflict: 409,
+  handle_closed: HANDLE_CLOSED_STATUS,
   unsupported_media_type: 415,
   headers_too_large: 431,
   rate_limited: 429,

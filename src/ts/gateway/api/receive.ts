@@ -1,21 +1,27 @@
 /** The operations that lease messages and watch their leases. They take and return decoded values. */
 
-import { PhxError } from '../../errors.js';
 import { Decompression } from '../../protocol/compression.js';
 import type { QueueEntry } from '../../protocol/messages.js';
+import { receiptFormatter } from '../../protocol/queues/ids.js';
 import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { hasManyHeaders } from '../../protocol/queues/many_headers.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { LeaseNotices } from '../../store_client/queues/lease_watcher.js';
-import type { Message, ReceivedMessage, ReceiveOptions } from '../../store_client/queues/receiver.js';
+import {
+  type Leases,
+  type Message,
+  type ReceivedMessage,
+  type ReceiveOptions,
+  readLeases,
+} from '../../store_client/queues/receiver.js';
+import { noneIfAborted } from '../../store_client/queues/subscription.js';
+import type { WorkerName } from '../../store_client/queues/worker_reporter.js';
 import { requireGroup, requireReceipts } from './group_rights.js';
 import type { OperationCall } from './operation.js';
 
-/** A subscription repeats receives with this wait. */
-const SUBSCRIPTION_WAIT_MS = 30_000;
-/** A subscription fails after this long without a master. The node may be cut off, although it answers pings. */
-const SUBSCRIPTION_MASTER_WAIT_MS = 5_000;
 const DECOMPRESSION = new Decompression();
+
+type Leased = Pick<Leases, 'target' | 'index' | 'reply'>;
 
 /** What a worker asks for. */
 export interface ReceiveInput
@@ -25,24 +31,83 @@ export interface ReceiveInput
 }
 
 /** Leases the messages for one reply. Messages that do not reach the client are released, and so lose no attempt. */
-export function receiveMessages(
+export async function receiveMessages(
   call: OperationCall,
   queue: string,
   input: ReceiveInput,
 ): Promise<readonly ReceivedMessage[]> {
-  return lease(call, queue, input, input.wait_ms ?? 0, undefined);
+  const leases = await receiveLeases(call, queue, input);
+  return leases === undefined ? [] : readMessages(call, leases, input);
 }
 
-/** Like `receiveMessages`, but ignores `wait_ms`, and waits until it has messages or its signal fires. */
-export async function subscribe(
+/** The first half of `receiveMessages`. The caller must pass the result to `readMessages` or `releaseIfUndelivered`. */
+export async function receiveLeases(
   call: OperationCall,
   queue: string,
   input: ReceiveInput,
+): Promise<Leases | undefined> {
+  const { client, caller, exchange } = call;
+  const { group = DEFAULT_GROUP, max, wait_ms = 0, lease_ms, per_key, request_id = '', repeated = true } = input;
+  const worker = admitReceive(call, queue, input);
+  const checkQueue = (entry: QueueEntry): void => exchange.checkQueue(entry);
+  const options = {
+    group,
+    max,
+    wait_ms,
+    lease_ms,
+    per_key,
+    request_id,
+    repeated,
+    worker,
+    checkQueue,
+    signal: exchange.signal,
+  };
+  const lease = (): Promise<Leases | undefined> => client.lease(queue, options).catch(noneIfAborted);
+  const leases = await (wait_ms > 0 ? exchange.whileWaiting(queue, lease) : lease());
+  // Messages that were leased before a revocation still go out, because an error would leave them leased.
+  if (leases === undefined) caller.checkKey();
+  else exchange.noteLeases(leases);
+  return leases;
+}
+
+/** Returns the worker of a receive. Throws if the caller lacks the group's right, or its queue has too many unread replies. */
+export function admitReceive({ caller, exchange }: OperationCall, queue: string, input: ReceiveInput): WorkerName {
+  const { worker, group = DEFAULT_GROUP } = input;
+  requireGroup(caller, 'receive', queue, group);
+  exchange.checkReplyShare();
+  return { name: worker ?? caller.address ?? 'local', is_shared: worker === undefined };
+}
+
+/** Decodes leased messages for one reply, and releases those that do not fit. */
+export async function readMessages(
+  call: OperationCall,
+  leases: Leased,
+  input: ReceiveInput,
 ): Promise<readonly ReceivedMessage[]> {
-  for (;;) {
-    const messages = await lease(call, queue, input, SUBSCRIPTION_WAIT_MS, SUBSCRIPTION_MASTER_WAIT_MS);
-    if (messages.length > 0 || call.exchange.signal.aborted) return messages;
-  }
+  const { client, exchange } = call;
+  const leased = await readLeases(leases);
+  const messages = decompressFitting(leased);
+  exchange.delivers = { count: messages.length, has_many_headers: hasManyHeaders({ messages }) };
+  releaseIfUndelivered(call, leases, input);
+  const surplus = leased.slice(messages.length).map(({ receipt }) => receipt);
+  if (surplus.length > 0) await client.leases.release(leases.target.queue.name, surplus);
+  // Other replies may have used up the share meanwhile. This check saves building a reply that would be refused.
+  exchange.checkReplyShare();
+  return messages;
+}
+
+/** Makes the exchange release leases if its reply does not reach the client. */
+export function releaseIfUndelivered({ client, exchange }: OperationCall, leased: Leased, input: ReceiveInput): void {
+  const { target, index } = leased;
+  // The exchange keeps only these numbers, because a slow client may take minutes to read its reply.
+  const ids = leased.reply.messages.map(({ id }) => id);
+  const leases = leased.reply.messages.map(({ lease }) => lease);
+  const unless_repeated = Boolean(input.request_id);
+  exchange.ifUndelivered(() => {
+    const receiptOf = receiptFormatter(target.queue, target.group_id, index);
+    const receipts = ids.map((id, at) => receiptOf(id, leases[at] ?? 0));
+    return client.leases.release(target.queue.name, receipts, { unless_repeated });
+  });
 }
 
 /** Waits for a notice about running leases. Rejects if a receipt belongs to a group that the caller may not receive. */
@@ -60,50 +125,6 @@ export async function watchLeases(
       return { revoked: [], aborted: [] };
     }),
   );
-}
-
-async function lease(
-  { client, caller, exchange }: OperationCall,
-  queue: string,
-  { worker: name, wait_ms: _requested, ...fields }: ReceiveInput,
-  wait_ms: number,
-  master_wait_ms: number | undefined,
-): Promise<readonly ReceivedMessage[]> {
-  requireGroup(caller, 'receive', queue, fields.group ?? DEFAULT_GROUP);
-  exchange.checkReplyShare();
-  const { onLeases, signal, has_waited } = exchange;
-  const worker = { name: name ?? caller.address ?? 'local', is_shared: name === undefined };
-  const checkQueue = (entry: QueueEntry): void => exchange.checkQueue(entry);
-  const receive = (): Promise<ReceivedMessage[]> =>
-    client
-      .receive(queue, { onLeases, checkQueue, signal, has_waited, worker, wait_ms, master_wait_ms, ...fields })
-      .catch(noneIfAborted);
-  const leased = await (wait_ms > 0 ? exchange.whileWaiting(queue, receive) : receive());
-  if (leased.length === 0) {
-    // Messages that were leased before a revocation still go out, because an error would leave them leased.
-    caller.checkKey();
-    return leased;
-  }
-  // A lost delivery may exceed a resumed subscription's credit. The rest is not released: another stream may have it.
-  if (master_wait_ms !== undefined) leased.length = Math.min(leased.length, fields.max ?? 1);
-  const messages = decompressFitting(leased);
-  // The exchange keeps only the receipts, because a slow client may take minutes to read its reply.
-  const receipts = leased.map(({ receipt }) => receipt);
-  const surplus = receipts.splice(messages.length);
-  const has_many_headers = hasManyHeaders({ messages });
-  exchange.delivers = { count: messages.length, isolates: messages[0]?.isolate === true, has_many_headers };
-  const unless_repeated = Boolean(fields.request_id);
-  exchange.ifUndelivered(() => client.leases.release(queue, receipts, { unless_repeated }));
-  if (surplus.length > 0) await client.leases.release(queue, surplus);
-  // Other replies may have used up the share meanwhile. This check saves building a reply that would be refused.
-  exchange.checkReplyShare();
-  return messages;
-}
-
-/** A receive is aborted if its client hangs up or the gateway closes. It then holds no lease. */
-function noneIfAborted(error: unknown): ReceivedMessage[] {
-  if (error instanceof PhxError && error.code === 'ABORTED') return [];
-  throw error;
 }
 
 /**

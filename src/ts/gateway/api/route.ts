@@ -35,6 +35,8 @@ export interface RequestHead {
 export interface Guard {
   /** Identifies a caller before the body is read. Rejects unless the caller meets the route's `access`. */
   authenticate(context: GatewayContext, route: Route, request: RequestHead, params: object): Promise<Caller>;
+  /** Admits a further call of a caller from `authenticate`. Throws if its key is no longer valid, or over its rate. */
+  readmit(caller: Caller): void;
   /** Runs `operation` if the caller's key is still valid, and interrupts it if the key stops being valid. */
   run<Each extends OperationCall, Result>(
     route: Route,

@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import { FIELD_NAMES } from '../../common/message_fields.js';
 import { mapInTurns } from '../../common/turn_budget.js';
+import { DELAY_MS_MAX } from '../../protocol/limits.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { formatClusterId } from '../../protocol/queues/ids.js';
@@ -9,6 +10,7 @@ import { checkBatch } from '../../protocol/queues/limits.js';
 import { checkMessage } from '../../protocol/queues/message.js';
 import type { OutgoingMessage, ProducerSequence, SendResult } from '../../store_client/queues/sender.js';
 import type { SourceSequence } from '../../store_client/queues/source_client.js';
+import type { ClusterClock } from '../cluster_clock.js';
 import type { OperationCall } from './operation.js';
 import { ApiError, invalidField, memberPath } from './problem.js';
 
@@ -70,10 +72,21 @@ export function checkMessageAt(message: UncheckedMessage, path: string): ApiMess
   try {
     return toApiMessage(message);
   } catch (error) {
-    if (!(error instanceof QueueError)) throw error;
-    const field = memberPath(path, error.field ?? 'body');
-    throw new ApiError(error.reason, path === '' ? error.message : `${path}: ${error.message}`, field);
+    throw atPath(error, path);
   }
+}
+
+/** Converts the QueueError of an invalid message to an ApiError that has the field's path in the request. */
+export function atPath(error: unknown, path: string): unknown {
+  if (!(error instanceof QueueError)) return error;
+  const field = memberPath(path, error.field ?? 'body');
+  return new ApiError(error.reason, path === '' ? error.message : `${path}: ${error.message}`, field);
+}
+
+/** Throws ApiError if the message at `path` is due too far ahead. */
+export function checkDeliveryTime(at_ms: number, path: string, clock: ClusterClock): void {
+  if (at_ms <= clock.now_ms() + DELAY_MS_MAX) return;
+  throw invalidField(memberPath(path, 'deliver_at'), 'must be at most 366 days ahead');
 }
 
 /** Sends a batch, and resolves to the outcome of each message. */
@@ -133,7 +146,8 @@ export function checkSourceCluster(queue: QueueEntry, id: string, field: string)
   throw invalidField(field, 'names a source of another cluster');
 }
 
-function pathInBatch(at: number): string {
+/** The path of a message in a batch, for errors. */
+export function pathInBatch(at: number): string {
   return `messages[${at}]`;
 }
 
@@ -158,7 +172,8 @@ function checkSuits(
   throw new ApiError('not_repeatable', `${problem}: send them again only if a duplicate does no harm`);
 }
 
-function toSequence({ id, first_sequence, settled_below = 0, repeated }: Producer): ProducerSequence {
+/** Converts the numbers of a request to those that the stores take. Throws ApiError. */
+export function toSequence({ id, first_sequence, settled_below = 0, repeated }: Producer): ProducerSequence {
   if (settled_below > first_sequence) throw invalidField('producer.settled_below', 'must not exceed first_sequence');
   return { id: producerNumber(id), first_sequence, settled_below, repeated };
 }

@@ -2,15 +2,15 @@
 
 import { readField } from '../../common/message_check.js';
 import { FIELD_NAMES } from '../../common/message_fields.js';
-import { DELAY_MS_MAX } from '../../protocol/limits.js';
 import { ACK_SENDS_MAX, BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
+import type { SendResult } from '../../store_client/queues/sender.js';
 import type { ClusterClock } from '../cluster_clock.js';
 import { FIELD_SCHEMAS, Name, parseInstant, QueueParams, shortText } from './fields.js';
 import { fromJson } from './message_json.js';
 import { invalidField, memberPath, Problem, problemOf } from './problem.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
-import { type ApiMessage, checkMessageAt, send, sendOne } from './send.js';
+import { type ApiMessage, checkDeliveryTime, checkMessageAt, send, sendOne } from './send.js';
 import { READ_VALUE } from './validation.js';
 
 /** Maximum size of the JSON text of a send. Escapes and base64 make it larger than the messages. */
@@ -118,10 +118,7 @@ const sendJson = route({
   body_bytes_max: SEND_JSON_BYTES_MAX,
   replies: { 200: Type.Object({ results: Type.Array(Type.Union([Sent, Type.Object({ error: Problem })])) }) },
   async handle(call) {
-    const results = await send(call, call.params.queue, call.body, (json, path) => toMessage(json, path, call.clock));
-    return {
-      results: results.map((result) => (result.error === undefined ? result : { error: problemOf(result.error) })),
-    };
+    return sentReply(await send(call, call.params.queue, call.body, (json, path) => toMessage(json, path, call.clock)));
   },
 });
 
@@ -150,6 +147,13 @@ const sendRaw = route({
 
 /** The routes of this file. */
 export const SEND_ROUTES: readonly Route[] = [sendJson, sendRaw];
+
+/** The reply to a send of several messages. */
+export function sentReply(results: readonly SendResult[]): object {
+  return {
+    results: results.map((result) => (result.error === undefined ? result : { error: problemOf(result.error) })),
+  };
+}
 
 /** Converts and checks the message at `path` of the request. Without `clock`, only the store checks `deliver_at`. */
 export function toMessage(
@@ -188,10 +192,8 @@ function deliverAtMs(
   clock: ClusterClock | undefined,
 ): number | undefined {
   if (deliver_at === undefined) return undefined;
-  const field = memberPath(path, 'deliver_at');
-  const at_ms = parseInstant(deliver_at, field);
-  if (clock !== undefined && at_ms > clock.now_ms() + DELAY_MS_MAX)
-    throw invalidField(field, 'must be at most 366 days ahead');
+  const at_ms = parseInstant(deliver_at, memberPath(path, 'deliver_at'));
+  if (clock !== undefined) checkDeliveryTime(at_ms, path, clock);
   // The store reads 0 as "no time", which would apply the queue's default delay.
   return Math.max(1, at_ms);
 }

@@ -4,7 +4,7 @@ import { FairBudget } from '../../common/fair_budget.js';
 import { ClusterClock } from '../cluster_clock.js';
 import type { Exchange } from './exchange.js';
 import { Listings } from './listings.js';
-import { overloaded } from './problem.js';
+import { ApiError, overloaded } from './problem.js';
 
 /**
  * The sends that a gateway works on at once, by the size of their bodies. A send in flight takes several
@@ -68,6 +68,11 @@ export class Traffic {
   track<Each extends Exchange>(exchange: Each): Each {
     this.#exchanges.add(exchange);
     return exchange;
+  }
+
+  /** Throws ApiError once the gateway is closing. */
+  checkOpen(): void {
+    if (this.#is_closing) throw new ApiError('unavailable', 'the server is shutting down: use another node');
   }
 
   /** Throws ApiError if the gateway should take on no more work. */

@@ -11,7 +11,7 @@ import type { KeyEntry } from '../../protocol/messages.js';
 import { digestOf, isSecret, keyIdOf, SOME_GROUP } from '../../protocol/queues/keys.js';
 import { pubIdOfName } from '../../protocol/queues/settings.js';
 import type { Exchange } from '../api/exchange.js';
-import { type OperationCall, type Right, requireRight } from '../api/operation.js';
+import { type Caller, type OperationCall, type Right, requireRight } from '../api/operation.js';
 import { ApiError, problemOf, RateLimitError } from '../api/problem.js';
 import type { GatewayContext, Guard, RequestHead, Route } from '../api/route.js';
 import { AuditLog } from './audit.js';
@@ -78,6 +78,16 @@ export class Auth implements Guard {
       await authorize(caller, right, context, by_group === true ? SOME_GROUP : undefined);
       if (lists !== undefined && !caller.hasSomewhere(lists)) requireRight(caller, lists);
       return caller;
+    } catch (error) {
+      throw this.#recordRefusal(caller, error);
+    }
+  }
+
+  readmit(caller: Caller): void {
+    assert(caller instanceof KeyCaller, 'the caller has been authenticated');
+    try {
+      caller.checkKey();
+      if (caller.key !== null) this.#takeToken(caller.key);
     } catch (error) {
       throw this.#recordRefusal(caller, error);
     }

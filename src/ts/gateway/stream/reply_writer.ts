@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import type { WebSocket } from 'ws';
 import type { FramePart, StreamVersion } from '../../common/stream_versions.js';
 import type { Traffic } from '../api/traffic.js';
-import type { StreamExchange } from './calls.js';
+import type { StreamExchange } from './exchange.js';
 
 /** The stream reads no further calls while more replies than this wait for an earlier one. */
 const WAITING_MAX = 64;
@@ -49,7 +49,11 @@ export class ReplyWriter {
   write(call: StreamExchange, reply: FramePart, is_patient: boolean): void {
     this.#unwritten.add(call);
     this.#traffic.unwritten_replies += 1;
-    this.#waiting.push([call, reply]);
+    // A reply that has nothing to do with leases may overtake those that have, and so share their write.
+    const may_overtake = call.leases === undefined && call.subscription === undefined;
+    const at = may_overtake ? this.#waiting.findIndex(([{ leases }]) => leases !== undefined) : -1;
+    if (at === -1) this.#waiting.push([call, reply]);
+    else this.#waiting.splice(at, 0, [call, reply]);
     if (is_patient && !this.#is_flush_due && this.#waiting.length === 1)
       this.#patience ??= setTimeout(this.#flushSoon, PATIENCE_MS);
     else this.#flushSoon();

@@ -8,6 +8,7 @@ import type { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import { type WebSocket, WebSocketServer } from 'ws';
 import { STREAM_HEADER, STREAM_JSON_BYTES_MAX, STREAM_PATH, STREAM_SILENCE_MS } from '../../common/stream_frames.js';
+import { EXTENSIONS_HEADER, RECORDS_EXTENSION } from '../../common/stream_records.js';
 import { NODE_HEADER, STREAM_PROTOCOLS, versionOf } from '../../common/stream_versions.js';
 import { assert } from '../../errors.js';
 import { ApiError } from '../api/problem.js';
@@ -91,7 +92,9 @@ export function streamRoute(): Route {
       const web_socket = await upgrade(server, request.raw, call.client.node_name);
       reply.hijack();
       if (web_socket === null) return;
-      const calls = new StreamCalls(call, request, versionOf(web_socket.protocol));
+      // The end of the connection frees all of the stream's bytes at once.
+      const count = (bytes: number): void => void (request.socket.destroyed || call.exchange.count(bytes));
+      const calls = new StreamCalls(call, request, versionOf(web_socket.protocol), count);
       await new Stream(web_socket, request.socket, call, calls, call.query.silence_ms ?? SILENCE_MS).closed;
     },
   });
@@ -112,11 +115,14 @@ function upgrade(
     const refuse = ({ message }: { readonly message: string }): void =>
       reject(new ApiError('invalid_request', `${STREAM_PATH} needs a WebSocket client: ${message}`));
     if (!(raw instanceof ApiRequest && raw.upgrade)) return refuse({ message: 'the request asks for no upgrade' });
-    const addName = (lines: string[]): unknown => node_name && lines.push(`${NODE_HEADER}: ${node_name}`);
-    server.once('headers', addName);
+    const addHeaders = (lines: string[]): void => {
+      lines.push(`${EXTENSIONS_HEADER}: ${RECORDS_EXTENSION}`);
+      if (node_name) lines.push(`${NODE_HEADER}: ${node_name}`);
+    };
+    server.once('headers', addHeaders);
     // Without a `verifyClient`, the upgrade succeeds or fails before this call returns.
     server.once('wsClientError', refuse).handleUpgrade(raw, raw.socket, Buffer.alloc(0), (socket) => resolve(socket));
-    server.off('wsClientError', refuse).off('headers', addName);
+    server.off('wsClientError', refuse).off('headers', addHeaders);
     resolve(null);
   });
 }

@@ -1,136 +1,127 @@
-/**
- * A subscription of version 2. It repeats the receive of its SUBSCRIBE for as long as the worker has credit, so each
- * delivery has the checks and limits of a receive.
- */
-import { BATCH_MESSAGES_MAX } from '../../common/api_limits.js';
-import { PAYLOADS } from '../../common/stream_payloads.js';
-import { type FramePart, nextRequestId } from '../../common/stream_versions.js';
-import type { ReceiveInput } from '../api/receive.js';
-import type { Answer, StreamCalls, StreamExchange } from './calls.js';
+/** The stream's side of a subscription. It is admitted once, like a receive, and then writes a reply for each delivery. */
+import { FrameKind } from '../../common/stream_frames.js';
+import type { Delivery, Subscription } from '../../store_client/queues/subscription.js';
+import { receivedReply } from '../api/lease_routes.js';
+import { admitReceive, type ReceiveInput, readMessages } from '../api/receive.js';
+import type { Call } from '../api/route.js';
+import type { Answer, StreamCalls } from './calls.js';
+import type { StreamExchange } from './exchange.js';
+import { HandleReply, recordsReply } from './records.js';
 
-/** A worker that has raised its limit within this time has just settled a message, and need not confirm the next. */
-const PRESENT_MS = 50;
-/** An empty payload is a reply without messages. */
-const NO_MESSAGES: Answer = { status: 200, payload: Buffer.alloc(0) };
+/** A call of the route for SUBSCRIBE. */
+export type SubscribeCall = Call<{ queue: string }, unknown, ReceiveInput> & { readonly exchange: StreamExchange };
 
-/** A limit, and when it arrived. */
-export interface Credit {
-  readonly limit: number;
-  readonly arrived_ms: number;
-}
+/** Writes a reply after which the subscription continues. */
+export type WriteDelivery = (exchange: StreamExchange, answer: Answer) => void;
 
-/** What a subscription uses of the exchange of one delivery. */
-export type DeliveryCall = Pick<
-  StreamExchange,
-  'arrived_ms' | 'fields' | 'has_waited' | 'leases' | 'delivers' | 'is_closed' | 'onClosed' | 'interrupt' | 'close'
->;
+/** One SUBSCRIBE, from its call to its last reply. */
+export class StreamSubscription {
+  readonly #calls: StreamCalls;
+  readonly #write: WriteDelivery | undefined;
+  #subscription: Subscription | undefined;
+  /** A CREDIT may arrive before the call has been admitted. */
+  #early_limit = 0;
+  /** The handle that an earlier reply has described. */
+  #known_handle: number | undefined;
+  /** The delivery that is being encoded. The last reply must not overtake it. */
+  #encoding: Promise<void> | undefined;
+  /** What has ended the subscription between two deliveries. */
+  #failure: { readonly error: unknown } | undefined;
 
-/** Runs the receives of a subscription, and has the clock of their times. The queue simulator brings its own. */
-export interface Receives<Call extends DeliveryCall> {
-  begin(): Call;
-  /** Never rejects. */
-  answer(call: Call): Promise<Answer>;
-  now(): number;
-}
-
-/** Writes a reply. `credit` is the limit under which its leases were taken. */
-export type Deliver<Call> = (call: Call, answer: Answer, credit: Credit, continues: boolean) => void;
-
-/** Leases messages until its worker has as many as its limit says, and continues when the limit rises. */
-export class Subscription<Call extends DeliveryCall = StreamExchange> {
-  readonly #calls: Receives<Call>;
-  readonly #fields: ReceiveInput;
-  /** A repeated subscription looks for the leases of lost deliveries. That is slow, so it ends at its first limit. */
-  readonly #is_repeated: boolean;
-  #credit: Credit;
-  #raised_ms = Number.NEGATIVE_INFINITY;
-  #delivered = 0;
-  #is_interrupted = false;
-  #call: Call | undefined;
-  #wake: () => void = ignore;
-
-  /** Returns undefined for a malformed payload, which an ordinary call will refuse. */
-  static of(
-    calls: StreamCalls,
-    { id, kind = 0, queue, payload = Buffer.alloc(0) }: FramePart,
-  ): Subscription | undefined {
-    const decoded = PAYLOADS[kind]?.call.decode(payload, 'node');
-    if (typeof decoded !== 'object') return undefined;
-    const receives: Receives<StreamExchange> = {
-      begin: () => calls.begin({ id, kind, queue }),
-      answer: (call) => calls.answer(call),
-      now: () => performance.now(),
-    };
-    return new Subscription(receives, decoded.value);
-  }
-
-  constructor(calls: Receives<Call>, fields: ReceiveInput) {
+  /** Without `write`, as in version 1 of the stream, the first delivery is the last. */
+  constructor(calls: StreamCalls, write: WriteDelivery | undefined) {
     this.#calls = calls;
-    this.#fields = fields;
-    this.#is_repeated = fields.request_id !== undefined && fields.repeated !== false;
-    this.#credit = { limit: fields.max ?? 1, arrived_ms: calls.now() };
+    this.#write = write;
   }
 
-  /** Takes a limit. A lower one than before changes nothing. */
+  /** Takes the limit of a CREDIT. */
   raise(limit: number): void {
-    if (limit <= this.#credit.limit || this.#is_repeated) return;
-    this.#raised_ms = this.#calls.now();
-    this.#credit = { limit, arrived_ms: this.#raised_ms };
-    this.#wake();
+    if (this.#subscription === undefined) this.#early_limit = Math.max(this.#early_limit, limit);
+    else this.#subscription.raise(limit);
   }
 
-  /** Makes the next reply the last, and makes it come soon. */
-  interrupt(): void {
-    this.#is_interrupted = true;
-    this.#call?.interrupt();
-    this.#wake();
+  /** Resolves to the result of the last reply. */
+  async run(call: SubscribeCall): Promise<unknown> {
+    const { client, caller, exchange, params, body } = call;
+    const { group, max, per_key, lease_ms, request_id, repeated } = body;
+    const worker = admitReceive(call, params.queue, body);
+    const onDelivery = this.#write && ((delivery: Delivery): void => this.#deliver(call, delivery));
+    const subscription = client.subscribe(params.queue, {
+      group,
+      max,
+      per_key,
+      lease_ms,
+      request_id,
+      repeated,
+      worker,
+      onDelivery,
+    });
+    this.#subscription = subscription;
+    subscription.raise(this.#early_limit);
+    const { signal } = exchange;
+    if (signal.aborted) subscription.interrupt();
+    else signal.addEventListener('abort', () => subscription.interrupt());
+    const last = await exchange.whileWaiting(params.queue, () => subscription.run()).finally(() => this.#encoding);
+    if (last !== undefined) return this.#resultOf(call, last);
+    if (this.#failure !== undefined) throw this.#failure.error;
+    // Messages that were leased before a revocation still go out, because an error would leave them leased.
+    if (subscription.is_waiting) caller.checkKey();
+    return receivedReply(call, []);
   }
 
-  /** Reports that the connection has ended. */
-  close(): void {
-    this.interrupt();
-    this.#call?.close(false);
-  }
-
-  /** Delivers messages, up to a last reply. */
-  async run(deliver: Deliver<Call>): Promise<void> {
-    for (let fields = this.#fields; !this.#is_interrupted; ) {
-      const credit = this.#credit;
-      const call = this.#calls.begin();
-      call.fields = fields;
-      call.has_waited = this.#delivered > 0 && !this.#wasPresent(call.arrived_ms);
-      this.#call = call;
-      const answer = await this.#calls.answer(call);
-      this.#call = undefined;
-      if (call.leases?.confirm !== undefined && this.#wasPresent(call.leases.since_ms)) {
-        call.leases.confirm();
-        call.leases = { since_ms: call.leases.since_ms, confirm: undefined };
-      }
-      this.#delivered += call.delivers?.count ?? 0;
-      // A worker pauses for a message to isolate, so it could start no further one.
-      const is_last = call.delivers?.isolates !== false || (this.#is_repeated && this.#delivered >= credit.limit);
-      if (is_last || this.#is_interrupted) return deliver(call, answer, credit, false);
-      // A client that does not read gets no further leases.
-      call.onClosed = this.#onWritten;
-      deliver(call, answer, credit, true);
-      while (!this.#is_interrupted && !(call.is_closed && this.#credit.limit > this.#delivered)) {
-        await new Promise<void>((resolve) => {
-          this.#wake = resolve;
-        });
-      }
-      const max = Math.min(this.#credit.limit - this.#delivered, BATCH_MESSAGES_MAX);
-      const { request_id } = fields;
-      fields =
-        request_id === undefined ? { ...fields, max } : { ...fields, max, request_id: nextRequestId(request_id) };
+  #deliver(subscribe: SubscribeCall, delivery: Delivery): void {
+    const exchange = this.#calls.begin(subscribe.exchange.part);
+    const write = (answer: Answer): void => {
+      const count = exchange.delivers?.count ?? 0;
+      const resume = (): void => this.#resume(subscribe, count);
+      exchange.onClosed = resume;
+      this.#write?.(exchange, answer);
+    };
+    const fail = (error: unknown): void => {
+      exchange.close(false);
+      exchange.end();
+      this.#fail(error);
+    };
+    try {
+      const { client, pubs, caller, body } = subscribe;
+      const result = this.#resultOf({ client, pubs, caller, body, exchange }, delivery);
+      if (result instanceof HandleReply) write(this.#calls.answerOf(exchange, result));
+      else this.#encoding = result.then((value) => this.#calls.encode(exchange, value)).then(write, fail);
+    } catch (error) {
+      fail(error);
     }
-    deliver(this.#calls.begin(), NO_MESSAGES, this.#credit, false);
   }
 
-  #wasPresent(at_ms: number): boolean {
-    return at_ms - this.#raised_ms < PRESENT_MS;
+  #resultOf(
+    call: Pick<SubscribeCall, 'client' | 'pubs' | 'caller' | 'body' | 'exchange'>,
+    delivery: Delivery,
+  ): HandleReply | Promise<object> {
+    const { exchange, body } = call;
+    const { waited_ms, limit, confirm } = delivery;
+    exchange.leases = { waited_ms, limit, confirm };
+    const takes_records = exchange.part.kind === FrameKind.SUBSCRIBE_RECORDS;
+    const reply = takes_records ? recordsReply(call, delivery, body, this.#known_handle) : undefined;
+    if (reply === undefined)
+      return readMessages(call, delivery, body).then((messages) => receivedReply(call, messages));
+    this.#known_handle = reply.fields.handle;
+    return reply;
   }
 
-  readonly #onWritten = (): void => this.#wake();
+  /** Each delivery has the checks and the rate limit of a receive. */
+  #resume({ guard, traffic, caller, exchange }: SubscribeCall, count: number): void {
+    try {
+      if (exchange.signal.aborted) return;
+      traffic.checkCapacity();
+      exchange.checkReplyShare();
+      guard.readmit(caller);
+      this.#subscription?.resume(count);
+    } catch (error) {
+      this.#fail(error);
+    }
+  }
+
+  #fail(error: unknown): void {
+    this.#failure ??= { error };
+    this.#subscription?.interrupt();
+  }
 }
-
-function ignore(): void {}

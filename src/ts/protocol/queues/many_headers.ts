@@ -2,9 +2,12 @@
  * Converts a batch with many headers one message at a time, and lets the event loop run in between. A valid batch can
  * have 100,000 headers and more. On a busy machine, converting them at once takes longer than a master's lease.
  */
+
 import { concatInTurns, mapInTurns } from '../../common/turn_budget.js';
 import { WireReader, WireType } from '../../common/wire_reader.js';
 import { decode, encode, type Init, type QueueMessage, type SendRequest } from '../messages.js';
+import { SIZE_OF, WireWriter } from '../wire_writer.js';
+import { CheckedRecord } from './checked_record.js';
 
 /** The most headers that are converted without a pause. */
 export const AT_ONCE_HEADERS_MAX = 10_000;
@@ -22,8 +25,13 @@ const DECODINGS_MAX = 8;
 /** Whether a batch has too many headers to convert at once. */
 export function hasManyHeaders({ messages }: Pick<Init<SendRequest>, 'messages'>): boolean {
   let count = 0;
-  for (const { headers } of messages ?? []) count += headers?.length ?? 0;
+  for (const message of messages ?? []) count += countHeaders(message);
   return count > AT_ONCE_HEADERS_MAX;
+}
+
+/** The number of a message's headers. It decodes no record. */
+export function countHeaders(message: Init<QueueMessage>): number {
+  return message instanceof CheckedRecord ? message.header_count : (message.headers?.length ?? 0);
 }
 
 /** Like `list.map(convert)`, where `convert` decodes the record in `message`. Only many headers give a promise. */
@@ -48,6 +56,23 @@ export function mapRecords<Each extends { readonly message: Uint8Array }, Result
 export function decodeRecords(records: readonly Uint8Array[]): QueueMessage[] | Promise<QueueMessage[]> {
   const list = records.map((message) => ({ message }));
   return mapRecords(list, ({ message }) => decode('QueueMessage', message));
+}
+
+/** Encodes a Send request. It copies checked records as they are, and only many decoded headers give a promise. */
+export function encodeSend(request: Init<SendRequest>): Uint8Array | Promise<Uint8Array> {
+  const { messages = [], ...others } = request;
+  if (!messages.every((message) => message instanceof CheckedRecord)) {
+    return hasManyHeaders(request) ? encodeSendInTurns(request) : encode('SendRequest', request);
+  }
+  const head = encode('SendRequest', others);
+  const writer = new WireWriter(messages.reduce((sum, { encoded }) => sum + 1 + SIZE_OF.bytes(encoded), head.length));
+  writer.buffer.set(head);
+  writer.pos = head.length;
+  for (const { encoded } of messages) {
+    writer.uint32(MESSAGE_TAG);
+    writer.bytes(encoded);
+  }
+  return writer.buffer;
 }
 
 /** Encodes a Send request. Protobuf reads concatenated encodings as one message. */

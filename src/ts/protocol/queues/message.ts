@@ -1,10 +1,12 @@
 /** Checks and copies the fields of a message by hand, for speed. Each function fails to compile if it lacks a field. */
 import type { LeveledFeature } from '../../common/feature_levels.js';
-import { checkFields, checkSizes, sizeOfHeader, type UncheckedFields } from '../../common/message_check.js';
+import { checkFields, checkSizes, sizeOfHeader } from '../../common/message_check.js';
 import type { FieldsWith, StoredField, WithAll } from '../../common/message_fields.js';
-import { decode, type Init, type LeasedMessage, type MessageOrigin, type QueueMessage } from '../messages.js';
+import { decode, encode, type Init, type LeasedMessage, type MessageOrigin, type QueueMessage } from '../messages.js';
+import { CheckedRecord } from './checked_record.js';
 import { checkInteger } from './errors.js';
 import { DEFAULT_PRIORITY, PRIORITY_MAX, QUEUE_ERRORS } from './limits.js';
+import { fieldsOf } from './message_fields.js';
 
 type ForwardedField = 'body' | 'headers' | 'buffer_type' | FieldsWith<{ kept: 'forwarded' }>;
 
@@ -14,6 +16,7 @@ export type StoredContent = Pick<QueueMessage, ForwardedField | StoredField | 's
 
 /** Checks a message against the limits, and returns its size. Throws QueueError. */
 export function checkMessage(message: Init<QueueMessage>): number {
+  if (message instanceof CheckedRecord) return message.bytes;
   const { body, headers = [], deliver_at_ms = 0 } = message;
   checkInteger('deliver_at_ms', deliver_at_ms, 0);
   checkFields(fieldsOf(message), QUEUE_ERRORS);
@@ -24,30 +27,6 @@ export function checkMessage(message: Init<QueueMessage>): number {
   }
   checkSizes(body_bytes, header_bytes, QUEUE_ERRORS);
   return body_bytes + header_bytes;
-}
-
-/** In protobuf, an absent field is an empty text, or the number below its range. */
-function fieldsOf(message: Init<QueueMessage>): UncheckedFields {
-  const { key, dedup_id, tenant, priority, delay_ms, deliver_at_ms, dedup_mode, max_delay_ms, retry } = message;
-  return {
-    key: unless('', key),
-    dedup_id: unless('', dedup_id),
-    tenant: unless('', tenant),
-    priority,
-    delay_ms: unless(-1, delay_ms),
-    deliver_at: unless(0, deliver_at_ms),
-    dedup_mode: unless('', dedup_mode),
-    max_delay_ms: unless(-1, max_delay_ms),
-    retry: retry && {
-      max_attempts: unless(0, retry.max_attempts),
-      backoff_min_ms: unless(-1, retry.backoff_min_ms),
-      backoff_max_ms: unless(-1, retry.backoff_max_ms),
-    },
-  };
-}
-
-function unless<Value>(absent: Value, value: Value | undefined): Value | undefined {
-  return value === absent ? undefined : value;
 }
 
 /** The feature with the highest level that the fields of some messages need, if they need any. */
@@ -63,6 +42,12 @@ function hasLane({ priority = DEFAULT_PRIORITY, tenant }: Init<QueueMessage>): b
 /** Whether a message sets `dedup_mode`, `max_delay_ms` or `retry`. */
 export function hasJobOptions({ dedup_mode = '', max_delay_ms = -1, retry }: Init<QueueMessage>): boolean {
   return (dedup_mode !== '' && dedup_mode !== 'window') || max_delay_ms !== -1 || retry !== undefined;
+}
+
+/** Returns the record of a new message. */
+export function newRecord(message: QueueMessage, sent_at_ms: number): Uint8Array {
+  const stamped = message instanceof CheckedRecord ? message.stamp(sent_at_ms) : undefined;
+  return stamped ?? encode('QueueMessage', storedCopy(message, sent_at_ms));
 }
 
 /** The content of the record of a new message. */

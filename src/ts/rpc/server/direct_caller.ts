@@ -42,6 +42,6 @@ export class DirectCaller extends SingleCaller {
   /** Ends the reservations, once the caller has the reply. */
   release(): void {
     if (this.#reservations === undefined) return;
-    for (const [owner, bytes] of this.#reservations) this.#large_replies.release(owner, bytes);
+    for (const [owner, bytes] of this.#reservations.splice(0)) this.#large_replies.release(owner, bytes);
   }
 }

@@ -8,9 +8,10 @@ import {
   useOf,
 } from '../../common/feature_levels.js';
 import type { Logger } from '../../common/logger.js';
+import { tryPromise } from '../../common/try_promise.js';
 import { PhxError } from '../../errors.js';
 import { sizeOf } from '../../paxos/checkpoint/store.js';
-import type { ReplicatedLog } from '../../paxos/replicated_log.js';
+import type { Applied, ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { ChangeRecord, Init, PartitionCommand, QueueTarget } from '../../protocol/messages.js';
 import { checkArgument, QueueError } from '../../protocol/queues/errors.js';
 import { RetCode } from '../../protocol/ret_code.js';
@@ -29,7 +30,7 @@ import { FullDiskGate } from './master/full_disk.js';
 import { SendThrottle } from './master/methods/send_throttle.js';
 import { Workers } from './master/methods/workers.js';
 import { Holders } from './master/results/holders.js';
-import type { Timings } from './master/results/timings.js';
+import { Timings } from './master/results/timings.js';
 import { UnconfirmedLeases } from './master/subscriptions/unconfirmed_leases.js';
 import { MemoryBudget } from './memory/memory_budget.js';
 import { encodePartitionCommand, HALF_SPEED, slowestWallMs, type Times } from './replicated/leases/command.js';
@@ -183,6 +184,16 @@ export class QueueContext {
     throw new QueueError('upgrade_required', upgradeRequiredMessage(useOf(use), found));
   }
 
+  /** The measurements of a group whose leases this replica serves. */
+  timingsOf({ queue_uid }: CommandTarget, group: LeaseGroup): Timings {
+    let timings = this.timings.get(group);
+    if (timings === undefined) {
+      timings = new Timings(group, this.memory.accounts.durationsOf(queue_uid, group.entry.group_id));
+      this.timings.set(group, timings);
+    }
+    return timings;
+  }
+
   /** Restarts the clock of a Paxos group from its replicated time. */
   resetClock(paxos_group: number): void {
     const clock = new GroupClock(() => this.options.environment.monotonic_ms(), this.#process_id);
@@ -248,12 +259,21 @@ export class QueueContext {
    * Replicates an operation on a partition, and resolves to its result. Rejects with QueueError or RefusalError.
    * `change` is the record of an operation whose `fields` cannot hold one.
    */
-  async apply<Operation extends keyof PartitionResults>(
+  apply<Operation extends keyof PartitionResults>(
     target: CommandTarget,
     operation: Operation,
     fields: Init<PartitionCommand[Operation]>,
     change?: ChangeRecord,
   ): Promise<PartitionResults[Operation]> {
+    return tryPromise(() => this.#apply(target, operation, fields, change)) as Promise<PartitionResults[Operation]>;
+  }
+
+  #apply<Operation extends keyof PartitionResults>(
+    target: CommandTarget,
+    operation: Operation,
+    fields: Init<PartitionCommand[Operation]>,
+    change: ChangeRecord | undefined,
+  ): Promise<unknown> {
     const { queue_uid, queue_id, group_id } = target;
     const paxos_group = this.paxosGroupOf(target);
     // Below level 2, `propose` refuses the command.
@@ -263,31 +283,42 @@ export class QueueContext {
     const content = this.memory.limitLease({ queue_uid, queue_id, group_id, change, [operation]: fields });
     this.memory.checkCommand(content);
     const command = encodePartitionCommand(stamp, content);
-    const result = await (this.options.hasSpace(paxos_group)
-      ? this.propose(paxos_group, command)
-      : this.full_disk.pass(operation, content, sizeOf(command), () => this.propose(paxos_group, command)));
-    if (result instanceof QueueError) throw result;
-    return result as PartitionResults[Operation];
+    if (this.options.hasSpace(paxos_group))
+      return this.#propose(paxos_group, command, ({ result }) => unlessError(result));
+    return this.full_disk
+      .pass(operation, content, sizeOf(command), () => this.propose(paxos_group, command))
+      .then(unlessError);
   }
 
   /** Replicates an encoded command of named queues, and resolves to its result. */
-  async propose(paxos_group: number, command: readonly Uint8Array[]): Promise<unknown> {
-    const { log, view } = this.options;
-    try {
-      return (await log.propose(paxos_group, command, levelOf('named_queues'))).result;
-    } catch (error) {
-      if (!(error instanceof PhxError)) throw error;
-      if (error.code !== 'UNSUPPORTED') {
-        throw new RefusalError(proposalRefusal(error, () => checkMaster(view(), log, paxos_group)));
-      }
-      // A new cluster raises its level by itself, shortly after its first election.
-      if (hasFeature(log.initial_level ?? 0, 'named_queues')) throw new RefusalError(refusal(RetCode.NO_MASTER));
-      throw new QueueError(
-        'upgrade_required',
-        `store ${view().store_id} cannot hold named queues yet: ${error.message}`,
-      );
-    }
+  propose(paxos_group: number, command: readonly Uint8Array[]): Promise<unknown> {
+    return this.#propose(paxos_group, command, ({ result }) => result);
   }
+
+  #propose(paxos_group: number, command: readonly Uint8Array[], read: (applied: Applied) => unknown): Promise<unknown> {
+    const proposing = this.options.log.propose(paxos_group, command, levelOf('named_queues'));
+    return proposing.then(read, (error: unknown) => Promise.reject(this.#refusalFor(paxos_group, error)));
+  }
+
+  /** The error with which a request fails if the log has not applied its command. */
+  #refusalFor(paxos_group: number, error: unknown): unknown {
+    const { log, view } = this.options;
+    if (!(error instanceof PhxError)) return error;
+    if (error.code !== 'UNSUPPORTED') {
+      return new RefusalError(proposalRefusal(error, () => checkMaster(view(), log, paxos_group)));
+    }
+    // A new cluster raises its level by itself, shortly after its first election.
+    if (hasFeature(log.initial_level ?? 0, 'named_queues')) return new RefusalError(refusal(RetCode.NO_MASTER));
+    return new QueueError(
+      'upgrade_required',
+      `store ${view().store_id} cannot hold named queues yet: ${error.message}`,
+    );
+  }
+}
+
+function unlessError(result: unknown): unknown {
+  if (result instanceof QueueError) throw result;
+  return result;
 }
 
 /** The target of a command for a partition. */

@@ -1,5 +1,6 @@
 import { BATCH_BYTES_MAX } from '../../common/api_limits.js';
 import { FairBudget } from '../../common/fair_budget.js';
+import { tryPromise } from '../../common/try_promise.js';
 import { PhxError } from '../../errors.js';
 import { complete } from '../../protocol/complete.js';
 import {
@@ -7,13 +8,15 @@ import {
   decode,
   encode,
   type Init,
+  type LeaseRequest,
   type QueueTarget,
   type SendRequest,
   type SettleRequest,
 } from '../../protocol/messages.js';
 import { LateAttemptError } from '../../protocol/queues/change_stamp.js';
+import { CheckedRecord } from '../../protocol/queues/checked_record.js';
 import { QueueError } from '../../protocol/queues/errors.js';
-import { AT_ONCE_HEADERS_MAX, decodeSendInTurns } from '../../protocol/queues/many_headers.js';
+import { AT_ONCE_HEADERS_MAX, countHeaders, decodeSendInTurns } from '../../protocol/queues/many_headers.js';
 import {
   type MethodEntry,
   QUEUE_METHODS,
@@ -27,7 +30,7 @@ import { refusal } from '../../replica/leadership/mastership.js';
 import type { RpcCaller } from '../../rpc/server/connection.js';
 import type { DirectCaller } from '../../rpc/server/direct_caller.js';
 import type { RpcAnswer, RpcMethod, RpcServer } from '../../rpc/server/server.js';
-import type { DirectAnswer, OwnStore } from '../../store_client/queues/direct_calls.js';
+import type { MasterRecipient, MasterSubscription, OwnStore } from '../../store_client/queues/direct_calls.js';
 import { RefusalError } from './context.js';
 import { reserveReply } from './master/methods/reply_room.js';
 import { checkRequestSize, DECODED_HEADER_BYTES } from './master/methods/request_size.js';
@@ -51,6 +54,9 @@ export type Handlers = {
     caller: RpcCaller,
   ) => Init<ResponseOf<Method>> | Promise<Init<ResponseOf<Method>>>;
 };
+
+/** The part of a store's RPC server that admits and counts the calls of its own gateway. */
+export type DirectServer = Pick<RpcServer, 'beginDirect' | 'endDirect' | 'failDirect'>;
 
 /** Records the return code and the latency of a request. */
 type OnAnswered = (method: string, result: number, elapsed_ms: number) => void;
@@ -81,39 +87,71 @@ export class QueueService {
   }
 
   /** Returns the store as its own gateway calls it. `server` admits and counts those calls together with the others. */
-  direct(server: RpcServer, address: Addr): OwnStore {
+  direct(server: DirectServer, address: Addr): OwnStore {
     return {
       address,
       leads: (target) => {
         const context = this.#queues?.context;
         return context?.options.view().store_id === target.store_id && context.leads(context.paxosGroupOf(target));
       },
-      call: (method, request, onAnswer) => {
-        const caller = server.beginDirect();
-        if (typeof caller === 'number') {
-          queueMicrotask(() => onAnswer(caller));
-          return { leave: () => undefined };
-        }
-        const began_ms = performance.now();
-        const end = (result: number, answer: DirectAnswer<typeof method>): void => {
-          const { waits }: MethodEntry = QUEUE_METHODS[method];
-          const elapsed_ms = performance.now() - began_ms;
-          this.#onAnswered(method, result, waits ? 0 : elapsed_ms);
-          server.endDirect(method, caller, result, elapsed_ms);
-          onAnswer(answer);
-        };
-        this.#callDirect(method, request, caller).then(
-          (response) => end(RetCode.OK, response),
-          (thrown: unknown) => {
-            const error = retryableIfClosed(thrown);
-            if (error instanceof QueueError) return end(RetCode.QUEUE, error);
-            const result = error instanceof RefusalError ? error.refusal.code : server.failDirect(method, error);
-            end(result, result);
-          },
-        );
-        return caller;
+      call: (method, request, onAnswer) =>
+        this.#answerDirect(server, method, (caller) => this.#callDirect(method, request, caller), onAnswer),
+      run: (method, request, onAnswer) => {
+        const run = (caller: DirectCaller) => this.#run(method, request, carriedBytes(request), caller);
+        return this.#answerDirect(server, method, run, onAnswer);
       },
+      subscribe: (request, recipient) => this.#subscribe(server, complete('LeaseRequest', request), recipient),
     };
+  }
+
+  #answerDirect<Response>(
+    server: DirectServer,
+    method: QueueMethod,
+    run: (caller: DirectCaller) => Response | Promise<Response>,
+    onAnswer: (answer: Response | QueueError | number) => void,
+  ): { leave(): void } {
+    const caller = server.beginDirect();
+    if (typeof caller === 'number') {
+      queueMicrotask(() => onAnswer(caller));
+      return { leave: () => undefined };
+    }
+    const began_ms = performance.now();
+    const end = (result: number, answer: Response | QueueError | number): void => {
+      const { waits }: MethodEntry = QUEUE_METHODS[method];
+      const elapsed_ms = performance.now() - began_ms;
+      this.#onAnswered(method, result, waits ? 0 : elapsed_ms);
+      server.endDirect(method, caller, result, elapsed_ms);
+      onAnswer(answer);
+    };
+    tryPromise(() => run(caller)).then(
+      (response) => end(RetCode.OK, response),
+      (thrown: unknown) => {
+        const failure = directFailure(server, method, thrown);
+        end(typeof failure === 'number' ? failure : RetCode.QUEUE, failure);
+      },
+    );
+    return caller;
+  }
+
+  /** A subscription is admitted like a request. It does not stay one, because an idle one must not delay a shutdown. */
+  #subscribe(server: DirectServer, request: LeaseRequest, recipient: MasterRecipient): MasterSubscription | undefined {
+    const queues = this.#queues;
+    const caller = queues === null ? RetCode.NO_MASTER : server.beginDirect();
+    if (queues === null || typeof caller === 'number') return undefined;
+    server.endDirect('Subscribe', caller, RetCode.OK, 0);
+    return queues.subscriptions.open(queues.context.checkTarget(request.target), request, caller, {
+      onDelivery: (reply, limit) => {
+        this.#onAnswered('Subscribe', RetCode.OK, 0);
+        recipient.onDelivery(reply, limit);
+        caller.release();
+      },
+      onEnd(error) {
+        caller.release();
+        // This reports a bug.
+        if (error !== undefined) directFailure(server, 'Subscribe', error);
+        recipient.onEnd(error !== undefined);
+      },
+    });
   }
 
   async #callDirect<Method extends QueueMethod>(
@@ -180,10 +218,11 @@ export class QueueService {
 /** Like `checkRequestSize`, for a request that was never encoded. */
 function carriedBytes({ messages = [], sends = [], settlement }: Partial<SendRequest & SettleRequest>): number {
   let [bytes, header_count] = [0, 0];
-  for (const { body, headers } of messages) {
-    bytes += body.length;
-    header_count += headers.length;
-    for (const { name, value } of headers) bytes += name.length + value.length;
+  for (const message of messages) {
+    header_count += countHeaders(message);
+    if (message instanceof CheckedRecord) bytes += message.encoded.length;
+    else
+      bytes += message.headers.reduce((sum, { name, value }) => sum + name.length + value.length, message.body.length);
   }
   for (const { record } of sends) bytes += record.length;
   for (const { length } of settlement?.results ?? []) bytes += length;
@@ -200,6 +239,12 @@ function withoutLargeParent(bytes: Uint8Array): Uint8Array {
 function retryableIfClosed(error: unknown): unknown {
   const is_closed = error instanceof PhxError && error.code === 'CLOSED';
   return is_closed ? new QueueError('unavailable', 'the store is stopping', true) : error;
+}
+
+function directFailure(server: DirectServer, method: QueueMethod, thrown: unknown): QueueError | number {
+  const error = retryableIfClosed(thrown);
+  if (error instanceof QueueError) return error;
+  return error instanceof RefusalError ? error.refusal.code : server.failDirect(method, error);
 }
 
 function failureReply(thrown: unknown): RpcAnswer {

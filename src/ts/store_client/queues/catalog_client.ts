@@ -74,6 +74,11 @@ const STALE_REASONS = [
   'group_pushes',
 ] as const;
 
+/** Whether a stale entry of a queue can have caused a failure. */
+export function mayBeStale(error: unknown): error is QueueError {
+  return hasReason(error, ...STALE_REASONS);
+}
+
 /** Reads and changes the catalog of queues and groups, and caches the entries that other operations need. */
 export class CatalogClient {
   readonly #connection: QueueConnection;
@@ -273,7 +278,7 @@ export class CatalogClient {
       try {
         return await run(cached.queue);
       } catch (error) {
-        if (!hasReason(error, ...STALE_REASONS)) throw error;
+        if (!mayBeStale(error)) throw error;
         const queue = await this.getQueue(name, options);
         if (isSameVersion(queue, cached.queue)) throw error;
         if (error.outcome_unknown) checkSameQueue(queue, environment.monotonic_ms() - began_ms, environment.wall_ms());

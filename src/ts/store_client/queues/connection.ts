@@ -4,7 +4,7 @@ import { PhxError } from '../../errors.js';
 import { type Addr, decode, encode, type Init, type QueueEntry, type QueueTarget } from '../../protocol/messages.js';
 import { LateAttemptError } from '../../protocol/queues/change_stamp.js';
 import { checkArgument, hasReason, isKnownReason, QueueError } from '../../protocol/queues/errors.js';
-import { encodeSendInTurns, hasManyHeaders } from '../../protocol/queues/many_headers.js';
+import { encodeSend } from '../../protocol/queues/many_headers.js';
 import {
   type ArgumentsOf,
   type MethodEntry,
@@ -20,7 +20,7 @@ import type { RpcClient } from '../../rpc/client/client.js';
 import { isWrongReplica, MasterClient } from '../../rpc/client/master_client.js';
 import type { LocalCatalog } from './catalog_outage.js';
 import { type Change, stampOf } from './change.js';
-import type { DirectAnswer, DirectCalls } from './direct_calls.js';
+import type { DirectAnswer, DirectCalls, HotMethod, OwnStore } from './direct_calls.js';
 import { KnownPlacements } from './known_placements.js';
 import { cutOffError, type Reachability } from './reachability.js';
 import { StoreLevels } from './store_levels.js';
@@ -80,6 +80,12 @@ export interface PartitionCallOptions extends CallOptions {
    * @default false
    */
   readonly is_long_poll?: boolean;
+}
+
+/** An attempt that has failed before the retry loop. */
+interface FirstAttempt {
+  readonly failure: QueueError;
+  readonly began_ms: number;
 }
 
 /** A partition of a queue, and a group if the method concerns one. */
@@ -189,6 +195,41 @@ export class QueueConnection {
     const usual_ms = is_unrepeatable ? LONG_ATTEMPT_MS : ATTEMPT_MS;
     const attempt_ms = options.is_long_poll === true ? Number.POSITIVE_INFINITY : usual_ms;
     return this.#call(method, this.targetOf(partition), fields, options, attempt_ms, partition);
+  }
+
+  /** Returns the store of this process if it is the master of a partition. */
+  ownMaster(target: QueueTarget): OwnStore | undefined {
+    return this.#direct?.masterOf(target);
+  }
+
+  /**
+   * Like `callPartition`, for a request that has all its fields. If this node leads the partition, the first attempt is
+   * a function call, and only a failure enters the retry loop.
+   */
+  callMaster<Method extends HotMethod>(
+    method: Method,
+    partition: PartitionTarget,
+    request: RequestOf<Method> & { readonly target: QueueTarget },
+  ): Promise<Init<ResponseOf<Method>>> {
+    const retry = (first?: FirstAttempt) =>
+      this.#call(
+        method,
+        request.target,
+        request as object as ArgumentsOf<Method>,
+        { first },
+        ATTEMPT_MS,
+        partition,
+      ) as Promise<Init<ResponseOf<Method>>>;
+    const own = this.#direct?.masterOf(request.target);
+    if (own === undefined || this.#direct === undefined) return retry();
+    const began_ms = this.environment.monotonic_ms();
+    return this.#direct.run(own, method, request, ATTEMPT_MS).then((answer) => {
+      if (answer instanceof QueueError) return retry({ failure: answer, began_ms });
+      if (typeof answer !== 'number') return answer;
+      return retry(
+        isWrongReplica(answer) ? undefined : { failure: refusalOf(answer, request.target.store_id), began_ms },
+      );
+    });
   }
 
   /** Calls the master of one copy of a partition, and follows no move. */
@@ -311,7 +352,7 @@ export class QueueConnection {
     method: Method,
     first_target: QueueTarget,
     fields: ArgumentsOf<Method>,
-    options: PartitionCallOptions,
+    options: PartitionCallOptions & { readonly first?: FirstAttempt | undefined },
     first_attempt_ms: number,
     partition?: PartitionTarget,
   ): Promise<ResponseOf<Method>> {
@@ -329,13 +370,14 @@ export class QueueConnection {
     let request: { target: QueueTarget; age_ms?: number } = { target, ...(fields as object) };
     const outages = queue !== undefined && this.#spansStores(queue) ? this.#outages : undefined;
     const attempt_signal = needs_outcome ? undefined : signal;
-    const first_ms = this.environment.monotonic_ms();
+    let { first } = options;
+    const first_ms = first?.began_ms ?? this.environment.monotonic_ms();
     const until_ms = Math.min(first_ms + timeout_ms, options.change?.until_ms ?? Infinity);
     const patient_until_ms = first_ms + patience_ms;
     let first_body: Uint8Array | undefined;
     let backoff: Backoff | undefined;
     let attempt_ms = first_attempt_ms;
-    let outcome_unknown = false;
+    let outcome_unknown = first?.failure.outcome_unknown ?? false;
     let overload: QueueError | undefined;
     let offset_ms = 0;
     let is_repeatable = !is_unrepeatable;
@@ -356,7 +398,7 @@ export class QueueConnection {
         throw new StoreDownError(target.store_id, outcome_unknown);
       }
       if (this.topology().reachability?.isCutOff(target.store_id)) throw cutOffError(target.store_id, outcome_unknown);
-      const began_ms = this.environment.monotonic_ms();
+      const began_ms = first?.began_ms ?? this.environment.monotonic_ms();
       const limit_ms = Math.min(attempt_ms, Math.max(1, Math.ceil(until_ms - began_ms)));
       if (change !== undefined && began_ms > change.until_ms) {
         throw new QueueError('unavailable', 'the time limit of the request has passed', outcome_unknown);
@@ -370,12 +412,14 @@ export class QueueConnection {
       // A change always goes through the store's port, which writes its audit line.
       const own = change === undefined ? this.#direct?.masterOf(target) : undefined;
       let outcome: DirectAnswer<Method> | undefined =
-        own && (await this.#direct?.call(own, method, sent as Init<RequestOf<Method>>, limit_ms, attempt_signal));
+        first?.failure ??
+        (own && (await this.#direct?.call(own, method, sent as Init<RequestOf<Method>>, limit_ms, attempt_signal)));
+      first = undefined;
       if (typeof outcome === 'number' && !isWrongReplica(outcome)) outcome = refusalOf(outcome, target.store_id);
       if (outcome === undefined || typeof outcome === 'number') {
-        const body: Uint8Array =
-          (sent === request && first_body) ||
-          (method === 'Send' && hasManyHeaders(sent) ? await encodeSendInTurns(sent) : encode(request_name, sent));
+        const encoding =
+          (sent === request && first_body) || (method === 'Send' ? encodeSend(sent) : encode(request_name, sent));
+        const body: Uint8Array = encoding instanceof Promise ? await encoding : encoding;
         if (sent === request) first_body = body;
         const reply = await this.#attempt(method, target, body, limit_ms, attempt_signal);
         outcome = reply instanceof QueueError ? reply : (decode(response_name, reply) as ResponseOf<Method>);

@@ -2,12 +2,42 @@
 import { startTimer } from '../../common/timers.js';
 import { REQUESTS_MS_MAX, TurnBudget } from '../../common/turn_budget.js';
 import { assert, PhxError } from '../../errors.js';
-import type { Addr, Init, QueueTarget } from '../../protocol/messages.js';
+import type { Addr, Init, LeaseRequest, LeaseResponse, QueueTarget } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import type { QueueMethod, RequestOf, ResponseOf } from '../../protocol/queues/methods.js';
 
 /** The response of a method, its failure, or the return code with which the store has refused the call. */
 export type DirectAnswer<Method extends QueueMethod> = ResponseOf<Method> | QueueError | number;
+
+/** The methods on the path of every message, besides subscriptions. */
+export type HotMethod = 'Send' | 'Settle';
+
+/** Like `DirectAnswer`, but the response may lack the fields that have their defaults. */
+export type HotAnswer<Method extends HotMethod> = Init<ResponseOf<Method>> | QueueError | number;
+
+/** A worker that has raised its limit within this time has just settled a message, and need not confirm the next. */
+export const PRESENT_MS = 50;
+
+/** A worker's credit at the master of one partition. */
+export interface MasterSubscription {
+  start(): void;
+  /** Takes the number of messages that it may deliver in all. */
+  raise(limit: number): void;
+  /** Reports that a delivery has left with this many messages. The next one follows only then. */
+  resume(delivered: number): void;
+  /** Ends the subscription, after the delivery of a lease that is in progress. */
+  cancel(): void;
+  /** Reports that the worker has got these leases. */
+  confirm(leases: readonly number[]): void;
+}
+
+/** Takes what a `MasterSubscription` delivers. Neither function may throw. */
+export interface MasterRecipient {
+  /** `limit` is the one under which the messages were leased, and the reply's `waited_ms` counts from its arrival. */
+  onDelivery(reply: LeaseResponse, limit: number): void;
+  /** After a failure, the next request id may have leases. */
+  onEnd(has_failed: boolean): void;
+}
 
 /** The store that runs on the caller's thread. */
 export interface OwnStore {
@@ -23,6 +53,14 @@ export interface OwnStore {
     request: Init<RequestOf<Method>>,
     onAnswer: (answer: DirectAnswer<Method>) => void,
   ): { leave(): void };
+  /** Like `call`, for a request that has all its fields. It copies neither the request nor the response. */
+  run<Method extends HotMethod>(
+    method: Method,
+    request: RequestOf<Method>,
+    onAnswer: (answer: HotAnswer<Method>) => void,
+  ): { leave(): void };
+  /** Returns a subscription whose first limit is `max`, or undefined if the store takes no further request. */
+  subscribe(request: Init<LeaseRequest>, recipient: MasterRecipient): MasterSubscription | undefined;
 }
 
 interface Call {
@@ -73,6 +111,32 @@ export class DirectCalls {
     timeout_ms: number,
     signal: AbortSignal | undefined,
   ): Promise<DirectAnswer<Method>> {
+    const start = (onAnswer: (answer: DirectAnswer<Method>) => void) => store.call(method, request, onAnswer);
+    return this.#track(method, request.target?.queue_uid, start, timeout_ms, signal, true);
+  }
+
+  /**
+   * Like `call`, with `OwnStore.run`. A settlement starts at once, so that it shares a commit with the lease for the
+   * credit behind it. It is little work, and the gateway paces the input that carries it.
+   */
+  run<Method extends HotMethod>(
+    store: OwnStore,
+    method: Method,
+    request: RequestOf<Method>,
+    timeout_ms: number,
+  ): Promise<HotAnswer<Method>> {
+    const start = (onAnswer: (answer: HotAnswer<Method>) => void) => store.run(method, request, onAnswer);
+    return this.#track(method, request.target?.queue_uid, start, timeout_ms, undefined, method === 'Send');
+  }
+
+  #track<Answer>(
+    method: QueueMethod,
+    queue_uid: number | undefined,
+    start: (onAnswer: (answer: Answer) => void) => { leave(): void },
+    timeout_ms: number,
+    signal: AbortSignal | undefined,
+    is_paced: boolean,
+  ): Promise<Answer | QueueError> {
     return new Promise((resolve, reject) => {
       let caller: { leave(): void } | undefined;
       const forget = (): void => {
@@ -87,9 +151,9 @@ export class DirectCalls {
       };
       const onAbort = (): void => giveUp(new PhxError('ABORTED', `the ${method} call was aborted`));
       const call = { until_ms: performance.now() + timeout_ms, giveUp };
-      const start = (): void => {
+      const begin = (): void => {
         if (!this.#calls.has(call)) return;
-        caller = store.call(method, request, (answer) => {
+        caller = start((answer) => {
           forget();
           resolve(answer);
         });
@@ -97,8 +161,8 @@ export class DirectCalls {
       this.#calls.add(call);
       signal?.addEventListener('abort', onAbort);
       if (call.until_ms < this.#timer_at_ms) this.#checkAt(call.until_ms);
-      if (this.#budget.hasTime()) start();
-      else this.#defer(request.target?.queue_uid, start);
+      if (!is_paced || this.#budget.hasTime()) begin();
+      else this.#defer(queue_uid, begin);
     });
   }
 

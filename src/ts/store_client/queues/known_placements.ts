@@ -40,6 +40,14 @@ export class KnownPlacements {
     return this.#queues.has(nonce);
   }
 
+  /** A number that changes whenever a partition of the queue is found to have moved. */
+  epochOf(queue: QueueEntry): number {
+    this.addressOf(queue, 0);
+    let sum = 0;
+    for (const { epoch } of this.#queues.get(queue.nonce)?.values() ?? []) sum += epoch;
+    return sum;
+  }
+
   /** Stores a placement, unless one with a higher epoch is known. */
   learn({ nonce }: QueueEntry, placement: Placement): void {
     const known = this.#queues.get(nonce) ?? new Map<number, Placement>();

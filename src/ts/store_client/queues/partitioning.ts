@@ -17,8 +17,9 @@ export function partitionOf(
   producer_id: bigint,
   sequence: number,
 ): number {
+  const { length } = queue.partitions;
+  if (length === 1) return 0;
   const text = message.tenant || message.key || message.dedup_id;
   if (text) return partitionOfKey(queue, text);
-  const { length } = queue.partitions;
-  return length === 1 ? 0 : (Number(producer_id % BigInt(length)) + Math.floor(sequence / RUN_LENGTH)) % length;
+  return (Number(producer_id % BigInt(length)) + Math.floor(sequence / RUN_LENGTH)) % length;
 }

@@ -7,6 +7,7 @@ import { type Environment, PROCESS_ENVIRONMENT } from '../../common/environment.
 import type { TlsSettings } from '../../common/net/tls_settings.js';
 import { crc32 } from '../../protocol/hash.js';
 import type { QueueEntry } from '../../protocol/messages.js';
+import type { CheckedRecord } from '../../protocol/queues/checked_record.js';
 import { CHECK_MS, METHOD_ENTRIES } from '../../protocol/queues/methods.js';
 import { type RpcAddress, RpcClient } from '../../rpc/client/client.js';
 import { Links } from '../../rpc/client/links.js';
@@ -16,13 +17,21 @@ import { QueueConnection, type Topology } from './connection.js';
 import { DirectCalls, type OwnStore } from './direct_calls.js';
 import { type LeaseNotices, watchLeases } from './lease_watcher.js';
 import { MoveClient } from './move_client.js';
-import { type ReceivedMessage, type ReceiveOptions, Receiver } from './receiver.js';
+import { type Leases, type ReceivedMessage, type ReceiveOptions, Receiver } from './receiver.js';
 import { ScheduleClient } from './schedule_client.js';
-import { type OutgoingMessage, PartitionSender, type SendOptions, type SendResult } from './sender.js';
+import {
+  type OutgoingMessage,
+  type PartitionOutcome,
+  PartitionSender,
+  type ProducerSequence,
+  type SendOptions,
+  type SendResult,
+} from './sender.js';
 import { Settler } from './settler.js';
 import { SourceClient } from './source_client.js';
 import { StatusClient } from './status_client.js';
 import type { StoreLevels } from './store_levels.js';
+import { Subscription, type SubscriptionOptions } from './subscription.js';
 import { TestingClient } from './testing_client.js';
 import { WaitingSendClient } from './waiting_send_client.js';
 import { WorkflowClient } from './workflow_client.js';
@@ -138,6 +147,34 @@ export class QueueClient {
   /** Like `send`, for messages that have passed `checkMessage` and `checkBatch`. Call it inside `catalog.withQueue`. */
   sendChecked(queue: QueueEntry, messages: readonly OutgoingMessage[], options: SendOptions): Promise<SendResult[]> {
     return this.#sender.sendChecked(queue, messages, options);
+  }
+
+  /** Like `sendChecked`, for records. It formats no ids, and throws if `producer` is invalid. */
+  sendRecords(
+    queue: QueueEntry,
+    records: readonly CheckedRecord[],
+    producer: ProducerSequence,
+  ): Promise<PartitionOutcome[]> {
+    return this.#sender.sendRecords(queue, records, producer);
+  }
+
+  /** Like `receive`, but it neither decodes nor confirms the messages. */
+  lease(queue: string, options: ReceiveOptions): Promise<Leases | undefined> {
+    return this.#receiver.lease(queue, options);
+  }
+
+  /** Returns a subscription to a queue. The caller runs it. */
+  subscribe(queue: string, options: SubscriptionOptions): Subscription {
+    return new Subscription(
+      { connection: this.#connection, catalog: this.catalog, receiver: this.#receiver },
+      queue,
+      options,
+    );
+  }
+
+  /** A number that changes whenever this client learns that a partition of the queue has moved. */
+  placementEpoch(queue: QueueEntry): number {
+    return this.#connection.placements.epochOf(queue);
   }
 
   /** Leases messages, and waits for some if `wait_ms` is set. */

@@ -1,5 +1,5 @@
 import { ignoreFailure, PhxError } from '../../errors.js';
-import type { JournalEntry, QueueEntry } from '../../protocol/messages.js';
+import type { JournalEntry, LeaseResponse, QueueEntry } from '../../protocol/messages.js';
 import { checkInteger } from '../../protocol/queues/errors.js';
 import {
   formatMessageId,
@@ -19,7 +19,7 @@ import type { CallOptions, QueueConnection } from './connection.js';
 import { type Leased, Leaser, type Request } from './leaser.js';
 import { Readiness, type Wait } from './readiness.js';
 import { type Subscribed, Subscriber } from './subscriber.js';
-import { type WorkerName, WorkerReporter } from './worker_reporter.js';
+import { type Receives, type WorkerName, WorkerReporter } from './worker_reporter.js';
 
 /** Options of a receive. */
 export interface ReceiveOptions extends CallOptions {
@@ -29,7 +29,7 @@ export interface ReceiveOptions extends CallOptions {
    * The most messages to return. They all come from one partition, so there may be fewer although more are ready.
    * @default 1
    */
-  readonly max?: number;
+  readonly max?: number | undefined;
   /**
    * How long to wait if no message is ready.
    * @default 0
@@ -46,12 +46,12 @@ export interface ReceiveOptions extends CallOptions {
    */
   readonly has_waited?: boolean;
   /** @default the group's setting */
-  readonly lease_ms?: number;
+  readonly lease_ms?: number | undefined;
   /**
    * The most messages with the same key to return. The worker must handle them in order, and stop at a failure.
    * @default 1
    */
-  readonly per_key?: number;
+  readonly per_key?: number | undefined;
   /**
    * Lets a caller repeat a receive whose reply was lost, and get the same leases.
    * @default an id that covers the client's own retries
@@ -66,7 +66,7 @@ export interface ReceiveOptions extends CallOptions {
    * Counts the receive among the group's `workers`.
    * @default not counted
    */
-  readonly worker?: WorkerName;
+  readonly worker?: WorkerName | undefined;
   /**
    * The `revision` of the group's push settings. While a group pushes, only a receive with it gets messages.
    * @default 0, for a worker
@@ -87,6 +87,14 @@ export interface NewLeases {
   readonly since_ms: number;
   /** If set, call it once the worker has the messages. Otherwise the expiry of the leases counts no attempt. */
   readonly confirm: (() => void) | undefined;
+}
+
+/** Leased messages in their stored form. The caller must pass them on to a worker, or release them. */
+export interface Leases extends NewLeases {
+  readonly target: GroupOfQueue;
+  /** The index of their partition. */
+  readonly index: number;
+  readonly reply: LeaseResponse;
 }
 
 /** The content of a stored message, and the id by which applications know it. */
@@ -153,6 +161,15 @@ export class Receiver {
 
   /** Leases messages. If the signal fires, it rejects with PhxError ABORTED, and no message loses an attempt. */
   async receive(name: string, options: ReceiveOptions = {}): Promise<ReceivedMessage[]> {
+    const leases = await this.lease(name, options);
+    if (leases === undefined) return [];
+    if (options.onLeases === undefined) leases.confirm?.();
+    else options.onLeases(leases);
+    return readLeases(leases);
+  }
+
+  /** Like `receive`, but it neither decodes nor confirms the messages. */
+  async lease(name: string, options: ReceiveOptions): Promise<Leases | undefined> {
     const { group = DEFAULT_GROUP, max = 1, wait_ms = 0, lease_ms, per_key = 1, request_id = '', signal } = options;
     checkInteger('max', max, 1, BATCH_MESSAGES_MAX);
     checkInteger('per_key', per_key, 1, BATCH_MESSAGES_MAX);
@@ -161,8 +178,7 @@ export class Receiver {
     checkKey('request_id', request_id);
     const { worker, push_revision = 0 } = options;
     checkKey('worker', worker?.name ?? '');
-    this.#count += 1;
-    const subscription_id = `${this.#id}.${this.#count}`;
+    const subscription_id = this.newRequestId();
     const request = {
       worker: worker?.name,
       max,
@@ -182,13 +198,24 @@ export class Receiver {
       this.#connection.checkReachable(target.queue);
       // The store checks this too, but only when it is asked for a lease, which a waiting receive does last.
       for (const each of target.queue.groups) if (each.name === group) checkReceiver(each, push_revision);
-      const receives = worker === undefined ? undefined : this.#worker_reporter.enter(target, worker);
+      const receives = this.countWorker(target, worker);
       try {
         return await this.#accept(target, await this.#obtain(target, request, wait, options), options);
       } finally {
         if (receives !== undefined) receives.active -= 1;
       }
     });
+  }
+
+  /** Returns an id that no other receive has. */
+  newRequestId(): string {
+    this.#count += 1;
+    return `${this.#id}.${this.#count}`;
+  }
+
+  /** Counts a receive among its group's workers. The caller decrements `active` of the result when it ends. */
+  countWorker(target: GroupOfQueue, worker: WorkerName | undefined): Receives | undefined {
+    return worker && this.#worker_reporter.enter(target, worker);
   }
 
   /** Ends all waits, watches and reports. */
@@ -273,34 +300,27 @@ export class Receiver {
     return { moved_to, ...subscribed };
   }
 
-  /** Decodes and confirms the leased messages, or releases them if the receive has been aborted. */
+  /** Releases the leased messages if the receive has been aborted. */
   async #accept(
-    { queue, group_id }: GroupOfQueue,
+    target: GroupOfQueue,
     leased: Leased | undefined,
     options: ReceiveOptions,
-  ): Promise<ReceivedMessage[]> {
-    const { signal, timeout_ms, request_id, onLeases } = options;
-    if (leased === undefined) return signal?.aborted === true ? Promise.reject(aborted()) : [];
+  ): Promise<Leases | undefined> {
+    const { signal, timeout_ms, request_id } = options;
+    if (leased === undefined) return signal?.aborted === true ? Promise.reject(aborted()) : undefined;
     const { index, reply, sent_ms } = leased;
-    const { messages, lease_ms } = reply;
-    const partition = { queue, index, group_id };
-    const leases = messages.map(({ lease }) => lease);
-    const [idOf, receiptOf] = [messageIdFormatter(queue, index), receiptFormatter(queue, group_id, index)];
-    const read = mapRecords(messages, (each) =>
-      readLeased(each, idOf(each.id), receiptOf(each.id, each.lease), lease_ms),
-    );
-    const received = Array.isArray(read) ? read : await read;
+    const partition = { index, ...target };
+    const leases = reply.messages.map(({ lease }) => lease);
     if (signal?.aborted === true) {
       // The caller may have repeated its own id elsewhere. Only this call knows an id that the receiver has made.
       const unless_repeated = request_id ? true : undefined;
-      const settlement = { action: SettleAction.RELEASE, ids: messages.map(({ id }) => id), leases, unless_repeated };
+      const ids = reply.messages.map(({ id }) => id);
+      const settlement = { action: SettleAction.RELEASE, ids, leases, unless_repeated };
       await this.#connection.callPartition('Settle', partition, { settlement }, { timeout_ms });
       throw aborted();
     }
     const confirm = reply.needs_confirmation ? () => this.#subscriber.confirm(partition, leases) : undefined;
-    if (onLeases === undefined) confirm?.();
-    else onLeases({ since_ms: sent_ms + reply.waited_ms, confirm });
-    return received;
+    return { target, index, reply, since_ms: sent_ms + reply.waited_ms, confirm };
   }
 
   #readinessOf(target: GroupOfQueue): Readiness {
@@ -320,6 +340,19 @@ export class Receiver {
 
 function aborted(): PhxError {
   return new PhxError('ABORTED', 'the receive was aborted');
+}
+
+/** Decodes leased messages. Only many headers give a promise. */
+export function readLeases({
+  target,
+  index,
+  reply,
+}: Omit<Leases, keyof NewLeases>): ReceivedMessage[] | Promise<ReceivedMessage[]> {
+  const { queue, group_id } = target;
+  const [idOf, receiptOf] = [messageIdFormatter(queue, index), receiptFormatter(queue, group_id, index)];
+  return mapRecords(reply.messages, (each) =>
+    readLeased(each, idOf(each.id), receiptOf(each.id, each.lease), reply.lease_ms),
+  );
 }
 
 /** Decodes the record of a message. */

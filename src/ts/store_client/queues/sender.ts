@@ -1,5 +1,7 @@
+import { tryPromise } from '../../common/try_promise.js';
 import type { Init, QueueEntry, QueueMessage, SendResponse } from '../../protocol/messages.js';
 import { ASSUMED_AGE_MS } from '../../protocol/queues/change_stamp.js';
+import type { CheckedRecord } from '../../protocol/queues/checked_record.js';
 import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
 import { messageIdFormatter } from '../../protocol/queues/ids.js';
 import { checkBatch } from '../../protocol/queues/limits.js';
@@ -42,10 +44,16 @@ export type SendResult =
   | { readonly error: QueueError };
 
 /** The messages of a send that go to one partition, and their positions in the send. */
-export interface PartitionBatch {
+export interface PartitionBatch<Message = OutgoingMessage> {
   readonly positions: number[];
-  readonly messages: OutgoingMessage[];
+  readonly messages: Message[];
 }
+
+/** What has become of the messages of a send that went to one partition. */
+export type PartitionOutcome = { readonly index: number; readonly positions: readonly number[] } & (
+  | { readonly stored: Init<SendResponse>; readonly error?: undefined }
+  | { readonly error: QueueError }
+);
 
 /** Sends messages to named queues. The order of a key holds within one call, and between calls that do not overlap. */
 export class PartitionSender {
@@ -90,40 +98,102 @@ export class PartitionSender {
     }
     const first_number = producer?.first_sequence ?? this.#count + 1;
     this.#count += messages.length;
-    const results = new Array<SendResult>(messages.length);
     const parts = splitByPartition(queue, messages, producer?.id ?? this.#producer_id, first_number);
-    let has_failed = false;
-    const calls = Array.from(parts, async ([index, part]) => {
-      try {
-        const { ids, duplicates } = await this.#sendPart(queue, index, part, options);
-        const idOf = messageIdFormatter(queue, index);
-        for (const [at, position] of part.positions.entries()) {
-          // The client's own retry is no duplicate from the caller's point of view.
-          const is_identified = producer !== undefined || Boolean(part.messages[at]?.dedup_id);
-          results[position] = { id: idOf(ids[at] ?? 0), duplicate: is_identified && duplicates[at] === true };
-        }
-      } catch (error) {
-        if (!(error instanceof QueueError) || error.reason === 'queue_not_found') throw error;
-        // The send cannot start again with a fresh entry, because other partitions may have stored their parts.
-        if (error.reason === 'wrong_store') this.#catalog.forget(queue.name);
-        has_failed = true;
-        for (const position of part.positions) results[position] = { error };
+    const results = new Array<SendResult>(messages.length);
+    for (const outcome of await this.#sendParts(queue, parts, (index, part) =>
+      this.#sendPart(queue, index, part, options),
+    )) {
+      const idOf = messageIdFormatter(queue, outcome.index);
+      for (const [at, position] of outcome.positions.entries()) {
+        // The client's own retry is no duplicate from the caller's point of view.
+        const is_identified = producer !== undefined || Boolean(messages[position]?.dedup_id);
+        results[position] =
+          outcome.error === undefined
+            ? {
+                id: idOf(outcome.stored.ids?.[at] ?? 0),
+                duplicate: is_identified && outcome.stored.duplicates?.[at] === true,
+              }
+            : { error: outcome.error };
       }
-    });
-    await Promise.all(calls);
-    if (has_failed) {
-      const may_be_stored = results.some(({ error }) => error?.outcome_unknown !== false);
-      this.#connection.checkReachable(queue, may_be_stored);
     }
     return results;
+  }
+
+  /** Like `sendChecked`, for the records of a named queue. It formats no ids, and throws if `producer` is invalid. */
+  sendRecords(
+    queue: QueueEntry,
+    records: readonly CheckedRecord[],
+    producer: ProducerSequence,
+  ): Promise<PartitionOutcome[]> {
+    checkProducer(producer);
+    const { id: producer_id, first_sequence, settled_below } = producer;
+    const age_ms = producer.repeated ? ASSUMED_AGE_MS : 0;
+    const parts = splitByPartition(queue, records, producer_id, first_sequence);
+    return this.#sendParts(queue, parts, (index, { messages, positions }) => {
+      const sequences = positions.map((position) => first_sequence + position);
+      const call = (): Promise<Init<SendResponse>> => {
+        const target = this.#connection.targetOf({ queue, index });
+        // biome-ignore format: the fields share lines.
+        return this.#connection.callMaster('Send', { queue, index }, {
+          target, messages, producer_id, sequences, settled_below, age_ms,
+          source: '', durable_source: undefined, waiting_source: '', is_return: false, is_awaited: false, has_children: false,
+          from_step_hashes: [],
+        });
+      };
+      return this.#checkLevel(queue, index, messages)?.then(call) ?? call();
+    });
+  }
+
+  /** Rejects if the queue is gone, or if this node is cut off from all its stores. */
+  #sendParts<Message>(
+    queue: QueueEntry,
+    parts: ReadonlyMap<number, PartitionBatch<Message>>,
+    send: (index: number, part: PartitionBatch<Message>) => Promise<Init<SendResponse>>,
+  ): Promise<PartitionOutcome[]> {
+    return new Promise((resolve, reject) => {
+      const outcomes: PartitionOutcome[] = [];
+      const add = (outcome: PartitionOutcome): void => {
+        if (outcomes.push(outcome) < parts.size) return;
+        resolve(outcomes.some(({ error }) => error) ? tryPromise(() => this.#unlessCutOff(queue, outcomes)) : outcomes);
+      };
+      if (parts.size === 0) resolve(outcomes);
+      for (const [index, part] of parts) {
+        const { positions } = part;
+        const onFailure = (error: unknown): void => {
+          if (!(error instanceof QueueError) || error.reason === 'queue_not_found') return void reject(error);
+          // The send cannot start again with a fresh entry, because other partitions may have stored their parts.
+          if (error.reason === 'wrong_store') this.#catalog.forget(queue.name);
+          add({ index, positions, error });
+        };
+        send(index, part).then((stored) => add({ index, positions, stored }), onFailure);
+      }
+    });
+  }
+
+  #unlessCutOff(queue: QueueEntry, outcomes: PartitionOutcome[]): PartitionOutcome[] {
+    const may_be_stored = outcomes.some(({ error }) => error?.outcome_unknown !== false);
+    this.#connection.checkReachable(queue, may_be_stored);
+    return outcomes;
+  }
+
+  /** Returns a promise only if the partition's store must be asked whether it has a feature that a message needs. */
+  #checkLevel(
+    queue: QueueEntry,
+    index: number,
+    messages: readonly OutgoingMessage[],
+    options?: CallOptions,
+  ): Promise<void> | undefined {
+    const feature = newestFeatureOf(messages);
+    if (feature === undefined) return undefined;
+    const [{ levels }, stores] = [this.#connection, queue.partitions.slice(index, index + 1)];
+    return levels.knows(feature, stores) ? undefined : levels.check(feature, options, stores);
   }
 
   async #sendPart(queue: QueueEntry, index: number, part: PartitionBatch, options: SendOptions): Promise<SendResponse> {
     const { messages, positions } = part;
     const { producer } = options;
-    const feature = newestFeatureOf(messages);
-    if (feature !== undefined)
-      await this.#connection.levels.check(feature, options, queue.partitions.slice(index, index + 1));
+    const checking = this.#checkLevel(queue, index, messages, options);
+    if (checking !== undefined) await checking;
     const producer_id = producer?.id ?? this.#producer_id;
     const call = (
       numbering: Numbering & { age_ms?: number | undefined },
@@ -148,20 +218,22 @@ export class PartitionSender {
 }
 
 /** Groups the messages by the index of their partition. The messages are numbered from `first_number` on. */
-export function splitByPartition(
+export function splitByPartition<Message extends OutgoingMessage>(
   queue: QueueEntry,
-  messages: readonly OutgoingMessage[],
+  messages: readonly Message[],
   producer_id: bigint,
   first_number: number,
-): Map<number, PartitionBatch> {
-  const parts = new Map<number, PartitionBatch>();
-  for (const [position, message] of messages.entries()) {
+): Map<number, PartitionBatch<Message>> {
+  const parts = new Map<number, PartitionBatch<Message>>();
+  messages.forEach((message, position) => {
     const index = partitionOf(queue, message, producer_id, first_number + position);
-    const part = parts.get(index) ?? { positions: [], messages: [] };
-    parts.set(index, part);
-    part.positions.push(position);
-    part.messages.push(message);
-  }
+    const part = parts.get(index);
+    if (part === undefined) parts.set(index, { positions: [position], messages: [message] });
+    else {
+      part.positions.push(position);
+      part.messages.push(message);
+    }
+  });
   return parts;
 }
 

@@ -1,5 +1,6 @@
 import { cutText, withoutStack } from '../../common/error_text.js';
 import type { LeveledFeature } from '../../common/feature_levels.js';
+import { complete } from '../../protocol/complete.js';
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
 import type { ForwardedMessage, Init, QueueEntry, Settlement, SettleResponse } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
@@ -15,7 +16,7 @@ import {
 import { ResultNote, SettleAction } from '../../protocol/queues/methods.js';
 import { type AckSend, bindSends, noRoomError, outOfOrderError } from './ack_sends.js';
 import type { CatalogClient } from './catalog_client.js';
-import type { CallOptions, QueueConnection } from './connection.js';
+import type { CallOptions, PartitionTarget, QueueConnection } from './connection.js';
 
 /** Options of an ack, a nack and an extension. */
 export interface SettleOptions extends CallOptions {
@@ -110,6 +111,8 @@ export interface ReleaseOptions extends CallOptions {
 export type SettleResults = (QueueError | null)[];
 
 const NO_RESULT = new Uint8Array(0);
+const NONE: never[] = [];
+const PLAIN_ACK = complete('Settlement', { action: SettleAction.ACK });
 
 /** The options of all four actions that concern the calls to stores. */
 type PartOptions = AckOptions & Pick<ExtendOptions, 'if_deadline' | 'onLonger' | 'onAbortRequested'>;
@@ -131,6 +134,17 @@ export class Settler {
   /** Removes messages from their group. It succeeds after the deadline too, until the message is leased again. */
   ack(queue: string, receipts: readonly string[], options?: AckOptions): Promise<SettleResults> {
     return this.#settle(queue, receipts, { action: SettleAction.ACK, any_lease: options?.any_lease }, options);
+  }
+
+  /** Like `ack` without results and sends, for leases of one group and partition that are named by their numbers. */
+  ackNumbers(partition: Required<PartitionTarget>, ids: number[], leases: number[]): Promise<SettleResults> {
+    const target = this.#connection.targetOf(partition);
+    const settlement = { ...PLAIN_ACK, ids, leases };
+    const request = { target, settlement, send_counts: NONE, sends: NONE, refused_by_client: NONE };
+    return this.#connection.callMaster('Settle', partition, request).then(
+      ({ applied }) => ids.map((_, at) => (applied?.[at] === true ? null : leaseLost())),
+      (error: unknown) => this.#failAll(partition.queue, ids, error),
+    );
   }
 
   /** Reports that messages have failed. They are retried, or become dead letters after their last attempt. */
@@ -293,11 +307,15 @@ export class Settler {
       };
       return receipts.map((_, at) => (applied[at] === true ? null : failureOf(at)));
     } catch (error) {
-      if (!(error instanceof QueueError)) throw error;
-      // Other parts of the request may have been applied.
-      this.#connection.checkReachable(queue, true);
-      return receipts.map(() => error);
+      return this.#failAll(queue, receipts, error);
     }
+  }
+
+  #failAll(queue: QueueEntry, leases: readonly unknown[], error: unknown): SettleResults {
+    if (!(error instanceof QueueError)) throw error;
+    // Other parts of the request may have been applied.
+    this.#connection.checkReachable(queue, true);
+    return leases.map(() => error);
   }
 }
 

@@ -1,6 +1,7 @@
 /** The Send method: validates messages, and prepares everything that the replicas need to store them. */
 
 import { DedupMode, isDedupMode } from '../../../../common/message_fields.js';
+import { tryPromise } from '../../../../common/try_promise.js';
 import { mapInTurns } from '../../../../common/turn_budget.js';
 import { DELAY_MS_MAX } from '../../../../protocol/limits.js';
 import {
@@ -17,7 +18,7 @@ import {
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../../../protocol/queues/errors.js';
 import { checkBatch, checkKey, DEFAULT_PRIORITY } from '../../../../protocol/queues/limits.js';
 import { hasManyHeaders } from '../../../../protocol/queues/many_headers.js';
-import { checkMessage, forwardedCopy, newestFeatureOf, storedCopy } from '../../../../protocol/queues/message.js';
+import { checkMessage, forwardedCopy, newestFeatureOf, newRecord } from '../../../../protocol/queues/message.js';
 import { RetCode } from '../../../../protocol/ret_code.js';
 import { refusal } from '../../../../replica/leadership/mastership.js';
 import { type QueueContext, RefusalError, targetOf } from '../../context.js';
@@ -34,76 +35,93 @@ import type { Watches } from './watches.js';
 const NO_DIGEST = new Uint8Array(0);
 const TOO_LATE = `deliver_at_ms must be at most ${DELAY_MS_MAX} ms ahead`;
 
-/** Returns the handler of Send requests. */
-export function sendMethod(
-  context: QueueContext,
-  watches: Watches,
-  shares: ShareBalancer,
-): (target: QueueTarget, request: SendRequest) => Promise<SendResponse> {
-  return (target, request) => {
-    const work = workOf(request.messages, context.find(target)?.groups.size ?? 0);
-    return context.throttle.run(target.queue_uid, work, () => send(context, watches, shares, target, request));
-  };
-}
+/** The master's entry point for new messages. Every transport ends here. */
+export class Sending {
+  readonly #context: QueueContext;
+  readonly #watches: Watches;
+  readonly #shares: ShareBalancer;
 
-async function send(
-  context: QueueContext,
-  watches: Watches,
-  shares: ShareBalancer,
-  target: QueueTarget,
-  request: SendRequest,
-): Promise<SendResponse> {
-  const { messages, producer_id, sequences, settled_below, source, durable_source, waiting_source } = request;
-  checkSequences(request);
-  const has_many_headers = hasManyHeaders(request);
-  // A forwarded dead letter may be an item of a pub, which can exceed the limits of named queues.
-  const limited = source === '' ? messages : [];
-  const sizes = has_many_headers ? await mapInTurns(limited, checkMessage) : limited.map(checkMessage);
-  const bytes = sizes.reduce((sum, size) => sum + size, 0);
-  checkBatch(messages.length, bytes);
-  let partition = context.partition(target);
-  if (partition.queue.pub_id !== 0) throw new QueueError('defined_in_files', 'send to a pub with the Add method');
-  if (durable_source !== undefined) context.checkFeature(context.paxosGroupOf(target), 'sources');
-  else if (waiting_source !== '') context.checkFeature(context.paxosGroupOf(target), 'follow_ups');
-  if (messages.length === 0 && durable_source === undefined) return { ids: [], duplicates: [] };
-  const { wall_ms } = context.now(context.paxosGroupOf(target));
-  const prepareAt = (message: QueueMessage, index: number): SentMessage => {
-    const sequence = sequences[index] ?? 0;
-    if (message.parent !== undefined) checkChild(context, partition, message.parent, waiting_source);
-    if (source === '') return prepareNew(partition, message, sequence, wall_ms);
-    return prepare(partition, forwardedCopy(message, message.origin, wall_ms), sequence);
-  };
-  const prepared = has_many_headers ? await mapInTurns(messages, prepareAt) : messages.map(prepareAt);
-  // The partition may have moved, or been deleted, during the pauses.
-  if (has_many_headers) partition = context.partition(target);
-  const feature = newestFeatureOf(messages);
-  if (feature !== undefined) context.checkFeature(context.paxosGroupOf(target), feature);
-  const is_awaited = waiting_source !== '' && (request.is_awaited || endsMutualWait(partition, request));
-  if (is_awaited) context.checkFeature(context.paxosGroupOf(target), 'workflows');
-  const has_shares = producer_id !== 0n && context.hasFeature(context.paxosGroupOf(target), 'producer_shares');
-  const attempt = has_shares ? { age_ms: request.age_ms } : undefined;
-  const command = {
-    messages: prepared,
-    producer_id,
-    settled_below,
-    source: source || waiting_source,
-    copied_through: 0,
-    attempt,
-    durable_source,
-    schedule: undefined,
-    returned: undefined,
-    is_awaited,
-  };
-  try {
+  constructor(context: QueueContext, watches: Watches, shares: ShareBalancer) {
+    this.#context = context;
+    this.#watches = watches;
+    this.#shares = shares;
+  }
+
+  /** Resolves once the messages are durable. */
+  send(target: QueueTarget, request: SendRequest): Promise<SendResponse> {
+    const work = workOf(request.messages, this.#context.find(target)?.groups.size ?? 0);
+    return this.#context.throttle.run(target.queue_uid, work, () => {
+      checkSequences(request);
+      // A forwarded dead letter may be an item of a pub, which can exceed the limits of named queues.
+      const limited = request.source === '' ? request.messages : [];
+      if (hasManyHeaders(request)) return this.#sendInTurns(target, request, limited);
+      const partition = this.#admit(target, request, limited.map(checkMessage));
+      return this.#store(partition, request, request.messages.map(this.#preparer(partition, request)));
+    });
+  }
+
+  async #sendInTurns(target: QueueTarget, request: SendRequest, limited: QueueMessage[]): Promise<SendResponse> {
+    const partition = this.#admit(target, request, await mapInTurns(limited, checkMessage));
+    const prepared = await mapInTurns(request.messages, this.#preparer(partition, request));
+    // The partition may have moved, or been deleted, during the pauses.
+    return this.#store(this.#context.partition(target), request, prepared);
+  }
+
+  /** Returns the partition, or throws if it cannot take such a request. */
+  #admit(target: QueueTarget, request: SendRequest, sizes: readonly number[]): Partition {
+    const context = this.#context;
+    const bytes = sizes.reduce((sum, size) => sum + size, 0);
+    checkBatch(request.messages.length, bytes);
+    const partition = context.partition(target);
+    if (partition.queue.pub_id !== 0) throw new QueueError('defined_in_files', 'send to a pub with the Add method');
+    if (request.durable_source !== undefined) context.checkFeature(context.paxosGroupOf(target), 'sources');
+    else if (request.waiting_source !== '') context.checkFeature(context.paxosGroupOf(target), 'follow_ups');
+    return partition;
+  }
+
+  #preparer(partition: Partition, request: SendRequest): (message: QueueMessage, index: number) => SentMessage {
+    const { sequences, source, waiting_source } = request;
+    const { wall_ms } = this.#context.now(this.#context.paxosGroupOf(partition));
+    return (message, index) => {
+      const sequence = sequences[index] ?? 0;
+      if (message.parent !== undefined) checkChild(this.#context, partition, message.parent, waiting_source);
+      if (source === '') return prepareNew(partition, message, sequence, wall_ms);
+      return prepare(partition, forwardedCopy(message, message.origin, wall_ms), sequence);
+    };
+  }
+
+  #store(partition: Partition, request: SendRequest, prepared: SentMessage[]): SendResponse | Promise<SendResponse> {
+    const [context, shares] = [this.#context, this.#shares];
+    const { messages, producer_id, settled_below, source, durable_source, waiting_source } = request;
+    if (messages.length === 0 && durable_source === undefined) return { ids: [], duplicates: [] };
+    const paxos_group = context.paxosGroupOf(partition);
+    const feature = newestFeatureOf(messages);
+    if (feature !== undefined) context.checkFeature(paxos_group, feature);
+    const is_awaited = waiting_source !== '' && (request.is_awaited || endsMutualWait(partition, request));
+    if (is_awaited) context.checkFeature(paxos_group, 'workflows');
+    const states_age = producer_id !== 0n && context.hasFeature(paxos_group, 'producer_shares');
+    const command = {
+      messages: prepared,
+      producer_id,
+      settled_below,
+      source: source || waiting_source,
+      copied_through: 0,
+      attempt: states_age ? { age_ms: request.age_ms } : undefined,
+      durable_source,
+      schedule: undefined,
+      returned: undefined,
+      is_awaited,
+    };
     const onProposed = (): void => {
       const due = prepared.reduce((count, { due_ms }) => count + Number(due_ms === 0), 0);
-      if (due > 0) watches.sendProposed(partition, due);
+      if (due > 0) this.#watches.sendProposed(partition, due);
     };
-    return await proposeSend(context, partition, command, onProposed);
-  } catch (error) {
-    if (command.source === '' && hasReason(error, 'queue_full'))
-      checkFitsEmptyQueue(partition, prepared, shares.canBalance(partition));
-    return shares.retryWithRoom(partition, error, () => proposeSend(context, context.partition(target), command));
+    return proposeSend(context, partition, command, onProposed).catch((error: unknown) => {
+      if (command.source === '' && hasReason(error, 'queue_full'))
+        checkFitsEmptyQueue(partition, prepared, shares.canBalance(partition));
+      const retry = () => proposeSend(context, context.partition(context.checkTarget(request.target)), command);
+      return shares.retryWithRoom(partition, error, retry);
+    });
   }
 }
 
@@ -124,12 +142,17 @@ function checkChild(context: QueueContext, partition: Partition, parent: Message
 }
 
 /** Turns a message into the part of a send command that stores it without delay or deduplication. */
-export function prepare({ queue }: Partition, message: Init<QueueMessage>, sequence: number): SentMessage {
+export function prepare(
+  { queue }: Partition,
+  message: Init<QueueMessage>,
+  sequence: number,
+  record = encode('QueueMessage', message),
+): SentMessage {
   const { key = '', tenant = '', priority = DEFAULT_PRIORITY } = message;
   const key_hash = scopedKeyHash(key, tenant, queue.nonce);
   const lane = laneOf(tenantHash(tenant, queue.nonce), priority);
   return {
-    record: encode('QueueMessage', message),
+    record,
     key_hash,
     due_ms: 0,
     dedup_digest: NO_DIGEST,
@@ -162,15 +185,14 @@ export function proposeSend(
   command: SendCommand,
   onProposed?: () => void,
 ): Promise<SendResponse> {
-  if (command.copied_through === 0) return proposeNow(context, partition, command, onProposed);
+  const propose = (): Promise<SendResponse> => proposeNow(context, partition, command, onProposed);
+  if (command.copied_through === 0) return tryPromise(propose);
   // The copies of a pub's items come from no request, so they have not waited for their turn yet.
   const work = plainWork(command.messages.length, partition.groups.size);
-  return context.throttle.run(partition.queue.queue_uid, work, () =>
-    proposeNow(context, partition, command, onProposed),
-  );
+  return context.throttle.run(partition.queue.queue_uid, work, propose);
 }
 
-async function proposeNow(
+function proposeNow(
   context: QueueContext,
   partition: Partition,
   command: SendCommand,
@@ -191,14 +213,14 @@ async function proposeNow(
       ? context.memory.beginSend(partition, command)
       : 0;
   const proposal = gate.begin(paxos_group);
-  try {
-    const stored = context.apply(targetOf(partition), 'send', command);
-    onProposed?.();
-    return await stored;
-  } finally {
+  const stored = context.apply(targetOf(partition), 'send', command);
+  const end = (): void => {
     gate.end(paxos_group, proposal);
     context.memory.endSend(partition, held_bytes);
-  }
+  };
+  stored.then(end, end);
+  onProposed?.();
+  return stored;
 }
 
 /** Whether each new message takes the place of another, which becomes history. Such a send needs no further memory. */
@@ -236,7 +258,7 @@ export function prepareNew(
   const { dedup_id, dedup_mode, deliver_at_ms } = message;
   const { settings } = partition;
   checkArgument(deliver_at_ms <= wall_ms + DELAY_MS_MAX, TOO_LATE);
-  const prepared = prepare(partition, storedCopy(message, wall_ms), sequence);
+  const prepared = prepare(partition, message, sequence, newRecord(message, wall_ms));
   const delay_ms = message.delay_ms < 0 ? settings.delay_ms : message.delay_ms;
   prepared.due_ms = deliver_at_ms || (delay_ms === 0 ? 0 : wall_ms + delay_ms);
   if (dedup_id !== '')

@@ -2,6 +2,7 @@
  * Bounds the work of the sends that a master has proposed and not yet applied. The size of a Paxos value does not bound
  * that work, because each group of a queue schedules each message.
  */
+import { tryPromise } from '../../../../common/try_promise.js';
 import type { QueueMessage } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { DEFAULT_PRIORITY } from '../../../../protocol/queues/limits.js';
@@ -43,14 +44,13 @@ export class SendThrottle {
   readonly #waiting = new Map<number, WaitingSend[]>();
 
   /** Calls `send` in its turn, and without delay if it need not wait. Rejects with QueueError `overloaded`. */
-  async run<Result>(queue_uid: number, work: number, send: () => Promise<Result>): Promise<Result> {
-    const turn = this.begin(queue_uid, work);
-    try {
-      if (turn !== null) await turn;
-      return await send();
-    } finally {
-      this.end(queue_uid, work);
-    }
+  run<Result>(queue_uid: number, work: number, send: () => Result | Promise<Result>): Promise<Result> {
+    return tryPromise(() => {
+      const sending = this.begin(queue_uid, work)?.then(send) ?? tryPromise(send);
+      const end = (): void => this.end(queue_uid, work);
+      sending.then(end, end);
+      return sending;
+    });
   }
 
   /**

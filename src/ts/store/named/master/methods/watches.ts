@@ -15,13 +15,11 @@ const TURN_MS = 20;
 /** The part of `waits_max` that subscriptions may take. A client that is refused one needs a watch. */
 const SUBSCRIPTIONS_SHARE = 3 / 4;
 
-/** The wait of a subscription. The times are by the local monotonic clock. */
+/** What the line needs to know of a subscription. */
 export interface CreditWait {
   /** The most messages that the worker can start. */
   readonly credit: number;
   readonly per_key: number;
-  readonly since_ms: number;
-  readonly until_ms: number;
 }
 
 /** The messages that a subscription may lease now. Call `end` once its command has been applied or has failed. */
@@ -89,20 +87,30 @@ export class Watches {
     this.#checkRoom(wait_limits.waits_max);
     const waiter = { queue_ids, since_ms: environment.monotonic_ms() - waited_ms, wait: null };
     let forgetCaller = (): void => undefined;
+    let cancelTimeout = (): void => undefined;
     const available = await new Promise<number[]>((resolve) => {
-      forgetCaller = caller.onGone(this.#enter(target, waiter, Math.min(wait_ms, wait_limits.wait_max_ms), resolve));
+      const leave = this.#enter(target, waiter, resolve);
+      forgetCaller = caller.onGone(leave);
+      cancelTimeout = environment.after(Math.min(wait_ms, wait_limits.wait_max_ms), leave);
     });
     forgetCaller();
+    cancelTimeout();
     const priorities = available.map((_, at) => this.nextPriority({ ...target, queue_id: queue_ids[at] ?? 0 }));
     return { available, priorities: priorities.some((each) => each !== DEFAULT_PRIORITY) ? priorities : [] };
   }
 
-  /** Puts a subscription in line. `onEnd` gets null if the time is up, or if the returned function is called. */
-  waitForShare(target: QueueTarget, wait: CreditWait, onEnd: (share: Share | null) => void): () => void {
-    const { environment, wait_limits } = this.#context.options;
-    this.#checkRoom(wait_limits.waits_max * SUBSCRIPTIONS_SHARE);
-    const waiter = { queue_ids: [target.queue_id], since_ms: wait.since_ms, wait };
-    return this.#enter(target, waiter, wait.until_ms - environment.monotonic_ms(), ([count], onLeased) => {
+  /**
+   * Puts a subscription in line, which has waited since `since_ms` by the monotonic clock. `onEnd` gets null if the
+   * returned function is called, or if the store stops.
+   */
+  waitForShare(
+    target: QueueTarget,
+    wait: CreditWait,
+    since_ms: number,
+    onEnd: (share: Share | null) => void,
+  ): () => void {
+    this.#checkRoom(this.#context.options.wait_limits.waits_max * SUBSCRIPTIONS_SHARE);
+    return this.#enter(target, { queue_ids: [target.queue_id], since_ms, wait }, ([count], onLeased) => {
       const end = (): void => {
         onLeased?.();
         this.leaseFinished(target);
@@ -188,18 +196,15 @@ export class Watches {
   #enter(
     target: QueueTarget,
     { queue_ids, since_ms, wait }: Omit<Waiter, 'answer'>,
-    wait_ms: number,
     onEnd: Waiter['answer'],
   ): () => void {
     const line = this.#lineOf(target);
-    let cancelTimeout: (() => void) | undefined;
     let has_ended = false;
     const answer: Waiter['answer'] = (counts, onLeased) => {
       if (has_ended) return;
       has_ended = true;
       line.waiters.splice(line.waiters.indexOf(waiter), 1);
       this.#count -= 1;
-      cancelTimeout?.();
       this.#removeIfIdle(line);
       onEnd(counts, onLeased);
     };
@@ -208,7 +213,6 @@ export class Watches {
     line.waiters.splice(line.waiters.findLastIndex((other) => other.since_ms <= since_ms) + 1, 0, waiter);
     this.#count += 1;
     this.#serve(line);
-    if (!has_ended) cancelTimeout = this.#context.options.environment.after(Math.max(0, wait_ms), leave);
     return leave;
   }
 

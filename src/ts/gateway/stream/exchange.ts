@@ -1,0 +1,85 @@
+import { FrameKind } from '../../common/stream_frames.js';
+import { PAYLOADS, type Payloads } from '../../common/stream_payloads.js';
+import type { FramePart, StreamVersion } from '../../common/stream_versions.js';
+import type { QueueEntry } from '../../protocol/messages.js';
+import { checkSameQueue } from '../../protocol/queues/change_stamp.js';
+import type { NewLeases } from '../../store_client/queues/receiver.js';
+import { type DecodedBody, Exchange } from '../api/exchange.js';
+import { ApiError } from '../api/problem.js';
+import type { Traffic } from '../api/traffic.js';
+import type { Handles } from './handles.js';
+import type { StreamSubscription } from './subscription.js';
+
+const NO_BYTES = Buffer.alloc(0);
+
+/** What a reply says about its leases. proto/stream.proto explains the fields. */
+export interface ReplyLeases {
+  readonly waited_ms: number;
+  readonly limit?: number | undefined;
+  /** If set, the client must confirm the leases. */
+  readonly confirm: (() => void) | undefined;
+}
+
+/** One call on a stream, or one delivery of a subscription. It is in flight until its reply has been written or lost. */
+export class StreamExchange extends Exchange {
+  readonly part: FramePart;
+  /** Undefined in version 1. */
+  readonly payloads: Payloads | undefined;
+  readonly handles: Handles;
+  readonly arrived_ms = performance.now();
+  /** Set for a SUBSCRIBE. */
+  subscription: StreamSubscription | undefined;
+  /** Set once a receive has leased messages. */
+  leases: ReplyLeases | undefined;
+  /** Is called once the reply has been written or lost. */
+  onClosed: (() => void) | undefined;
+
+  constructor(traffic: Traffic, part: FramePart, version: StreamVersion, handles: Handles) {
+    super(traffic, false);
+    const { kind = 0, queue = '' } = part;
+    this.part = part;
+    this.queue = queue;
+    this.handles = handles;
+    // A pub answers SEND_RECORDS like SEND.
+    this.payloads =
+      version.number === 1 ? undefined : PAYLOADS[kind === FrameKind.SEND_RECORDS ? FrameKind.SEND : kind];
+    this.takes_bytes = this.payloads !== undefined;
+  }
+
+  /** The payload of the call. */
+  get payload(): Buffer {
+    return this.part.payload ?? NO_BYTES;
+  }
+
+  override noteLeases({ since_ms, confirm }: NewLeases): void {
+    this.leases = { waited_ms: Math.max(0, Math.floor(since_ms - this.arrived_ms)), confirm };
+  }
+
+  async readBody(bytes_max: number): Promise<Buffer> {
+    const { payload } = this;
+    this.checkLength(payload.length, bytes_max);
+    this.countBody(payload.length);
+    return payload;
+  }
+
+  checkQueue(queue: QueueEntry): void {
+    const { age_ms } = this.part;
+    if (age_ms !== undefined) checkSameQueue(queue, age_ms, this.now_ms);
+  }
+
+  override decodeBody(bytes: Buffer): DecodedBody | undefined {
+    const decoded = this.payloads?.call.decode(bytes, 'node');
+    if (typeof decoded === 'string') throw invalidPayload(decoded);
+    return decoded;
+  }
+
+  override close(is_delivered: boolean): void {
+    super.close(is_delivered);
+    this.onClosed?.();
+  }
+}
+
+/** Makes the error for a payload that cannot be decoded. */
+export function invalidPayload(problem: string): ApiError {
+  return new ApiError('invalid_request', `the payload of the call is invalid: ${problem}`);
+}

@@ -1,0 +1,232 @@
+/** The calls of the extension `records`. They go from the stream to the master without a conversion in between. */
+import { checkText } from '../../common/message_check.js';
+import { ACK_RECORDS, OUTCOMES, type Outcomes, SEND_RECORDS } from '../../common/stream_records.js';
+import type { FramePart } from '../../common/stream_versions.js';
+import type { Table } from '../../common/table_codec.js';
+import { PhxError } from '../../errors.js';
+import { encode } from '../../protocol/messages.js';
+import { CheckedRecord, hasOnlyClientFields } from '../../protocol/queues/checked_record.js';
+import { hasReason, QueueError } from '../../protocol/queues/errors.js';
+import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY, QUEUE_ERRORS } from '../../protocol/queues/limits.js';
+import { fieldsOf } from '../../protocol/queues/message_fields.js';
+import { mayBeStale } from '../../store_client/queues/catalog_client.js';
+import type { Leases } from '../../store_client/queues/receiver.js';
+import type { PartitionOutcome } from '../../store_client/queues/sender.js';
+import type { SettleResults } from '../../store_client/queues/settler.js';
+import { VALUE_BYTES } from '../api/json_body.js';
+import type { OperationCall } from '../api/operation.js';
+import { ApiError, invalidField, type Problem, problemOf } from '../api/problem.js';
+import { type ReceiveInput, releaseIfUndelivered } from '../api/receive.js';
+import type { Call, GatewayContext } from '../api/route.js';
+import {
+  type ApiMessage,
+  atPath,
+  checkDeliveryTime,
+  type Producer,
+  pathInBatch,
+  send,
+  toSequence,
+} from '../api/send.js';
+import { sentReply } from '../api/send_routes.js';
+import { invalidPayload, type StreamExchange } from './exchange.js';
+import { closedHandle, type Handle } from './handles.js';
+
+/** The estimated memory of a checked record and its part of the command, besides its bytes. */
+const RECORD_BYTES = 4 * VALUE_BYTES;
+
+/** An encoded reply that its client reads with a handle. */
+export class HandleReply {
+  readonly payload: Buffer;
+  /** The fields of the reply's part. */
+  readonly fields: Pick<FramePart, 'handle' | 'opened' | 'partition'>;
+
+  /** `is_known` says that the client has the handle's description already. */
+  constructor(payload: Buffer, { number, queue, group_id }: Handle, is_known: boolean, partition = 0) {
+    // A sender formats no receipts.
+    const { nonce, cluster_id, queue_uid } = queue;
+    const opened = is_known ? undefined : group_id === 0 ? { nonce } : { nonce, cluster_id, queue_uid, group_id };
+    this.payload = payload;
+    this.fields = { handle: number, opened, partition: partition || undefined };
+  }
+}
+
+interface Batch {
+  readonly records: readonly CheckedRecord[];
+  readonly producer: Producer;
+}
+
+/** Runs a SEND_RECORDS that names its queue, and opens a handle for the next one. */
+export function sendByName(call: Call<{ queue: string }>, exchange: StreamExchange): Promise<unknown> {
+  const { client, caller, params } = call;
+  const batch = readBatch(call, exchange);
+  return client.catalog.withQueue(params.queue, undefined, async (queue) => {
+    if (queue.pub_id === 0) return store(call, exchange, exchange.handles.open(caller, queue, 0), batch);
+    return sentReply(
+      await send(call, params.queue, { messages: batch.records, producer: batch.producer }, toPubMessage),
+    );
+  });
+}
+
+/** Runs a SEND_RECORDS that names a handle. It may throw instead of rejecting. */
+export function sendOnHandle(context: GatewayContext, exchange: StreamExchange, number: number): Promise<HandleReply> {
+  const handle = exchange.handles.use(number, true);
+  exchange.queue = handle.queue.name;
+  exchange.may_send = true;
+  exchange.countBody(exchange.payload.length);
+  const batch = readBatch(context, exchange);
+  const onFailure = (error: unknown): never => {
+    if (!mayBeStale(error)) throw error;
+    exchange.handles.close(handle);
+    // The repetition states its age, so a new queue of this name refuses it.
+    throw error.outcome_unknown ? new QueueError('unavailable', error.message, true) : closedHandle();
+  };
+  const start = (): Promise<HandleReply> => store(context, exchange, handle, batch, onFailure);
+  return exchange.waitToSend(exchange.payload.length + RECORD_BYTES * batch.records.length)?.then(start) ?? start();
+}
+
+/** Runs an ACK_RECORDS. It may throw instead of rejecting. */
+export function ackOnHandle(
+  { client }: GatewayContext,
+  exchange: StreamExchange,
+  number: number,
+): Promise<HandleReply> {
+  const handle = exchange.handles.use(number, false);
+  const { queue, group_id } = handle;
+  exchange.queue = queue.name;
+  exchange.countBody(exchange.payload.length);
+  const { ids, leases, partitions } = decode<Record<'ids' | 'leases' | 'partitions', number[]>>(ACK_RECORDS, exchange);
+  checkCount(ids, 'ids');
+  if (leases.length !== ids.length || (partitions.length > 0 && partitions.length !== ids.length)) {
+    throw invalidPayload('each id needs a lease, and a partition if any has one');
+  }
+  if (partitions.some((index) => index >= queue.partitions.length)) throw invalidPayload('a partition does not exist');
+  const toReply = (results: SettleResults): HandleReply => {
+    const failures = results.flatMap((error, position) =>
+      error === null ? [] : { position, error: problemOf(error) },
+    );
+    if (failures.length > 0 && results.some(mayBeStale)) exchange.handles.close(handle);
+    return new HandleReply(OUTCOMES.encode({ failures }), handle, true);
+  };
+  const [first = 0] = partitions;
+  if (partitions.every((index) => index === first)) {
+    return client.leases.ackNumbers({ queue, group_id, index: first }, ids, leases).then(toReply);
+  }
+  const results: SettleResults = ids.map(() => null);
+  const ackIn = async (index: number): Promise<void> => {
+    const inPartition = (_: number, position: number): boolean => partitions[position] === index;
+    const own = await client.leases.ackNumbers(
+      { queue, group_id, index },
+      ids.filter(inPartition),
+      leases.filter(inPartition),
+    );
+    for (const [at, position] of [...ids.keys()].filter(inPartition).entries()) results[position] = own[at] ?? null;
+  };
+  return Promise.all([...new Set(partitions)].map(ackIn)).then(() => toReply(results));
+}
+
+/**
+ * Returns the reply that has the leased messages in their stored form. Returns undefined if one of them needs the
+ * ordinary form, because it has steps, an origin or a parent, or belongs to a pub. `known` is a handle that the client has.
+ */
+export function recordsReply(
+  call: OperationCall & { readonly exchange: StreamExchange },
+  leases: Pick<Leases, 'target' | 'index' | 'reply'>,
+  input: ReceiveInput,
+  known?: number,
+): HandleReply | undefined {
+  const { exchange, caller } = call;
+  const { target, index, reply } = leases;
+  const { messages, lease_ms } = reply;
+  if (target.queue.pub_id !== 0) return undefined;
+  if (!messages.every(({ message, steps }) => steps.length === 0 && hasOnlyClientFields(message))) return undefined;
+  releaseIfUndelivered(call, leases, input);
+  exchange.delivers = { count: messages.length };
+  // Other replies may have used up the share meanwhile. This check saves building a reply that would be refused.
+  exchange.checkReplyShare();
+  const handle = exchange.handles.open(caller, target.queue, target.group_id);
+  const payload = encode('LeaseResponse', { messages, lease_ms }) as Buffer;
+  return new HandleReply(payload, handle, handle.number === known, index);
+}
+
+function readBatch({ clock }: GatewayContext, exchange: StreamExchange): Batch {
+  const { records: encoded, producer } = decode<{ records: Buffer[]; producer?: Partial<Producer> }>(
+    SEND_RECORDS,
+    exchange,
+  );
+  checkCount(encoded, 'messages');
+  if (producer === undefined) throw invalidField('producer', 'is required');
+  const { id = '', first_sequence = 0, ...rest } = producer;
+  checkText('producer.id', id, QUEUE_ERRORS);
+  exchange.countBody(RECORD_BYTES * encoded.length);
+  const records: CheckedRecord[] = [];
+  try {
+    for (const bytes of encoded) {
+      const record = new CheckedRecord(bytes);
+      if (record.deliver_at_ms > 0) checkDeliveryTime(record.deliver_at_ms, pathInBatch(records.length), clock);
+      records.push(record);
+    }
+  } catch (error) {
+    const is_malformed = error instanceof PhxError && error.code === 'PROTOBUF_PARSE';
+    throw is_malformed ? invalidPayload('a record is not protobuf') : atPath(error, pathInBatch(records.length));
+  }
+  return { records, producer: { id, first_sequence, ...rest } };
+}
+
+function store(
+  { client }: GatewayContext,
+  exchange: StreamExchange,
+  handle: Handle,
+  { records, producer }: Batch,
+  onFailure?: (error: unknown) => never,
+): Promise<HandleReply> {
+  exchange.checkQueue(handle.queue);
+  const toReply = (outcomes: readonly PartitionOutcome[]): HandleReply => {
+    if (outcomes.some(({ error }) => hasReason(error, 'wrong_store'))) exchange.handles.close(handle);
+    const payload = OUTCOMES.encode(toOutcomes(outcomes, records.length));
+    return new HandleReply(payload, handle, exchange.part.handle === handle.number);
+  };
+  return client.sendRecords(handle.queue, records, toSequence(producer)).then(toReply, onFailure);
+}
+
+function toOutcomes(outcomes: readonly PartitionOutcome[], count: number): Outcomes<Problem> {
+  const has_partitions = outcomes.some(({ index }) => index > 0);
+  const ids = new Array<number>(count).fill(0);
+  const all: Outcomes<Problem> = { ids, partitions: has_partitions ? [...ids] : [], duplicates: [], failures: [] };
+  for (const outcome of outcomes) {
+    const error = outcome.error && problemOf(outcome.error);
+    const stored = outcome.error === undefined ? outcome.stored : undefined;
+    outcome.positions.forEach((position, at) => {
+      if (error !== undefined) all.failures.push({ position, error });
+      if (stored?.duplicates?.[at] === true) all.duplicates.push(position);
+      if (has_partitions) all.partitions[position] = outcome.index;
+      ids[position] = stored?.ids?.[at] ?? 0;
+    });
+  }
+  return all;
+}
+
+/** A pub refuses the options that a message has set, so the defaults must not count as set. */
+function toPubMessage(record: CheckedRecord): ApiMessage {
+  const { body, headers, bytes, deliver_at_ms, priority } = record;
+  const { deliver_at: _is_a_number, ...fields } = fieldsOf(record);
+  const options = { ...fields, priority: priority === DEFAULT_PRIORITY ? undefined : priority };
+  return {
+    body,
+    headers,
+    bytes,
+    deliver_at_ms: deliver_at_ms || undefined,
+    handle_id: undefined,
+    ...options,
+  } as ApiMessage;
+}
+
+function decode<Value>(table: Table, { payload }: StreamExchange): Value {
+  const decoded = table.decode(payload, 'node');
+  if (typeof decoded === 'string') throw invalidPayload(decoded);
+  return decoded.value as Value;
+}
+
+function checkCount(list: readonly unknown[], field: string): void {
+  if (list.length <= BATCH_MESSAGES_MAX) return;
+  throw new ApiError('request_too_large', `${field} may have at most ${BATCH_MESSAGES_MAX} elements`, field);
+}

@@ -1,0 +1,119 @@
+import { DELAY_MS_MAX } from '../../../../protocol/limits.js';
+import type { Init, QueueTarget, Settlement, SettleRequest, SettleResponse } from '../../../../protocol/messages.js';
+import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
+import { checkBatch, LEASE_MS_MAX } from '../../../../protocol/queues/limits.js';
+import { SettleAction } from '../../../../protocol/queues/methods.js';
+import type { QueueContext } from '../../context.js';
+import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
+import { proposeAckWithSends } from '../forwarding/waiting_send_methods.js';
+import { detailsOf } from '../results/settlement.js';
+import { currentLeases } from './current_leases.js';
+import type { Watches } from './watches.js';
+
+/** The master's entry point for acks, nacks, extensions and releases. Every transport ends here. */
+export class Settling {
+  readonly #context: QueueContext;
+  readonly #watches: Watches;
+
+  constructor(context: QueueContext, watches: Watches) {
+    this.#context = context;
+    this.#watches = watches;
+  }
+
+  /** Resolves once the settlement is durable. It throws if the request is invalid. */
+  settle(target: QueueTarget, request: SettleRequest): Init<SettleResponse> | Promise<Init<SettleResponse>> {
+    const { settlement } = request;
+    checkArgument(settlement !== undefined, 'the request needs a settlement');
+    const { action, ids, duration_ms, dead, deadlines, unless_repeated } = settlement;
+    checkInteger('action', action, SettleAction.ACK, SettleAction.RELEASE);
+    checkBatch(ids.length);
+    checkArgument(settlement.leases.length === ids.length, 'the request needs one lease number for each id');
+    for (const id of ids) checkInteger('each id and lease number', id, 1);
+    for (const lease of settlement.leases) checkInteger('each id and lease number', lease, 1);
+    checkArgument([0, ids.length].includes(deadlines.length), 'the request needs no deadlines, or one for each id');
+    for (const deadline of deadlines) checkInteger('each deadline', deadline, 0);
+    const is_nack = action === SettleAction.NACK;
+    if (duration_ms !== -1) {
+      if (is_nack || action === SettleAction.RELEASE) checkInteger('delay_ms', duration_ms, 0, DELAY_MS_MAX);
+      else checkInteger('lease_ms', duration_ms, 1, LEASE_MS_MAX);
+    }
+    const partition = this.#context.partition(target);
+    const group = partition.group(target.group_id);
+    const details = detailsOf(this.#context, target, settlement);
+    const has_sends = request.sends.length > 0 || request.refused_by_client.length > 0;
+    if (ids.length === 0 && !has_sends) return { applied: [] };
+    const leases = currentLeases(group, settlement);
+    const lease_ms = duration_ms === -1 ? undefined : duration_ms;
+    const command = is_nack
+      ? {
+          settlement: { action, ids, leases, duration_ms, dead, ...details },
+          jitter_seed: this.#context.options.environment.random() % 2 ** 32,
+        }
+      : {
+          settlement: {
+            action,
+            ids,
+            leases,
+            deadlines,
+            duration_ms: lease_ms,
+            unless_repeated: unless_repeated || undefined,
+            revives:
+              settlement.revives && this.#context.hasFeature(this.#context.paxosGroupOf(target), 'revived_leases'),
+            unstarted:
+              (settlement.unstarted &&
+                this.#context.hasFeature(this.#context.paxosGroupOf(target), 'refunded_expiries')) ||
+              undefined,
+            ...details,
+          },
+        };
+    const ends_attempt = is_nack || action === SettleAction.ACK;
+    const onAnswered = ends_attempt
+      ? this.#context
+          .timingsOf(target, group)
+          .settling(ids, leases, this.#context.now(this.#context.paxosGroupOf(target)).wall_ms)
+      : undefined;
+    if (has_sends) {
+      return proposeAckWithSends(this.#context, target, command.settlement, request).then((response) => {
+        onAnswered?.(response.applied ?? []);
+        return response;
+      });
+    }
+    this.#context.unconfirmed.confirm(target, leases);
+    const applying = this.#context.apply(target, 'settle', command);
+    // An ack may free the keys or the slots for which other messages wait.
+    const has_waiting = group.backlog_count + group.unsettled.ready.size + group.unsettled.blocked.size > 0;
+    if (action === SettleAction.ACK && has_waiting) this.#watches.expect(partition, group, ids.length);
+    return applying.then((applied) => {
+      onAnswered?.(applied);
+      return action === SettleAction.EXTEND
+        ? this.#extended(target, group, { ...settlement, leases }, applied)
+        : { applied };
+    });
+  }
+
+  #extended(target: QueueTarget, group: LeaseGroup, settlement: Settlement, applied: boolean[]): Init<SettleResponse> {
+    const { ids, leases } = settlement;
+    if (settlement.progress !== '') {
+      for (const [at, id] of ids.entries()) {
+        if (applied[at]) this.#context.holders.reported(group, id, leases[at] ?? 0, settlement.progress);
+      }
+    }
+    const abort_requested = [...ids.keys()].filter((at) => applied[at] && group.isAbortPending(ids[at] ?? 0));
+    return { applied, abort_requested, deadlines: this.#laterDeadlines(target, settlement) };
+  }
+
+  /** The deadlines of the leases that last longer than an extension has asked for; see `SettleResponse`. */
+  #laterDeadlines(target: QueueTarget, { ids, leases, duration_ms }: Settlement): number[] {
+    const group = this.#context.find(target)?.groups.get(target.group_id);
+    if (group === undefined) return [];
+    const { clock_ms } = this.#context.state(this.#context.paxosGroupOf(target));
+    const wanted_ms = clock_ms + (duration_ms === -1 ? group.settings.lease_ms : duration_ms);
+    const deadlines = ids.map((id, index) => {
+      const delivery = group.unsettled.get(id);
+      return delivery !== undefined && delivery.lease === leases[index] && delivery.due_ms > wanted_ms
+        ? delivery.due_ms
+        : 0;
+    });
+    return deadlines.some((deadline) => deadline > 0) ? deadlines : [];
+  }
+}

@@ -1,0 +1,267 @@
+import { nextRequestId } from '../../common/stream_versions.js';
+import { PhxError } from '../../errors.js';
+import type { LeaseResponse, QueueTarget } from '../../protocol/messages.js';
+import { QueueError } from '../../protocol/queues/errors.js';
+import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
+import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
+import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
+import type { QueueConnection } from './connection.js';
+import { type MasterSubscription, type OwnStore, PRESENT_MS } from './direct_calls.js';
+import type { Leases, ReceiveOptions, Receiver } from './receiver.js';
+
+/** Each receive at another node waits this long. */
+const RELAY_WAIT_MS = 30_000;
+/** A subscription fails after this long without a master. Its node may be cut off, although it answers pings. */
+const MASTER_WAIT_MS = 5_000;
+
+/** Options of a subscription. `max` is its first limit. */
+export interface SubscriptionOptions extends Pick<ReceiveOptions, 'max' | 'per_key' | 'lease_ms' | 'worker'> {
+  /** @default 'default' */
+  readonly group?: string | undefined;
+  /** The id of the first delivery, and whether an earlier request may have had it. See `ReceiveOptions`. */
+  readonly request_id?: string | undefined;
+  readonly repeated?: boolean | undefined;
+  /**
+   * Takes each delivery but the last, and must not throw. The next one follows only after `resume`.
+   * @default the first delivery is the last
+   */
+  readonly onDelivery?: ((delivery: Delivery) => void) | undefined;
+  /**
+   * Returns the master of a partition if it runs on this thread.
+   * @default the client's own store
+   */
+  readonly ownMaster?: (target: QueueTarget) => Pick<OwnStore, 'subscribe'> | undefined;
+}
+
+/** The parts of a client that its subscriptions use. */
+export interface SubscriptionClient {
+  readonly connection: QueueConnection;
+  readonly catalog: CatalogClient;
+  readonly receiver: Receiver;
+}
+
+/** The leases that a subscription has got at once. */
+export interface Delivery extends Omit<Leases, 'since_ms'> {
+  /** The leases began at least `waited_ms` after this limit arrived. */
+  readonly limit: number;
+  readonly waited_ms: number;
+}
+
+/**
+ * Leases messages until a worker has as many as its limit says, and continues when the limit rises. If this node leads
+ * the queue's only partition, the master keeps the credit. Otherwise it stays here, and each delivery is a receive.
+ */
+export class Subscription {
+  readonly #connection: QueueConnection;
+  readonly #catalog: CatalogClient;
+  readonly #receiver: Receiver;
+  readonly #queue: string;
+  readonly #group: string;
+  readonly #options: SubscriptionOptions;
+  /** A repeated subscription looks for the leases of lost deliveries. That is slow, so it ends at its first limit. */
+  readonly #is_repeated: boolean;
+  readonly #interruption = new AbortController();
+  /** The id of the next delivery, and whether an earlier request may have leases under it. */
+  #request_id: string;
+  #is_in_doubt: boolean;
+  #limit: number;
+  #delivered = 0;
+  /** When the limit arrived, and when it last rose, by the monotonic clock. */
+  #limit_ms: number;
+  #raised_ms = Number.NEGATIVE_INFINITY;
+  /** Whether a delivery awaits `resume`. */
+  #is_paused = false;
+  /** The subscription at this node's master, and the number of messages that were delivered before it. */
+  #own: { readonly subscription: MasterSubscription; readonly offset: number } | undefined;
+  #wake: () => void = ignore;
+
+  constructor({ connection, catalog, receiver }: SubscriptionClient, queue: string, options: SubscriptionOptions) {
+    this.#connection = connection;
+    this.#catalog = catalog;
+    this.#receiver = receiver;
+    this.#queue = queue;
+    this.#group = options.group ?? DEFAULT_GROUP;
+    this.#options = options;
+    this.#is_repeated = options.request_id !== undefined && options.repeated !== false;
+    this.#is_in_doubt = this.#is_repeated;
+    this.#request_id = options.request_id || receiver.newRequestId();
+    this.#limit = options.max ?? 1;
+    this.#limit_ms = connection.environment.monotonic_ms();
+  }
+
+  /** Whether the subscription may lease messages now. */
+  get is_waiting(): boolean {
+    return !this.#is_paused && this.#limit > this.#delivered;
+  }
+
+  /** Takes the number of messages that the subscription may deliver in all. A lower one than before changes nothing. */
+  raise(limit: number): void {
+    if (limit <= this.#limit || this.#is_repeated) return;
+    this.#limit = limit;
+    this.#raised_ms = this.#connection.environment.monotonic_ms();
+    this.#limit_ms = this.#raised_ms;
+    this.#own?.subscription.raise(limit - this.#own.offset);
+    this.#wake();
+  }
+
+  /** Reports that a delivery has left with this many messages. A worker that does not read gets no further leases. */
+  resume(count: number): void {
+    this.#delivered += count;
+    this.#is_paused = false;
+    this.#own?.subscription.resume(count);
+    this.#wake();
+  }
+
+  /** Makes `run` end soon. */
+  interrupt(): void {
+    this.#interruption.abort();
+    this.#own?.subscription.cancel();
+    if (this.#is_paused) this.#own?.subscription.resume(0);
+    this.#wake();
+  }
+
+  /** Delivers messages, and resolves to the last delivery, if there is one. Rejects as a receive does. */
+  async run(): Promise<Delivery | undefined> {
+    const { ownMaster = (address) => this.#connection.ownMaster(address) } = this.#options;
+    const { signal } = this.#interruption;
+    // After a failure at this node's master, a receive finds the next master, a newer queue, or the right error.
+    for (let has_failed = false; ; ) {
+      while (!signal.aborted && !this.is_waiting) await this.#nextChange();
+      const target = signal.aborted ? undefined : await this.#findGroup();
+      if (target === undefined || signal.aborted) return undefined;
+      const address = this.#connection.targetOf({ index: 0, ...target });
+      // A pub may gain partitions.
+      const has_one_partition = target.queue.partitions.length === 1 && target.queue.pub_id === 0;
+      const own: Pick<OwnStore, 'subscribe'> | undefined =
+        has_one_partition && !has_failed ? ownMaster(address) : undefined;
+      const last = await (own === undefined ? this.#receive() : this.#subscribe(own, target, address));
+      if (last !== undefined || signal.aborted) return last;
+      has_failed = own !== undefined;
+    }
+  }
+
+  get #credit(): number {
+    return Math.min(this.#limit - this.#delivered, BATCH_MESSAGES_MAX);
+  }
+
+  #findGroup(): Promise<GroupOfQueue | undefined> {
+    const options = { signal: this.#interruption.signal };
+    return this.#catalog.withGroup(this.#queue, this.#group, options, async (found) => found).catch(noneIfAborted);
+  }
+
+  #nextChange(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#wake = resolve;
+    });
+  }
+
+  /** Resolves once the master's subscription has ended, to the last delivery if that has ended it. */
+  #subscribe(
+    own: Pick<OwnStore, 'subscribe'>,
+    target: GroupOfQueue,
+    address: QueueTarget,
+  ): Promise<Delivery | undefined> {
+    const { per_key = 1, lease_ms, worker } = this.#options;
+    const [offset, max] = [this.#delivered, this.#credit];
+    // A worker that has been silent must confirm even a lease that comes at once.
+    const waited_ms = offset > 0 && !this.#wasPresent(this.#connection.environment.monotonic_ms()) ? 1 : 0;
+    const request_id = this.#request_id;
+    const request = {
+      target: address,
+      max,
+      per_key,
+      lease_ms,
+      request_id,
+      waited_ms,
+      worker: worker?.name,
+      confirms: true,
+    };
+    const first_limit = this.#limit;
+    const receives = this.#receiver.countWorker(target, worker);
+    this.#wake = ignore;
+    return new Promise<Delivery | undefined>((resolve, reject) => {
+      const onDelivery = (reply: LeaseResponse, own_limit: number): void => {
+        const confirm = subscription && reply.needs_confirmation ? confirmation(subscription, reply) : undefined;
+        const limit = Math.max(first_limit, own_limit + offset);
+        const last = this.#take({ target, index: 0, reply, confirm, limit, waited_ms: reply.waited_ms });
+        if (last === undefined) return;
+        resolve(last);
+        subscription?.cancel();
+        subscription?.resume(0);
+      };
+      const onEnd = (has_failed: boolean): void => {
+        this.#own = undefined;
+        this.#is_in_doubt ||= has_failed;
+        if (!has_failed || !this.#interruption.signal.aborted) resolve(undefined);
+        else reject(new QueueError('unavailable', 'the master has failed, and may have leased messages', true));
+      };
+      const subscription = own.subscribe(request, { onDelivery, onEnd });
+      if (subscription === undefined) return resolve(undefined);
+      this.#own = { subscription, offset };
+      subscription.start();
+      if (this.#limit - offset > max) subscription.raise(this.#limit - offset);
+    }).finally(() => {
+      if (receives !== undefined) receives.active -= 1;
+    });
+  }
+
+  async #receive(): Promise<Delivery | undefined> {
+    const { per_key, lease_ms, worker } = this.#options;
+    const [limit, limit_ms] = [this.#limit, this.#limit_ms];
+    const has_waited = this.#delivered > 0 && !this.#wasPresent(this.#connection.environment.monotonic_ms());
+    // biome-ignore format: the fields share lines.
+    const options = {
+      group: this.#group, max: this.#credit, per_key, lease_ms, worker, request_id: this.#request_id,
+      repeated: this.#is_in_doubt, wait_ms: RELAY_WAIT_MS, master_wait_ms: MASTER_WAIT_MS, has_waited,
+      signal: this.#interruption.signal,
+    };
+    const leases = await this.#receiver.lease(this.#queue, options).catch(noneIfAborted);
+    this.#is_in_doubt = this.#is_repeated;
+    if (leases === undefined) return undefined;
+    const { target, index, reply, since_ms } = leases;
+    const is_present = this.#wasPresent(since_ms);
+    if (is_present) leases.confirm?.();
+    const confirm = is_present ? undefined : leases.confirm;
+    return this.#take({
+      target,
+      index,
+      reply,
+      confirm,
+      limit,
+      waited_ms: Math.max(0, Math.floor(since_ms - limit_ms)),
+    });
+  }
+
+  /** Passes a delivery on, or returns it if it is the last. */
+  #take(delivery: Delivery): Delivery | undefined {
+    const { onDelivery } = this.#options;
+    const { messages } = delivery.reply;
+    // A lost delivery may exceed a resumed subscription's credit. The rest is not released: another stream may have it.
+    if (messages.length > this.#credit) messages.length = this.#credit;
+    // A worker pauses for a message to isolate, so it could start no further one.
+    const is_last = messages[0]?.isolate || (this.#is_repeated && this.#delivered + messages.length >= this.#limit);
+    if (is_last || onDelivery === undefined || this.#interruption.signal.aborted) return delivery;
+    this.#request_id = nextRequestId(this.#request_id);
+    this.#is_paused = true;
+    onDelivery(delivery);
+    return undefined;
+  }
+
+  #wasPresent(at_ms: number): boolean {
+    return at_ms - this.#raised_ms < PRESENT_MS;
+  }
+}
+
+/** The result keeps only the numbers of the leases in memory, because a slow client may confirm them late. */
+function confirmation(subscription: MasterSubscription, { messages }: LeaseResponse): () => void {
+  const leases = messages.map(({ lease }) => lease);
+  return () => subscription.confirm(leases);
+}
+
+/** A receive is aborted if its client hangs up or its gateway closes. It then holds no lease. */
+export function noneIfAborted(error: unknown): undefined {
+  if (error instanceof PhxError && error.code === 'ABORTED') return undefined;
+  throw error;
+}
+
+function ignore(): void {}

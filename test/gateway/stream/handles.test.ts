@@ -1,0 +1,242 @@
+/** The extension `records`, as a client in another language would use it, and the ends of its handles. */
+import { once } from 'node:events';
+import test, { type ExecutionContext } from 'ava';
+import protobuf from 'protobufjs';
+import { WebSocket } from 'ws';
+import { FrameKind } from '../../../src/ts/common/stream_frames.js';
+import { HANDLES_MAX } from '../../../src/ts/common/stream_records.js';
+import { Traffic } from '../../../src/ts/gateway/api/traffic.js';
+import { Handles } from '../../../src/ts/gateway/stream/handles.js';
+import { decode, encode } from '../../../src/ts/protocol/messages.js';
+import { open, readyBodies } from '../../sdk/client/fixture.js';
+import { message, sendAll } from '../../store/named/fixture.js';
+import { startMoves } from '../../store/named/moves/fixture.js';
+import { until } from '../../support/waiting.js';
+import { addKeyedGateway, KEYS_ON, startStore } from '../auth/fixture.js';
+import { shareGateway } from '../fixture.js';
+
+const api = shareGateway();
+const schema = new protobuf.Root().loadSync('proto/stream.proto', { keepCase: true });
+const write = (type: string, value: object) => schema.lookupType(type).encode(value).finish();
+const read = (type: string, bytes: Uint8Array = Buffer.of()) =>
+  schema.lookupType(type).toObject(schema.lookupType(type).decode(bytes), { longs: Number, arrays: true });
+
+/** A client that knows only proto/stream.proto. A reply has its decoded payload as `body`. */
+async function connectPlainly(t: ExecutionContext, url: string, secret?: string) {
+  const headers = secret === undefined ? {} : { authorization: `Bearer ${secret}` };
+  const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/stream`, 'phxqueue.v2', { headers });
+  t.teardown(() => socket.terminate());
+  const waiting = new Map<number, (part: ReturnType<typeof read>) => void>();
+  socket.on('message', (bytes: Buffer) => {
+    for (const part of read('Parts', bytes)['parts']) waiting.get(part.id)?.(part);
+  });
+  await once(socket, 'open');
+  const call = async (kind: number, to: object, payload: Uint8Array, reply_type: string) => {
+    const id = waiting.size + 1;
+    socket.send(write('Parts', { parts: [{ id, kind, payload, ...to }] }));
+    const part = await new Promise<ReturnType<typeof JSON.parse>>((resolve) => waiting.set(id, resolve));
+    return { body: read(part.status === 200 ? reply_type : 'Problem', part.payload), ...part };
+  };
+  return {
+    socket,
+    send(
+      to: object,
+      messages: object[] = [message('a')],
+      producer: object = { id: 'p', first_sequence: 100 * (waiting.size + 1) },
+    ) {
+      const records = messages.map((each) => (each instanceof Uint8Array ? each : encode('QueueMessage', each)));
+      return call(FrameKind.SEND_RECORDS, to, write('SendRecords', { records, producer }), 'Outcomes');
+    },
+    receive: (queue: string, fields: object = {}) =>
+      call(FrameKind.RECEIVE_RECORDS, { queue }, write('ReceiveCall', { max: 20, ...fields }), 'LeasedRecords'),
+    ack: (to: object, fields: object) => call(FrameKind.ACK_RECORDS, to, write('AckRecords', fields), 'Outcomes'),
+  };
+}
+
+const numbersOf = ({ body }: { body: { messages: { id: number; lease: number }[] } }) => ({
+  ids: body.messages.map(({ id }) => id),
+  leases: body.messages.map(({ lease }) => lease),
+});
+
+test('a send opens a handle, and a later send on it needs no name', async (t) => {
+  const [queue, stream] = [await api.newQueue(), await connectPlainly(t, api.url)];
+  const first = await stream.send({ queue });
+  t.deepEqual(Object.keys(first.opened), ['nonce']);
+  const second = await stream.send({ handle: first.handle }, [message('b'), message('c')]);
+  t.like(second, { status: 200, opened: undefined, body: { ids: [2, 3], duplicates: [], failures: [] } });
+  t.is((await stream.send({ queue })).handle, first.handle);
+});
+
+test('a send that arrives twice on a handle is stored once, and gets the same ids', async (t) => {
+  const [queue, stream] = [await api.newQueue(), await connectPlainly(t, api.url)];
+  const producer = { id: 'p', first_sequence: 1 };
+  const { handle, body } = await stream.send({ queue }, [message('a')], producer);
+  t.like((await stream.send({ handle }, [message('a')], { repeated: true, ...producer })).body, {
+    ids: body.ids,
+    duplicates: [0],
+  });
+});
+
+test('a worker gets the stored record, and acknowledges it by its numbers, also twice', async (t) => {
+  const [queue, stream] = [await api.newQueue(), await connectPlainly(t, api.url)];
+  await stream.send({ queue }, [message('a', { key: 'k' })]);
+  const received = await stream.receive(queue);
+  t.like(decode('QueueMessage', received.body.messages[0].record), { key: 'k', body: Buffer.from('a') });
+  for (const _ of 'twice')
+    t.like(await stream.ack({ handle: received.handle }, numbersOf(received)), { status: 200, body: { failures: [] } });
+  const lost = await stream.ack({ handle: received.handle }, { ids: [1, 1], leases: [1, 99] });
+  t.like(lost.body.failures, [{ position: 1, error: { code: 'lease_lost' } }]);
+});
+
+test('one ack settles messages of several partitions, each with its own outcome', async (t) => {
+  const [queue, stream] = [await api.newQueue({ partitions: 2 }), await connectPlainly(t, api.url)];
+  const sent = await stream.send(
+    { queue },
+    [...'abcdefghijklmnop'].map((key) => message(key, { key })),
+  );
+  t.is(new Set(sent.body.partitions).size, 2);
+  const [one, other] = [await stream.receive(queue), await stream.receive(queue)];
+  const [first, second] = [one.body.messages[0], other.body.messages[0]];
+  const partitions = [one, other, one].map(({ partition = 0 }) => partition);
+  const fields = { ids: [first.id, second.id, first.id], leases: [first.lease, second.lease, 99], partitions };
+  t.like((await stream.ack({ handle: one.handle }, fields)).body, { failures: [{ position: 2 }] });
+  t.like((await api.call('GET', `/v1/queues/${queue}`)).body.groups, [{ in_flight: 14 }]);
+});
+
+test('a bad call on a handle is refused, and stores nothing', async (t) => {
+  const [queue, stream] = [await api.newQueue(), await connectPlainly(t, api.url)];
+  const { handle } = await stream.send({ queue });
+  const received = await stream.receive(queue);
+  const refusal = ({ status, body }: { status: number; body: Record<string, string> }) =>
+    `${status} ${body['field'] ?? body['code']}`;
+  t.is(refusal(await stream.send({ handle }, [message('a'), { priority: 10 }])), '400 messages[1].priority');
+  t.is(refusal(await stream.send({ handle }, [{ deliver_at_ms: 2 ** 50 }])), '400 messages[0].deliver_at');
+  t.is(refusal(await stream.send({ handle }, [{ origin: { queue } }])), '400 messages[0].body');
+  t.is(refusal(await stream.send({ handle }, [Buffer.of(10, 5)])), '400 invalid_request');
+  t.is(refusal(await stream.send({ handle }, Array(1_001).fill({}))), '413 messages');
+  t.is(refusal(await stream.send({ handle }, [{}], { first_sequence: 1 })), '400 producer.id');
+  t.is((await stream.send({ handle }, [{}], { id: 'p' })).status, 400);
+  t.is(refusal(await stream.send({ handle: 99 })), '410 handle_closed');
+  t.is(refusal(await stream.send({ handle: received.handle })), '400 invalid_request');
+  t.is(refusal(await stream.ack({ handle }, numbersOf(received))), '400 invalid_request');
+  t.is(refusal(await stream.ack({ queue }, numbersOf(received))), '400 invalid_request');
+  for (const fields of [{ leases: [] }, { partitions: [1] }, { partitions: [0, 0] }]) {
+    t.is(
+      refusal(await stream.ack({ handle: received.handle }, { ...numbersOf(received), ...fields })),
+      '400 invalid_request',
+    );
+  }
+  t.like((await api.call('GET', `/v1/queues/${queue}`)).body.groups, [{ ready: 0, in_flight: 1 }]);
+});
+
+test('a deleted queue ends its handles, which never reach a new queue of its name', async (t) => {
+  const [queue, stream] = [await api.newQueue(), await connectPlainly(t, api.url)];
+  const { handle } = await stream.send({ queue });
+  const received = await stream.receive(queue);
+  await api.call('DELETE', `/v1/queues/${queue}`);
+  await api.call('PUT', `/v1/queues/${queue}`, {});
+  t.like(await stream.send({ handle }), { status: 410, body: { code: 'handle_closed', outcome_unknown: false } });
+  const ack = () => stream.ack({ handle: received.handle }, numbersOf(received));
+  t.like((await ack()).body.failures, [{ error: { code: 'queue_not_found' } }]);
+  t.is((await ack()).status, 410);
+  const reopened = await stream.send({ queue });
+  t.not(reopened.handle, handle);
+  t.deepEqual(reopened.body.ids, [1]);
+});
+
+test('the SDK opens a new handle when its queue has been replaced', async (t) => {
+  const client = await open(t, api.url, { transport: 'stream' });
+  const queue = client.queue<string>(await api.newQueue());
+  const old = [await queue.send('a'), await queue.send('b')];
+  await api.call('DELETE', `/v1/queues/${queue.name}`);
+  await t.throwsAsync(queue.send('c'), { code: 'queue_not_found' });
+  await api.call('PUT', `/v1/queues/${queue.name}`, {});
+  const { id } = await queue.send('d');
+  t.not(id, old[0]?.id);
+  t.like(await queue.get(id), { body: 'd' });
+  t.deepEqual(await readyBodies(queue), ['d']);
+});
+
+test("a handle has its key's rights and rate, and ends with the key", async (t) => {
+  const store = await startStore(t);
+  const { gateway, admin, newKey } = await addKeyedGateway(t, store, KEYS_ON, undefined, store.ownStore);
+  await admin('PUT /v1/queues/mine', { groups: ['default', 'other'] });
+  const grants = [
+    { right: 'send', queues: 'mine' },
+    { right: 'receive', queues: 'mine', group: 'default' },
+  ];
+  const key = await newKey({}, { grants });
+  const stream = await connectPlainly(t, gateway.url, key.secret);
+  t.is((await stream.send({ queue: 'foreign' })).status, 403);
+  t.is((await stream.receive('mine', { group: 'other' })).status, 403);
+  const { handle } = await stream.send({ queue: 'mine' });
+
+  const slow = await connectPlainly(t, gateway.url, (await newKey({ send: '*' }, { rate_per_s: 1 })).secret);
+  const limited = { handle: (await slow.send({ queue: 'mine' }, [])).handle };
+  const replies = await Promise.all(Array.from({ length: 100 }, () => slow.send(limited, [])));
+  t.deepEqual(
+    replies.slice(-2).map(({ body }) => body.code),
+    ['rate_limited', 'rate_limited'],
+  );
+
+  // The stream stays open for a moment, because this client does not read the server's close frame.
+  stream.socket.pause();
+  await admin(`DELETE /v1/keys/${key.id}`);
+  await until('the gateway knows the revocation', () => gateway.keys.cache.get(key.id)?.revoked_at_ms !== 0);
+  void stream.send({ handle });
+  stream.socket.resume();
+  await once(stream.socket, 'close');
+  t.like((await admin('GET /v1/queues/mine')).groups[0], { ready: 1 });
+});
+
+/** The handles of a stream whose caller is refused with `refusal.error`, if that is set. */
+function handlesOf(client: object) {
+  const [refusal, held] = [{ error: undefined as Error | undefined }, { bytes: 0 }];
+  const readmit = (): void => {
+    if (refusal.error !== undefined) throw refusal.error;
+  };
+  const context = { client, guard: { readmit }, traffic: new Traffic(2 ** 30) };
+  return { refusal, held, context, handles: new Handles(context as never, (bytes) => (held.bytes += bytes)) };
+}
+const NO_MOVES = { placementEpoch: () => 0 };
+const entry = (queue_uid: number) => ({ cluster_id: 1, queue_uid }) as never;
+
+test('a handle whose key has been refused stays closed', (t) => {
+  const { handles, refusal } = handlesOf(NO_MOVES);
+  const { number } = handles.open({} as never, entry(1), 0);
+  refusal.error = new Error('revoked');
+  t.throws(() => handles.use(number, true), { message: 'revoked' });
+  refusal.error = undefined;
+  t.throws(() => handles.use(number, true), { code: 'handle_closed' });
+});
+
+test('a gateway that is overloaded or closing refuses a call on a handle', (t) => {
+  const { handles, context } = handlesOf(NO_MOVES);
+  const { number } = handles.open({} as never, entry(1), 0);
+  context.traffic.add(2 ** 31);
+  t.throws(() => handles.use(number, true), { code: 'overloaded' });
+  void context.traffic.drain();
+  t.throws(() => handles.use(number, true), { code: 'unavailable' });
+});
+
+test('a further handle closes the oldest, so their memory is bounded', (t) => {
+  const { handles, held } = handlesOf(NO_MOVES);
+  for (let uid = 1; uid <= HANDLES_MAX; uid += 1) handles.open({} as never, entry(uid), 0);
+  const full_bytes = held.bytes;
+  handles.open({} as never, entry(0), 0);
+  t.is(held.bytes, full_bytes);
+  t.throws(() => handles.use(1, true), { code: 'handle_closed' });
+  t.is(handles.use(2, true).number, 2);
+});
+
+test('a moved partition ends the handles of its queue', async (t) => {
+  const { client, run, move } = await startMoves(t);
+  const queue = await run(client.catalog.getQueue('jobs'));
+  const { handles } = handlesOf(client);
+  const { number } = handles.open({} as never, queue, 0);
+  t.notThrows(() => handles.use(number, true));
+  await move();
+  await run(sendAll(client, queue.name, message('finds the new store')));
+  t.throws(() => handles.use(number, true), { code: 'handle_closed' });
+  t.notThrows(() => handles.use(handles.open({} as never, queue, 0).number, true));
+});
