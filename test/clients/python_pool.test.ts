@@ -1,0 +1,68 @@
+/** Runs the guide to Python's pool, and a pool whose server needs TLS and a key. pytest has the pool's other tests. */
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import test, { type ExecutionContext } from 'ava';
+import { HAS_PYTHON, PYTHON } from '../../harness/python.js';
+import { ServeCluster } from '../../harness/serve_cluster.js';
+import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
+import { pythonBlocksOf, snippetsOf } from '../guide/snippets.js';
+import { sharedServer } from '../sdk/client/fixture.js';
+import { makeCertificates } from '../support/certificates.js';
+import { fullTest } from '../support/tiers.js';
+
+const PAGE = 'docs/guide/python-worker.md';
+const quickTest = HAS_PYTHON ? test.serial : test.serial.skip;
+const slowTest = HAS_PYTHON ? fullTest : test.serial.skip;
+const url = await sharedServer();
+
+/** Returns a function that starts shell commands beside the module `shop.jobs`. */
+function shellWith(t: ExecutionContext, jobs: string, variables: Record<string, string>): (script: string) => Run {
+  const cwd = scratchFolder(t);
+  mkdirSync(join(cwd, 'shop'));
+  writeFileSync(join(cwd, 'shop/jobs.py'), jobs);
+  const PATH = [dirname(PYTHON), dirname(PHXQUEUE), process.env['PATH']].join(':');
+  return (script) => {
+    // With `exec`, the signals of the test reach the pool.
+    const run = new Run('sh', ['-ec', script.replace(/^python /m, 'exec python -u ')], {
+      cwd,
+      env: { PATH, ...variables },
+    });
+    t.teardown(() => run.child.kill('SIGTERM'));
+    return run;
+  };
+}
+
+quickTest('the pool of the guide bills one order, sends its email, and gives up on the other', async (t) => {
+  const [start = '', send = ''] = snippetsOf(PAGE).map(({ code }) => code);
+  const shell = shellWith(t, pythonBlocksOf(PAGE).join(''), { PHXQUEUE_URL: url });
+  const pool = shell(start.replace('--processes 4', '--processes 1'));
+  await pool.prints('emails');
+  await shell(send).succeeded();
+  await pool.prints('sent to ada@example.com');
+  await pool.prints('giving up on {"email": "bob@example.com", "cents": 0}: no positive amount');
+  pool.child.kill('SIGTERM');
+  t.is((await pool.ended()).status, 0);
+});
+
+slowTest("the parent fails a frozen handler with the key and the authority of that handler's own client", async (t) => {
+  const { ca_file, gateway } = await makeCertificates(scratchFolder(t));
+  const key = 'ab'.repeat(32);
+  const args = ['--require-keys', '--api-tls-cert', gateway.cert_file, '--api-tls-key', gateway.key_file];
+  const cluster = await ServeCluster.start({ args, env: { PHXQUEUE_ADMIN_KEY: key } });
+  t.teardown(() => cluster.close());
+  const jobs = `
+import ctypes, ssl, phxqueue
+tls = ssl.create_default_context(cafile="${ca_file}")
+client = phxqueue.connect("${cluster.url.replace('http:', 'https:')}", tls=tls, api_key="${key}")
+client.create_queue("secure", max_attempts=1, lease_ms=3_600_000).send("order", dedup_id="once")
+handlers = phxqueue.Handlers(client)
+
+@handlers.on("secure", timeout_ms=1_000, on_dead_letter=lambda error, message: print(error.code, message.body))
+def hang(message):
+    ctypes.PyDLL(None).sleep(600)`;
+  const pool = shellWith(t, jobs, {})('python -m phxqueue work shop.jobs:handlers --kill-after-ms 0');
+  await pool.prints('order');
+  t.is(pool.stdout.trim(), 'handler_timeout order');
+  pool.child.kill('SIGTERM');
+  await pool.succeeded();
+});
