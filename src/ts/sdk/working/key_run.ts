@@ -1,4 +1,5 @@
 import type { PhxQueueError } from '../errors.js';
+import type { DeadLetters } from './dead_letters.js';
 import type { Delivery, HandlerRunner, Sequence } from './handler_runner.js';
 import type { Lease } from './lease.js';
 import type { Held } from './lease_keeper.js';
@@ -6,6 +7,8 @@ import type { Held } from './lease_keeper.js';
 /** What a `KeyRun` needs of its worker. */
 export interface RunHost<Body> {
   readonly runner: HandlerRunner<Body>;
+  /** Set if the worker has an `onDeadLetter`. */
+  readonly dead_letters: DeadLetters<Body> | undefined;
   readonly is_closing: boolean;
   /** Reports that a message needs no slot any more. Its settlement is in progress. */
   onSettling(held: Held): void;
@@ -78,6 +81,10 @@ export class KeyRun<Body> implements Sequence<Body> {
     if (error !== undefined) {
       this.#may_continue = false;
       this.#host.runner.report(error, delivery);
+    } else if (this.#host.dead_letters !== undefined && delivery?.held.lease.settlement === 'nack') {
+      // The message stays unsettled meanwhile, so `close` waits for the hook, and slow hooks slow the worker down.
+      void this.#host.dead_letters.notify(delivery).then(this.#onSettled.bind(this, undefined, undefined));
+      return;
     }
     this.#host.onSettled();
     this.#unsettled -= 1;

@@ -66,6 +66,13 @@ export interface WorkOptions<Body = unknown> extends LeaseOptions {
    * @default a warning in the client's logger
    */
   readonly onError?: ((error: unknown, message?: Message<Body>) => unknown) | undefined;
+  /**
+   * Is called once the server has stored a dead letter that this worker has made. `error` is what the handler has thrown,
+   * or a `PhxQueueError`: `handler_timeout`, or `message_failed` after a call of `message.nack`. The worker waits for the
+   * hook for up to `timeoutMs`, and logs its errors. A crash skips it, whereas a `deadLetterQueue` gets every dead letter.
+   * @default none
+   */
+  readonly onDeadLetter?: ((error: unknown, message: Message<Body>) => unknown) | undefined;
 }
 
 /** Options of `Queue.workBatch`. With `perKey`, a batch may have several messages of a key, in their order. */

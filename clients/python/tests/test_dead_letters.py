@@ -1,0 +1,43 @@
+"""What a worker does with its `on_dead_letter`. The conformance suite checks which failures reach the hook."""
+
+import threading
+
+import pytest
+from support import TIMEOUT_S, until
+
+DECLINED = RuntimeError("declined")
+
+
+def decline(*_):
+    raise DECLINED
+
+
+@pytest.mark.parametrize("handler", [decline, lambda message: message.nack(DECLINED)], ids=["raise", "nack"])
+def test_close_waits_for_the_hook_which_gets_the_error_itself_and_may_still_use_the_client(client, queue, handler):
+    has_started, seen = threading.Event(), []
+
+    def hook(error, _):
+        has_started.set()
+        until(lambda: client._session.is_closing)
+        seen.extend([queue.group().info()["dead"], error])
+
+    queue.send(1, retry={"max_attempts": 1})
+    queue.work(handler, on_error=lambda *_: None, on_dead_letter=hook)
+    assert has_started.wait(TIMEOUT_S)
+    client.close()
+    assert seen == [1, DECLINED]
+
+
+def test_a_body_that_the_schema_refuses_reaches_the_hook_and_an_error_of_the_hook_is_logged(client, queue, caplog):
+    queue.send("no number")
+    client.queue(queue.name, schema=int).work(print, on_dead_letter=lambda _, message: message.body)
+    until(lambda: "on_dead_letter failed" in caplog.text)
+    assert "invalid_body" in caplog.text
+
+
+def test_a_blocking_worker_refuses_an_async_hook(queue):
+    async def hook(error, message):
+        pass
+
+    with pytest.raises(TypeError, match="would never run"):
+        queue.work(print, on_dead_letter=hook)
