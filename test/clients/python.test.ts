@@ -19,11 +19,12 @@ const slowTest = HAS_PYTHON ? fullTest : test.serial.skip;
 /** These tests need a package registry, and the second one installs the last commit. */
 const installTest = existsSync('.git') ? slowTest : test.serial.skip;
 const url = await sharedServer();
-const [blocking = '', awaiting = '', sqlalchemy = '', ...other_examples] = pythonBlocksOf('docs/guide/python.md');
+const [blocking = '', awaiting = '', sqlalchemy = '', example_test = '', ...other_examples] =
+  pythonBlocksOf('docs/guide/python.md');
 
 /** What the recipe for the outbox leaves out. */
 const MODELS = `
-import json, sqlalchemy
+import phxqueue, sqlalchemy
 from sqlalchemy import orm, text
 from sqlalchemy.orm import Session
 engine = sqlalchemy.create_engine(sqlalchemy.make_url("DATABASE").set(drivername="postgresql+psycopg"))
@@ -77,10 +78,16 @@ quickTest('the program of the README delivers a message', (t) => runFirstProgram
 
 quickTest('the examples of the guide bill an order, and deliver its email', async (t) => {
   t.deepEqual(other_examples, []);
-  t.like(await start(t, blocking).succeeded(), { stdout: 'billed 350 cents\n', stderr: '' });
+  t.like(await start(t, blocking).succeeded(), { stdout: 'billed 3.50\n', stderr: '' });
   const run = start(t, awaiting);
   await Promise.all(['ada', 'user-0', 'user-1', 'user-2'].map((name) => run.prints(`sending to ${name}@example.com`)));
   t.is(run.stderr, '');
+});
+
+quickTest('the test in the guide passes', async (t) => {
+  const cwd = scratchFolder(t);
+  writeFileSync(join(cwd, 'test_emails.py'), example_test);
+  t.regex((await new Run(PYTHON, ['-m', 'pytest', '--quiet'], { cwd }).succeeded()).stdout, /1 passed in/);
 });
 
 const outboxTest = POSTGRES === undefined ? test.serial.skip : quickTest;
