@@ -18,6 +18,7 @@ export interface Script {
   readonly is_batch?: boolean;
 }
 
+const UNLISTED_ROUTES = ['workflow-support', 'running-steps'];
 const FAILURE_CALLS: Readonly<Record<string, string>> = { continue: 'failure', retry: 'retry', end: 'end' };
 
 export const FULL = problem(429, 'queue_full', { retryable: true });
@@ -36,7 +37,7 @@ export async function start(t: ExecutionContext, handler: Handler, script: Scrip
     if (route === undefined) return { body: { queues: [] } };
     if (route === 'receive') return { body: { messages: messages.splice(0), lease_ms: SETTINGS.leaseMs } };
     const call = `${body?.dead ? 'dead' : (FAILURE_CALLS[body?.then] ?? route)} ${body?.name ?? ''}`.trim();
-    if (calls.at(-1) !== call && body?.then !== 'end' && route !== 'workflow-support') calls.push(call);
+    if (calls.at(-1) !== call && body?.then !== 'end' && !UNLISTED_ROUTES.includes(route)) calls.push(call);
     const count = body?.first_index + body?.messages?.length;
     const usual = { results: [{ ok: true }], value: body?.value, suspended: true, count };
     return (await script.answer?.(call, request)) ?? { body: usual };
