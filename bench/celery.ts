@@ -85,7 +85,7 @@ await runSubject(
   {
     subject: 'celery',
     about: `Compares the Python pool with Celery on RabbitMQ. Each of ${PROCESSES} processes holds --window messages.`,
-    options: { engine: 'native', window: '1,4,64', items: '2000', rate: '50', seconds: '1', rounds: '3' },
+    options: { engine: 'native', window: '4,64', items: '2000', rate: '50', seconds: '1', rounds: '3' },
   },
   (options) => {
     const program = findProgram('rabbitmq-server');
