@@ -52,7 +52,7 @@ export function describeStep({ kind, value }: { kind: string; value?: string }):
     case 'invoke':
       return describeInvocation(JSON.parse(value));
     case 'failure':
-      return { text: 'failed, and the handler went on', value: describeStepError(value), has_failed: true };
+      return { text: 'failed, and the handler continued', value: describeStepError(value), has_failed: true };
     default:
       return { text: 'ran', value };
   }

@@ -62,7 +62,7 @@ export function Timeline({ sent_at, status }: { sent_at: string; status: Message
   );
 }
 
-/** The error of an attempt after which a workflow has continued is folded away, so that it alarms nobody. */
+/** The error of an attempt after which a workflow has continued is folded away, because it needs no action. */
 function FailedAttempt(props: {
   failure: NonNullable<MessageStatus['errors']>[number];
   is_overcome: boolean;
