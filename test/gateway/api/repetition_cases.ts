@@ -201,6 +201,11 @@ export const CASES: Readonly<Record<string, Case>> = {
   release: settles('release', (receipt) => ({ receipts: [receipt] })),
   extend: settles('extend', (receipt) => ({ receipts: [receipt], lease_ms: 3 * HOUR_MS })),
 
+  failStep: settles('step-failures', (receipt) => {
+    // biome-ignore lint/suspicious/noThenProperty: the route has this field
+    return { receipt, name: 'charge', then: 'continue', error: { name: 'Error', message: 'declined' } };
+  }),
+  continueAsNew: settles('continue', (receipt) => ({ receipt, value: '1' })),
   recordStep: settles('steps', (receipt) => ({ receipt, name: 'charge', value: '1' })),
   suspend: settles('suspend', (receipt) => ({ receipt, name: 'approved', for: 'signal' })),
   spawn: settles('spawn', (receipt, { name }) => ({ receipt, name: 'parts', queue: name, messages: [{ body: 'a' }] })),

@@ -121,7 +121,9 @@ class Trial implements Subject {
     });
     const [{ keys }, ...pages] = await Promise.all(['/v1/keys', '', ...LISTS].map(read));
     // A listing leaves out the steps and signals.
-    const listed = /^(recordStep|signal)/.test(this.name) ? pages.flatMap(({ messages = [] }) => messages) : [];
+    const listed = /^(recordStep|failStep|signal)/.test(this.name)
+      ? pages.flatMap(({ messages = [] }) => messages)
+      : [];
     for (const { id } of listed) pages.push(await read(`/messages/${id}`));
     const state = [keys.filter(({ name }: Subject) => name === this.name), waiting.map(({ id }) => id), pages];
     return JSON.parse(JSON.stringify(state), (field, value) => {
@@ -172,7 +174,7 @@ test('every changing request, when it is repeated, changes nothing and gets its 
     .paths;
   const operations = Object.values(paths).flatMap((methods) => Object.entries(methods));
   const changing = operations.flatMap(([method, { operationId }]) =>
-    method === 'get' || operationId === 'watchLeases' ? [] : [operationId],
+    method === 'get' || ['watchLeases', 'reportRunningSteps'].includes(operationId) ? [] : [operationId],
   );
   const tested = new Set(Object.keys(CASES).map((title) => title.split(' ')[0]));
   t.deepEqual([...tested, ...Object.keys(CLUSTER_CASES)].sort(), changing.sort(), 'each route has a case');

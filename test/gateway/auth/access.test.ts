@@ -22,7 +22,7 @@ const RULES: Readonly<Record<string, string>> = {
   any: 'createQueue getQueue getQueueCluster getGroup',
   send: 'sendMessages sendRaw listSources getSource deleteSource signalMessage signalMessageByDedupId',
   receive:
-    'receive ack nack extend release watchLeases recordStep suspend spawn checkSupport failStep continueAsNew reportRunningSteps',
+    'receive ack nack extend release watchLeases recordStep suspend spawn checkWorkflowSupport failStep continueAsNew reportRunningSteps',
   read: 'listMessages getMessage getMessageByDedupId listDeadLetters listChildren',
   monitor:
     'getQueueStats getPush listWorkers getCluster reconcileCluster listMembers listStores listTenants listSchedules getSchedule',

@@ -114,7 +114,10 @@ test('the abort of a parent is work until it has reached the children', async (t
   await order.wait('all', 'children');
   const part = await flows.next('parts');
   await part.wait('nap', 'time', HOUR_MS);
+  const release = hold(flows.child_store, 'CheckChildren');
   await flows.run(flows.client.status.abort('orders', order.id, {}));
+  t.is(await activity(flows), 'orders: an abort has yet to reach the children of a workflow');
+  release();
   t.is(await activity(flows, undefined, 500), 'idle');
   t.is((await flows.details(part.id, 'parts'))?.outcome, 'aborted');
 });
@@ -244,4 +247,12 @@ test('skipping ends the sleep of a workflow that a signal has woken, and counts 
   t.is(await skip(flows), 1);
   t.is(await skip(flows), 0);
   t.like(await (await flows.next()).wait('nap', 'time', HOUR_MS), { suspended: false });
+});
+
+test('skipping does not count a delayed message that one group has aborted and the other has purged', async (t) => {
+  const flows = await startWorkflows(t, { groups: ['default', 'audit'] });
+  const id = await flows.send({ delay_ms: HOUR_MS });
+  await flows.run(flows.client.status.abort('orders', id, { group: 'default' }));
+  await flows.run(flows.client.admin.purge('orders', 'audit'));
+  t.is(await skip(flows), 0);
 });
