@@ -44,7 +44,7 @@ export async function buildProto() {
   const scripts = ['build_proto.mjs', 'build_codecs.mjs'].map((name) => join(root, 'scripts', name));
   const inputs = [
     ...sources,
-    ...['comm', 'queues', 'keys', 'moves', 'status', 'schedules', 'workflows'].map(inFolder),
+    ...['comm', 'queues', 'keys', 'moves', 'status', 'schedules', 'workflows', 'testing'].map(inFolder),
     ...scripts,
   ];
   const changed_ms = Math.max(...(await Promise.all(inputs.map(changedAt))));
