@@ -1,6 +1,7 @@
-// Builds the forms of undici's pool and of the WebSocket client that the SDK imports as `#undici` and `#ws`. The packages
+// Builds the forms of undici's pool and of ws that the SDK imports as `#undici` and `#ws`. The packages
 // themselves do not do, for two reasons. Their `require` calls fail in an application's ES module bundle. And they use
-// the global timers, so every request hangs while an application's tests use fake ones.
+// the global timers, so every request hangs while an application's tests use fake ones. The gateway imports `#ws`
+// too, for its faster masking.
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
@@ -17,7 +18,7 @@ const queueMicrotask = (callback) => void Promise.resolve().then(callback);`;
 
 /** Writes the files to which package.json maps `#undici` and `#ws`. */
 export async function buildSdkLibraries() {
-  await Promise.all([bundle('undici', 'lib/dispatcher/pool.js'), bundle('ws', 'lib/websocket.js')]);
+  await Promise.all([bundle('undici', 'lib/dispatcher/pool.js'), bundle('ws', 'index.js')]);
 }
 
 async function bundle(name, entry) {
@@ -31,8 +32,9 @@ async function bundle(name, entry) {
     platform: 'node',
     format: 'esm',
     target: 'node20',
-    // ws would otherwise look for two optional addons.
-    define: { 'process.env.WS_NO_BUFFER_UTIL': 'true', 'process.env.WS_NO_UTF_8_VALIDATE': 'true' },
+    // ws would otherwise look for two optional addons. A module of this project takes the place of one.
+    alias: { bufferutil: fileURLToPath(new URL('../src/ts/common/websocket_mask.ts', import.meta.url)) },
+    define: { 'process.env.WS_NO_BUFFER_UTIL': 'false', 'process.env.WS_NO_UTF_8_VALIDATE': 'true' },
     // Without white space the file has no comments, which would name paths of the machine that built it.
     minifyWhitespace: true,
     minifyIdentifiers: true,

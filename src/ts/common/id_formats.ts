@@ -7,18 +7,22 @@
 
 /** The base of the numbers in a receipt. */
 export const RECEIPT_RADIX = 36;
-/** A lower number fits in the last group of a UUID, so its digits need not be split. */
-const LAST_GROUP_END = 2 ** 48;
+const BYTE_DIGITS = Array.from({ length: 256 }, (_, byte) => hex(byte, 2));
 
 /** Formats the ids of one partition. Formatting the nonce costs most, so a batch does that only once. */
 export function messageIdFormatter({ nonce }: { readonly nonce: number }, index: number): (id: number) => string {
   const queue = hex(nonce, 12);
   const prefix = `${queue.slice(0, 8)}-${queue.slice(8)}-8${hex(index, 3)}-8`;
-  const usual_prefix = `${prefix}000-`;
+  // Consecutive ids share all but their last two digits.
+  let [head_number, head] = [-1, ''];
   return (id) => {
-    if (id < LAST_GROUP_END) return usual_prefix + hex(id, 12);
-    const number = hex(id, 15);
-    return `${prefix}${number.slice(0, 3)}-${number.slice(3)}`;
+    const last_byte = id % 256;
+    if (id - last_byte !== head_number) {
+      head_number = id - last_byte;
+      const digits = hex(head_number / 256, 13);
+      head = `${prefix}${digits.slice(0, 3)}-${digits.slice(3)}`;
+    }
+    return head + BYTE_DIGITS[last_byte];
   };
 }
 

@@ -8,8 +8,6 @@ import { argumentError, PhxQueueError, warnOnce } from './errors.js';
 import { toJsonBody } from './json_body.js';
 import type { MessageJson } from './wire.js';
 
-const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
-
 /** Converts between bodies and the bytes that the queue stores. Both functions may throw. */
 export interface BodyCodec<Body> {
   readonly encode: (body: Body) => Uint8Array;
@@ -160,7 +158,7 @@ function encodeWith<Input>(codec: BodyCodec<Input> | undefined, body: Input): En
   if (codec === undefined) return encodeText(toJsonBody(body));
   if (codec !== (textCodec as unknown)) return encodeBytes(codec.encode(body));
   // The API carries text as it is, so converting it to bytes and back would change only unpaired surrogates.
-  if (typeof body === 'string' && !UNPAIRED_SURROGATE.test(body)) return encodeText(body);
+  if (typeof body === 'string' && body.isWellFormed()) return encodeText(body);
   return encodeText(toText(Buffer.from(codec.encode(body))));
 }
 

@@ -6,14 +6,14 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { mock } from 'node:test';
 import test from 'ava';
-import { WebSocket } from 'ws';
+import WebSocket from '#ws';
 import { nativeAvailable } from '../../../src/ts/wal/open.js';
 import { ADMIN, addKeyedGateway, KEYS_ON, startStore } from '../../gateway/auth/fixture.js';
 import { type Creations, countCreations, MESSAGES } from './creations.js';
 
 /** A worker makes a few when it starts, and so does the node's periodic work. One for each message would give 1. */
 const ABORT_CONTROLLERS_MAX = 0.1;
-/** The periodic work of the three replicas in this process. On a slow machine, it adds up during a phase. */
+/** The periodic work of the store and the gateway. On a slow machine, it adds up during a phase. */
 const PERIODIC_PROMISES_PER_S = 200;
 
 // The portable log makes promises of its own for each commit.

@@ -6,7 +6,8 @@
 import { IncomingMessage, type Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
-import { type WebSocket, WebSocketServer } from 'ws';
+import type { WebSocket, WebSocketServer } from 'ws';
+import ws from '#ws';
 import { STREAM_HEADER, STREAM_JSON_BYTES_MAX, STREAM_PATH, STREAM_SILENCE_MS } from '../../common/stream_frames.js';
 import { EXTENSIONS_HEADER, RECORDS_EXTENSION } from '../../common/stream_records.js';
 import { NODE_HEADER, STREAM_PROTOCOLS, versionOf } from '../../common/stream_versions.js';
@@ -65,7 +66,7 @@ export function acceptStreams(app: FastifyInstance, server: Server): void {
 export function streamRoute(): Route {
   const limits = { maxPayload: STREAM_JSON_BYTES_MAX + FRAME_OVERHEAD_BYTES, maxFragments: FRAGMENTS_MAX };
   const options = { noServer: true, clientTracking: false, autoPong: false, handleProtocols: chooseProtocol };
-  const server = new WebSocketServer({ ...options, ...limits });
+  const server = new ws.WebSocketServer({ ...options, ...limits });
   return route({
     method: 'GET',
     url: STREAM_PATH,

@@ -1,4 +1,7 @@
-// The bundle that scripts/build_sdk_libraries.mjs makes of the client of the package ws.
+// The bundle that scripts/build_sdk_libraries.mjs makes of the package ws.
 declare module '#ws' {
-  export { WebSocket as default } from 'ws';
+  import { WebSocket, WebSocketServer } from 'ws';
+
+  const bundle: typeof WebSocket & { readonly WebSocketServer: typeof WebSocketServer };
+  export default bundle;
 }
