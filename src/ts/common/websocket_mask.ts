@@ -1,6 +1,6 @@
 /**
  * Masks the payloads of WebSocket frames four bytes at a time. The bundle of ws calls these functions in place of its
- * optional addon, because its own loop over single bytes took a quarter of a master's time for messages of 1 KiB.
+ * optional addon, without which it would loop over single bytes.
  */
 
 /** For fewer bytes, making the views costs more than it saves. */
