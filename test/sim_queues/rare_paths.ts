@@ -1,3 +1,4 @@
+import { CONVERSATION_PATHS } from './conversations/programs.js';
 import { WORKFLOW_PATHS } from './workflows/simulated.js';
 
 /** Labels of rare code paths and faults, as passed to `World.sometimes`. A large campaign must reach every one. */
@@ -95,6 +96,7 @@ const RARE_PATHS: readonly string[] = [
   'the send of an ack is received',
   'waiting sends are dropped',
   ...WORKFLOW_PATHS,
+  ...CONVERSATION_PATHS,
 ];
 
 /** Returns the rare paths that a campaign did not reach. */

@@ -32,7 +32,8 @@ import { drawServerSettings, Server, type ServerSettings } from './server.js';
 import { Statuses } from './statuses.js';
 import { StreamWorker } from './subscribers.js';
 import { TimedQueue } from './timed.js';
-import { SimulatedWorkflows } from './workflows/simulated.js';
+import { Conversations } from './conversations/programs.js';
+import { reporterOf, SimulatedWorkflows } from './workflows/simulated.js';
 
 /** The default length of the phase with faults. */
 export const FAULTS_S = 6;
@@ -64,6 +65,7 @@ export class QueueApplication implements Application {
   readonly #returning: ReturningQueue;
   readonly #controlled: ControlledQueue;
   readonly #workflows: SimulatedWorkflows;
+  readonly #conversations: Conversations;
   readonly #statuses: Statuses;
   readonly #timed: TimedQueue;
   /** The latest process of each replica. */
@@ -83,6 +85,7 @@ export class QueueApplication implements Application {
     this.#returning = new ReturningQueue(this.#history);
     this.#controlled = new ControlledQueue(this.#history);
     this.#workflows = new SimulatedWorkflows(this.#history);
+    this.#conversations = new Conversations(world.random, reporterOf(this.#history));
     this.#statuses = new Statuses(this.#history);
     this.#timed = new TimedQueue(this.#history);
     this.#is_prepared = world.random.chance(EARLY_FAULTS_CHANCE);
@@ -100,6 +103,10 @@ export class QueueApplication implements Application {
     this.#timed.start(clients);
     this.#controlled.start(clients);
     this.#workflows.startIn(clients);
+    clients.run('conversations setup', async (client) => {
+      await this.#conversations.create(client);
+      this.#conversations.start((role, program) => clients.keepRunning(role, program));
+    });
     clients.run('setup', async (client) => {
       await createQueues(client);
       this.#is_prepared = true;
@@ -157,6 +164,7 @@ export class QueueApplication implements Application {
     this.#clients.run('timed drain', (client) => this.#timed.drain(client));
     this.#clients.run('controls drain', (client) => this.#controlled.drain(client));
     this.#clients.run('workflows drain', (client) => this.#workflows.drain(client));
+    this.#clients.run('conversations drain', (client) => this.#conversations.drain(client));
     this.#clients.run('schedule drain', (client) => this.#scheduled.drain(client));
   }
 
@@ -169,6 +177,7 @@ export class QueueApplication implements Application {
       this.#returning,
       this.#controlled,
       this.#workflows,
+      this.#conversations,
     ];
     return parts.find(({ unfinished }) => unfinished !== null)?.unfinished ?? this.#replicas.unfinished();
   }

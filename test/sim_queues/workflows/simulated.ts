@@ -3,6 +3,7 @@ import { CHILD_OUTCOMES } from '../../../src/ts/protocol/queues/workflows.js';
 import type { Clients } from '../clients.js';
 import type { History } from '../history.js';
 import { WorkflowPrograms } from './programs.js';
+import type { Reporter } from './rules.js';
 
 /** The rare paths of workflows that a large campaign must reach. */
 export const WORKFLOW_PATHS: readonly string[] = [
@@ -14,15 +15,19 @@ export const WORKFLOW_PATHS: readonly string[] = [
   'the join of a root ends',
 ];
 
+/** Passes the findings of workflows on to the simulation. */
+export function reporterOf(history: History): Reporter {
+  return {
+    now_ms: () => history.now_ms,
+    violate: (rule, detail) => history.violate(rule, detail),
+    sometimes: (name) => history.world.sometimes(name),
+  };
+}
+
 /** The programs of workflows, in client processes that crash. */
 export class SimulatedWorkflows extends WorkflowPrograms {
   constructor(history: History) {
-    const { world } = history;
-    super(world.random, {
-      now_ms: () => history.now_ms,
-      violate: (rule, detail) => history.violate(rule, detail),
-      sometimes: (name) => world.sometimes(name),
-    });
+    super(history.world.random, reporterOf(history));
   }
 
   /** Creates the queues, and then starts the programs. */

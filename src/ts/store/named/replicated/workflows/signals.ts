@@ -50,7 +50,9 @@ export function checkSignal(partition: Partition, command: SignalCommand, now: M
   }
   if (recipients.length + copies.length === 0)
     throw new QueueError('message_finished', 'every group has finished this message, so nothing would read the signal');
-  const is_late = copies.every(Boolean) && recipients.every((each) => each.is_late);
+  // A repetition gets the first answer, also if a group has been redriven since.
+  const is_repeated = command.id_hash !== 0 && copies.length > 0;
+  const is_late = copies.every(Boolean) && (is_repeated || recipients.every((each) => each.is_late));
   if (!is_late && copies.length === 0 && recipients.every(({ is_full }) => is_full)) refuseAsFull();
   return { recipients, is_late };
 }
