@@ -18,6 +18,7 @@ import { brokenRules } from './checker.js';
 import { Clients } from './clients.js';
 import { consume } from './consumers.js';
 import { ControlledQueue } from './controls.js';
+import { Conversations } from './conversations/programs.js';
 import { Drain } from './drain.js';
 import { History } from './history.js';
 import { LaneRules } from './lane_rules.js';
@@ -32,7 +33,6 @@ import { drawServerSettings, Server, type ServerSettings } from './server.js';
 import { Statuses } from './statuses.js';
 import { StreamWorker } from './subscribers.js';
 import { TimedQueue } from './timed.js';
-import { Conversations } from './conversations/programs.js';
 import { reporterOf, SimulatedWorkflows } from './workflows/simulated.js';
 
 /** The default length of the phase with faults. */

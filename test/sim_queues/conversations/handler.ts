@@ -58,7 +58,13 @@ export class Turn {
   readonly #values = new Map<string, string>();
   #is_aborted: boolean;
 
-  constructor(world: Surroundings, client: Process, conversation: Conversation, group: string, message: ReceivedMessage) {
+  constructor(
+    world: Surroundings,
+    client: Process,
+    conversation: Conversation,
+    group: string,
+    message: ReceivedMessage,
+  ) {
     this.#world = world;
     this.#client = client;
     this.#conversation = conversation;
@@ -123,8 +129,11 @@ export class Turn {
           this.#note(await workflows.record(CHATS, step, this.#client.options()), retried);
         }
       } else {
-        const pending = [retried, invoked].filter(isOpen).map((name) => ({ name, attempt: name === retried ? attempt : 0 }));
-        const kind = wait === ONCE ? { for: 'signal' as const } : { for: 'any_signal' as const, signals: [SAID, ONCE, END] };
+        const pending = [retried, invoked]
+          .filter(isOpen)
+          .map((name) => ({ name, attempt: name === retried ? attempt : 0 }));
+        const kind =
+          wait === ONCE ? { for: 'signal' as const } : { for: 'any_signal' as const, signals: [SAID, ONCE, END] };
         const request = { pending, ...(isOpen(wait) && { name: wait, timeout_ms, ...kind }), ...this.#write };
         const reply = await workflows.suspend(CHATS, request, this.#client.options());
         if (reply.suspended && pending.length === 2) reporter.sometimes('a backoff and an invoke are pending together');

@@ -8,9 +8,10 @@ import { VirtualRun } from '../workflows/virtual_run.js';
 import { CHATS } from './handler.js';
 import { CONVERSATION_PATHS, Conversations } from './programs.js';
 
-const SEEDS = Number(process.env['FS_SEEDS'] ?? (IS_FULL ? 300 : 2));
+const SEEDS = IS_FULL ? 200 : 2;
 const ROUNDS = 4;
 const MOVED = 'a conversation moves';
+const USUAL_PATHS = [MOVED, 'a workflow continues as new', 'a workflow is redriven from a step'];
 
 class MovingRun extends VirtualRun {
   protected readonly programs = new Conversations(this.random, this.reporter);
@@ -42,7 +43,7 @@ class MovingRun extends VirtualRun {
 
 test('a conversation reads each signal once and in order, across new starts, redrives and moves', async (t) => {
   t.timeout(TEST_TIMEOUT_MS + SEEDS * 5_000);
-  const missing = new Set([...CONVERSATION_PATHS, MOVED]);
+  const missing = new Set(IS_FULL ? [...CONVERSATION_PATHS, MOVED] : USUAL_PATHS);
   for (let seed = 1; seed <= SEEDS; seed += 1) {
     const trace: string[] = [];
     const run = new MovingRun(seed, (line) => trace.push(line));

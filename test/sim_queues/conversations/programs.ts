@@ -54,10 +54,10 @@ export class Conversations implements Surroundings {
           await client.sleep(this.random.wait(pause_mean_ms));
         }
       });
-      repeat('sender', 40, (each) => this.#say(each));
-      repeat('operator', 150, (each) => this.#operate(each));
-      for (const group of this.#groups) repeat('worker', 40, (each) => this.#work(each, group));
-      repeat('helper', 150, (each) => this.#runErrands(each));
+    repeat('sender', 40, (each) => this.#say(each));
+    repeat('operator', 150, (each) => this.#operate(each));
+    for (const group of this.#groups) repeat('worker', 40, (each) => this.#work(each, group));
+    repeat('helper', 150, (each) => this.#runErrands(each));
   }
 
   /** Sends the last signal of each conversation, and runs all of them until they have read it. */
@@ -152,9 +152,17 @@ export class Conversations implements Surroundings {
 
   async #redrive(client: Process): Promise<void> {
     const { admin, catalog, status } = client.queues;
-    const [group, from_step] = [this.random.pick(this.#groups), this.random.pick(['', ONCE, ...WAITS.slice(0, 2)]) || undefined];
+    const [group, from_step] = [
+      this.random.pick(this.#groups),
+      this.random.pick(['', ONCE, ...WAITS.slice(0, 2)]) || undefined,
+    ];
     const count = await (this.#has_dead_letter_queue
-      ? status.returnDeadLetters(await catalog.getQueue(CHATS, client.options()), [group], { from_step }, client.options())
+      ? status.returnDeadLetters(
+          await catalog.getQueue(CHATS, client.options()),
+          [group],
+          { from_step },
+          client.options(),
+        )
       : admin.redrive(CHATS, group, { all: true, from_step }, client.options()));
     if (count === 0) return;
     client.trace(`has redriven ${count} conversations of group ${group} from ${from_step}`);
@@ -169,7 +177,8 @@ export class Conversations implements Surroundings {
       const stats = await admin.stats(queue);
       if (stats.waiting_sends > 0) left.push(`sends wait in ${queue}`);
       for (const { name: group, ready, in_flight, delayed, dead } of stats.groups) {
-        if (ready + in_flight + delayed + dead > 0) left.push(`${queue} has ${JSON.stringify({ ready, in_flight, delayed, dead })}`);
+        if (ready + in_flight + delayed + dead > 0)
+          left.push(`${queue} has ${JSON.stringify({ ready, in_flight, delayed, dead })}`);
         if (dead > 0 || (queue === FAILED_CHATS && ready > 0)) await this.#redrive(client);
         const { messages = [] } = delayed > 0 ? await admin.listMessages(queue, { group, state: 'delayed' }) : {};
         for (const { id, details } of messages) {
@@ -194,5 +203,12 @@ export class Conversations implements Surroundings {
 
 /** Resolves to undefined after a failure that the faults or the operators explain. */
 function tolerate<Result>(operation: Promise<Result>): Promise<Result | undefined> {
-  return unlessPassing(operation, 'lease_lost', 'message_not_found', 'message_finished', 'queue_exists', 'queue_in_use');
+  return unlessPassing(
+    operation,
+    'lease_lost',
+    'message_not_found',
+    'message_finished',
+    'queue_exists',
+    'queue_in_use',
+  );
 }

@@ -57,7 +57,8 @@ export class Conversation {
   confirmed(signal: SentSignal, { duplicate, late }: { duplicate: boolean; late: boolean }): void {
     if (late) this.#reporter.sometimes('a signal is late');
     if (signal.confirmed_ms === NEVER) [signal.confirmed_ms, signal.is_late] = [this.#reporter.now_ms(), late];
-    else if (late !== signal.is_late) this.#violate('signal answered differently', `${signal.value} was late only once`);
+    else if (late !== signal.is_late)
+      this.#violate('signal answered differently', `${signal.value} was late only once`);
     else if (duplicate) this.#reporter.sometimes('a signal is repeated with its id');
   }
 

@@ -1,7 +1,8 @@
 /** Deliberate bugs in workflows. The simulator must name the rule that each one breaks. */
 import type { Mutant } from '../../support/mutants.js';
 
-const APPLY = 'store/named/replicated/workflows/apply.js';
+const FOLDER = 'store/named/replicated/workflows';
+const [STEPS, SPAWNS, WAITS] = [`${FOLDER}/steps.js`, `${FOLDER}/spawns.js`, `${FOLDER}/waits.js`];
 const RESTORES = 'test/sim_queues/workflows/restores.test.js';
 
 export const WORKFLOW_MUTANTS: readonly Mutant[] = [
@@ -9,13 +10,15 @@ export const WORKFLOW_MUTANTS: readonly Mutant[] = [
     name: 'the last value of a step wins',
     violation: /step changed:/,
     seeds: { sim_queues: 1 },
-    changes: [{ file: APPLY, from: 'if (!earlier.is_open)', to: 'if (!earlier.is_open && kind !== StepKind.run)' }],
+    changes: [
+      { file: STEPS, from: 'if (!earlier.is_open ||', to: 'if ((!earlier.is_open && kind !== StepKind.run) ||' },
+    ],
   },
   {
     name: 'a spawn stores the messages of an earlier part again',
     violation: /child stored twice:/,
     seeds: { sim_queues: 2 },
-    changes: [{ file: APPLY, from: 'command.sends.slice(stored - first_index)', to: 'command.sends' }],
+    changes: [{ file: STEPS, from: 'command.sends.slice(stored - first_index)', to: 'command.sends' }],
   },
   {
     name: 'a spawn drops the send of its third child',
@@ -23,9 +26,9 @@ export const WORKFLOW_MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 2 },
     changes: [
       {
-        file: APPLY,
-        from: 'spawned.add(parent,',
-        to: "waiting_sends.drop({ queue: '', numbers: [first_number + 2] }); spawned.add(parent,",
+        file: SPAWNS,
+        from: 'journal.parent ||= first_number;',
+        to: "waiting_sends.drop({ queue: '', numbers: [first_number + 2] }); journal.parent ||= first_number;",
       },
     ],
   },
@@ -45,19 +48,21 @@ export const WORKFLOW_MUTANTS: readonly Mutant[] = [
     name: 'a repeated join counts the children again',
     violation: /join ended twice:/,
     seeds: { sim_queues: 4 },
-    changes: [{ file: APPLY, from: 'if (!earlier.is_open)', to: 'if (!earlier.is_open && kind !== StepKind.join)' }],
+    changes: [
+      { file: WAITS, from: 'if (finished.length > 0)', to: 'if (finished.length > 0 && kind !== StepKind.join)' },
+    ],
   },
   {
     name: 'a last child that fails does not wake its parent',
     violation: /join never ended:/,
     seeds: { sim_queues: 2 },
-    changes: [{ file: APPLY, from: 'if (isJoined(parent) &&', to: 'if (!failed && isJoined(parent) &&' }],
+    changes: [{ file: SPAWNS, from: 'if (endsWait(', to: 'if (!failed && endsWait(' }],
   },
   {
     name: 'a wait ignores a signal that came before it',
     violation: /signal lost:/,
     seeds: { sim_queues: 2 },
-    changes: [{ file: APPLY, from: 'each !== earlier &&', to: 'earlier && each !== earlier &&' }],
+    changes: [{ file: WAITS, from: 'isUnread(each) &&', to: '(entry || is_any) && isUnread(each) &&' }],
   },
   {
     name: 'a restore leaves out the outcomes of children between its cuts',

@@ -94,7 +94,6 @@ export class RestoreRun extends VirtualRun {
     this.reached.add(backups.length === 1 ? 'one store is restored' : 'all stores are restored');
     this.programs.rules.restored((queue) => backups.find(({ store }) => store.store_id === storeOf(queue)));
   }
-
 }
 
 /** The queue that gets deleted shares the catalog's store, because a store that is restored alone lacks newer queues. */

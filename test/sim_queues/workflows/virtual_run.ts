@@ -111,7 +111,6 @@ export abstract class VirtualRun {
     }
   }
 
-
   protected pass(mean_ms: number): Promise<void> {
     return this.clock.advance(this.random.integer(1, 2 * mean_ms));
   }

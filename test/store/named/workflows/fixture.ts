@@ -1,13 +1,24 @@
 /** The queues "orders" and "parts" in two virtual stores, and the calls of a workflow on them. */
 import type { ExecutionContext } from 'ava';
+import { decode, type JournalEntry } from '../../../../src/ts/protocol/messages.js';
+import { EntryKind, entryValue, STEP_KINDS } from '../../../../src/ts/protocol/queues/workflows.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiver.js';
 import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
-import type { ChildSelection, SpawnPart, Wait } from '../../../../src/ts/store_client/queues/workflow_client.js';
+import type {
+  ChildSelection,
+  Continuation,
+  JournalWrite,
+  SpawnPart,
+  StepFailure,
+  Wait,
+} from '../../../../src/ts/store_client/queues/workflow_client.js';
 import { message, sendAll } from '../fixture.js';
 import { startVirtual } from '../master/background/virtual_store.js';
 
 export const HOUR_MS = 3_600_000;
+/** The value of the failures that `fail` records. */
+export const ERROR = '{"message":"refused"}';
 
 /** `settings` are those of "orders", and `child_settings` those of "parts". */
 export async function startWorkflows(
@@ -26,20 +37,37 @@ export async function startWorkflows(
     run(client.receive(queue, { max: 1_000, wait_ms: 100, ...options }));
 
   /** The calls of a handler that holds a message. */
-  function handle(leased: ReceivedMessage, queue = 'orders') {
+  function handle(leased: ReceivedMessage, queue = 'orders', on_abort?: JournalWrite['on_abort']) {
     const { receipt } = leased;
+    const start = leased.steps.find(({ kind }) => kind === EntryKind.start);
+    const write = { receipt, generation: start?.generation, on_abort };
     return {
       ...leased,
+      start,
+      /** Each entry as its kind, its name and its value. */
+      entries: leased.steps.map(describe),
+      /** The next four resolve to the store's reply. */
+      step: (name: string, value = '1') => run(workflows.record(queue, { name, value, ...write })),
+      suspend: (wait: Omit<Wait, 'receipt'>) => run(workflows.suspend(queue, { ...write, ...wait })),
+      fail: (name: string, failure: Partial<StepFailure> = {}) =>
+        run(workflows.fail(queue, { name, value: ERROR, after: 'continue', ...write, ...failure })),
+      invoke(name: string, rest: Partial<SpawnPart> = {}) {
+        const child = { queue: 'parts', messages: [message(name)], shares_details: true, invoke: true };
+        return run(workflows.spawn(queue, { name, ...child, ...write, ...rest }));
+      },
+      continueAsNew: (continuation: Partial<Continuation> = {}) =>
+        run(workflows.continueAsNew(queue, { ...write, ...continuation })),
       journal: Object.fromEntries(leased.steps.map(({ name, value }) => [name, value])),
-      record: async (name: string, value = '1') => (await run(workflows.record(queue, { receipt, name, value }))).value,
+      record: async (name: string, value = '1') =>
+        (await run(workflows.record(queue, { name, value, ...write }))).value,
       async wait(name: string, what: Wait['for'], timeout_ms?: number) {
-        const { suspended, value } = await run(workflows.suspend(queue, { receipt, name, for: what, timeout_ms }));
+        const { suspended, value } = await run(workflows.suspend(queue, { name, for: what, timeout_ms, ...write }));
         return { suspended, value };
       },
       async spawn(name: string, children: number | OutgoingMessage[], rest: Partial<SpawnPart> = {}) {
         const numbered = (_: unknown, at: number) => message(String((rest.first_index ?? 0) + at));
         const messages = typeof children === 'number' ? Array.from({ length: children }, numbered) : children;
-        const part = { receipt, name, queue: 'parts', messages, shares_details: true, ...rest };
+        const part = { name, queue: 'parts', messages, shares_details: true, ...write, ...rest };
         return Number((await run(workflows.spawn(queue, part))).value);
       },
       ack: (result?: string) =>
@@ -63,6 +91,10 @@ export async function startWorkflows(
     begin: (fields?: OutgoingMessage) => send(fields).then(() => next()),
     /** Resolves to whether the signal is a duplicate. */
  signal: async (id: string, name: string, value = '1') => (await run(workflows.signal('orders', id, { name, value }))).duplicate,
+    /** Sends a further value of a name. The value is also its id. */
+    say: (id: string, name: string, value: number) =>
+      run(workflows.signal('orders', id, { name, value: String(value), id: String(value) })),
+    redrive: (from_step?: string) => run(client.admin.redrive('orders', 'default', { all: true, from_step })),
     details: async (id: string, queue = 'orders') => (await run(client.status.find(queue, id))).groups[0]?.details,
     /** Each listed child as its index, its outcome and its result or reason. */
     async children(id: string, selection: ChildSelection = {}) {
@@ -93,6 +125,14 @@ export async function startWorkflows(
       }
     },
   };
+}
+
+/** An entry as its kind, its name and its value, or the outcome and the result of its child. */
+export function describe(entry: JournalEntry): string {
+  const { outcome, result } = decode('ChildOutcome', entry.outcome);
+  return [STEP_KINDS[entry.kind], entry.name, entryValue(entry), outcome, String(Buffer.from(result))]
+    .filter(Boolean)
+    .join(' ');
 }
 
 /** The reply to a join that is over. */

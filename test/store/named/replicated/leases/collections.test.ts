@@ -260,3 +260,22 @@ test('a search by id reads few references, although the ids do not follow the po
   table.put({ ...refAt(5), id: idAt(9_000) });
   t.like(table.withId(idAt(9_000)), [{ position: 5 }, { position: 9_000 }]);
 });
+
+test('a table removes a range of several chunks, and finds the last position below another', (t) => {
+  const table = new MessageTable();
+  const refs = Array.from({ length: 4 * CHUNK_REFS_MAX }, (_, at) => ({
+    ...refAt(at + 1),
+    lane: at === 5_000 ? 7 : 0,
+  }));
+  for (const ref of refs) table.append(ref);
+  const end = 3 * CHUNK_REFS_MAX + 10;
+  table.removeBetween(10, end);
+  const kept = refs.filter(({ position }) => position < 10 || position >= end);
+  t.deepEqual([...table.from(0)], kept);
+  t.deepEqual(table.sum, sumOf(kept));
+  t.is(table.lane_count, 0);
+  t.deepEqual(
+    [1, end, end + 1, NEVER].map((position) => table.lastBefore(position)),
+    [0, 9, end, refs.length],
+  );
+});

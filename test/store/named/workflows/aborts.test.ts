@@ -1,0 +1,139 @@
+/** The aborts that a handler catches. */
+import test, { type ExecutionContext } from 'ava';
+import { assertRefused } from '../shared_store.js';
+import { HOUR_MS, startWorkflows } from './fixture.js';
+
+const PAID = { name: 'paid', for: 'signal' } as const;
+
+/** Starts with a running handler that catches aborts, and has yet to write. */
+async function startCatching(t: ExecutionContext) {
+  const world = await startWorkflows(t);
+  const { client, run, handle, store } = world;
+  const next = async () => handle(await world.next(), 'orders', 'throw');
+  const id = await world.send({ dedup_id: 'trip', dedup_mode: 'pending' });
+  return {
+    ...world,
+    id,
+    next,
+    order: await next(),
+    abort: (force = false) => run(client.status.abort('orders', id, { reason: 'left', force })),
+    status: async () => (await run(client.status.find('orders', id))).groups[0],
+    hasNotice: () => store.partition('orders').group(1).isAbortPending(1),
+  };
+}
+
+/** Starts with a handler that has recorded the error of an abort. */
+async function startCleaningUp(t: ExecutionContext) {
+  const world = await startCatching(t);
+  await world.order.suspend(PAID);
+  await world.abort();
+  const order = await world.next();
+  await order.fail('paid', { aborted: true });
+  return { ...world, order };
+}
+
+test('an abort wakes the workflow, whose wait then refuses to suspend it', async (t) => {
+  const { order, abort, next, restart, hasNotice } = await startCatching(t);
+  await order.suspend(PAID);
+  t.like((await abort()).groups, [{ state: 'ready', reason: 'left', details: { abort_requested: true } }]);
+  restart();
+  const woken = await next();
+  t.true(woken.start?.abort_requested);
+  t.false(hasNotice(), 'a notice would make the worker give the message back');
+  t.like(await woken.suspend(PAID), { suspended: false, abort_requested: true, rank: 0 });
+});
+
+test('a running handler learns of an abort with its next step, whose value is recorded', async (t) => {
+  const { order, abort, hasNotice } = await startCatching(t);
+  await order.step('a');
+  await abort();
+  t.true(hasNotice());
+  t.like(await order.step('b'), { rank: 2, abort_requested: true });
+});
+
+test('an abort during the first action is caught too', async (t) => {
+  const { order, abort, status } = await startCatching(t);
+  await abort();
+  await order.step('a');
+  await order.nack({ delay_ms: HOUR_MS });
+  t.like(await status(), { state: 'delayed', reason: 'left' });
+});
+
+test('a forced abort during the first action is not caught', async (t) => {
+  const { order, abort, status } = await startCatching(t);
+  for (const force of [false, true]) await abort(force);
+  await order.step('a');
+  await order.nack();
+  t.is((await status())?.details?.outcome, 'aborted');
+});
+
+test('an abort ends the backoff of a workflow that catches it', async (t) => {
+  const { order, abort } = await startCatching(t);
+  await order.step('a');
+  await order.nack({ delay_ms: HOUR_MS });
+  t.like((await abort()).groups, [{ state: 'ready' }]);
+});
+
+test('the clean-up may wait and fail as usual, and a second abort does not disturb it', async (t) => {
+  const { order, abort, next, status } = await startCleaningUp(t);
+  t.true((await order.wait('refund', 'time', 1_000)).suspended);
+  t.like((await abort()).groups, [{ state: 'delayed' }]);
+  const woken = await next();
+  t.is(woken.start, undefined);
+  await woken.nack({ dead: true });
+  t.is((await status())?.details?.outcome, 'dead_lettered');
+});
+
+test('the outcome is aborted if the handler ends with the error, also after a redrive of its clean-up', async (t) => {
+  const { order, redrive, next, status } = await startCleaningUp(t);
+  await order.nack({ dead: true });
+  await redrive();
+  const again = await next();
+  await again.fail('paid', { after: 'end', aborted: true });
+  await again.nack();
+  t.like(await status(), { reason: 'left', details: { outcome: 'aborted' } });
+});
+
+test('a handler cannot abort a message that nobody has aborted', async (t) => {
+  const { order, status } = await startCatching(t);
+  await order.fail('a', { after: 'end', aborted: true });
+  await order.nack({ dead: true });
+  t.is((await status())?.details?.outcome, 'dead_lettered');
+});
+
+test('a redrive from the step that the abort has failed takes the abort back', async (t) => {
+  const { order, redrive, status } = await startCleaningUp(t);
+  await order.nack({ dead: true });
+  await redrive('paid');
+  t.false((await status())?.details?.abort_requested);
+});
+
+test('a forced abort ends a waiting clean-up', async (t) => {
+  const { order, abort } = await startCleaningUp(t);
+  await order.wait('refund', 'signal');
+  t.like((await abort(true)).groups, [{ details: { outcome: 'aborted' } }]);
+});
+
+test('a workflow that continues as new after an abort can be aborted again', async (t) => {
+  const { order, abort, next } = await startCleaningUp(t);
+  await order.continueAsNew();
+  await abort();
+  t.true((await next()).start?.abort_requested);
+});
+
+test('a replay does not restart a workflow during its clean-up', async (t) => {
+  const { client, run } = await startCleaningUp(t);
+  t.is(await run(client.admin.replay('orders', 'default', 0)), 0);
+});
+
+test('a pending send is no duplicate of a workflow that is cleaning up', async (t) => {
+  const { id, send } = await startCleaningUp(t);
+  t.not(await send({ dedup_id: 'trip', dedup_mode: 'pending' }), id);
+});
+
+test('a worker that does not catch aborts cannot take a pending one for the end of its wait', async (t) => {
+  const { order, abort, next, handle } = await startCatching(t);
+  await order.suspend(PAID);
+  await abort();
+  await assertRefused(t, handle(await next()).suspend(PAID), 'invalid_argument', /catches aborts/);
+});

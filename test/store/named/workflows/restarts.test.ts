@@ -1,0 +1,194 @@
+/** Workflows that continue as new, and redrives from a step. */
+import test from 'ava';
+import { SIGNAL_IDS_KEPT } from '../../../../src/ts/protocol/queues/limits.js';
+import { fullTest } from '../../../support/tiers.js';
+import { message, sendAll } from '../fixture.js';
+import { assertRefused } from '../shared_store.js';
+import { joined, startWorkflows } from './fixture.js';
+
+const TURN = { name: 'turn', for: 'any_signal', signals: ['said'] } as const;
+
+test('a workflow continues as new once, with one value and with its sends', async (t) => {
+  const { begin, next, poll, clock, restart } = await startWorkflows(t, { max_attempts: 1 });
+  const order = await begin();
+  await order.step('bill');
+  const continuation = { value: '2', sends: [{ queue: 'parts', message: message('invoice') }] };
+  await order.continueAsNew(continuation);
+  restart();
+  const second = await next();
+  await order.continueAsNew(continuation);
+  t.like(second, { attempt: 1, entries: ['start 2'], start: { generation: 1 } });
+  t.is((await second.step('bill', '2')).value, '2');
+  await clock.advance(500);
+  t.is((await poll('parts')).length, 1);
+});
+
+test('a worker that does not know the generation cannot write to a workflow that has continued', async (t) => {
+  const { begin, next, client, run } = await startWorkflows(t);
+  await (await begin()).continueAsNew();
+  const { receipt } = await next();
+  await assertRefused(
+    t,
+    run(client.workflows.record('orders', { receipt, name: 'a' })),
+    'invalid_argument',
+    /generation/,
+  );
+});
+
+test('the next run has the unread signals and all ids, but takes a new first value of a name', async (t) => {
+  const { begin, next, say, signal } = await startWorkflows(t);
+  const order = await begin();
+  for (const value of [1, 2]) await say(order.id, 'said', value);
+  await signal(order.id, 'go');
+  await order.suspend(TURN);
+  await order.wait('go', 'signal');
+  await order.continueAsNew();
+  t.true((await say(order.id, 'said', 1)).duplicate);
+  t.false(await signal(order.id, 'go'));
+  t.like((await (await next()).suspend(TURN)).steps, [{ newer_value: '{"name":"said","value":2}' }]);
+});
+
+test('the children of an earlier run count for nobody', async (t) => {
+  const { begin, next, children, clock } = await startWorkflows(t);
+  const order = await begin();
+  await order.spawn('parts', 2);
+  await (await next('parts')).ack('old');
+  await clock.advance(500);
+  await order.continueAsNew();
+  const second = await next();
+  await second.spawn('parts', 1);
+  await (await next('parts')).ack('old');
+  await clock.advance(500);
+  t.deepEqual(await second.wait('join', 'children', 0), joined(1, 0, 0, true));
+  t.deepEqual(await children(order.id), []);
+});
+
+for (const [declare, first, last] of [
+  [test, 2, 20],
+  [fullTest, SIGNAL_IDS_KEPT, 10_000],
+] as const) {
+  declare(`turn ${last} of a conversation has no more state than turn ${first}`, async (t) => {
+    const { send, next, say, signal, stateBytes } = await startWorkflows(t);
+    const id = await send();
+    let bytes = 0;
+    for (let turn = 1; turn <= last; turn += 1) {
+      // The ids take more state until there are 1,000.
+      await (first < SIGNAL_IDS_KEPT ? signal(id, 'said') : say(id, 'said', turn));
+      const chat = await next();
+      await chat.suspend(TURN);
+      await chat.step('answer');
+      await chat.continueAsNew({ value: '1' });
+      if (turn === first) bytes = stateBytes();
+    }
+    t.is(stateBytes(), bytes);
+  });
+}
+
+for (const dead_letter_queue of ['', 'parts']) {
+  test(`a redrive from a step removes it and the later ones, if dead_letter_queue is "${dead_letter_queue}"`, async (t) => {
+    const { begin, next, redrive, client, run, store, clock, restart } = await startWorkflows(t, { dead_letter_queue });
+    const order = await begin();
+    for (const name of ['flight', 'hotel', 'car']) await order.step(name);
+    await order.nack({ dead: true });
+    if (dead_letter_queue === '') await redrive('hotel');
+    else {
+      await clock.advance(500);
+      const queue = await run(client.catalog.getQueue('orders'));
+      // The step must outlast a restart of the store that holds the message meanwhile.
+      store.log.refuse('send');
+      await run(client.status.returnDeadLetters(queue, ['default'], { from_step: 'hotel' }, { timeout_ms: 300 })).catch(
+        () => 0,
+      );
+      restart();
+      store.log.refuse(null);
+    }
+    const again = await next();
+    t.like(again, { entries: ['start', 'run flight 1'], start: { generation: 1 } });
+    t.is((await again.step('hotel')).rank, 2);
+  });
+}
+
+for (const level of [4, 5]) {
+  test(`a redrive makes the signal unread that a removed wait has read at level ${level}`, async (t) => {
+    const { begin, next, signal, redrive, store } = await startWorkflows(t);
+    store.log.level = level;
+    const order = await begin();
+    await order.step('a');
+    await signal(order.id, 'approved', '7');
+    await order.wait('approved', 'signal');
+    await order.nack({ dead: true });
+    store.log.level = 5;
+    await redrive('a');
+    t.deepEqual(await (await next()).wait('approved', 'signal'), { suspended: false, value: '7' });
+  });
+}
+
+test('a wait that a redrive has removed takes a new signal, although an earlier one was late', async (t) => {
+  const { begin, next, signal, redrive } = await startWorkflows(t);
+  const order = await begin();
+  await order.wait('approved', 'signal', 0);
+  await signal(order.id, 'approved', '1');
+  await order.nack({ dead: true });
+  await redrive('approved');
+  await signal(order.id, 'approved', '2');
+  t.is((await (await next()).wait('approved', 'signal')).value, '2');
+});
+
+test('a removed spawn sends new children with the same indexes, and its old ones count for nobody', async (t) => {
+  const { begin, next, redrive, children, clock } = await startWorkflows(t);
+  const order = await begin();
+  await order.spawn('kept', 1);
+  await order.spawn('again', 3);
+  const [kept, failed, done, running] = [
+    await next('parts'),
+    await next('parts'),
+    await next('parts'),
+    await next('parts'),
+  ];
+  await failed.nack({ dead: true });
+  await done.ack('old');
+  await clock.advance(500);
+  await order.nack({ dead: true });
+  await redrive('again');
+  const second = await next();
+  await second.spawn('again', 1);
+  await running.ack('old');
+  await kept.ack('kept');
+  await (await next('parts')).ack('new');
+  await clock.advance(500);
+  t.deepEqual(await second.wait('join', 'children'), joined(2, 2, 0));
+  t.deepEqual(await children(order.id), ['0 acknowledged kept', '1 acknowledged new']);
+});
+
+test('a redrive from an invoke keeps the result of one that began later and ended earlier', async (t) => {
+  const { begin, next, redrive, clock } = await startWorkflows(t);
+  const order = await begin();
+  for (const name of ['a', 'b']) await order.invoke(name);
+  const [a, b] = [await next('parts'), await next('parts')];
+  for (const end of [() => b.ack('b'), () => a.nack({ dead: true })]) await end().then(() => clock.advance(500));
+  await order.suspend({ pending: [{ name: 'a' }, { name: 'b' }] });
+  await order.nack({ dead: true });
+  await redrive('a');
+  const second = await next();
+  await second.invoke('a');
+  await (await next('parts')).ack('a');
+  await clock.advance(500);
+  await second.suspend({ pending: [{ name: 'a' }] });
+  await second.nack();
+  t.deepEqual((await next()).entries, ['start', 'invoke b acknowledged b', 'invoke a acknowledged a']);
+});
+
+test('a redrive that runs out of steps removes the entries before the next signal or lease', async (t) => {
+  const { begin, poll, signal, redrive, client, run, store } = await startWorkflows(t);
+  await run(sendAll(client, 'orders', ...Array(998).fill(message('a'))));
+  const others = (await poll()).map(({ receipt }) => receipt);
+  await run(client.leases.nack('orders', others, { dead: true }));
+  const orders = [await begin(), await begin()];
+  for (const order of orders) await order.wait('approved', 'signal', 0).then(() => order.nack({ dead: true }));
+  await redrive('approved');
+  const group = store.partition('orders').group(1);
+  t.is([...(group.workflows?.journals.by_group.get(1)?.range(0) ?? [])].at(-1)?.entries, 1, 'the work is put off');
+  t.false((await run(client.workflows.signal('orders', orders[0]?.id ?? '', { name: 'approved', value: '1' }))).late);
+  await signal(orders[0]?.id ?? '', 'other');
+  t.like((await poll()).at(-1), { id: orders[1]?.id, steps: [{ generation: 1 }] });
+});

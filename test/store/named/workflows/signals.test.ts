@@ -1,0 +1,147 @@
+/** The signals of feature level 5: queues of values, late signals, and groups that have no room. */
+import test from 'ava';
+import { SIGNAL_IDS_KEPT, UNREAD_SIGNALS_MAX } from '../../../../src/ts/protocol/queues/limits.js';
+import { assertRefused } from '../shared_store.js';
+import { describe, HOUR_MS, startWorkflows } from './fixture.js';
+
+type World = Awaited<ReturnType<typeof startWorkflows>>;
+type Handler = Awaited<ReturnType<World['begin']>>;
+
+/** Resolves to the value of a wait for any signal, or to undefined if the message is suspended. */
+async function read(handler: Handler, name: string, signals = ['turn'], timeout_ms?: number) {
+  const [entry] = (await handler.suspend({ name, for: 'any_signal', signals, timeout_ms })).steps;
+  return entry?.newer_value;
+}
+
+/** Sends values from 0 on, all at once. */
+function sayMany({ client, run }: World, id: string, count: number, nameOf = (_at: number) => 'turn') {
+  const say = (_: unknown, at: number) =>
+    client.workflows.signal('orders', id, { name: nameOf(at), value: `${at}`, id: `${at}` });
+  return run(Promise.all(Array.from({ length: count }, say)));
+}
+
+test('a wait for any signal takes the oldest unread value among its names', async (t) => {
+  const { begin, say } = await startWorkflows(t);
+  const order = await begin();
+  for (const [value, name] of ['other', 'turn', 'stop', 'turn'].entries()) await say(order.id, name, value);
+  t.is(await read(order, 'a', ['stop', 'turn']), '{"name":"turn","value":1}');
+  t.is(await read(order, 'b', ['stop', 'turn']), '{"name":"stop","value":2}');
+  t.is(await read(order, 'a', ['stop', 'turn']), '{"name":"turn","value":1}', 'a repetition reads nothing more');
+  t.is(await read(order, 'c', ['stop', 'turn']), '{"name":"turn","value":3}');
+});
+
+test('a signal that comes after the deadline of a wait for any signal still counts', async (t) => {
+  const { begin, next, say, clock } = await startWorkflows(t);
+  const order = await begin();
+  await read(order, 'month', ['cancel'], 100);
+  await clock.advance(1_000);
+  t.deepEqual(await say(order.id, 'cancel', 1), { duplicate: false, late: false });
+  t.is(await read(await next(), 'month', ['cancel'], 100), '{"name":"cancel","value":1}');
+});
+
+test('an id counts for its name only', async (t) => {
+  const { send, say } = await startWorkflows(t);
+  const id = await send();
+  await say(id, 'turn', 1);
+  t.true((await say(id, 'turn', 1)).duplicate);
+  t.false((await say(id, 'stop', 1)).duplicate);
+});
+
+test('a journal remembers the last 1,000 ids', async (t) => {
+  const world = await startWorkflows(t, { groups: ['default'] });
+  const order = await world.begin();
+  // Late signals take no room.
+  await order.wait('turn', 'signal', 0);
+  await sayMany(world, order.id, SIGNAL_IDS_KEPT + 1);
+  t.true((await world.say(order.id, 'turn', 1)).duplicate);
+  t.false((await world.say(order.id, 'turn', 0)).duplicate);
+  t.is((await world.details(order.id))?.journal?.signals.length, UNREAD_SIGNALS_MAX);
+});
+
+test('a signal is late once the wait of its name has passed its deadline, and no wait reads it', async (t) => {
+  const { begin, next, say, details, clock } = await startWorkflows(t);
+  const { id, wait } = await begin();
+  await wait('cancel', 'signal', 100);
+  await clock.advance(1_000);
+  t.deepEqual(await say(id, 'cancel', 1), { duplicate: false, late: true });
+  t.deepEqual(await say(id, 'cancel', 1), { duplicate: true, late: true });
+  t.like(await details(id), { journal: { signals: [{ name: 'cancel', is_late: true }] } });
+  const order = await next();
+  t.is((await order.wait('cancel', 'signal', 100)).value, '');
+  t.is(await read(order, 'any', ['cancel'], 0), '');
+});
+
+test('a signal is not late while some group can still read it', async (t) => {
+  const { begin, say } = await startWorkflows(t, { groups: ['default', 'audit'] });
+  const { id, wait } = await begin();
+  await wait('cancel', 'signal', 0);
+  t.false((await say(id, 'cancel', 1)).late);
+});
+
+test('a late signal stays late for a group that is redriven afterwards', async (t) => {
+  const { begin, next, say, redrive } = await startWorkflows(t, { groups: ['default', 'audit'] });
+  const order = await begin();
+  await order.nack({ dead: true });
+  await (await next('orders', { group: 'audit' })).wait('cancel', 'signal', 0);
+  await say(order.id, 'cancel', 1);
+  await redrive();
+  t.true((await say(order.id, 'cancel', 1)).late);
+});
+
+test('any signal wakes a waiting workflow, which waits again without an entry or an attempt', async (t) => {
+  const { begin, next, signal, details } = await startWorkflows(t, { max_attempts: 1 });
+  const { id, wait } = await begin();
+  await wait('nap', 'time', HOUR_MS);
+  const { due_ms } = (await details(id)) ?? {};
+  for (const name of ['a', 'b']) {
+    await signal(id, name);
+    const woken = await next();
+    t.like(woken, { attempt: 1, steps: [] });
+    await woken.wait('nap', 'time', HOUR_MS);
+  }
+  t.like(await details(id), { waiting_for: 'sleep', due_ms });
+});
+
+test('a full group refuses a signal, unless it is the first one that its wait takes', async (t) => {
+  const world = await startWorkflows(t);
+  const order = await world.begin();
+  await read(order, 'a', ['stop']);
+  await sayMany(world, order.id, UNREAD_SIGNALS_MAX);
+  await assertRefused(t, world.say(order.id, 'turn', -1), 'workflow_limit', /100 unread signals/);
+  t.false((await world.say(order.id, 'stop', 1)).duplicate);
+  await assertRefused(t, world.say(order.id, 'stop', 2), 'workflow_limit');
+});
+
+/** Starts with a group "default" that is full, beside a group that has room for this many signals. */
+async function startFull(t: Parameters<typeof startWorkflows>[0], room: number) {
+  const world = await startWorkflows(t, { groups: ['default', 'audit'] });
+  const order = await world.begin();
+  const audit = await world.next('orders', { group: 'audit' });
+  await sayMany(world, order.id, UNREAD_SIGNALS_MAX);
+  for (let at = 0; at < room; at += 1) await read(audit, `${at}`);
+  return { order, audit, ...world };
+}
+
+test('a full group misses a signal that another group takes, and only the wait that reaches the gap fails', async (t) => {
+  const { order, say, details } = await startFull(t, 2);
+  for (const value of [1, 2]) await say(order.id, 'stop', value);
+  t.like(await details(order.id), { journal: { missed_signals: 2 } });
+  t.is(await read(order, 'a', ['turn', 'stop']), '{"name":"turn","value":0}');
+  await say(order.id, 'stop', 1);
+  for (const _ of ['first', 'repeated']) await assertRefused(t, read(order, 'b', ['stop']), 'workflow_limit', /missed/);
+  t.regex((await order.fail('b')).steps.map(describe).join(), /^failure b .*"workflow_limit"/);
+  t.is(await read(order, 'c', ['stop'], 0), '');
+});
+
+test('the gaps of too many names become one, which stops a wait of any name', async (t) => {
+  const { order, audit, say, stateBytes } = await startFull(t, 1);
+  const miss = async (name: string): Promise<void> => {
+    await say(order.id, name, 1);
+    await read(audit, `read ${name}`, [name]);
+  };
+  for (let at = 0; at <= UNREAD_SIGNALS_MAX; at += 1) await miss(`name ${at}`);
+  const before = stateBytes();
+  await miss('further');
+  t.is(stateBytes() - before, 4 * 56, 'two ids, and the signal and the entry of the other group');
+  await assertRefused(t, read(order, 'a', ['further']), 'workflow_limit');
+});
