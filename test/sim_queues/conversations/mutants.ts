@@ -17,9 +17,9 @@ export const CONVERSATION_MUTANTS: readonly Mutant[] = [
     changes: [{ file: RESTARTS, from: 'if (!removed.has(signal.reader_hash))', to: 'if (true)' }],
   },
   {
-    name: 'a redrive makes the signals of all waits unread',
-    violation: /signal read twice:|step changed:/,
-    changes: [{ file: RESTARTS, from: 'if (!removed.has(signal.reader_hash))', to: 'if (false)' }],
+    name: 'a redrive doubles the oldest unread signal',
+    violation: /signal read twice:/,
+    changes: [{ file: RESTARTS, from: '[...taken, ...others]', to: '[...taken, ...others, ...others.filter(isUnread).slice(0, 1)]' }],
   },
   {
     name: 'a workflow forgets the ids of its signals when it continues as new',

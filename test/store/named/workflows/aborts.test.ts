@@ -7,7 +7,7 @@ const PAID = { name: 'paid', for: 'signal' } as const;
 
 /** Starts with a running handler that catches aborts, and has yet to write. */
 async function startCatching(t: ExecutionContext) {
-  const world = await startWorkflows(t);
+  const world = await startWorkflows(t, { keep_results: true });
   const { client, run, handle, store } = world;
   const next = async () => handle(await world.next(), 'orders', 'throw');
   const id = await world.send({ dedup_id: 'trip', dedup_mode: 'pending' });
@@ -129,6 +129,19 @@ test('a replay does not restart a workflow during its clean-up', async (t) => {
 test('a pending send is no duplicate of a workflow that is cleaning up', async (t) => {
   const { id, send } = await startCleaningUp(t);
   t.not(await send({ dedup_id: 'trip', dedup_mode: 'pending' }), id);
+});
+
+test('the abort of a parent reaches a child that catches it once', async (t) => {
+  const { order, abort, handle, poll, clock, child_store } = await startCatching(t);
+  await order.invoke('label');
+  await order.suspend({ pending: [{ name: 'label' }] });
+  const receive = async () => (await poll('parts', { wait_ms: 5_000 })).map((each) => handle(each, 'parts', 'throw'));
+  await (await receive())[0]?.suspend(PAID);
+  await abort(true);
+  t.like(await receive(), [{ start: { abort_requested: true } }]);
+  const commands = child_store.log.count('other');
+  await clock.advance(11_000);
+  t.is(child_store.log.count('other'), commands);
 });
 
 test('a worker that does not catch aborts cannot take a pending one for the end of its wait', async (t) => {

@@ -123,6 +123,17 @@ for (const level of [4, 5]) {
   });
 }
 
+test('a wait before the step of a redrive keeps its signal', async (t) => {
+  const { begin, next, say, redrive } = await startWorkflows(t);
+  const order = await begin();
+  await say(order.id, 'said', 1);
+  await order.suspend(TURN);
+  await order.step('answer');
+  await order.nack({ dead: true });
+  await redrive('answer');
+  t.deepEqual((await next()).entries, ['start', 'any_signal turn {"name":"said","value":1}']);
+});
+
 test('a wait that a redrive has removed takes a new signal, although an earlier one was late', async (t) => {
   const { begin, next, signal, redrive } = await startWorkflows(t);
   const order = await begin();

@@ -33,6 +33,15 @@ test('invokes and a wait end in the order in which they were over', async (t) =>
   ]);
 });
 
+test('a repeated invoke writes nothing', async (t) => {
+  const { begin, store } = await startWorkflows(t);
+  const order = await begin();
+  await order.invoke('label');
+  const commands = store.log.count('other');
+  await order.invoke('label');
+  t.is(store.log.count('other'), commands);
+});
+
 test('only the child of a pending invoke wakes its parent', async (t) => {
   const { begin, next, poll, clock } = await startWorkflows(t);
   const order = await begin();
