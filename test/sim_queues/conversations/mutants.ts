@@ -8,7 +8,6 @@ export const CONVERSATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a workflow loses its oldest unread signal when it continues as new',
     violation: /signal skipped:/,
-    seeds: { sim_queues: 1 },
     changes: [{ file: RESTARTS, from: '.filter(isUnread)', to: '.filter(isUnread).slice(1)' }],
   },
   {
@@ -29,7 +28,6 @@ export const CONVERSATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a wait takes the newest signal',
     violation: /signal skipped:/,
-    seeds: { sim_queues: 1 },
     changes: [{ file: WAITS, from: 'signals.find(', to: 'signals.findLast(' }],
   },
   {
