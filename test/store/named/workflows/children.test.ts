@@ -272,7 +272,7 @@ test('a restore and a recovery keep the outcomes and signals that came after the
     const group = partition?.group(1);
     t.like(group?.workflows?.parentOf(group, 1), { total: 2, acknowledged: 1, failed: 0 });
     t.is(group?.workflows?.journals.rows.count, 5, 'the spawn, its counts, the join, the result and the signal');
-    t.true(group?.unsettled.get(1)?.is_suspended);
+    t.false(group?.unsettled.get(1)?.is_suspended, 'the signal has woken the parent');
   }
 });
 
