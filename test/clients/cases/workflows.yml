@@ -64,11 +64,8 @@
     - { call: work, scripts: { a 1: [{ wait_for: { name: x, timeout_ms: 1 } }, { wait_for: { name: y } }] } }
     - { status: a, until: { waiting_step: y } }
     - { call: signal, message: a, name: x, value: 1 }
-    # A signal of any name wakes the workflow.
-    - { events: [step x null, step x null], only: step }
-    - { status: a, until: { waiting_step: y } }
     - { call: signal, message: a, name: y, value: 2 }
-    - { events: [step x null, step x null, step x null, step y 2], only: step }
+    - { events: [step x null, step x null, step y 2], only: step }
 
 - title: a signal whose reply is dropped gets its first answer
   steps:

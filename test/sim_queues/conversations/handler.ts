@@ -145,7 +145,7 @@ export class Turn {
     return true;
   }
 
-  /** Lets a call fail with the abort's error. Resolves to true if the handler goes on. */
+  /** Lets a call fail with the abort's error. Resolves to true if the handler continues. */
   async #catchAbort(name: string): Promise<boolean> {
     this.#is_aborted = false;
     await this.#fail({ name, after: 'continue', aborted: true, kind: name === ONCE ? 'signal' : 'run' });

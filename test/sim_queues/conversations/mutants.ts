@@ -18,7 +18,13 @@ export const CONVERSATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a redrive doubles the oldest unread signal',
     violation: /signal read twice:/,
-    changes: [{ file: RESTARTS, from: '[...taken, ...others]', to: '[...taken, ...others, ...others.filter(isUnread).slice(0, 1)]' }],
+    changes: [
+      {
+        file: RESTARTS,
+        from: '[...taken, ...others]',
+        to: '[...taken, ...others, ...others.filter(isUnread).slice(0, 1)]',
+      },
+    ],
   },
   {
     name: 'a workflow forgets the ids of its signals when it continues as new',

@@ -96,7 +96,7 @@ const failStep = route({
     // biome-ignore lint/suspicious/noThenProperty: its value is no function
     then: Type.Enum(['continue', 'retry', 'end'], {
       description:
-        '`continue` records a final failure, after which the handler goes on. `retry` counts a failed attempt of the ' +
+        '`continue` records a final failure, after which the handler continues. `retry` counts a failed attempt of the ' +
         'step, and starts its backoff. `end` only names the step for the status, and is followed by a nack.',
     }),
     ...Type.AllOptional({

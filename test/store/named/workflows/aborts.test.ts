@@ -94,7 +94,7 @@ test('the outcome is aborted if the handler ends with the error, also after a re
   t.like(await status(), { reason: 'left', details: { outcome: 'aborted' } });
 });
 
-test('a handler cannot abort a message that nobody has aborted', async (t) => {
+test('a handler cannot confirm an abort that was not requested', async (t) => {
   const { order, status } = await startCatching(t);
   await order.fail('a', { after: 'end', aborted: true });
   await order.nack({ dead: true });

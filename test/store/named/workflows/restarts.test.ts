@@ -48,7 +48,7 @@ test('the next run has the unread signals and all ids, but takes a new first val
   t.like((await (await next()).suspend(TURN)).steps, [{ newer_value: '{"name":"said","value":2}' }]);
 });
 
-test('the children of an earlier run count for nobody', async (t) => {
+test('the children of an earlier run are not counted', async (t) => {
   const { begin, next, children, clock } = await startWorkflows(t);
   const order = await begin();
   await order.spawn('parts', 2);
@@ -145,7 +145,7 @@ test('a wait that a redrive has removed takes a new signal, although an earlier 
   t.is((await (await next()).wait('approved', 'signal')).value, '2');
 });
 
-test('a removed spawn sends new children with the same indexes, and its old ones count for nobody', async (t) => {
+test('a removed spawn sends new children with the same indexes, and its old ones are not counted', async (t) => {
   const { begin, next, redrive, children, clock } = await startWorkflows(t);
   const order = await begin();
   await order.spawn('kept', 1);

@@ -102,6 +102,15 @@ test('any signal wakes a waiting workflow, which waits again without an entry or
   t.like(await details(id), { waiting_for: 'sleep', due_ms });
 });
 
+test('a late signal does not wake a workflow that waits for something else', async (t) => {
+  const { begin, say, details } = await startWorkflows(t);
+  const { id, wait } = await begin();
+  await wait('cancel', 'signal', 0);
+  await wait('nap', 'time', HOUR_MS);
+  t.true((await say(id, 'cancel', 1)).late);
+  t.like(await details(id), { waiting_for: 'sleep' });
+});
+
 test('a full group refuses a signal, unless it is the first one that its wait takes', async (t) => {
   const world = await startWorkflows(t);
   const order = await world.begin();

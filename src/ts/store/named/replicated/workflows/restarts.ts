@@ -59,7 +59,7 @@ export function applyContinue(
   Object.assign(journal, { entries: 0, finished: 0, wait: 0, bytes: command.record.length });
   writer.resetAttempts();
   writer.save();
-  // The handler has caught the abort and goes on, so a later abort must reach it again.
+  // The handler has caught the abort and continues, so a later abort must reach it again.
   if (workflows.aborts.stateOf(group, command.id) === AbortState.caught) group.control?.dropAbort(command.id);
   interrupt(group, delivery, CONTINUED, () => group.unsettled.wake(delivery, now.wall_ms));
   return null;
@@ -149,7 +149,7 @@ function unreadAgain(entries: readonly Entry[], signals: readonly Signal[], remo
   return [...taken, ...others];
 }
 
-/** Takes the children of removed spawns out of the parent's counts. Those that still run then count for nobody. */
+/** Takes the children of removed spawns out of the parent's counts. Those that still run are not counted later either. */
 function removeChildren(
   workflows: Workflows,
   journal: Journal,

@@ -69,7 +69,7 @@ export function applySignal(partition: Partition, command: SignalCommand, now: C
     const journal = journals.get(group, id) ?? journals.create(id);
     const wait = journals.waitOf(group, id);
     const is_awaited = wait?.kind === StepKind.signal && wait.name_hash === name_hash;
-    // Below feature level 5, a wait stands still while the cluster is down, so it can last beyond its deadline.
+    // Below feature level 5, a wait pauses while the cluster is down, so it can last beyond its deadline.
     const time_ms = !has_queues && is_awaited ? Math.min(now.wall_ms, wait.time_ms) : now.wall_ms;
     if (is_late) {
       // It is stored only so that the status can show it.
@@ -82,7 +82,7 @@ export function applySignal(partition: Partition, command: SignalCommand, now: C
     if (journal.phase >= Phase.ended) journal.phase = Phase.queued;
     journals.save(group, journal);
     // The handler's code may have changed, and may no longer contain its wait.
-    if (has_queues || is_awaited) workflows.wake(group, id);
+    if ((has_queues && !is_late) || is_awaited) workflows.wake(group, id);
   }
   return recipients.length + (is_late ? LATE : 0);
 }
@@ -114,7 +114,7 @@ function recipientOf(group: LeaseGroup, { id, name_hash }: SignalCommand, { wall
   const has_queues = hasFeature(level, 'signal_queues');
   const is_late = has_queues && entry?.kind === StepKind.signal && (!entry.is_open || entry.time_ms < wall_ms);
   const unread = signals.filter(isUnread);
-  // The first signal that ends a wait always fits, or unwanted signals could keep the workflow from ever going on.
+  // The first signal that ends a wait always fits, or unwanted signals could keep the workflow from ever continuing.
   const is_needed =
     (has_queues || group.unsettled.get(id)?.is_suspended === true) &&
     awaits(group, id, name_hash) &&

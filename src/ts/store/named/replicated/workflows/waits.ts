@@ -170,7 +170,7 @@ export function rescheduleWait(
   return true;
 }
 
-/** Below feature level 5, a wait is a backoff on the monotonic clock, which stands still while the cluster is down. */
+/** Below feature level 5, a wait is a backoff on the monotonic clock, which stops while the cluster is down. */
 function suspendUntil({ unsettled }: LeaseGroup, delivery: Delivery, deadline_ms: number, now: CommandContext): void {
   if (hasFeature(now.level, 'wall_clock_waits')) unsettled.suspendUntil(delivery, deadline_ms);
   else unsettled.suspend(delivery, now.clock_ms + Math.min(deadline_ms - now.wall_ms, LONGEST_WAIT_MS));
@@ -282,7 +282,7 @@ function fitting(over: readonly Progress[], used_bytes: number, level: number): 
   });
 }
 
-/** Stores a wait that goes on, and the names that it awaits. */
+/** Stores a wait that stays open, and the names that it awaits. */
 function keepOpen(writer: JournalWriter, command: StepCommand, wait: Progress, now: CommandContext): Entry {
   const { kind, name_hash, awaited_hashes } = command;
   const { awaited } = writer.workflows.journals.sections;
