@@ -13,7 +13,6 @@ async function startDead(t: ExecutionContext) {
   return {
     id,
     replay: (since_ms = 0) => run(client.admin.replay('orders', 'default', since_ms)),
-    redrive: () => run(client.admin.redrive('orders', 'default', { all: true })),
     abort: () => run(client.status.abort('orders', id, {})),
     async expireOriginal() {
       await run(client.catalog.updateQueue('orders', { retention_ms: 10_000 }));
@@ -36,7 +35,7 @@ async function startRestored(t: ExecutionContext) {
   store.machine.restored(0);
   world.restart();
   const queue = await run(client.catalog.getQueue('orders'));
-  return { id, update, redrive: () => run(client.status.returnDeadLetters(queue, ['default'], {})), ...world };
+  return { ...world, id, update, redrive: () => run(client.status.returnDeadLetters(queue, ['default'], {})) };
 }
 
 test('a replay clears the journal of a message that waits after a redrive', async (t) => {
