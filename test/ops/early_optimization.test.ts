@@ -22,19 +22,26 @@ function valuesAfter(...intervals: [records: number, bytes_each: number][]): num
   return values;
 }
 
-test('many small commits switch the option on, until batches follow or the store falls idle', (t) => {
-  t.deepEqual(valuesAfter([100, 200], [100, 200], [0, 0]), [120]);
-  t.deepEqual(valuesAfter([100, 200], [100, 200], [5, 50_000]), [120, 3_000]);
-  t.deepEqual(valuesAfter([100, 200], [100, 200], ...Array(20).fill([0, 0])), [120, 3_000]);
+const smallCommits = (intervals: number): [number, number][] => Array(intervals).fill([100, 200]);
+
+test('many small commits lower the option in steps, but not in their first seconds', (t) => {
+  t.deepEqual(valuesAfter(...smallCommits(7)), []);
+  t.deepEqual(valuesAfter(...smallCommits(30)), [1_500, 750, 375, 188, 120]);
+});
+
+test('the option returns to its default when batches follow or the store falls idle', (t) => {
+  t.deepEqual(valuesAfter(...smallCommits(8), [5, 50_000]), [1_500, 3_000]);
+  t.is(valuesAfter(...smallCommits(30), ...Array(20).fill([0, 0])).at(-1), 3_000);
 });
 
 test('batches, rare commits and a single burst leave the option alone', (t) => {
-  t.deepEqual(valuesAfter([100, 50_000], [100, 50_000], [100, 200], [5, 200], [5, 200]), []);
+  t.deepEqual(valuesAfter(...Array(10).fill([100, 50_000]), [100, 200], ...Array(10).fill([5, 200])), []);
 });
 
 test('an unknown version of V8 gets no option under any load', (t) => {
   const flags: string[] = [];
   const optimization = new EarlyOptimization('99.0', (flag) => flags.push(flag));
-  for (const polls of [1, 2, 3]) optimization.poll({ appended_records: 100 * polls, appended_bytes: 100 * polls });
+  for (let polls = 1; polls < 30; polls += 1)
+    optimization.poll({ appended_records: 100 * polls, appended_bytes: 100 * polls });
   t.deepEqual(flags, []);
 });

@@ -67,7 +67,7 @@ test('the servers get their V8 options and keep the pid of the launcher, also th
   writeFileSync(join(folder, 'probe.cjs'), probe);
   const env = { NODE_OPTIONS: `--require "${join(folder, 'probe.cjs')}"` };
   const serve = [
-    '--max-semi-space-size=16',
+    '--max-semi-space-size=8',
     '--heap-growing-percent=70',
     '--v8-pool-size=1',
     '--no-allocation-site-pretenuring',
