@@ -140,8 +140,9 @@ class CaseRun {
       case 'received':
         return check(events.find(({ start }) => start !== undefined)?.start, value);
       case 'idempotency_keys':
-        for (const { name, idempotency_key } of events.flatMap(({ run }) => run ?? [])) {
-          const hash = createHash('sha256').update(`${this.#ids.get(value)}\ndefault\n${name}`);
+        for (const [at, { name, idempotency_key }] of events.flatMap(({ run }) => run ?? []).entries()) {
+          const generation = step.generations?.[at] ? `${step.generations[at]}\n` : '';
+          const hash = createHash('sha256').update(`${generation}${this.#ids.get(value)}\ndefault\n${name}`);
           check(idempotency_key, hash.digest('hex').slice(0, 32));
         }
         return;

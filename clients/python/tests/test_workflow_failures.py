@@ -366,6 +366,29 @@ def test_the_option_id_is_that_of_the_signal_unless_nothing_else_names_the_messa
         queue.signal(None, "turn", id=sent.id)
 
 
+def test_a_wait_that_has_missed_a_signal_fails_alike_in_every_run(flow):
+    flow.queue.group("other").create()
+    flow.sent, caught = flow.queue.send(1), []
+    for number in range(100):
+        flow.queue.signal(flow.sent.id, "noise", id=number)
+    with pytest.raises(phxqueue.Suspended):
+        flow.queue.receive(group="other", wait_ms=60_000)[0].step.wait_for("paid")
+    flow.queue.signal(flow.sent.id, "paid")
+    flow.queue.group("other").delete()
+
+    def handler(message):
+        try:
+            message.step.wait_for("paid")
+        except PhxQueueError as error:
+            caught.append(repr(error))
+        message.step.sleep("nap", DAY_MS)
+
+    flow.run(handler, "blocking")
+    flow.skip()
+    assert caught == [caught[0]] * 2
+    assert "missed a signal" in caught[0]
+
+
 def test_the_status_names_a_step_that_runs_for_long(flow, monkeypatch):
     monkeypatch.setattr("phxqueue._running_steps._TICK_S", 0.01)
 

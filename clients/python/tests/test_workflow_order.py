@@ -8,7 +8,7 @@ import threading
 
 import pytest
 from flows import DAY_MS, entries, fail
-from support import TIMEOUT_S, status
+from support import TIMEOUT_S, status, until
 
 import phxqueue
 from phxqueue import NonRetryableError, StepFailedError
@@ -211,6 +211,29 @@ def test_a_step_that_is_cancelled_while_its_value_travels_is_recorded_before_the
 
     assert flow.run(handler)["outcome"] == "acknowledged"
     assert calls == [1]
+
+
+def test_no_task_gets_a_value_after_the_worker_has_given_up_its_handler(flow):
+    outcomes = []
+
+    async def handler(message):
+        transport = message._session.transport
+        request = transport.request
+
+        async def timing_out(method, path, *args, **options):
+            reply = await request(method, path, *args, **options)
+            if path.endswith("/steps"):
+                message._lease.timer._on_timeout()
+            return reply
+
+        transport.request = timing_out
+        asyncio.create_task(message.step.run("a", int)).add_done_callback(
+            lambda task: outcomes.append(task.exception())
+        )
+        await asyncio.Future()
+
+    flow.run(handler, attempts=1)
+    assert [error.code for error in until(lambda: outcomes)] == ["handler_timeout"]
 
 
 def test_no_action_starts_after_the_handler_has_failed(flow):

@@ -3,11 +3,24 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import * as sdk from '../../../src/ts/client.js';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { skipWaits } from '../../../src/ts/sdk/waits_in_tests.js';
 import { toCamelCase, toSnakeCase } from '../../../src/ts/sdk/wire.js';
 import type { Json } from '../driver.js';
 
 const CODECS: Json = { bytes: sdk.bytesCodec, text: sdk.textCodec };
-const STEPS = ['run', 'sleep', 'wait_for', 'spawn', 'join', 'together'];
+const STEPS = [
+  'run',
+  'sleep',
+  'sleep_until',
+  'wait_for',
+  'wait_for_any',
+  'spawn',
+  'join',
+  'invoke',
+  'continue_as_new',
+  'together',
+  'try',
+];
 const clients = new Map<string, sdk.Client>();
 const gates = new Map<string, AbortController>();
 
@@ -34,18 +47,37 @@ async function takeStep(client: sdk.Client, owner: string, message: sdk.Message<
       throw error;
     });
   }
+  if (kind === 'try') {
+    return takeStep(client, owner, message, options.step).catch(async (error) => {
+      const form = error instanceof sdk.StepFailedError ? error.step : 'original';
+      write({ client: owner, caught: `${error.code ?? error.message} ${form} ${message.lastAttempt}` });
+      for (const each of options.catch ?? []) await takeStep(client, owner, message, each);
+      if (options.rethrow) throw error;
+    });
+  }
   const { step } = message;
   const { name, timeout_ms: timeoutMs } = options;
   const steps: Json = {
-    run: () =>
-      step.run(name, async ({ idempotencyKey }) => {
+    async run() {
+      const action = async ({ idempotencyKey, attempt }: sdk.StepContext): Promise<Json> => {
         write({ client: owner, run: { name, idempotency_key: idempotencyKey } });
-        if (options.fail) throw new Error(options.fail);
+        if (options.fail && attempt !== options.succeeds_at) throw new Error(options.fail);
+        if (options.reject) throw new sdk.NonRetryableError(options.reject);
         if (options.gate) await untilFired(gateOf(owner, options.gate).signal);
-        return options.value;
-      }),
+        return options.bytes ? 'x'.repeat(options.bytes) : options.value;
+      };
+      const value = await step.run(name, action, camel({ retry: options.retry, timeout_ms: timeoutMs }));
+      return options.bytes ? value.length : value;
+    },
     sleep: () => step.sleep(name, options.ms),
+    sleep_until: () => step.sleepUntil(name, new Date(options.time)),
     wait_for: () => step.waitFor(name, { timeoutMs }),
+    async wait_for_any() {
+      const signal = await step.waitForAny(name, options.signal_names, { timeoutMs });
+      return signal && [signal.name, signal.value];
+    },
+    invoke: () => step.invoke(name, client.queue(options.queue), options.body, { timeoutMs }),
+    continue_as_new: () => step.carried ?? step.continueAsNew(options.value),
     spawn: () =>
       step.spawn(
         name,
@@ -53,7 +85,7 @@ async function takeStep(client: sdk.Client, owner: string, message: sdk.Message<
         options.bodies.map((body: Json) => ({ body })),
       ),
     async join() {
-      const joined = await step.join(name, { timeoutMs });
+      const joined = await step.join(name, { timeoutMs, spawn: options.spawn });
       const listed = [];
       for await (const { index, outcome, result, reason } of joined.children()) {
         listed.push([index, outcome, result, Boolean(reason)]);
@@ -138,7 +170,16 @@ async function run(command: Json): Promise<unknown> {
     case 'abort':
       return void (await queue.abort(command.message, options));
     case 'signal':
-      return queue.signal(command.message, command.name, command.value);
+      return queue.signal(command.message, command.name, command.value, options);
+    case 'redrive':
+      return queue.redriveDeadLetters({ all: true }, camel(options));
+    case 'peek': {
+      const bodies = [];
+      for await (const message of queue.peek(camel(options))) bodies.push(message.body);
+      return bodies;
+    }
+    case 'skip_waits':
+      return skipWaits(queue);
     case 'reschedule':
       return queue.reschedule(command.message, camel(options));
     case 'result':

@@ -14,6 +14,7 @@ from python_common import (
     reporting_refusal,
     start_step,
     write,
+    write_caught,
     write_failure,
     write_step,
     write_success,
@@ -43,8 +44,18 @@ async def take_step(command, message, kind, options):
         steps = [take_step(command, message, *step) for each in options for step in each.items()]
         with reporting_refusal(command):
             return await asyncio.gather(*steps)
-    value = await start_step(clients[command["client"]], command, message, kind, options, after_gate)
-    write_step(command, options["name"], value, [child async for child in value.children()] if kind == "join" else None)
+    if kind == "try":
+        try:
+            return await take_step(command, message, *options["step"].copy().popitem())
+        except Exception as error:
+            write_caught(command, message, error)
+            for each in options.get("catch", []):
+                await take_step(command, message, *each.copy().popitem())
+            if options.get("rethrow"):
+                raise
+            return None
+    value = await finish(start_step(clients[command["client"]], command, message, kind, options, after_gate))
+    write_step(command, options, value, [child async for child in value.children()] if kind == "join" else None)
 
 
 async def handle(command, message):
@@ -88,7 +99,7 @@ async def run(command):
             clients[command["client"]] = await phxqueue.connect_async(command["urls"], **limits_of(command))
         else:
             value = await finish(call(clients[command["client"]], command, handle, handle_batch))
-        write_success(command, value)
+        write_success(command, [each async for each in value] if command["call"] == "peek" else value)
     except Exception as error:
         write_failure(command, error)
 

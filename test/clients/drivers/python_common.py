@@ -8,11 +8,14 @@ import json
 import logging
 import sys
 import threading
+from datetime import datetime
 
 import phxqueue
+from phxqueue.testing import skip_waits
 
 CODECS = {None: phxqueue.JSON, "bytes": phxqueue.BYTES, "text": phxqueue.TEXT}
-STEPS = ("run", "sleep", "wait_for", "spawn", "join", "together")
+WAITS = ("sleep", "sleep_until", "wait_for", "wait_for_any", "join")
+STEPS = (*WAITS, "run", "spawn", "invoke", "continue_as_new", "together", "try")
 output_lock = threading.Lock()
 logging.getLogger("phxqueue").setLevel(logging.ERROR)
 
@@ -65,13 +68,20 @@ def start_step(client, command, message, kind, options, after_gate):
 
     def run(context):
         write(client=command["client"], run={"name": name, "idempotency_key": context.idempotency_key})
-        if "fail" in options:
+        if "fail" in options and context.attempt != options.get("succeeds_at"):
             raise RuntimeError(options["fail"])
-        return after_gate(options["gate"], options.get("value")) if "gate" in options else options.get("value")
+        if "reject" in options:
+            raise phxqueue.NonRetryableError(options["reject"])
+        value = "x" * options["bytes"] if "bytes" in options else options.get("value")
+        return after_gate(options["gate"], value) if "gate" in options else value
 
     match kind:
         case "run":
-            return step.run(name, run)
+            return step.run(name, run, retry=options.get("retry"), timeout_ms=options.get("timeout_ms"))
+        case "sleep_until":
+            return step.sleep_until(name, datetime.fromisoformat(options["time"]))
+        case "continue_as_new":
+            return step.carried or step.continue_as_new(options["value"])
         case "sleep":
             return step.sleep(name, options["ms"])
         case "spawn":
@@ -88,11 +98,21 @@ def reporting_refusal(command):
         raise
 
 
-def write_step(command, name, value, children):
+def write_caught(command, message, error):
+    form = error.step if isinstance(error, phxqueue.StepFailedError) else "original"
+    caught = f"{getattr(error, 'code', None) or error} {form} {json.dumps(message.last_attempt)}"
+    write(client=command["client"], caught=caught)
+
+
+def write_step(command, options, value, children):
+    if "bytes" in options:
+        value = len(value)
+    if isinstance(value, phxqueue.Signal):
+        value = [value.name, value.value]
     if children is not None:
         listed = [[child.index, child.outcome, child.result, bool(child.reason)] for child in children]
         value = [value.total, value.acknowledged, value.failed, value.timed_out, listed]
-    write(client=command["client"], step={"name": name, "value": value})
+    write(client=command["client"], step={"name": options["name"], "value": value})
 
 
 def call(client, command, handle, handle_batch):
@@ -128,7 +148,13 @@ def call(client, command, handle, handle_batch):
         case "abort":
             return queue.abort(command["message"], **options)
         case "signal":
-            return queue.signal(command["message"], command["name"], command.get("value"))
+            return queue.signal(command["message"], command["name"], command.get("value"), **options)
+        case "redrive":
+            return queue.redrive_dead_letters(all=True, **options)
+        case "peek":
+            return queue.peek(**options)
+        case "skip_waits":
+            return skip_waits(queue)
         case "reschedule":
             return queue.reschedule(command["message"], **options)
         case "result":
@@ -141,7 +167,7 @@ def call(client, command, handle, handle_batch):
 
 
 def write_success(command, value):
-    if command["call"] == "receive":
+    if command["call"] in ("receive", "peek"):
         value = [message.body for message in value]
     write(id=command["id"], returns=None if command["call"] in ("create_queue", "work", "work_batch") else value)
 

@@ -14,6 +14,7 @@ from python_common import (
     reporting_refusal,
     start_step,
     write,
+    write_caught,
     write_failure,
     write_step,
     write_success,
@@ -49,8 +50,18 @@ def take_step(command, message, kind, options, at_gate=None):
     if kind == "together":
         with reporting_refusal(command):
             return take_together(command, message, [step for each in options for step in each.items()])
+    if kind == "try":
+        try:
+            return take_step(command, message, *options["step"].copy().popitem())
+        except Exception as error:
+            write_caught(command, message, error)
+            for each in options.get("catch", []):
+                take_step(command, message, *each.copy().popitem())
+            if options.get("rethrow"):
+                raise
+            return None
     value = start_step(clients[command["client"]], command, message, kind, options, after_gate)
-    write_step(command, options["name"], value, value.children() if kind == "join" else None)
+    write_step(command, options, value, value.children() if kind == "join" else None)
 
 
 def take_together(command, message, steps):

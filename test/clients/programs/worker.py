@@ -1,6 +1,6 @@
 """The Python worker of the generated workflows: `worker.py sync|async URL QUEUE CHILDREN OPTIONS_JSON`.
 
-docs/internals/workflows.md describes the programs, and the events that this worker prints. The interpreter is written
+docs/internals/client-conformance.md describes the programs and the events. The interpreter is written
 once, as coroutines. With the blocking client they never yield.
 """
 
@@ -161,7 +161,7 @@ class Run:
             return random.uniform(0, statement["ms"]) / 1000
 
         def end(context):
-            fails, text = statement["fails"], f"failure {random.randrange(10 ** random.randint(1, 4))}"
+            fails, text = statement["fails"], f"planned failure {random.randrange(10 ** random.randint(1, 4))}"
             if fails == "finally":
                 raise phxqueue.NonRetryableError(text)
             if fails == "always" or (fails == "sometimes" and random.random() < 0.5):

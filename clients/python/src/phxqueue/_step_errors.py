@@ -69,7 +69,9 @@ def from_record(step: str, record: Json) -> StepFailedError:
     """Returns the error of a record. If the original class allows no subclass, the error has its nearest base."""
     fields = (step, record["name"], record["message"], record.get("code"))
     error = StepFailedError(*fields)
-    for base in _find_class(record.get("type")).__mro__:
+    # The server and other clients name no class.
+    default = PhxQueueError if record["name"] == "PhxQueueError" else Exception
+    for base in (_find_class(record.get("type")) or default).__mro__:
         if issubclass(StepFailedError, base):
             break
         with contextlib.suppress(Exception):
@@ -101,9 +103,9 @@ def _path_of(kind: type) -> str:
     return f"{kind.__module__}:{kind.__qualname__}"
 
 
-def _find_class(path: str | None) -> type:
+def _find_class(path: str | None) -> type | None:
     """Searches the classes that exist. A record must not make a worker import a module."""
-    found: type = Exception
+    found = None
     classes: list[type] = [] if path is None else [Exception]
     # A class that was defined again, as by a reload, comes after its earlier copy.
     for kind in classes:

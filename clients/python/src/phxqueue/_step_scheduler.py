@@ -16,13 +16,13 @@ from concurrent.futures import Future
 from . import _limits as limits
 from ._calls import Awaiting
 from ._delivery import Delivery
-from ._errors import PhxQueueError, Suspended, argument_error, is_too_old, mistake, needing_level_5
+from ._errors import PhxQueueError, StepLimitError, Suspended, argument_error, is_too_old, mistake, needing_level_5
 from ._io import backoff, complete, now
 from ._journal import Journal
 from ._json import Json
 from ._step_awaits import Awaits
 from ._step_calls import Scope, StepCall
-from ._step_errors import abort_error
+from ._step_errors import abort_error, from_record
 from ._step_failures import Failure, Failures
 from ._step_order import ReadyCalls
 from ._step_pace import LoopPace, Pace, ThreadPace
@@ -288,6 +288,9 @@ class Scheduler:
         # A later run gets the entry of a cancelled call at this place too.
         if is_new:
             self._failures.precede(call.name)
+        # The worker cancels an async handler that has lost its lease, so its other tasks must not go on without it.
+        if self._lease.abort_reason is not None and call.task is not None and self._message._host is not None:
+            outcome = self._lease.abort_reason
         if not call.is_closed:
             self._handed = call
             complete(call.turn, outcome)
@@ -423,7 +426,15 @@ class Scheduler:
             if not (entries or due or is_aborted):
                 self._refuse(list(calls.values()), PhxQueueError("bad_reply", "the server has ended none of the waits"))
 
-        return self._request_alone(self._poster("suspend", fields), take, [wait] if wait else others)
+        async def suspend() -> Json:
+            try:
+                return await self.writer.post("suspend", self.writer.encode(fields))
+            except StepLimitError as error:
+                # The server records the failure of a wait that has missed a signal, and later runs get it in this form.
+                record = {"name": "PhxQueueError", "message": error.detail, "code": error.code}
+                raise from_record((wait or others[0]).name, record) from error
+
+        return self._request_alone(suspend, take, [wait] if wait else others)
 
     def _continue(self, call: StepCall) -> bool:
         sends = {"send": list(self._lease.sends)} if self._lease.sends else {}
