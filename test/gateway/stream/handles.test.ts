@@ -103,6 +103,18 @@ test('one ack settles messages of several partitions, each with its own outcome'
   t.like((await api.call('GET', `/v1/queues/${queue}`)).body.groups, [{ in_flight: 14 }]);
 });
 
+test('an ack on a handle does not overtake a nack or an extension that the SDK has sent before it', async (t) => {
+  const client = await open(t, api.url, { transport: 'stream' });
+  const queue = client.queue<string>(await api.newQueue());
+  await Promise.all([queue.send('a', { key: 'k' }), queue.send('b', { key: 'k' }), queue.send('c')]);
+  const received = await queue.receive({ max: 3, perKey: 2 });
+  const [a, b, c] = received.toSorted((one, other) => one.body.localeCompare(other.body));
+  await t.notThrowsAsync(Promise.all([c?.extend(), c?.ack()]));
+  // The nack withdraws the later message of its key, which must be handled again after the retry.
+  const [, acked] = await Promise.allSettled([a?.nack(), b?.ack()]);
+  t.like(acked, { reason: { code: 'lease_lost' } });
+});
+
 test('a bad call on a handle is refused, and stores nothing', async (t) => {
   const [queue, stream] = [await api.newQueue(), await connectPlainly(t, api.url)];
   const { handle } = await stream.send({ queue });

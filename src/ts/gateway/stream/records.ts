@@ -81,7 +81,13 @@ export function sendOnHandle(context: GatewayContext, exchange: StreamExchange, 
     throw error.outcome_unknown ? new QueueError('unavailable', error.message, true) : closedHandle();
   };
   const start = (): Promise<HandleReply> => store(context, exchange, handle, batch, onFailure);
-  return exchange.waitToSend(exchange.payload.length + RECORD_BYTES * batch.records.length)?.then(start) ?? start();
+  const startLate = (): Promise<HandleReply> => {
+    if (exchange.is_closed) throw new ApiError('invalid_request', 'the connection has ended');
+    handle.caller.checkKey();
+    return start();
+  };
+  const waiting = exchange.waitToSend(exchange.payload.length + RECORD_BYTES * batch.records.length);
+  return waiting?.then(startLate) ?? start();
 }
 
 /** Runs an ACK_RECORDS. It may throw instead of rejecting. */
@@ -96,6 +102,7 @@ export function ackOnHandle(
   exchange.countBody(exchange.payload.length);
   const { ids, leases, partitions } = decode<Record<'ids' | 'leases' | 'partitions', number[]>>(ACK_RECORDS, exchange);
   checkCount(ids, 'ids');
+  exchange.countBody(VALUE_BYTES * ids.length);
   if (leases.length !== ids.length || (partitions.length > 0 && partitions.length !== ids.length)) {
     throw invalidPayload('each id needs a lease, and a partition if any has one');
   }
