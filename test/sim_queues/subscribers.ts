@@ -171,7 +171,7 @@ export class StreamWorker {
             if (deliveries > 1) gateway.world.sometimes('a subscription delivers again from its credit at the master');
             gateway.deliver(() => onDelivery(reply, limit));
           },
-          onEnd: (has_failed) => gateway.deliver(() => onEnd(has_failed)),
+          onEnd: (failure) => gateway.deliver(() => onEnd(failure)),
         });
         return (
           inner && {

@@ -147,9 +147,7 @@ export class QueueService {
       },
       onEnd(error) {
         caller.release();
-        // This reports a bug.
-        if (error !== undefined) directFailure(server, 'Subscribe', error);
-        recipient.onEnd(error !== undefined);
+        recipient.onEnd(error === undefined ? undefined : directFailure(server, 'Subscribe', error));
       },
     });
   }

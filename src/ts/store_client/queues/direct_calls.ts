@@ -35,8 +35,8 @@ export interface MasterSubscription {
 export interface MasterRecipient {
   /** `limit` is the one under which the messages were leased, and the reply's `waited_ms` counts from its arrival. */
   onDelivery(reply: LeaseResponse, limit: number): void;
-  /** After a failure, the next request id may have leases. */
-  onEnd(has_failed: boolean): void;
+  /** Gets the failure or the return code that has ended the subscription, if any. The next request id may then have leases. */
+  onEnd(failure: QueueError | number | undefined): void;
 }
 
 /** The store that runs on the caller's thread. */

@@ -4,6 +4,7 @@ import type { LeaseResponse, QueueTarget } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
+import { isWrongReplica } from '../../rpc/client/master_client.js';
 import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
 import type { QueueConnection } from './connection.js';
 import { type MasterSubscription, type OwnStore, PRESENT_MS } from './direct_calls.js';
@@ -64,6 +65,10 @@ export class Subscription {
   /** The id of the next delivery, and whether an earlier request may have leases under it. */
   #request_id: string;
   #is_in_doubt: boolean;
+  /** Whether this node's master has failed during a lease, and no later master has said what became of it. */
+  #may_have_leases = false;
+  /** Whether the subscription has already waited at a master, or got messages. */
+  #has_waited = false;
   #limit: number;
   #delivered = 0;
   /** When the limit arrived, and when it last rose, by the monotonic clock. */
@@ -122,6 +127,13 @@ export class Subscription {
 
   /** Delivers messages, and resolves to the last delivery, if there is one. Rejects as a receive does. */
   async run(): Promise<Delivery | undefined> {
+    const last = await this.#deliverAll();
+    // An empty last reply would keep the worker from looking for those leases, and their expiry would count an attempt.
+    if (last !== undefined || !this.#may_have_leases) return last;
+    throw new QueueError('unavailable', 'the master has failed, and may have leased messages', true);
+  }
+
+  async #deliverAll(): Promise<Delivery | undefined> {
     const { ownMaster = (address) => this.#connection.ownMaster(address) } = this.#options;
     const { signal } = this.#interruption;
     // After a failure at this node's master, a receive finds the next master, a newer queue, or the right error.
@@ -137,11 +149,17 @@ export class Subscription {
       const last = await (own === undefined ? this.#receive() : this.#subscribe(own, target, address));
       if (last !== undefined || signal.aborted) return last;
       has_failed = own !== undefined;
+      this.#has_waited = true;
     }
   }
 
   get #credit(): number {
     return Math.min(this.#limit - this.#delivered, BATCH_MESSAGES_MAX);
+  }
+
+  /** A worker that has been silent must confirm even a lease that comes at once. */
+  get #is_silent(): boolean {
+    return this.#has_waited && !this.#wasPresent(this.#connection.environment.monotonic_ms());
   }
 
   #findGroup(): Promise<GroupOfQueue | undefined> {
@@ -163,8 +181,7 @@ export class Subscription {
   ): Promise<Delivery | undefined> {
     const { per_key = 1, lease_ms, worker } = this.#options;
     const [offset, max] = [this.#delivered, this.#credit];
-    // A worker that has been silent must confirm even a lease that comes at once.
-    const waited_ms = offset > 0 && !this.#wasPresent(this.#connection.environment.monotonic_ms()) ? 1 : 0;
+    const waited_ms = Number(this.#is_silent);
     const request_id = this.#request_id;
     const request = {
       target: address,
@@ -177,23 +194,29 @@ export class Subscription {
       confirms: true,
     };
     const first_limit = this.#limit;
+    // The master measures the wait under this limit only from now on.
+    const earlier_ms = Math.floor(this.#connection.environment.monotonic_ms() - this.#limit_ms);
     const receives = this.#receiver.countWorker(target, worker);
     this.#wake = ignore;
-    return new Promise<Delivery | undefined>((resolve, reject) => {
+    return new Promise<Delivery | undefined>((resolve) => {
       const onDelivery = (reply: LeaseResponse, own_limit: number): void => {
         const confirm = subscription && reply.needs_confirmation ? confirmation(subscription, reply) : undefined;
         const limit = Math.max(first_limit, own_limit + offset);
-        const last = this.#take({ target, index: 0, reply, confirm, limit, waited_ms: reply.waited_ms });
+        const waited_ms = reply.waited_ms + (limit === first_limit ? earlier_ms : 0);
+        const last = this.#take({ target, index: 0, reply, confirm, limit, waited_ms });
         if (last === undefined) return;
         resolve(last);
         subscription?.cancel();
         subscription?.resume(0);
       };
-      const onEnd = (has_failed: boolean): void => {
+      const onEnd = (failure: QueueError | number | undefined): void => {
         this.#own = undefined;
-        this.#is_in_doubt ||= has_failed;
-        if (!has_failed || !this.#interruption.signal.aborted) resolve(undefined);
-        else reject(new QueueError('unavailable', 'the master has failed, and may have leased messages', true));
+        if (failure !== undefined) {
+          this.#is_in_doubt = true;
+          // A cancellation waits only for a lease that is in progress.
+          this.#may_have_leases = this.#interruption.signal.aborted || isOutcomeUnknown(failure);
+        }
+        resolve(undefined);
       };
       const subscription = own.subscribe(request, { onDelivery, onEnd });
       if (subscription === undefined) return resolve(undefined);
@@ -208,15 +231,15 @@ export class Subscription {
   async #receive(): Promise<Delivery | undefined> {
     const { per_key, lease_ms, worker } = this.#options;
     const [limit, limit_ms] = [this.#limit, this.#limit_ms];
-    const has_waited = this.#delivered > 0 && !this.#wasPresent(this.#connection.environment.monotonic_ms());
     // biome-ignore format: the fields share lines.
     const options = {
       group: this.#group, max: this.#credit, per_key, lease_ms, worker, request_id: this.#request_id,
-      repeated: this.#is_in_doubt, wait_ms: RELAY_WAIT_MS, master_wait_ms: MASTER_WAIT_MS, has_waited,
-      signal: this.#interruption.signal,
+      repeated: this.#is_in_doubt, wait_ms: RELAY_WAIT_MS, master_wait_ms: MASTER_WAIT_MS,
+      has_waited: this.#is_silent, signal: this.#interruption.signal,
     };
     const leases = await this.#receiver.lease(this.#queue, options).catch(noneIfAborted);
     this.#is_in_doubt = this.#is_repeated;
+    this.#may_have_leases &&= leases === undefined && this.#interruption.signal.aborted;
     if (leases === undefined) return undefined;
     const { target, index, reply, since_ms } = leases;
     const is_present = this.#wasPresent(since_ms);
@@ -256,6 +279,10 @@ export class Subscription {
 function confirmation(subscription: MasterSubscription, { messages }: LeaseResponse): () => void {
   const leases = messages.map(({ lease }) => lease);
   return () => subscription.confirm(leases);
+}
+
+function isOutcomeUnknown(failure: QueueError | number): boolean {
+  return failure instanceof QueueError ? failure.outcome_unknown : !isWrongReplica(failure);
 }
 
 /** A receive is aborted if its client hangs up or its gateway closes. It then holds no lease. */

@@ -1,0 +1,67 @@
+/** A lasting subscription that moves between its own node's master and another one, in virtual time. */
+import test, { type ExecutionContext } from 'ava';
+import { complete } from '../../../../../src/ts/protocol/complete.js';
+import { RetCode } from '../../../../../src/ts/protocol/ret_code.js';
+import type { MasterRecipient } from '../../../../../src/ts/store_client/queues/direct_calls.js';
+import { message, sendAll } from '../../fixture.js';
+import { startVirtual } from '../background/virtual_store.js';
+
+/** Subscribes at an own master that does nothing by itself. Receives go to the store, which stands for the next master. */
+async function start(t: ExecutionContext, { leads = true } = {}) {
+  const virtual = startVirtual(t);
+  const { clock, client, run } = virtual;
+  await run(client.catalog.createQueue('q'));
+  const own = { leads, recipient: undefined as MasterRecipient | undefined };
+  const ignore = (): void => undefined;
+  const subscribe = (_request: object, recipient: MasterRecipient) => {
+    own.recipient = recipient;
+    return { start: ignore, raise: ignore, resume: ignore, cancel: () => recipient.onEnd(undefined), confirm: ignore };
+  };
+  const subscription = client.subscribe('q', { ownMaster: () => (own.leads ? { subscribe } : undefined) });
+  const running = subscription.run();
+  await clock.advance(10);
+  function fail(result: number): void {
+    own.leads = false;
+    own.recipient?.onEnd(result);
+  }
+  return { ...virtual, own, subscription, running, fail };
+}
+
+test('a subscription that is cancelled after a lease of unknown outcome says that messages may be leased', async (t) => {
+  const { run, subscription, running, fail } = await start(t);
+  fail(RetCode.PROPOSE);
+  subscription.interrupt();
+  await run(t.throwsAsync(running).then((error) => t.like(error, { reason: 'unavailable', outcome_unknown: true })));
+});
+
+test('a subscription that is cancelled after its master has stepped down without a lease ends without an error', async (t) => {
+  const { run, subscription, running, fail } = await start(t);
+  fail(RetCode.NOT_MASTER);
+  subscription.interrupt();
+  t.is(await run(running), undefined);
+});
+
+test('an answer of the next master ends the doubt about a lease', async (t) => {
+  const { clock, run, subscription, running, fail } = await start(t);
+  fail(RetCode.PROPOSE);
+  await clock.advance(31_000);
+  subscription.interrupt();
+  t.is(await run(running), undefined);
+});
+
+test('a worker that has waited at the former master confirms a first delivery that the next one has at once', async (t) => {
+  const { clock, client, run, running, fail } = await start(t);
+  await clock.advance(5_000);
+  await run(sendAll(client, 'q', message('a')));
+  fail(RetCode.NOT_MASTER);
+  t.is(typeof (await run(running))?.confirm, 'function');
+});
+
+test('the wait that a delivery reports includes the time before its own node became the master', async (t) => {
+  const { clock, run, own, running } = await start(t, { leads: false });
+  own.leads = true;
+  await clock.advance(31_000);
+  own.recipient?.onDelivery(complete('LeaseResponse', { messages: [{ id: 1, lease: 1 }], waited_ms: 500 }), 1);
+  const waited_ms = (await run(running))?.waited_ms ?? 0;
+  t.true(waited_ms >= 30_500 && waited_ms <= 31_000, String(waited_ms));
+});
