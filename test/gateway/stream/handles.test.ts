@@ -241,6 +241,31 @@ test('a further handle closes the oldest, so their memory is bounded', (t) => {
   t.is(handles.use(2, true).number, 2);
 });
 
+test('a closed handle is not opened again', (t) => {
+  const { handles } = handlesOf(NO_MOVES);
+  const closed = handles.open({} as never, entry(1), 0);
+  handles.close(closed);
+  t.not(handles.open({} as never, entry(1), 0).number, closed.number);
+});
+
+test('opening a handle after a move gives one that works', (t) => {
+  let epoch = 0;
+  const { handles } = handlesOf({ placementEpoch: () => epoch });
+  handles.open({} as never, entry(1), 0);
+  epoch = 1;
+  t.notThrows(() => handles.use(handles.open({} as never, entry(1), 0).number, true));
+});
+
+test('opening a handle after a move frees the one that it replaces', (t) => {
+  let epoch = 0;
+  const { handles, held } = handlesOf({ placementEpoch: () => epoch });
+  handles.open({} as never, entry(1), 0);
+  const one_bytes = held.bytes;
+  epoch = 1;
+  handles.open({} as never, entry(1), 0);
+  t.is(held.bytes, one_bytes);
+});
+
 test('a moved partition ends the handles of its queue', async (t) => {
   const { client, run, move } = await startMoves(t);
   const queue = await run(client.catalog.getQueue('jobs'));
