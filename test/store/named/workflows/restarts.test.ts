@@ -171,6 +171,24 @@ test('a removed spawn sends new children with the same indexes, and its old ones
   t.deepEqual(await children(order.id), ['0 acknowledged kept', '1 acknowledged new']);
 });
 
+test('a join lists a kept child that has ended after the children of a removed spawn', async (t) => {
+  const { begin, next, redrive, children, clock } = await startWorkflows(t);
+  const order = await begin();
+  await order.spawn('kept', 1);
+  await order.spawn('again', 2);
+  const [kept, failed, done] = [await next('parts'), await next('parts'), await next('parts')];
+  for (const end of [() => failed.nack({ dead: true }), () => done.ack('old'), () => kept.ack('kept')])
+    await end().then(() => clock.advance(500));
+  await order.nack({ dead: true });
+  await redrive('again');
+  const second = await next();
+  await second.spawn('again', 1);
+  await (await next('parts')).ack('new');
+  await clock.advance(500);
+  t.deepEqual(await second.wait('join', 'children'), joined(2, 2, 0));
+  t.deepEqual(await children(order.id, { finished: 2 }), ['0 acknowledged kept', '1 acknowledged new']);
+});
+
 test('a redrive from an invoke keeps the result of one that began later and ended earlier', async (t) => {
   const { begin, next, redrive, clock } = await startWorkflows(t);
   const order = await begin();
@@ -202,4 +220,19 @@ test('a redrive that runs out of steps removes the entries before the next signa
   t.false((await run(client.workflows.signal('orders', orders[0]?.id ?? '', { name: 'approved', value: '1' }))).late);
   await signal(orders[0]?.id ?? '', 'other');
   t.like((await poll()).at(-1), { id: orders[1]?.id, steps: [{ generation: 1 }] });
+});
+
+test('an abort counts although a redrive has put off taking back an earlier one', async (t) => {
+  const { begin, handle, poll, redrive, client, run } = await startWorkflows(t);
+  await run(sendAll(client, 'orders', ...Array(999).fill(message('a'))));
+  const others = (await poll()).map(({ receipt }) => receipt);
+  await run(client.leases.nack('orders', others, { dead: true }));
+  const order = handle(await begin(), 'orders', 'throw');
+  const abort = () => run(client.status.abort('orders', order.id, {}));
+  await abort();
+  await order.fail('paid', { aborted: true });
+  await order.nack({ dead: true });
+  await redrive('paid');
+  await abort();
+  t.like((await poll()).at(-1), { id: order.id, steps: [{ generation: 1, abort_requested: true }] });
 });

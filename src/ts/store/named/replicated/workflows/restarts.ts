@@ -12,7 +12,7 @@ import type { Partition } from '../leases/partition.js';
 import { NO_RECORD } from '../leases/row_table.js';
 import { interrupt } from '../leases/settle.js';
 import { AbortState } from './aborts.js';
-import { type Entry, inFinishedOrder, isUnread, type Signal } from './journal_rows.js';
+import { type ChildRow, type Entry, inFinishedOrder, isUnread, type Signal } from './journal_rows.js';
 import { type Admitted, type Answered, findLeased, JournalWriter, leaseLost } from './journal_writer.js';
 import type { Journal } from './journals.js';
 import type { Workflows } from './state.js';
@@ -169,6 +169,7 @@ function removeChildren(
   const rows = spawns.list(journal);
   const kept = rows.filter(({ name_hash }) => !removed.has(name_hash));
   const kept_end = kept.reduce((end, { end_index }) => Math.max(end, end_index), 0);
+  const ended_before = parent.acknowledged + parent.failed;
   for (const { name_hash, first_index, end_index, acknowledged, failed } of rows) {
     if (!removed.has(name_hash)) continue;
     const total = totals.get(name_hash) ?? 0;
@@ -179,9 +180,19 @@ function removeChildren(
     const from = end_index - first_index === total ? first_index : Math.max(first_index, kept_end);
     parent.detail_bytes = Math.max(0, parent.detail_bytes - children.clear(journal, from, end_index));
   }
+  const ended = parent.acknowledged + parent.failed;
+  if (ended < ended_before) lowerRanks(workflows, journal, ended);
   workflows.spawned.save(parent);
   spawns.clear(journal);
   for (const [place, spawn] of kept.entries()) spawns.put({ ...spawn, key: spawns.keyOf(journal, place) });
+}
+
+/** A join lists the children whose ranks do not exceed its count, so no rank may be above the parent's count. */
+function lowerRanks({ journals }: Workflows, journal: Journal, rank: number): void {
+  const { children } = journals.sections;
+  const above: ChildRow[] = [];
+  for (const row of children.from(journal, 0)) if (row.rank > rank) above.push(row);
+  for (const row of above) children.put({ ...row, rank });
 }
 
 /** Lets all children of a journal run on without it. */

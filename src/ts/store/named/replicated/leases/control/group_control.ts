@@ -1,6 +1,7 @@
 import { SettleAction } from '../../../../../protocol/queues/methods.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
 import { AbortState } from '../../workflows/aborts.js';
+import { finishRestart } from '../../workflows/restarts.js';
 import { PositionSet } from '../collections/position_set.js';
 import { type Delivery, DeliveryState } from '../delivery.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
@@ -73,6 +74,8 @@ export class GroupControl {
    */
   abort(id: number, reason: RecordLocation | null, is_forced = false): boolean {
     const group = this.#group;
+    // A redrive may have yet to take back an earlier abort, and would then take this one with it.
+    finishRestart(group, id);
     const [delivery, earlier] = [group.unsettled.get(id), this.aborts.get(id)];
     if (earlier !== undefined) {
       if (is_forced) this.aborts.put({ ...earlier, is_forced: 1 });
