@@ -8,16 +8,19 @@ export const CONVERSATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a workflow loses its oldest unread signal when it continues as new',
     violation: /signal skipped:/,
+    seeds: { sim_queues: 1 },
     changes: [{ file: RESTARTS, from: '.filter(isUnread)', to: '.filter(isUnread).slice(1)' }],
   },
   {
     name: 'a redrive leaves the signals of removed waits read',
     violation: /signal skipped:/,
+    seeds: { sim_queues: 1 },
     changes: [{ file: RESTARTS, from: 'if (!removed.has(signal.reader_hash))', to: 'if (true)' }],
   },
   {
     name: 'a redrive doubles the oldest unread signal',
     violation: /signal read twice:/,
+    seeds: { sim_queues: 1 },
     changes: [
       {
         file: RESTARTS,
@@ -29,16 +32,19 @@ export const CONVERSATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a workflow forgets the ids of its signals when it continues as new',
     violation: /signal read twice:/,
+    seeds: { sim_queues: 1 },
     changes: [{ file: RESTARTS, from: 'sections.awaited.clear(journal);', to: 'sections.signal_ids.clear(journal);' }],
   },
   {
     name: 'a wait takes the newest signal',
     violation: /signal skipped:/,
+    seeds: { sim_queues: 1 },
     changes: [{ file: WAITS, from: 'signals.find(', to: 'signals.findLast(' }],
   },
   {
     name: 'a late signal can be read',
     violation: /late signal read:/,
+    seeds: { sim_queues: 1 },
     changes: [{ file: SIGNALS, from: '{ name_hash, time_ms, is_late }', to: '{ name_hash, time_ms }' }],
   },
   {
