@@ -1,4 +1,5 @@
+import { SIGNAL_LOST_IN_MOVE } from '../sim_queues/conversations/mutants.js';
 import { testMutants } from '../support/mutants.js';
 import { MUTANTS } from './mutants.js';
 
-testMutants('sim_moves', MUTANTS, 200);
+testMutants('sim_moves', [...MUTANTS, SIGNAL_LOST_IN_MOVE], 200);

@@ -4,6 +4,23 @@ import type { Mutant } from '../../support/mutants.js';
 const FOLDER = 'store/named/replicated/workflows';
 const [RESTARTS, SIGNALS, WAITS] = [`${FOLDER}/restarts.js`, `${FOLDER}/signals.js`, `${FOLDER}/waits.js`];
 
+/** The simulator of named queues moves nothing, so the simulator of moves must catch this one. */
+export const SIGNAL_LOST_IN_MOVE: Mutant = {
+  name: 'a move loses the newest signal of each journal',
+  violation: /signal skipped:/,
+  seeds: { sim_moves: 3 },
+  changes: [
+    {
+      file: 'store/named/replicated/moves/moved_state.js',
+      from: 'partitions.add(partition);',
+      to: `for (const { journals } of partition.control?.workflows ? [partition.control.workflows] : [])
+          for (const journal of [...journals.by_group.values()].flatMap((table) => [...table.range(0)]))
+            journals.rows.remove(journals.entries.signalsOf(journal).at(-1)?.position ?? 0);
+          partitions.add(partition);`,
+    },
+  ],
+};
+
 export const CONVERSATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a workflow loses its oldest unread signal when it continues as new',
@@ -47,18 +64,5 @@ export const CONVERSATION_MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 1 },
     changes: [{ file: SIGNALS, from: '{ name_hash, time_ms, is_late }', to: '{ name_hash, time_ms }' }],
   },
-  {
-    name: 'a move loses the newest signal of each journal',
-    test_file: 'test/sim_queues/conversations/moves.test.js',
-    changes: [
-      {
-        file: 'store/named/replicated/moves/moved_state.js',
-        from: 'partitions.add(partition);',
-        to: `for (const { journals } of partition.control?.workflows ? [partition.control.workflows] : [])
-          for (const journal of [...journals.by_group.values()].flatMap((table) => [...table.range(0)]))
-            journals.rows.remove(journals.entries.signalsOf(journal).at(-1)?.position ?? 0);
-          partitions.add(partition);`,
-      },
-    ],
-  },
+  { ...SIGNAL_LOST_IN_MOVE, test_file: 'test/sim_queues/conversations/moves.test.js' },
 ];
