@@ -3,6 +3,7 @@ import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
 import { HAS_PYTHON, PYTHON } from '../../../harness/python.js';
+import type * as Testing from '../../../src/ts/testing.js';
 import { releaseBuild } from '../../compat/release_build.js';
 import { sharedServer } from '../../sdk/client/fixture.js';
 import { SEED } from '../../support/seeded.js';
@@ -68,6 +69,18 @@ fullTest('workers of release 0.4.0 and of this one share a group, and see the sa
   assertCommonRules(t, report);
   const has_refused = report.events.some(({ error }) => String(error?.[1]).includes('is recorded as a failure'));
   t.true(has_refused, 'the old worker has met a recorded failure, and has not taken it for a value');
+});
+
+fullTest('programs without new calls run against a node of release 0.4.0', async (t) => {
+  t.timeout(10 * TEST_TIMEOUT_MS);
+  const testing = join(await releaseBuild('0.4.0'), 'dist', 'src', 'ts', 'testing.js');
+  const { startServer }: typeof Testing = await import(pathToFileURL(testing).href);
+  const server = await startServer();
+  t.teardown(server.stop);
+  const worker = nodeWorker(resolve('.'));
+  const dialect = { has_branches: true, has_new_calls: false };
+  const plan = { seed: SEED, commands: [worker, worker], waves: 3, wave_size: 10, ...dialect } as const;
+  assertCommonRules(t, await runCampaign(t, server.url, plan));
 });
 
 const process_of_test = { was_killed: false };

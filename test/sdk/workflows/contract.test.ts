@@ -16,6 +16,7 @@ const refuse = () => Promise.reject(new NonRetryableError('refused'));
 const ignore = () => undefined;
 const recorded = (...names: string[]) => names.map((name) => ({ name, kind: 'run', value: JSON.stringify(name) }));
 const failure = (name: string, fields: object) => ({ name, kind: 'failure', value: JSON.stringify(fields) });
+const invoked = (name: string, outcome: string) => ({ name, kind: 'invoke', value: JSON.stringify({ outcome }) });
 const refusing = (refused: string, answer: ReturnType<typeof problem>): Script => ({
   answer: (call) => (call === refused ? answer : undefined),
 });
@@ -96,6 +97,19 @@ check('a failure that nothing awaits is not recorded', 'steps b, steps c, dead',
 });
 check('a wait goes on beside a final failure that is caught', 'failure a, suspend reply', null, ({ step }) =>
   Promise.all([step.run('a', refuse).catch(ignore), step.waitFor('reply')]),
+);
+test('the wait for a reaction to a final failure does not use up a short time limit', async (t) => {
+  const handler: Handler = ({ step }) => Promise.all([step.run('a', refuse).catch(ignore), step.waitFor('reply')]);
+  const { calls } = await start(t, handler, { options: { timeoutMs: 900 } });
+  await until('the run has ended', () => calls.includes('nack') || calls.includes('suspend reply'));
+  t.deepEqual(calls, ['failure a', 'suspend reply']);
+});
+check(
+  'the failure of a child that has lost a race does not fail a handler that has returned',
+  'ack',
+  null,
+  ({ step }, queue) => Promise.race([step.invoke('a', queue, 1), step.invoke('b', queue, 1)]),
+  { message: { steps: [invoked('a', 'acknowledged'), invoked('b', 'dead_lettered')] } },
 );
 check('a suspension does not hide a final failure from a slow finally block', 'dead', /refused/, ({ step }) =>
   Promise.all([step.waitFor('reply'), step.run('a', refuse)]).finally(slow),
@@ -337,7 +351,7 @@ test('an abort fails the first unrecorded step once, and the handler ends as abo
   const { calls, errors, bodies } = await handle(t, handler, {
     message: { steps: [...ABORTED.steps, ...recorded('flight')] },
   });
-  t.deepEqual([calls, errors], [['failure hotel', 'steps undo', 'dead'], []]);
+  t.deepEqual([calls, errors], [['failure hotel', 'steps undo', 'nack'], []]);
   t.deepEqual(
     bodies('step-failures').map(({ aborted }) => aborted),
     [true, true],

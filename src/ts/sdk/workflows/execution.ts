@@ -1,5 +1,4 @@
 /** One run of a workflow's handler: it admits calls, hands over their outcomes one at a time, and ends the lease when idle. */
-import { startTimer, stopTimer } from '../clock.js';
 import { ConditionVariable, endOfTurn, oncePerTurn } from '../waiting.js';
 import type { Lease } from '../working/lease.js';
 import { Abort, isAbortError } from './abort.js';
@@ -11,13 +10,11 @@ import { FailureLog, isFinal } from './failure_log.js';
 import { type Entry, type EntryJson, Journal } from './journal.js';
 import { checkLevel, checkNotSettled, isFull, JournalWriter, type Route, type WriteReply } from './journal_writer.js';
 import { OutcomeOrder } from './outcome_order.js';
-import type { StepSource } from './source.js';
+import { ReactionTimer } from './reaction_timer.js';
+import { StepClock, type StepSource } from './source.js';
 import { Stop } from './stop.js';
 import { decodeValue } from './values.js';
 import { type Pending, toSuspension, type WaitFields, Waits } from './waits.js';
-
-/** After a final failure, a handler gets this long to end or go on before its other calls suspend the message. */
-const REACTION_MS = 1_000;
 
 /** Does the work of a step that is not recorded yet, and resolves to its new entry. */
 type Perform = (call: Call) => Promise<EntryJson>;
@@ -34,6 +31,7 @@ export class Execution {
   readonly #abort: Abort;
   readonly #rules: CallRules;
   readonly #stop: Stop;
+  readonly #reaction: ReactionTimer;
   readonly #waits = new Waits();
   readonly #changes = new ConditionVariable();
   readonly #schedule = oncePerTurn(() => this.#takeTurn());
@@ -44,7 +42,6 @@ export class Execution {
   #is_leaving = false;
   /** The last of the spawns in progress. They run one after another, so that every attempt gives the same indexes. */
   #last_spawn: Promise<unknown> | undefined;
-  #reaction_timer: NodeJS.Timeout | undefined;
   /** How the handler has ended, and the number of failures by then. */
   #ending: { readonly has_thrown: boolean; readonly failures: number } | undefined;
   /** Set once the handler has ended, and nothing that it has left behind runs any more. */
@@ -54,17 +51,19 @@ export class Execution {
     const journal = new Journal(lease.json.steps);
     const abort = new Abort(lease, source.worker?.throws_abort === true, journal.has_abort);
     const listener = { onIdle: this.#schedule, onAbort: () => abort.noteReported() };
+    lease.step_clock ??= new StepClock();
     this.source = source;
     this.journal = journal;
     this.actions = new Actions(source, lease);
     this.#lease = lease;
     this.#delivered_entries = journal.size;
     this.#abort = abort;
-    this.#writer = new JournalWriter(source, lease, journal.generation, listener);
+    this.#writer = new JournalWriter(source, lease, lease.step_clock, journal.generation, listener);
     this.#order = new OutcomeOrder(journal);
     this.#failures = new FailureLog({ journal, abort, writer: this.#writer, order: this.#order });
     this.#rules = new CallRules(source, lease, this.#failures);
     this.#stop = new Stop(source, lease);
+    this.#reaction = new ReactionTimer(lease.step_clock, this.#schedule);
   }
 
   /** Whether the handler has called a step. Merely reading `message.step` does not make it a workflow. */
@@ -90,7 +89,7 @@ export class Execution {
   /** Starts a call, and returns the promise that the handler gets. `read` converts its value, whether new or recorded. */
   start<Value>(name: string, kind: CallKind, perform: Perform, read: (text?: string) => Value): Promise<Value> {
     const call = new StepCall<Value>(name, kind, this.actions.current, this.#failures.count);
-    if (call.parent === undefined) this.#endReaction();
+    if (call.parent === undefined) this.#reaction.cancel();
     void this.#carryOut(call, perform, read);
     return call.promise;
   }
@@ -303,7 +302,7 @@ export class Execution {
     if (this.#abort.is_due) return void this.#waits.fail(first, this.#abort.takeFor(first.call.name));
     const hidden = first.wait && this.#rules.findFailureBeside(first.call);
     if (hidden !== undefined) this.#waits.fail(first, hidden.error);
-    else if (this.#reaction_timer === undefined) void this.#leave(() => this.#suspend(asked, first));
+    else if (!this.#reaction.is_running) void this.#leave(() => this.#suspend(asked, first));
   }
 
   async #leave(endLease: () => Promise<void>): Promise<void> {
@@ -349,7 +348,7 @@ export class Execution {
   #abandonCalls(): void {
     const [{ error }, lease] = [this.#stop, this.#lease];
     this.#waits.stopTimers();
-    this.#endReaction();
+    this.#reaction.cancel();
     this.#is_finished = this.#ending !== undefined;
     this.#changes.notify();
     if (error === undefined) return;
@@ -375,24 +374,14 @@ export class Execution {
     return this.#failures.recordingIn(undefined);
   }
 
-  /** A suspension would hide the error from a handler that is still in a `finally` block, or about to compensate. */
+  /** Only other calls could suspend the message before the handler has reacted to a failure. */
   #awaitReaction({ parent }: Call): void {
-    if (parent !== undefined || this.#ending !== undefined || this.#open.size === 0) return;
-    stopTimer(this.#reaction_timer);
-    this.#reaction_timer = startTimer(() => {
-      this.#reaction_timer = undefined;
-      this.#schedule();
-    }, REACTION_MS);
-  }
-
-  #endReaction(): void {
-    stopTimer(this.#reaction_timer);
-    this.#reaction_timer = undefined;
+    if (parent === undefined && this.#ending === undefined && this.#open.size > 0) this.#reaction.start();
   }
 
   #end(has_thrown: boolean): { readonly failures: number } {
     this.#ending = { has_thrown, failures: this.#failures.count };
-    this.#endReaction();
+    this.#reaction.cancel();
     // A lost lease ends the run without a wait for its actions.
     if (this.#lease.abort_reason !== undefined) this.#waits.stopTimers();
     this.#schedule();
@@ -401,7 +390,11 @@ export class Execution {
 
   /** The handler cannot have seen a later failure, even if something awaits it, such as a callback of `forEach`. */
   #findProblemOfReturn(earlier_failures: number): { readonly error: unknown } | undefined {
-    const unseen = this.#failures.findUnawaited() ?? this.#failures.since(earlier_failures)[0];
+    // A child that has lost a race may still be running, so its failure must not count either.
+    const later = this.#failures
+      .since(earlier_failures)
+      .find((each) => !each.is_recorded || each.call.kind !== 'invoke');
+    const unseen = this.#failures.findUnawaited() ?? later;
     if (unseen !== undefined || this.#stop.error !== undefined) return unseen;
     return this.#rules.findSkipped(this.#waits.all.map(({ call }) => call));
   }

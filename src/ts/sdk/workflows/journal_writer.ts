@@ -9,7 +9,7 @@ import { pathOf } from '../wire.js';
 import type { Lease } from '../working/lease.js';
 import { asMistake, isTooOld, toUpgradeError } from './errors.js';
 import type { EntryJson } from './journal.js';
-import { StepClock, type StepSource } from './source.js';
+import type { StepClock, StepSource } from './source.js';
 
 /** The pauses between the repetitions of a request. */
 const REPEAT_BACKOFF: BackoffLimits = { first_ms: 5, longest_ms: 500 };
@@ -93,14 +93,13 @@ export class JournalWriter {
   #free_permits = REQUESTS_MAX;
   readonly #queued: { readonly permits: number; readonly start: () => void }[] = [];
 
-  constructor(source: StepSource, lease: Lease, generation: number, listener: WriteListener) {
+  constructor(source: StepSource, lease: Lease, clock: StepClock, generation: number, listener: WriteListener) {
     this.#source = source;
     this.#lease = lease;
     this.#generation = generation || undefined;
     this.#listener = listener;
     this.#on_abort = source.worker?.throws_abort ? 'throw' : undefined;
-    lease.step_clock ??= new StepClock();
-    this.#clock = lease.step_clock;
+    this.#clock = clock;
   }
 
   /** Whether a request is in progress. */
@@ -132,14 +131,14 @@ export class JournalWriter {
 
   async #withPermits(permits: number, work: () => Promise<WriteReply>): Promise<WriteReply> {
     const is_queued = this.#queued.length > 0 || permits > this.#free_permits;
-    this.#clock.beginWrite();
+    this.#clock.stop();
     if (is_queued) await new Promise<void>((start) => this.#queued.push({ permits, start }));
     else this.#free_permits -= permits;
     try {
       if (is_queued && this.#lease.abort_reason !== undefined) throw this.#lease.abort_reason;
       return await work();
     } finally {
-      this.#clock.endWrite();
+      this.#clock.restart();
       this.#free_permits += permits;
       for (let [next] = this.#queued; next !== undefined && next.permits <= this.#free_permits; [next] = this.#queued) {
         this.#free_permits -= next.permits;

@@ -29,22 +29,23 @@ export interface WorkerState {
 
 /** Tells a worker how long a handler has gone without progress. The messages of a batch share one. */
 export class StepClock {
-  #writes = 0;
-  #written_ms = Number.NEGATIVE_INFINITY;
+  #stops = 0;
+  #restarted_ms = Number.NEGATIVE_INFINITY;
 
-  /** Stops the handler's time until `endWrite`. */
-  beginWrite(): void {
-    this.#writes += 1;
+  /** Stops the handler's time until `restart`. */
+  stop(): void {
+    this.#stops += 1;
+    this.#restarted_ms = now();
   }
 
   /** Restarts the handler's time. */
-  endWrite(): void {
-    this.#writes -= 1;
-    this.#written_ms = now();
+  restart(): void {
+    this.#stops -= 1;
+    this.#restarted_ms = now();
   }
 
-  /** When the handler's time has last restarted, by `now()`. A worker that closes must not wait for a write for ever. */
+  /** When the handler's time has last restarted, by `now()`. A worker that closes must not wait for ever. */
   restartedMs(is_closing: boolean): number {
-    return this.#writes > 0 && !is_closing ? now() : this.#written_ms;
+    return this.#stops > 0 && !is_closing ? now() : this.#restarted_ms;
   }
 }
