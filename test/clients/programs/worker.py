@@ -216,14 +216,11 @@ def exit_with_input():
 
 
 def work():
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     client = phxqueue.connect(url)
-    try:
-        worker = client.queue(queue_name).work(handle, on_error=on_error, **options)
-        write(event="ready")
-        worker.join()
-    finally:
-        client.close(CLOSE_MS)
+    client.queue(queue_name).work(handle, on_error=on_error, **options)
+    write(event="ready")
+    signal.sigwait([signal.SIGTERM])
+    client.close(CLOSE_MS)
 
 
 async def work_async():
@@ -238,6 +235,9 @@ async def work_async():
 
 if __name__ == "__main__":
     logging.getLogger("phxqueue").setLevel(logging.ERROR)
+    if form == "sync":
+        # A signal handler would not run if its signal came just before the main thread blocks.
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
     threading.Thread(target=exit_with_input, daemon=True).start()
     asyncio.run(work_async()) if form == "async" else work()
     # A daemon thread that reads the input would keep Python from closing it.
