@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import math
 import os
 import signal
 import subprocess
@@ -99,7 +100,7 @@ def main():
         systems = [kind(stack, window) for window in plan["windows"] for kind in (PhxQueue, Celery)]
         for system in systems:
             system.drain(plan["items"] // 2)
-            system.time_single_jobs(plan["sends"] // 2, 10 * plan["rate"])
+            system.time_single_jobs(plan["items"] // 4, math.inf)
         for turn in range(plan["rounds"]):
             for system in systems if turn % 2 else systems[::-1]:
                 system.result["rates"].append(system.drain(plan["items"]))

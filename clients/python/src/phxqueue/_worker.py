@@ -23,6 +23,8 @@ from ._session import CLOSE_GRACE_S, POLL_MS, POLL_S_MIN, Session, new_worker_na
 _PAUSE_S_MAX = 10
 # How often the workers pause before such a message stops waiting for other handlers.
 _PAUSES_MAX = 3
+# How long the next receive from a backlog waits for handlers that have been quicker than a receive.
+_QUICK_S = 0.002
 
 current_worker: contextvars.ContextVar[WorkerLoop | None] = contextvars.ContextVar("phxqueue_worker", default=None)
 """The worker that has called the running function. That function must not wait for the worker to close."""
@@ -154,7 +156,8 @@ class WorkerLoop:
         began = now()
         self._is_receiving = True
         try:
-            leases = await self._lease(self._free_slots(), POLL_MS / 1000)
+            leases = await self._lease(wanted := self._free_slots(), POLL_MS / 1000)
+            was_idle = not self._handling.running
             isolates = any(lease.json["isolate"] for lease in leases)
             # A crash would cost this message an attempt if it waited here for the one that is being isolated.
             self._awaits_isolation = isolates and self.session.is_isolating
@@ -173,6 +176,9 @@ class WorkerLoop:
                     by_key.setdefault(held.key, []).append([held])
                 for calls in by_key.values():
                     spawn(self._handling.handle(calls) if len(calls) > 1 else self._handling.handle_one(calls[0][0]))
+                if was_idle and len(leases) == wanted and self._job.concurrency > 1:
+                    # Otherwise the first handler that ends would start a receive for its slot alone.
+                    await self._changes.until(lambda: not self._handling.running, _QUICK_S)
             elif messages:
                 try:
                     await self._fill(messages, self._job.batching)

@@ -300,7 +300,7 @@ def run_process(start: Json) -> int:
             setup = import_application(options)
         finally:
             # This package has imported `ssl`, which a later patch breaks. The module may have failed for that reason.
-            if _has_gevent_patched_ssl() and not was_patched and not start["import_first"]:
+            if _has_gevent_patched_ssl() and not was_patched and not start["import_first"] and options.setup is None:
                 link.tell("import_first", {})
                 os._exit(1)
         # This does nothing if the application has configured logging.
