@@ -150,6 +150,11 @@ async function run(command: Json): Promise<unknown> {
   const queue = client.queue<Json>(command.queue, { codec: CODECS[codec] });
   const body = codec === 'bytes' && command.body !== undefined ? Buffer.from(command.body, 'base64') : command.body;
   const onError = (error: Json): void => error.code && write({ client: name, error: error.code });
+  async function onDeadLetter(error: Json, message: sdk.Message<Json>): Promise<void> {
+    const state = command.on_dead_letter === true ? [(await queue.get(message.id)).groups[0]?.state] : [];
+    write({ client: name, dead_letter: [message.body, error.code ?? error.message, ...state].join(' ') });
+  }
+  const hooks = { onError, ...(command.on_dead_letter && { onDeadLetter }) };
   switch (call) {
     case 'create_queue':
       return void (await client.createQueue(command.queue, camel(options)));
@@ -162,11 +167,13 @@ async function run(command: Json): Promise<unknown> {
     case 'send_batch':
       return queue.sendBatch(command.messages.map(camel));
     case 'work':
-      return void queue.work((message) => handle(client, command, message), { onError, ...camel(options) });
+      return void queue.work((message) => handle(client, command, message), { ...hooks, ...camel(options) });
     case 'work_batch':
-      return void queue.workBatch((batch) => handleBatch(client, command, batch), { onError, ...camel(options) });
+      return void queue.workBatch((batch) => handleBatch(client, command, batch), { ...hooks, ...camel(options) });
     case 'receive':
       return (await queue.receive(camel(options))).map((message) => message.body);
+    case 'cancel':
+      return queue.cancel(command.message);
     case 'abort':
       return void (await queue.abort(command.message, options));
     case 'signal':

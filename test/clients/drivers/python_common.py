@@ -128,6 +128,22 @@ def call(client, command, handle, handle_batch):
         if isinstance(error, phxqueue.PhxQueueError):
             write(client=command["client"], error=error.code)
 
+    def write_dead_letter(error, message, found):
+        state = [found["groups"][0]["state"]] if found else []
+        write(
+            client=command["client"], dead_letter=" ".join([message.body, getattr(error, "code", str(error)), *state])
+        )
+
+    def on_dead_letter(error, message):
+        write_dead_letter(error, message, command["on_dead_letter"] is True and queue.get(message.id))
+
+    async def on_dead_letter_async(error, message):
+        write_dead_letter(error, message, command["on_dead_letter"] is True and await queue.get(message.id))
+
+    if "on_dead_letter" in command:
+        is_async = isinstance(client, phxqueue.AsyncClient)
+        options = {**options, "on_dead_letter": on_dead_letter_async if is_async else on_dead_letter}
+
     match command["call"]:
         case "create_queue":
             return client.create_queue(command["queue"], **options)
@@ -145,6 +161,8 @@ def call(client, command, handle, handle_batch):
             return queue.work_batch(functools.partial(handle_batch, command), on_error=on_error, **options)
         case "receive":
             return queue.receive(**options)
+        case "cancel":
+            return queue.cancel(command["message"])
         case "abort":
             return queue.abort(command["message"], **options)
         case "signal":
