@@ -105,6 +105,18 @@ def test_a_cancelled_wait_makes_room_for_the_next_one_at_once(flow):
     assert flow.run(handler)["waiting_step"] == "nap"
 
 
+def test_a_reschedule_that_names_a_step_moves_no_other_wait(flow):
+    async def handler(message):
+        await message.step.sleep("first", DAY_MS)
+        await message.step.sleep("second", DAY_MS)
+
+    flow.run(handler)
+    flow.queue.reschedule(flow.sent.id, delay_ms=0, waiting_step="first")
+    assert flow.settle()["waiting_step"] == "second"
+    with pytest.raises(phxqueue.PhxQueueError, match="does not wait at step"):
+        flow.queue.reschedule(flow.sent.id, delay_ms=0, waiting_step="first")
+
+
 def test_a_failure_keeps_its_place_before_a_step_that_is_recorded_earlier(flow):
     seen = []
 

@@ -269,11 +269,22 @@ class BaseQueue(QueueRef[Body]):
 
     @operation
     def reschedule(
-        self, id: str, *, delay_ms: int | None = None, deliver_at: datetime | None = None, group: str | None = None
+        self,
+        id: str,
+        *,
+        delay_ms: int | None = None,
+        deliver_at: datetime | None = None,
+        group: str | None = None,
+        waiting_step: str | None = None,
     ) -> Future[Json]:
-        """Moves the time of a delayed or retrying message. `delay_ms=0` runs it now. Other messages give `conflict`."""
+        """Moves the time of a delayed or retrying message. `delay_ms=0` runs it now. Other messages give `conflict`.
+
+        `waiting_step` moves a workflow's wait at that step, and gives `conflict` if the workflow has left it.
+        """
         instant = None if deliver_at is None else to_instant("deliver_at", deliver_at)
-        request = read_settings({"delay_ms": delay_ms, "deliver_at": instant, "group": group})
+        request = read_settings(
+            {"delay_ms": delay_ms, "deliver_at": instant, "group": group, "waiting_step": as_text(waiting_step)}
+        )
         return self._client._session.request("POST", f"{self._path}/messages/{check_name(id)}/reschedule", request)
 
     @listing
