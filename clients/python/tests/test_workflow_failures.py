@@ -17,6 +17,7 @@ from support import TIMEOUT_S, status, until
 import phxqueue
 from phxqueue import NonRetryableError, PhxQueueError, StepFailedError
 from phxqueue._step_errors import from_record, to_record
+from phxqueue._transport import Transport
 
 
 class CardDeclined(NonRetryableError):
@@ -396,3 +397,85 @@ def test_the_status_names_a_step_that_runs_for_long(flow, monkeypatch):
         return message.step.run("slow", lambda: until(lambda: status(flow.queue, flow.sent).get("running_step")))
 
     assert flow.run(handler, "blocking")["result"] == '"slow"'
+
+
+def test_the_report_of_a_long_step_is_repeated_because_a_failover_loses_it(flow, monkeypatch):
+    monkeypatch.setattr("phxqueue._running_steps._TICK_S", 0.005)
+    reports, request = [], Transport.request
+
+    async def counting(self, method, path, *args, **options):
+        if path.endswith("/running-steps"):
+            reports.append(path)
+        return await request(self, method, path, *args, **options)
+
+    monkeypatch.setattr(Transport, "request", counting)
+    found = flow.run(lambda message: message.step.run("slow", lambda: until(lambda: len(reports) > 1)), "blocking")
+    assert found["outcome"] == "acknowledged"
+
+
+@both_forms
+def test_the_status_names_the_step_in_which_a_handler_has_timed_out(flow, form):
+    async def handler(message):
+        def hang(context):
+            message._session.io.post(message._lease.timer._on_timeout)
+            return context.signal.wait(TIMEOUT_S) if form == "blocking" else asyncio.Future()
+
+        await done(message.step.run("flight", int))
+        await done(message.step.run("hotel", hang))
+
+    found = flow.run(handler, form, attempts=1)
+    assert (found["state"], found.get("failed_step")) == ("dead", "hotel")
+
+
+@both_forms
+def test_a_second_call_of_a_failed_step_only_fails_the_attempt(flow, form):
+    async def handler(message):
+        def charge():
+            return 1 / (message.attempt - 1)
+
+        try:
+            return await done(message.step.run("charge", charge))
+        except ZeroDivisionError:
+            return await done(message.step.run("charge", charge))
+
+    assert flow.run(handler, form).get("outcome") == "acknowledged"
+    flow.close()
+    assert ["give it a retry" in str(error) for error in flow.errors] == [True]
+
+
+@pytest.mark.parametrize("error", [ConnectionError("declined"), NonRetryableError("declined")])
+def test_continue_as_new_does_not_hide_the_failure_of_a_running_step(flow, error):
+    async def handler(message):
+        if message.step.carried is None:
+            bill = asyncio.create_task(message.step.run("bill", lambda: fail(error)))
+            await asyncio.sleep(0)
+            await message.step.continue_as_new(1)
+            await bill
+
+    found = flow.run(handler, attempts=2)
+    assert (found["state"], found.get("failed_step")) == ("dead", "bill")
+
+
+async def _after_a_race(step, children):
+    racers = [asyncio.create_task(step.invoke("slow", children, 1)), asyncio.create_task(step.run("fast", int))]
+    await asyncio.wait(racers, return_when=asyncio.FIRST_COMPLETED)
+    await step.invoke("awaited", children, 1)
+
+
+async def _after_a_wait_that_was_given_up(step, children):
+    with contextlib.suppress(NonRetryableError):
+        await asyncio.gather(step.wait_for("paid"), step.run("ask", lambda: fail(NonRetryableError())))
+    await step.invoke("awaited", children, 1)
+
+
+async def _before_another_child(step, children):
+    for task in [asyncio.create_task(step.invoke(name, children, 1)) for name in ("awaited", "later")]:
+        await task
+
+
+@pytest.mark.parametrize("body", [_after_a_race, _after_a_wait_that_was_given_up, _before_another_child])
+def test_an_abort_fails_the_call_that_the_handler_awaits(flow, body):
+    flow.client.create_queue("children").work(lambda child: child.step.wait_for("never"))
+    flow.run(lambda message: body(message.step, "children"), on_abort="throw")
+    flow.queue.abort(flow.sent.id)
+    assert flow.settle().get("outcome") == "aborted"

@@ -378,3 +378,37 @@ check(
   ({ step }) => step.waitFor('paid').catch(() => step.continueAsNew()),
   { message: ABORTED },
 );
+
+const LEFT_BEHIND: Readonly<Record<string, Handler>> = {
+  'the loser of a race': async ({ step }, queue) => {
+    await Promise.race([step.invoke('slow', queue, 1), step.run('fast', slow)]);
+    await step.invoke('awaited', queue, 1);
+  },
+  'a wait that was given up': async ({ step }, queue) => {
+    await Promise.all([step.waitFor('paid'), step.run('ask', refuse)]).catch(ignore);
+    await step.invoke('awaited', queue, 1);
+  },
+  'a child that is awaited later': async ({ step }, queue) => {
+    for (const child of [step.invoke('awaited', queue, 1), step.invoke('later', queue, 1)]) await child;
+  },
+};
+for (const [other, handler] of Object.entries(LEFT_BEHIND)) {
+  test(`an abort fails the call that the handler awaits, and not ${other}`, async (t) => {
+    let replies = 0;
+    const { bodies } = await handle(t, handler, {
+      options: { onAbort: 'throw' },
+      answer: (call) =>
+        call === 'suspend' || call === 'suspend paid'
+          ? { body: ++replies === 1 ? { abort_requested: true } : { suspended: true } }
+          : undefined,
+    });
+    t.like(bodies('step-failures').at(-1), { name: 'awaited', aborted: true });
+  });
+}
+
+check('continueAsNew lets an earlier step start that had to ask for the level', 'steps a, continue', null, ({ step }) =>
+  Promise.all([step.run('a', slow, RETRY), step.continueAsNew()]),
+);
+check('continueAsNew lets all earlier spawns take their turn', 'spawn a, spawn b, continue', null, ({ step }, queue) =>
+  Promise.all([step.spawn('a', queue, [{ body: 1 }]), step.spawn('b', queue, [{ body: 1 }]), step.continueAsNew()]),
+);

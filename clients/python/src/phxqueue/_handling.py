@@ -62,7 +62,7 @@ class Job:
 class Held:
     """A message that a worker holds."""
 
-    __slots__ = ("finished", "key", "later", "lease", "message")
+    __slots__ = ("finished", "key", "later", "lease", "message", "timed_out_step")
 
     def __init__(self, lease: Lease, message: BaseMessage[Any]) -> None:
         self.lease = lease
@@ -73,6 +73,8 @@ class Held:
         self.later: Held | None = None
         # Resolving this future stops the wait for the handler, or for the earlier messages of the key.
         self.finished: asyncio.Future[None] | None = None
+        # The step that was running when the handler's time ran out.
+        self.timed_out_step: str | None = None
 
 
 class Handling:
@@ -399,6 +401,9 @@ class Handling:
         self._session.has_timed_out = True
         if self._job.supervisor is not None:
             self._job.supervisor.time_out(timer)
+        for held in call:
+            if held.message._workflow is not None and held.lease.choice is None and held.lease.abort_reason is None:
+                held.timed_out_step = held.message._workflow.scheduler.find_running_step()
         _give_up(call, "nack", error)
 
     async def _finish(self, held: Held, earlier: asyncio.Task[bool] | None) -> bool:
@@ -408,6 +413,8 @@ class Handling:
             is_in_order = earlier is None or await earlier
             if not is_in_order:
                 lease.withdraw()
+            elif held.timed_out_step is not None and held.message._workflow is not None:
+                await held.message._workflow.report_timeout(held.timed_out_step)
             await (self._settle(held) if self._job.on_dead_letter is None else self._settle_with_hook(held))
             return is_in_order and lease.action == "ack" and lease.abort_reason is None
         except PhxQueueError as error:

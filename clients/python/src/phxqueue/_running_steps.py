@@ -12,6 +12,8 @@ from ._transport import Transport
 
 # A step is reported at its second tick, so a fast one costs no request.
 _TICK_S = 1
+# A report is repeated after this many ticks, because a failover loses it.
+_REPEAT_TICKS = 15
 _REQUEST_S_MAX = 5
 
 
@@ -20,8 +22,8 @@ class _Step:
     queue: str
     receipt: str
     name: str
-    has_ticked: bool = False
-    is_reported: bool = False
+    # The number of ticks that pass before the next report.
+    ticks_left: int = 1
 
 
 class RunningSteps:
@@ -53,12 +55,12 @@ class RunningSteps:
         oldest: dict[tuple[str, str], _Step] = {}
         by_queue: dict[str, list[Json]] = {}
         for step in self._steps.copy():
-            if oldest.setdefault((step.queue, step.receipt), step) is step and step.has_ticked and not step.is_reported:
+            if oldest.setdefault((step.queue, step.receipt), step) is step and step.ticks_left <= 0:
                 steps = by_queue.setdefault(step.queue, [])
                 if len(steps) < BATCH_MESSAGES_MAX:
                     steps.append({"receipt": step.receipt, "name": step.name})
-                    step.is_reported = True
-            step.has_ticked = True
+                    step.ticks_left = _REPEAT_TICKS
+            step.ticks_left -= 1
         for queue, steps in by_queue.items():
             # The report is only for people, and a server before release 0.5.0 refuses it.
             with contextlib.suppress(PhxQueueError):

@@ -121,6 +121,12 @@ class StepCall:
         return self.scope.call is not None
 
     @property
+    def is_awaited(self) -> bool:
+        """False if nothing waits for the call's task, as after it has lost a race in `asyncio.wait`."""
+        # asyncio has no public form of a task's callbacks.
+        return bool(getattr(self.task, "_callbacks", True))
+
+    @property
     def is_wait(self) -> bool:
         """Whether the call waits for a time, a signal or children, and has no action."""
         return self.kind in ("sleep", "signal", "any_signal", "join")

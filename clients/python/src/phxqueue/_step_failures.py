@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from ._errors import PhxQueueError, argument_error, members_of
+from ._errors import PhxQueueError, argument_error, is_mistake, members_of
 from ._json import Json
 from ._step_calls import Scope, StepCall
 
@@ -52,23 +52,31 @@ class Failures:
         failure.fields, failure.is_final, failure.is_recorded = None, is_recorded, is_recorded
 
     def find_beside(self, call: StepCall) -> PhxQueueError | None:
-        """Refuses a wait or a spawn beside a step that the next run will try again.
+        """Refuses a wait, a spawn or `continue_as_new` beside a step that the next run will try again.
 
-        The wait's signal or children may depend on that step, and the spawn would take the indexes of its children.
+        The wait's signal or children may depend on that step, the spawn would take the indexes of its children, and a
+        new journal would drop it.
         """
         for failure in self._all[call.earlier_failures :]:
             failed = failure.call
             if failure.is_final or failed.is_nested or failed is call:
                 continue
-            if call.is_wait:
+            if call.perform is None:
                 # A handler that has caught the error looks like one that is still in a `finally` block.
-                problem = f'step "{call.name}" cannot wait beside the failed step "{failed.name}" ({failure.error!r})'
+                problem = f'{call.label} cannot wait beside the failed step "{failed.name}" ({failure.error!r})'
                 error = argument_error(f"{problem}: give that step a retry, or catch its error inside it")
                 error.__cause__ = failure.error
                 return error
             if call.is_spawn and failed.is_spawn:
                 return argument_error(f'step "{call.name}" cannot spawn, because step "{failed.name}" has failed')
         return None
+
+    def will_retry(self, name: str) -> bool:
+        """Whether the handler's step of this name has failed, and the next run will try it again."""
+        return any(
+            each.call.name == name and not (each.is_final or each.call.is_nested or is_mistake(each.error))
+            for each in self._all
+        )
 
     def find_unseen(self) -> BaseException | None:
         """Returns the error of a task whose step has failed, and that nobody has awaited."""
@@ -80,8 +88,8 @@ class Failures:
 
     def find_step(self, error: BaseException) -> str | None:
         """Returns the name of the step whose error this is, or from whose error it was raised."""
-        # An outer step fails after its nested one, and a refused wait after the step beside it.
-        names = {id(each.error): each.call.name for each in self._all if not each.call.is_wait}
+        # An outer step fails after its nested one, and a refused call without an action after the step beside it.
+        names = {id(each.error): each.call.name for each in self._all if each.call.perform is not None}
         names = {id(each.error): each.call.name for each in self._all} | names
         errors = [error, *members_of(error)]
         for each in errors:

@@ -132,6 +132,11 @@ class Scheduler:
         with self.lock:
             return any(call.task is task for call in self._open)
 
+    def find_running_step(self) -> str | None:
+        """Returns the name of the step whose action has run longest."""
+        with self.lock:
+            return next((call.name for call in self._running), None)
+
     def write(self, call: StepCall, route: str, body: bytes, on_reply: Callable[[Json], None]) -> Future[Json]:
         """Makes a request for a running call. `on_reply` may pass the call to `finish` or `wait`."""
         replied: Future[Json] = Future()
@@ -317,7 +322,8 @@ class Scheduler:
                 continue
             if failure := self._failures.next_to_record(call.scope):
                 return self._record_failure(failure, [call])
-            if self._is_abort_due and not call.is_nested and call.kind != "continue":
+            is_left_behind = call.is_wait and call.is_optional
+            if self._is_abort_due and not call.is_nested and call.kind != "continue" and not is_left_behind:
                 return self._throw_abort(call)
             if call.is_spawn and is_spawning:
                 # Spawns run one after another, so that every run gives their children the same indexes.
@@ -371,7 +377,8 @@ class Scheduler:
         if self._admitted and not self._has_no_room:
             call = min(self._admitted, key=lambda each: (each.failed_attempts > 0, each.number))
             if call.kind == "continue":
-                return self._continue(call)
+                error = self._failures.find_beside(call) or self._failures.find_unseen()
+                return self._refuse([call], error) if error else self._continue(call)
         if self._admitted or (self._pending and self._has_no_room):
             return self._release()
         if self._has_returned:
@@ -387,8 +394,12 @@ class Scheduler:
         if failure := self._failures.next_to_record(self.handler):
             return self._record_failure(failure, list(self._pending))
         if self._is_abort_due:
-            return self._throw_abort(wait or next(iter(self._pending)))
+            return self._throw_abort(max(self._pending, key=self._rank_for_abort))
         return self._suspend(wait)
+
+    def _rank_for_abort(self, call: StepCall) -> tuple[bool, bool, int]:
+        """The handler would miss an abort in a call that it has left behind, such as the loser of an earlier race."""
+        return call.is_wait and not call.is_optional, call.task is self._lease.task or call.is_awaited, call.number
 
     def _drop_pending(self) -> None:
         """A handler that has returned leaves its children running, but a step with attempts left gets them."""

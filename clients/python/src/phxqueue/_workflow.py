@@ -25,7 +25,7 @@ from ._errors import (
     members_of,
     mistake,
 )
-from ._io import complete
+from ._io import complete, now
 from ._journal import Journal, decode_value
 from ._json import Json
 from ._step_awaits import Awaits
@@ -39,6 +39,8 @@ Result = TypeVar("Result")
 
 # A cancellation gets this many turns of the event loop to pass from a handler to its tasks.
 _CANCEL_TURNS = 30
+# The nack after a timeout waits this long for the request that names its step.
+_REPORT_S_MAX = 3
 
 # The attempts of actions in which the current code runs, outermost first. They may belong to several messages.
 _actions: contextvars.ContextVar[tuple[tuple[Workflow, Scope], ...]]
@@ -170,6 +172,13 @@ class Workflow:
         drained.add_done_callback(lambda _: session.io.post(lambda: session.start(report())))
         return reported
 
+    async def report_timeout(self, name: str) -> None:
+        """Tells the server in which step the handler's time has run out. The nack reports a server that fails."""
+        path = f"/v1/queues/{self.message.queue}/step-failures"
+        body = self.scheduler.writer.encode({"name": name, "then": "end"})
+        with contextlib.suppress(PhxQueueError):
+            await self.message._session.transport.request("POST", path, body, until=now() + _REPORT_S_MAX)
+
     def _find_scope(self) -> Scope:
         for workflow, scope in reversed(_actions.get()):
             if workflow is self and (not scope.has_ended or scope.timeout is not None):
@@ -213,8 +222,11 @@ class Workflow:
         self.journal.check_kind(name, call.kind)
         with self.scheduler.lock:
             if name and name in self._names:
-                problem = f'the handler has used the step name "{name}" twice: give each step its own'
-                raise mistake(argument_error(problem))
+                problem = f'the handler has used the step name "{name}" twice'
+                # The handler needs no second call once a retry of its message has succeeded.
+                if self._failures.will_retry(name):
+                    raise argument_error(f"{problem}: to try a step again, give it a retry")
+                raise mistake(argument_error(f"{problem}: give each step its own"))
             self._names.add(name)
             for scope in call.scope.outwards():
                 if scope.call is not None:

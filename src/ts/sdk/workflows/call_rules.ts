@@ -81,7 +81,7 @@ export class CallRules {
 
   /** Throws if a wait begins during another one that the handler still needs. */
   checkWait({ name }: Call, earlier: Call | undefined): void {
-    if (earlier === undefined || this.#isInterrupted(earlier)) return;
+    if (earlier === undefined || this.isInterrupted(earlier)) return;
     const problem = `a handler waits for one thing at a time, but "${name}" began during "${earlier.name}"`;
     throw mistake(`${problem}: await each wait, and limit it with timeoutMs`);
   }
@@ -133,7 +133,7 @@ export class CallRules {
 
   /** Notes a wait that the handler has not waited for, because it has ended. */
   noteSkipped(wait: Call): void {
-    if (this.#isInterrupted(wait)) return;
+    if (this.isInterrupted(wait)) return;
     this.#skipped_wait = wait;
     if (this.#has_succeeded) this.#source.onFailure?.(skippedWaitError(wait));
   }
@@ -160,6 +160,11 @@ export class CallRules {
     Promise.resolve(this.#lease.handling).then(() => report(), report);
   }
 
+  /** A final failure beside a wait, as in `Promise.all`, may have taken the handler to a `catch` block. */
+  isInterrupted({ promise, earlier_failures }: Call): boolean {
+    return promise.is_awaited && this.#failures.since(earlier_failures).some(({ is_final }) => is_final);
+  }
+
   /** A handler that calls a failed step again needs no second call once a retry of its message has succeeded. */
   #secondUseError(call: Call, earlier: Call): PhxQueueError {
     const problem = `the handler has used the step name "${call.name}" twice`;
@@ -169,11 +174,6 @@ export class CallRules {
     if (!may_pass) return mistake(`${problem}: in a loop, add the index to the name`);
     this.#refused.add(call);
     return argumentError(`${problem}: to try a step again, give it the option retry`);
-  }
-
-  /** A final failure beside a wait, as in `Promise.all`, may have taken the handler to a `catch` block. */
-  #isInterrupted({ promise, earlier_failures }: Call): boolean {
-    return promise.is_awaited && this.#failures.since(earlier_failures).some(({ is_final }) => is_final);
   }
 }
 

@@ -38,6 +38,8 @@ export class Execution {
   readonly #delivered_entries: number;
   /** The calls that have no outcome yet, including the pending ones. */
   readonly #open = new Set<Call>();
+  /** The calls that were made before `continueAsNew`. Their actions start even though the run is stopping. */
+  #before_restart: ReadonlySet<Call> | undefined;
   /** Whether a request that may end the lease is in progress. */
   #is_leaving = false;
   /** The last of the spawns in progress. They run one after another, so that every attempt gives the same indexes. */
@@ -148,8 +150,10 @@ export class Execution {
   continueAsNew(call: Call, value: string | undefined): Promise<never> {
     if (this.#stop.error !== undefined) throw this.#stop.error;
     this.#open.delete(call);
+    this.#before_restart = new Set(this.#open);
     return new Promise((_, reject) => {
       const stop = this.#stop.begin('the workflow continues as new, and will be delivered again', async () => {
+        this.#before_restart = undefined;
         try {
           await this.#restart(call, value);
           reject(stop);
@@ -299,10 +303,20 @@ export class Execution {
     const has_finished = has_failed || (ending !== undefined && first === undefined);
     if (has_finished || this.#stop.error !== undefined) return void this.#abandonCalls();
     if (first === undefined) return;
-    if (this.#abort.is_due) return void this.#waits.fail(first, this.#abort.takeFor(first.call.name));
+    if (this.#abort.is_due) return void this.#throwAbort(asked, first);
     const hidden = first.wait && this.#rules.findFailureBeside(first.call);
     if (hidden !== undefined) this.#waits.fail(first, hidden.error);
     else if (!this.#reaction.is_running) void this.#leave(() => this.#suspend(asked, first));
+  }
+
+  /** The handler would miss an abort in a call that it has left behind, such as the loser of an earlier race. */
+  #throwAbort(asked: readonly Pending[], first: Pending): void {
+    const is_needed_wait = first.wait !== undefined && !this.#rules.isInterrupted(first.call);
+    const newest = [...this.#open].findLast(
+      (call) => call.promise.is_awaited && asked.some((each) => each.call === call),
+    );
+    const target = is_needed_wait ? first : (asked.find(({ call }) => call === newest) ?? first);
+    this.#waits.fail(target, this.#abort.takeFor(target.call.name));
   }
 
   async #leave(endLease: () => Promise<void>): Promise<void> {
@@ -360,11 +374,12 @@ export class Execution {
   /** Throws if the run must not start another action. */
   #checkMayGoOn(call: Call): void {
     const [stop, { worker }] = [this.#stop, this.source];
-    if (stop.error !== undefined) throw stop.error;
+    const precedes_restart = this.#before_restart?.has(call) === true;
+    if (stop.error !== undefined && !precedes_restart) throw stop.error;
     if (this.#ending?.has_thrown) throw stop.begin('the handler has failed, so no further step starts');
     this.checkLease();
     if (this.#abort.is_due) throw this.#abort.takeFor(call.name);
-    if (worker === undefined || this.#lease.cannot_wait_in !== undefined) return;
+    if (precedes_restart || worker === undefined || this.#lease.cannot_wait_in !== undefined) return;
     if (worker.writes_without_space > 0) throw stop.postpone();
     if (worker.is_handing_over || this.#writer.has_lost_slot) throw stop.handOver();
   }
