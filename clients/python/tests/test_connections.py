@@ -55,6 +55,21 @@ def test_an_attempt_that_is_given_up_in_its_tls_handshake_closes_its_socket(list
     asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
 
 
+def test_a_handshake_offers_only_http_1_although_another_library_has_used_the_tls_context(listener):
+    async def main():
+        loop, tls = asyncio.get_running_loop(), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls.set_alpn_protocols(["h2", "http/1.1"])
+        server = _transport._Server(_http.Url.parse(f"https://127.0.0.1:{listener.getsockname()[1]}"), tls)
+        sending = asyncio.create_task(server.send(_Attempt("GET", "/", {})))
+        with (await loop.sock_accept(listener))[0] as peer:
+            hello = await loop.sock_recv(peer, 65_536)
+        await sending
+        return hello
+
+    # The list of protocols begins with its length, and so does each name.
+    assert b"\x00\x09\x08http/1.1" in asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
+
+
 def ask(listener, *replies, path="/"):
     """Makes one request for each reply, which is a list of writes. None closes the connection.
 

@@ -23,14 +23,21 @@ _REQUEST_S = 10
 def describe_server(settings: Settings) -> Json:
     """Returns what the parent needs to reach the servers of a client. Python cannot export a client certificate."""
     tls, has_tls = settings.tls, any(url.scheme == "https" for url in settings.urls)
-    authorities = "".join(map(ssl.DER_cert_to_PEM_cert, tls.get_ca_certs(binary_form=True))) if has_tls else None
     return {
         "urls": [str(url) for url in settings.urls],
         "headers": settings.headers,
         "failover_s": min(settings.failover_s, _REQUEST_S / 2),
-        "authorities": authorities,
+        "authorities": _list_authorities(tls) if has_tls else None,
         "checks": [tls.check_hostname, tls.verify_mode, tls.verify_flags],
     }
+
+
+def _list_authorities(tls: ssl.SSLContext) -> str:
+    try:
+        return "".join(map(ssl.DER_cert_to_PEM_cert, tls.get_ca_certs(binary_form=True)))
+    except NotImplementedError:
+        # A context of the package truststore leaves the checks to the system.
+        return ""
 
 
 class Rescue:
