@@ -130,6 +130,12 @@ async def decorated(message):
     return message.attempt
 
 
+@mixed.on(prefix, group="shielded")
+@functools.wraps(decorated)
+def shielded(message):
+    return asyncio.shield(decorated(message))
+
+
 @mixed.on_batch(f"{prefix}-async", group="batches", schema=str, size=2, wait_ms=HANG_S * 1000)
 def batches(messages):
     messages[0].ack([message.body for message in messages])

@@ -3,12 +3,15 @@
 import argparse
 import http.client
 import socket
+import ssl
 
 import pytest
 from pools import is_running
 from support import TIMEOUT_MS, TIMEOUT_S, full_tier, status, until
 
+import phxqueue
 from phxqueue._command import add_flags
+from phxqueue._pool.rescue import describe_server
 
 
 def result(queue, sent, **options):
@@ -34,12 +37,14 @@ def free_port():
 def test_one_process_serves_the_blocking_async_decorated_and_batch_handlers_of_the_chosen_queues(pools):
     blocking, awaiting, port = pools.blocking, pools.awaiting, free_port()
     blocking.group("decorated").create()
+    blocking.group("shielded").create()
     awaiting.group("batches").create()
     unserved, plain, first, _ = pools.patient.send("a"), blocking.send("a"), awaiting.send("a"), awaiting.send("b")
     flags = [f"--queue={blocking.name},{awaiting.name}", f"--health-listen=127.0.0.1:{port}"]
     pools.start(*flags, handlers="pool_jobs:mixed")
     assert result(blocking, plain) == result(awaiting, first)
     assert result(blocking, plain, group="decorated") == 1
+    assert result(blocking, plain, group="shielded") == 1
     assert result(awaiting, first, group="batches") == ["a", "b"]
     assert result(blocking, blocking.send("fork and exit")) == 3
     assert probe(port) == 200
@@ -111,6 +116,17 @@ def test_a_port_that_is_taken_fails_the_start(pools):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         assert pools.start(f"--health-listen=127.0.0.1:{taken.getsockname()[1]}").wait(TIMEOUT_S) == 1
     assert "cannot listen on the address of --health-listen" in pools.log
+
+
+def test_a_tls_context_that_cannot_list_its_authorities_does_not_fail_the_start():
+    class SystemContext(ssl.SSLContext):
+        """The package truststore has such a context."""
+
+        def get_ca_certs(self, binary_form=False):
+            raise NotImplementedError
+
+    with phxqueue.Client("https://127.0.0.1:1", tls=SystemContext(ssl.PROTOCOL_TLS_CLIENT)) as client:
+        assert describe_server(client._settings)["authorities"] == ""
 
 
 def parse(flag):

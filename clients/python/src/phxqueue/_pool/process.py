@@ -160,11 +160,18 @@ class _Workers:
 
     def _try_blocking(self, index: int, handler: Callable[[Any], object], given: object) -> object:
         """Only a call shows whether a decorator hides an async function."""
-        result = handler(given)
-        if not inspect.isawaitable(result) or (worker := current_worker.get()) is None:
-            return result
-        if inspect.iscoroutine(result):
-            result.close()
+        worker = current_worker.get()
+        assert worker is not None
+        try:
+            result = handler(given)
+        except RuntimeError as error:
+            if not _needs_loop(handler, error):
+                raise
+        else:
+            if not inspect.isawaitable(result):
+                return result
+            if inspect.iscoroutine(result):
+                result.close()
         self._supervision.io.post(self._supervision.tell, "async", {"worker": index})
         complete(self._is_async[index], None)
         worker.close(math.inf)
@@ -180,6 +187,13 @@ class _Workers:
         async with (self._setup.around_async or contextlib.nullcontext)():
             with _ExitInFork(self._pid):
                 yield
+
+
+def _needs_loop(handler: Callable[[Any], object], error: RuntimeError) -> bool:
+    """Whether the decorator of an async function has asked for the event loop, as `asyncio.shield` does."""
+    has_run = any(frame.f_code.co_flags & inspect.CO_COROUTINE for frame, _ in traceback.walk_tb(error.__traceback__))
+    lacks_loop = str(error).startswith(("no running event loop", "There is no current event loop"))
+    return lacks_loop and not has_run and inspect.iscoroutinefunction(inspect.unwrap(handler))
 
 
 class _ExitInFork:
