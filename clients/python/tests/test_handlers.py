@@ -1,7 +1,7 @@
 """The registration of handlers for a pool."""
 
 import pytest
-from support import stored
+from support import stored, until
 
 import phxqueue
 
@@ -46,4 +46,4 @@ def test_a_follow_up_may_name_its_queue(client, queue):
     [message] = queue.receive()
     message.send_on_ack(queue.name, {"next": 2})
     message.ack()
-    assert stored(client, queue) == ['{"next":2}']
+    assert until(lambda: stored(client, queue)) == ['{"next":2}']

@@ -77,6 +77,8 @@ class BaseClient:
         timeout_s, failover_s = to_seconds("timeout_ms", timeout_ms), to_seconds("failover_ms", failover_ms)
         self._settings = Settings(parsed, headers_for(api_key), tls, timeout_s, failover_s)
         self._sessions = [Session(self._settings)]
+        # Clients that share this object count as one when a message sends to a queue.
+        self._identity = object()
 
     @property
     def _session(self) -> Session:

@@ -17,6 +17,8 @@ from ._session import Session
 class SessionOwner(Protocol):
     """A client, in either form."""
 
+    _identity: object
+
     @property
     def _session(self) -> Session: ...
 
@@ -83,7 +85,7 @@ class Delivery:
         if isinstance(queue, str):
             return QueueRef(self._client, queue, JSON)
         # Another client may belong to another cluster, or have another API key.
-        if getattr(queue, "_client", None) is not self._client:
+        if not isinstance(queue, QueueRef) or queue._client._identity is not self._client._identity:
             raise argument_error(f"{call} needs a name, or a queue of the same client as the message, not {queue!r}")
         return queue
 

@@ -113,7 +113,7 @@ class Setup:
     """What the integration of a framework adds to each process of a pool."""
 
     client: BaseClient | None = None
-    """The client of the handlers that have none, unless the command line names a server."""
+    """The client of the handlers that have none. It must obey `_pool.files.given_flag`."""
     handlers: Sequence[Handlers] = ()
     around: Around | None = None
     """Encloses each call of a blocking handler and of its hooks, in the thread of that call."""

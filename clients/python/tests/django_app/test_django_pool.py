@@ -1,6 +1,7 @@
 """Django under `manage.py phxqueue_work`, `manage.py phxqueue_relay` and `python -m phxqueue work`."""
 
 import signal
+import sys
 
 import pytest
 from django.core.management import CommandError, call_command
@@ -10,7 +11,7 @@ from project.models import Entry
 from support import TIMEOUT_MS, full_tier, stored, until
 
 import phxqueue
-from phxqueue.django import get_client, send
+from phxqueue.django import get_async_client, get_client, send
 from phxqueue.django._worker import create_queues
 
 pytestmark = pytest.mark.usefixtures("admin", "configure")
@@ -25,20 +26,42 @@ def texts():
     return sorted(Entry.objects.values_list("text", flat=True))
 
 
-def test_the_command_creates_the_queues_relays_the_outbox_and_runs_every_kind_of_handler(start, tmp_path, configure):
+def test_the_command_creates_the_queues_relays_the_outbox_and_runs_every_kind_of_handler(
+    start, tmp_path, configure, url
+):
     (tmp_path / "own_settings.py").write_text(
         f"""from project.settings import *
+PHXQUEUE["URL"] = "{url}/replaced-by-the-flag"
 PHXQUEUE["QUEUES"] = {{"notes": {{}}, "echoes": {{}}, "lengths": {{}}}}
 TASKS["default"]["OPTIONS"] = {{"QUEUE_PREFIX": "{configure.prefix}"}}"""
     )
     send("notes", {"text": "abc"})
     result = tasks.mail.enqueue()
-    flags = ["--settings", "own_settings", "--pythonpath", tmp_path]
+    flags = ["--settings", "own_settings", "--pythonpath", tmp_path, "--url", f"{url}/"]
     pool = start("-m", "django", "phxqueue_work", *flags, DJANGO_SETTINGS_MODULE=None)
     until(lambda: len(texts()) == 3 and (result.refresh() or result.is_finished))
     assert stop(pool) == 0
     assert texts() == ["abc", "echo of abc", "length 3"]
     assert result.return_value == "sent"
+
+
+def test_a_flag_replaces_only_its_own_key_of_the_setting(configure, url, tmp_path, monkeypatch):
+    def client_with(**flags):
+        monkeypatch.setattr(sys, "_xoptions", {f"phxqueue_{name}": value for name, value in flags.items()})
+        configure(API_KEY="web")
+        return str(*get_client()._settings.urls), get_client()._settings.headers["authorization"]
+
+    (tmp_path / "key").write_text("worker")
+    assert client_with(api_key_file=str(tmp_path / "key")) == (url, "Bearer worker")
+    assert client_with(url=f"{url}/other") == (f"{url}/other", "Bearer web")
+
+
+def test_a_message_of_the_blocking_client_may_send_to_a_queue_of_the_async_one(client, queue):
+    queue.send(1)
+    [message] = get_client().queue(queue.name).receive()
+    message.send_on_ack(get_async_client().queue(queue.name), 2)
+    message.ack()
+    assert until(lambda: stored(client, queue)) == ["2"]
 
 
 def test_a_module_with_models_loads_under_python_m_phxqueue(start, queue):

@@ -3,11 +3,14 @@
 import os
 import re
 import ssl
+import sys
 from pathlib import Path
 
 from .._errors import argument_error
 
 _QUOTED = re.compile(r"""(?:"(.*?)"|'(.*?)'|“(.*?)”)(?:\s+#.*)?""", re.DOTALL)
+CONNECTION_FLAGS = {"url": "PHXQUEUE_URL", "api_key_file": "PHXQUEUE_API_KEY_FILE", "ca_file": "PHXQUEUE_CA_FILE"}
+"""The flags that say how to reach the cluster, each with the variable that gives its default."""
 
 
 def clean_value(typed: str) -> str:
@@ -19,6 +22,19 @@ def clean_value(typed: str) -> str:
 def read_variable(name: str) -> str | None:
     """Returns the cleaned value of an environment variable, or None if it is unset or empty."""
     return clean_value(os.environ.get(name, "")) or None
+
+
+def pass_flags_on(options: object) -> list[str]:
+    """Returns the interpreter's options for `given_flag`. A process has those before it imports any module."""
+    values = {name: getattr(options, name) for name in CONNECTION_FLAGS}
+    given = [name for name, value in values.items() if value and value != read_variable(CONNECTION_FLAGS[name])]
+    return [f"-Xphxqueue_{name}={values[name]}" for name in given]
+
+
+def given_flag(name: str) -> str | None:
+    """In a process of a pool, returns the value that the pool's command line has given one of `CONNECTION_FLAGS`."""
+    value: str | None = sys._xoptions.get(f"phxqueue_{name}")
+    return value
 
 
 def read_key(path: str) -> str:

@@ -18,11 +18,10 @@ from .._handlers import Handlers, Registration, Setup, check_distinct
 from .._limits import check_name
 from .._queue import BaseQueue
 from .._work_options import WorkOptions, check_batching, check_work
-from .files import read_authorities, read_key, read_variable
+from .files import CONNECTION_FLAGS, given_flag, read_authorities, read_key, read_variable
 from .protocol import PoolOptions
 
 _WORK_OPTIONS = ("group", "concurrency", "per_key", "lease_ms", "timeout_ms")
-_CONNECTION_FLAGS = {"url": "PHXQUEUE_URL", "api_key_file": "PHXQUEUE_API_KEY_FILE", "ca_file": "PHXQUEUE_CA_FILE"}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -72,11 +71,7 @@ def _import_with_django(options: PoolOptions) -> Setup | None:
 
 def default_client(options: PoolOptions, setup: Setup) -> BaseClient:
     """Returns a client for the handlers that have none."""
-    return setup.client if setup.client and not _given_flags(options) else _connect(options)
-
-
-def _given_flags(options: PoolOptions) -> list[str]:
-    return [name for name, variable in _CONNECTION_FLAGS.items() if getattr(options, name) != read_variable(variable)]
+    return setup.client or _connect(options)
 
 
 def find_handlers(options: PoolOptions, setup: Setup) -> list[Served]:
@@ -87,7 +82,8 @@ def find_handlers(options: PoolOptions, setup: Setup) -> list[Served]:
     flags = {name: value for name in _WORK_OPTIONS if (value := getattr(options, name)) is not None}
     chosen = [dataclasses.replace(each, options=cast(WorkOptions, flags | each.options)) for each in chosen]
     check_distinct(chosen)
-    if (given := _given_flags(options)) and all(each.client is not None for each in chosen):
+    given = list(filter(given_flag, CONNECTION_FLAGS))
+    if given and not setup.client and all(each.client is not None for each in chosen):
         logger.warning("--%s has no effect, because each queue has its own client", given[0].replace("_", "-"))
     default = functools.cache(lambda: default_client(options, setup))
     served = [Served(each, each.client or default(), _is_async(each, is_function)) for each in chosen]

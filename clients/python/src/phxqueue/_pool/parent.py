@@ -19,6 +19,7 @@ from .._io import backoff, now, spawn, wake
 from .._json import Json
 from .._session import CLOSE_GRACE_S
 from .child import Child
+from .files import pass_flags_on
 from .health import serve_health
 from .loading import references_of
 from .protocol import START_VARIABLE, STOP_SIGNALS, PoolOptions
@@ -150,7 +151,7 @@ class Pool:
         if getattr(sys.__stdout__, "write_through", False):
             flags.append("-u")
         start = {"options": dataclasses.asdict(self._options), "import_first": self._import_first}
-        command = [sys.executable, *flags, "-c", _PROGRAM, *sys.argv]
+        command = [sys.executable, *flags, *pass_flags_on(self._options), "-c", _PROGRAM, *sys.argv]
         child = Child(command, {**start, "path": list(map(str, sys.path))}, self._options, self._read_report)
         self._children.append(child)
         logger.info("started process %d", child.pid)

@@ -20,7 +20,7 @@ from .._http import Url
 from .._json import Json
 from .._limits import check_name
 from .._options import read_flag, read_integer, read_settings, to_seconds
-from .._pool.files import read_authorities, read_key, read_variable
+from .._pool.files import given_flag, read_authorities, read_key, read_variable
 from .._transport import headers_for, parse_urls
 
 Reader = Callable[[str, Any], object]
@@ -78,8 +78,15 @@ def _unknown(where: str, key: object, known: Collection[str]) -> str:
     return f"{where} has no key {key!r}: use {', '.join(map(repr, similar or known))}"
 
 
+def _read_url(_: str, url: Any) -> list[Url]:
+    url = given_flag("url") or url or read_variable("PHXQUEUE_URL")
+    return parse_urls(url or "http://127.0.0.1:7400")
+
+
 def _read_api_key(_: str, key: Any) -> str | None:
-    if key is None:
+    if file := given_flag("api_key_file"):
+        key = read_key(file)
+    elif key is None:
         file = read_variable("PHXQUEUE_API_KEY_FILE")
         key = read_key(file) if file else read_variable("PHXQUEUE_API_KEY")
     headers_for(key)
@@ -87,7 +94,7 @@ def _read_api_key(_: str, key: Any) -> str | None:
 
 
 def _read_ca_file(_: str, path: object) -> ssl.SSLContext | None:
-    path = path or read_variable("PHXQUEUE_CA_FILE")
+    path = given_flag("ca_file") or path or read_variable("PHXQUEUE_CA_FILE")
     return read_authorities(str(path)) if path else None
 
 
@@ -122,7 +129,7 @@ def _read_database(_: str, alias: object) -> object:
 
 
 _READERS: dict[str, Reader] = {
-    "URL": lambda _, url: parse_urls(url or read_variable("PHXQUEUE_URL") or "http://127.0.0.1:7400"),
+    "URL": _read_url,
     "API_KEY": _read_api_key,
     "CA_FILE": _read_ca_file,
     "TIMEOUT_MS": _read_limit(30_000),
@@ -162,7 +169,10 @@ def _get(kind: type) -> Any:
         return _clients[kind]
     settings = get_settings()
     limits: ConnectOptions = {"timeout_ms": settings.timeout_ms, "failover_ms": settings.failover_ms}
-    return _clients.setdefault(kind, kind(settings.url, api_key=settings.api_key, tls=settings.ca_file, **limits))
+    client = kind(settings.url, api_key=settings.api_key, tls=settings.ca_file, **limits)
+    # A pool receives with the blocking client, and an async handler may pass it a queue of the other one.
+    client._identity = settings
+    return _clients.setdefault(kind, client)
 
 
 def get_client() -> Client:
