@@ -96,6 +96,64 @@ def test_a_race_of_a_child_and_a_sleep_suspends_and_ends_without_an_error(flow, 
     assert (flow.errors, caplog.text) == ([], "")
 
 
+def _end_both_children(flow, handler):
+    """Runs a handler on a journal in which the child of "good" has succeeded, and then that of "bad" has failed."""
+
+    async def record(message):
+        await message.step.invoke("good", "children", "good")
+        with contextlib.suppress(StepFailedError):
+            await message.step.invoke("bad", "children", "bad")
+        await message.step.sleep("nap", DAY_MS)
+
+    children = flow.client.create_queue("children", keep_results=True)
+    children.work(lambda child: child.body == "good" or fail(NonRetryableError()), on_error=lambda *_: None)
+    assert flow.run(record, attempts=1)["waiting_step"] == "nap"
+    flow.close()
+    flow.start(handler)
+    return flow.skip()
+
+
+def _invoke_both(step):
+    return [asyncio.create_task(step.invoke(name, "children", name)) for name in ("good", "bad")]
+
+
+async def _return_after_a_race(step):
+    await race(*_invoke_both(step))
+
+
+async def _return_after_the_first_result(step):
+    await next(asyncio.as_completed(_invoke_both(step)))
+
+
+async def _go_on_after_a_race(step):
+    await race(*_invoke_both(step))
+    await step.run("next", int)
+
+
+@pytest.mark.parametrize("body", [_return_after_a_race, _return_after_the_first_result, _go_on_after_a_race])
+def test_the_failure_of_a_child_that_has_lost_a_race_does_not_fail_the_handler(flow, caplog, body):
+    assert _end_both_children(flow, lambda message: body(message.step))["outcome"] == "acknowledged"
+    flow.close()
+    gc.collect()
+    assert (flow.errors, caplog.text) == ([], "")
+
+
+async def _ignore_the_results(step):
+    await asyncio.wait(_invoke_both(step))
+
+
+async def _never_await_the_child(step):
+    tasks = _invoke_both(step)
+    await tasks[0]
+    await step.run("next", int)
+
+
+@pytest.mark.parametrize("body", [_ignore_the_results, _never_await_the_child])
+def test_the_unseen_failure_of_a_child_that_has_lost_no_race_fails_the_handler(flow, body):
+    found = _end_both_children(flow, lambda message: body(message.step))
+    assert (found["state"], found["failed_step"]) == ("dead", "bad")
+
+
 def test_a_cancelled_wait_makes_room_for_the_next_one_at_once(flow):
     async def handler(message):
         _, losers = await race(message.step.wait_for("approved"), message.step.run("fast", int))

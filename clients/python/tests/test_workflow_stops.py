@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from flows import DAY_MS, both_forms, done, entries, fail
@@ -88,6 +89,45 @@ def test_each_recorded_step_restarts_the_time_limit_and_a_slow_record_does_not_c
     assert before < after < while_recording == float("inf")
 
 
+@both_forms
+def test_the_wait_for_a_reaction_to_a_failure_does_not_use_up_a_short_time_limit(flow, form):
+    async def in_tasks(message):
+        asking = message.step.run("ask", lambda: fail(NonRetryableError()))
+        waiting = asyncio.create_task(message.step.wait_for("reply"))
+        with contextlib.suppress(NonRetryableError):
+            await asking
+        await waiting
+
+    def in_threads(message):
+        def ask():
+            has_started.set()
+            until(lambda: message._workflow.scheduler._pending)
+            raise NonRetryableError
+
+        has_started = threading.Event()
+        with ThreadPoolExecutor(1) as threads:
+            threads.submit(message.step.run, "ask", ask)
+            has_started.wait(TIMEOUT_S)
+            message.step.wait_for("reply")
+
+    handler = in_tasks if form == "asyncio" else in_threads
+    found = flow.run(handler, form, attempts=1, timeout_ms=900)
+    assert (found.get("waiting_step"), flow.errors) == ("reply", [])
+
+
+@pytest.mark.parametrize("calls_a_step", [False, True])
+def test_the_time_limit_applies_again_after_the_wait_for_a_reaction(flow, monkeypatch, calls_a_step):
+    monkeypatch.setattr("phxqueue._step_grace._GRACE_S", 10 * TIMEOUT_S if calls_a_step else 0.05)
+
+    async def handler(message):
+        hanging = asyncio.create_task(message.step.run("hang", asyncio.Future))
+        with contextlib.suppress(NonRetryableError):
+            await message.step.run("ask", lambda: fail(NonRetryableError()))
+        await (message.step.run("undo", asyncio.Future) if calls_a_step else hanging)
+
+    assert "handler_timeout" in flow.run(handler, attempts=1, timeout_ms=200)["reason"]
+
+
 def test_a_step_does_not_begin_in_a_full_journal(flow, monkeypatch):
     monkeypatch.setattr(_limits, "JOURNAL_ENTRIES_MAX", 2)
     calls = []
@@ -157,6 +197,26 @@ def test_a_handler_sees_nothing_of_an_outage_that_its_lease_outlasts(flow, refus
     refusals[route] = ("unreachable", "no server answers")
     assert flow.run(handler, "blocking")["waiting_step"] == "nap"
     assert (refusals, flow.errors) == ({}, [])
+
+
+@both_forms
+def test_a_caught_abort_whose_report_is_lost_makes_no_dead_letter(flow, refusals, form):
+    caught = []
+
+    async def handler(message):
+        try:
+            await done(message.step.wait_for("paid"))
+        except PhxQueueError as error:
+            refusals.clear()
+            if not caught:
+                refusals["step-failures"] = ("bad_reply", "a proxy has answered")
+            caught.append(error.code)
+            raise
+
+    flow.run(handler, form, on_abort="throw")
+    flow.queue.abort(flow.sent.id)
+    assert flow.settle()["outcome"] == "aborted"
+    assert caught == ["abort_requested"] * 2
 
 
 TOO_OLD = [("upgrade_required", "the level is 4"), ("route_not_found", "no such route")]

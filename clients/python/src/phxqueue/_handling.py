@@ -502,7 +502,10 @@ def _is_dead_letter(held: Held) -> bool:
 
 
 def _is_final(held: Held, error: BaseException) -> bool:
-    return is_final(error) or (held.message._workflow is not None and held.message._workflow.is_final(error))
+    if (workflow := held.message._workflow) is None:
+        return is_final(error)
+    # If the server has missed the report of an abort, the next run repeats it.
+    return not workflow.ends_aborted and (is_final(error) or workflow.is_final(error))
 
 
 def _is_own_abort(held: Held, error: BaseException) -> bool:

@@ -109,6 +109,8 @@ class StepCall:
     is_closed: bool = False
     # Whether the handler may leave this wait behind, because a step beside it has finally failed.
     is_optional: bool = False
+    # Whether something awaited the task of this invoke when the handler got the outcome of another call.
+    was_awaited: bool = False
 
     @property
     def label(self) -> str:

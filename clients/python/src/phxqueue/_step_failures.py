@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from ._errors import PhxQueueError, argument_error, is_mistake, members_of
+from ._errors import PhxQueueError, argument_error, is_mistake, logger, members_of
 from ._json import Json
 from ._step_calls import Scope, StepCall
 
@@ -18,6 +18,8 @@ class Failure:
     # The fields of the request that records it, while that is due.
     fields: Json | None = None
     is_recorded: bool = False
+    # Whether it comes from a child that the handler has left behind. That child might as well be running still.
+    may_stay_unseen: bool = False
 
 
 class Failures:
@@ -80,10 +82,14 @@ class Failures:
 
     def find_unseen(self) -> BaseException | None:
         """Returns the error of a task whose step has failed, and that nobody has awaited."""
-        for failure in self._all:
+        for task, failure in {each.call.task: each for each in self._all}.items():
             # asyncio keeps this flag for its warning "exception was never retrieved", and has no public form of it.
-            if (task := failure.call.task) is not None and getattr(task, "_log_traceback", False):
-                return task.exception()
+            if task is not None and getattr(task, "_log_traceback", False):
+                error = task.exception()
+                if not failure.may_stay_unseen:
+                    return error
+                if error is not failure.error:
+                    logger.warning("a task has failed after its handler had left it behind", exc_info=error)
         return None
 
     def find_step(self, error: BaseException) -> str | None:

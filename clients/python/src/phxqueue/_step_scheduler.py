@@ -24,12 +24,11 @@ from ._step_awaits import Awaits
 from ._step_calls import Scope, StepCall
 from ._step_errors import abort_error, from_record
 from ._step_failures import Failure, Failures
+from ._step_grace import Grace
 from ._step_order import ReadyCalls
 from ._step_pace import LoopPace, Pace, ThreadPace
 from ._step_writer import ROOM_S, NoRoom, Writer
 
-# After a failure, a handler gets this long to end or to call a step, before the calls beside it suspend the message.
-_GRACE_S = 1
 # The longest timer. A longer one would keep the run in memory after its message has been suspended.
 _TIMER_S_MAX = 1
 # The server's name for what each kind of wait waits for.
@@ -66,6 +65,8 @@ class Scheduler:
         self._admitted: Calls = {}
         self._running: Calls = {}
         self._pending: Calls = {}
+        # The open invokes that have not been seen awaited, and so cannot have lost a race.
+        self._unawaited_invokes: Calls = {}
         self._ready = ReadyCalls(len(journal.finished))
         # The call whose caller has yet to take its outcome.
         self._handed: StepCall | None = None
@@ -77,7 +78,7 @@ class Scheduler:
         self.has_thrown_abort = self.throws_on_abort and journal.has_caught_abort()
         self._is_abort_pending = journal.has_pending_abort
         self._has_no_room = False
-        self._grace_until = 0.0
+        self._grace = Grace(self._io, self.writer)
         self._timer_at = math.inf
         # Whether a single wait has suspended the message, with no backoff or child beside it.
         self.has_lone_wait = False
@@ -94,7 +95,9 @@ class Scheduler:
             self._open[call] = None
             self._first_loop = self._first_loop or (call.task.get_loop() if call.task else None)
             if not call.is_nested:
-                self._grace_until = 0
+                self._grace.cancel()
+            if call.kind == "invoke" and call.task is not None:
+                self._unawaited_invokes[call] = None
             unfinished = self._journal.unfinished.get(call.name, {})
             if call.name in self._journal.finished:
                 self._ready.add_recorded(call, *self._journal.finished[call.name])
@@ -117,7 +120,7 @@ class Scheduler:
         """Notes that a caller has got its outcome, or has been cancelled."""
         with self.lock:
             call.is_closed = True
-            for calls in (self._open, self._admitted, self._pending):
+            for calls in (self._open, self._admitted, self._pending, self._unawaited_invokes):
                 calls.pop(call, None)
             if not call.is_writing:
                 self._running.pop(call, None)
@@ -187,9 +190,14 @@ class Scheduler:
     def note_failure(self, failure: Failure) -> None:
         """Notes that a caller gets an error."""
         with self.lock:
+            if failure.is_recorded and failure.call.kind == "invoke":
+                has_lost_race = failure.call.was_awaited and not failure.call.is_awaited
+                failure.may_stay_unseen = has_lost_race or self._has_returned
             self._failures.add(failure)
             if not failure.call.is_nested:
-                self._grace_until = now() + _GRACE_S
+                # Only other calls could suspend the message before the handler has reacted.
+                if any(call is not failure.call for call in self._open):
+                    self._grace.start()
                 for call in self._open if failure.is_final else ():
                     call.is_optional = True
 
@@ -297,6 +305,10 @@ class Scheduler:
         if self._lease.abort_reason is not None and call.task is not None and self._message._host is not None:
             outcome = self._lease.abort_reason
         if not call.is_closed:
+            # This outcome may end a race, after which `asyncio.wait` leaves no trace in the losers.
+            for other in [each for each in self._unawaited_invokes if each is not call and each.is_awaited]:
+                other.was_awaited = True
+                del self._unawaited_invokes[other]
             self._handed = call
             complete(call.turn, outcome)
         return True
@@ -388,8 +400,8 @@ class Scheduler:
         wait = next((call for call in reversed(self._pending) if call.is_wait), None)
         if wait and (error := self._failures.find_beside(wait) or self._failures.find_unseen()):
             return self._refuse([wait], error)
-        if now() < self._grace_until:
-            self._wake_at(self._grace_until)
+        if now() < self._grace.until:
+            self._wake_at(self._grace.until)
             return False
         if failure := self._failures.next_to_record(self.handler):
             return self._record_failure(failure, list(self._pending))

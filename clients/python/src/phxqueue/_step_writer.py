@@ -33,8 +33,8 @@ class Writer:
         # Below feature level 5, replies do not say in which order they were recorded, so requests must not overlap.
         self._slot_count = _REQUESTS_MAX if self.has_level_5 else 1
         self._slots = asyncio.Semaphore(self._slot_count)
-        # The values that the server has yet to confirm.
-        self._values = 0
+        # The handler's time stands still for each value that the server has yet to confirm, and after a failure.
+        self._pauses = 0
         # Whether a value has had to wait for room, so that the worker has given the message's slot to another one.
         self.has_lost_slot = False
 
@@ -69,6 +69,17 @@ class Writer:
             self._restart_timer()
         return reply
 
+    def pause_timer(self) -> None:
+        """Lifts the handler's time limit until `resume_timer`. Both run on the I/O thread."""
+        self._pauses += 1
+        if self._pauses == 1 and self._lease.timer is not None:
+            self._lease.timer.pause()
+
+    def resume_timer(self) -> None:
+        """Ends one pause. After the last one, the handler gets its whole time again."""
+        self._pauses -= 1
+        self._restart_timer()
+
     async def _post_value(self, body: bytes) -> Json:
         """Keeps the value of an action until the server has room, because giving up would repeat the action."""
         lease, host, mark = self._lease, self._message._host, object()
@@ -88,14 +99,11 @@ class Writer:
                 is_timed = True
                 lease.timer.restart()
 
-        self._values += 1
-        if self._values == 1 and lease.timer is not None:
-            lease.timer.pause()
+        self.pause_timer()
         try:
             return await self._repeat("POST", "steps", body, wait_for_room)
         finally:
-            self._values -= 1
-            self._restart_timer()
+            self.resume_timer()
             if host is not None:
                 host.without_room.pop(mark, None)
 
@@ -106,7 +114,7 @@ class Writer:
             self._slots.release()
 
     def _restart_timer(self) -> None:
-        if self._values == 0 and self._lease.timer is not None:
+        if self._pauses == 0 and self._lease.timer is not None:
             self._lease.timer.restart()
 
     async def _repeat(

@@ -66,7 +66,8 @@ class Workflow:
         # The error to report instead of CancelledError after a suspension has cancelled the handler.
         self._cancellation: BaseException | None = None
         self._has_ignored_suspension = False
-        self._ends_aborted = False
+        # Whether the handler has ended with the error of an abort.
+        self.ends_aborted = False
 
     @property
     def last_attempt(self) -> bool:
@@ -82,7 +83,7 @@ class Workflow:
     @property
     def is_aborted(self) -> bool:
         """Whether a nack gives the outcome `aborted`."""
-        return self._ends_aborted or (self._lease.abort_request is not None and not self.scheduler.has_thrown_abort)
+        return self.ends_aborted or (self._lease.abort_request is not None and not self.scheduler.has_thrown_abort)
 
     def step(self, call: StepCall) -> Coroutine[Any, Any, Any]:
         """Returns the coroutine of a call."""
@@ -155,11 +156,11 @@ class Workflow:
 
         The running actions are recorded first, so that the next attempt does not repeat them.
         """
-        self._ends_aborted = all(map(self.is_abort, members_of(error)))
+        self.ends_aborted = all(map(self.is_abort, members_of(error)))
         name, drained = self._failures.find_step(error), self.scheduler.drain(has_failed=True)
-        if self._lease.choice is not None or not (name or self._ends_aborted):
+        if self._lease.choice is not None or not (name or self.ends_aborted):
             return drained
-        fields = {"name": name, "then": "end", "aborted": self._ends_aborted}
+        fields = {"name": name, "then": "end", "aborted": self.ends_aborted}
         body = self.scheduler.writer.encode({field: value for field, value in fields.items() if value})
         session, reported = self.message._session, Future[None]()
 
