@@ -14,10 +14,27 @@ const SLOW = 'slow-header';
 const COUNT = 10;
 const headers = Object.fromEntries([SLOW, ...range(5_000)].map((name) => [name, 'v']));
 
+// This test goes first, because the next one may leave the decoding of a background task behind.
+test.serial('lists with many headers are decoded one after the other, and at most eight wait', async (t) => {
+  const message = encode('QueueMessage', { headers: range(6_000).map((at) => ({ name: `h${at}` })) });
+  const order: number[] = [];
+  const lists = range(9).map((at) =>
+    mapRecords([{ message }, { message }], () => {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5);
+      order.push(at);
+    }),
+  );
+  await Promise.all(lists);
+  t.deepEqual(
+    order,
+    [8, ...range(8)].flatMap((at) => [at, at]),
+  );
+});
+
 test.serial('no turn of the event loop converts a whole batch with many headers', async (t) => {
   const client = await open(t, api.url);
   await client.createQueue('failed', SETTINGS);
-  const queue = await client.createQueue('jobs', { deadLetterQueue: 'failed', ...SETTINGS });
+  await client.createQueue('jobs', { deadLetterQueue: 'failed', ...SETTINGS });
   let [in_this_turn, most_in_a_turn, all] = [0, 0, 0];
   /** Each message uses up the budget of a turn, however fast the machine is. */
   const count = (text: string): string => {
@@ -57,7 +74,9 @@ test.serial('no turn of the event loop converts a whole batch with many headers'
   await check('a send', () => api.call('POST', '/v1/queues/jobs/messages', { messages }));
   await check('a listing', () => api.call('GET', '/v1/queues/jobs/messages'));
   await check('the list of tenants', () => api.call('GET', '/v1/queues/jobs/tenants'));
-  const received = await check('a receive', () => queue.receive({ max: COUNT }));
+  // On the stream, the gateway passes these messages on without converting them.
+  const over_http = (await open(t, api.url, { transport: 'http' })).queue('jobs');
+  const received = await check('a receive', () => over_http.receive({ max: COUNT }));
   t.deepEqual(
     received.map((each) => ({ ...each.headers })),
     Array(COUNT).fill(headers),
@@ -69,22 +88,8 @@ test.serial('no turn of the event loop converts a whole batch with many headers'
       async () => (await api.call('GET', '/v1/queues/failed/messages')).body.messages.length === COUNT,
     );
   });
+  const forwarded = await check('a receive on the stream', () => client.queue('failed').receive({ max: COUNT }));
+  await Promise.all(forwarded.map((each) => each.release()));
   await check('the list of finished messages', () => api.call('GET', '/v1/queues/jobs/messages?order=desc'));
   await check('a redrive', () => api.call('POST', '/v1/queues/jobs/dead-letters/redrive', { all: true }));
-});
-
-test.serial('lists with many headers are decoded one after the other, and at most eight wait', async (t) => {
-  const message = encode('QueueMessage', { headers: range(6_000).map((at) => ({ name: `h${at}` })) });
-  const order: number[] = [];
-  const lists = range(9).map((at) =>
-    mapRecords([{ message }, { message }], () => {
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5);
-      order.push(at);
-    }),
-  );
-  await Promise.all(lists);
-  t.deepEqual(
-    order,
-    [8, ...range(8)].flatMap((at) => [at, at]),
-  );
 });

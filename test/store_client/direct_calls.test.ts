@@ -37,7 +37,7 @@ function newConnection(...codes: number[]) {
 
 test('a direct call is repeated after an overload, and goes to another replica after a change of master', async (t) => {
   const { connection, counts } = newConnection(RetCode.PROPOSE_FAST_REJECT, RetCode.NOT_MASTER);
-  t.deepEqual(await connection.callPartition('Confirm', PARTITION, {}), { count: 7 });
+  t.like(await connection.callPartition('Confirm', PARTITION, {}), { count: 7 });
   t.deepEqual(counts, { direct: 2, left: 0, remote: 1 });
 });
 

@@ -75,15 +75,21 @@ def ask(listener, *replies, path="/"):
 
     Returns the outcomes, the heads of the requests, and the number of connections.
     """
-    waiting, heads, writers = list(replies), [], []
+    waiting, heads, writers, writing = list(replies), [], [], asyncio.Lock()
+
+    async def let_the_client_read():
+        # On loopback, written bytes are readable at once, and each turn of the loop polls the sockets.
+        for _ in range(10):
+            await asyncio.sleep(0)
 
     async def serve(reader, writer):
         writers.append(writer)
         while waiting and not writer.is_closing() and (line := await reader.readline()):
             heads.append(line + await reader.readuntil(b"\r\n\r\n"))
-            for part in waiting.pop(0):
-                writer.close() if part is None else writer.write(part)
-                await asyncio.sleep(0.01)
+            async with writing:
+                for part in waiting.pop(0):
+                    writer.close() if part is None else writer.write(part)
+                    await let_the_client_read()
 
     async def main():
         url = _http.Url.parse(f"http://127.0.0.1:{listener.getsockname()[1]}/prefix/")
@@ -91,7 +97,8 @@ def ask(listener, *replies, path="/"):
         async with await asyncio.start_server(serve, sock=listener):
             for _ in replies:
                 outcomes.append(await server.send(_Attempt("GET", path, {})))
-                await asyncio.sleep(0.05)
+                async with writing:
+                    await let_the_client_read()
             await server.close()
             for writer in writers:
                 writer.close()

@@ -27,7 +27,12 @@
   queues: { q: { max_attempts: 1 } }
   steps:
     - { put: [a, b] }
-    - { call: work_batch, on_dead_letter: true, options: { size: 2, wait_ms: 600000 }, scripts: { a 1: [{ fail: boom }] } }
+    - {
+        call: work_batch,
+        on_dead_letter: true,
+        options: { size: 2, wait_ms: 600000 },
+        scripts: { a 1: [{ fail: boom }] },
+      }
     - { events: [dead_letter a boom dead, dead_letter b boom dead], only: dead_letter, any_order: true }
 
 - title: the hook does not get the last failure of an aborted message, even if the handler has not heard of the abort

@@ -111,7 +111,11 @@
           - { invoke: { name: x, queue: $other, body: b } }
           - try: { step: { invoke: { name: y, queue: $other, body: c } } }
           - try: { step: { invoke: { name: z, queue: $other, body: d, timeout_ms: 1 } } }
-    - { call: work, queue: $other, scripts: { b 1: [{ return: 7 }], c 1: [{ reject: broken }], d 1: [{ postpone: 3600000 }] } }
+    - {
+        call: work,
+        queue: $other,
+        scripts: { b 1: [{ return: 7 }], c 1: [{ reject: broken }], d 1: [{ postpone: 3600000 }] },
+      }
     - { status: a, until: { outcome: acknowledged, steps: [{ name: x }, { name: y }, { name: z }] } }
     - { events: [step x 7], only: step, at_least: true }
     - { events: [caught dead_lettered y false], only: caught d, at_least: true }

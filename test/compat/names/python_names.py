@@ -59,6 +59,8 @@ def members(name: str) -> Iterator[str]:
             if re.search("Error|Exception", ast.unparse(base)):
                 yield f"{name} is a {ast.unparse(base)}"
         for node in each.body:
+            if isinstance(node, Function) and any(ast.unparse(name) == "overload" for name in node.decorator_list):
+                continue
             if isinstance(node, Function) and is_public(node.name) and node.name not in seen:
                 seen.add(node.name)
                 yield f"{name}.{node.name}"

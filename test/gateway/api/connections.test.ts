@@ -121,14 +121,14 @@ test("uploads that fill a queue's share hold up neither its workers nor another 
 test.serial('a receive that finds no room for its reply gets 429, and costs no attempt', async (t) => {
   const { own, context, connect, idle, queue } = await setUp(t, { in_flight_bytes_max: 40 * MIB });
   await queue.send(...Array(4).fill('\u0001'.repeat(MIB)), 'last');
-  const receive = context.client.receive.bind(context.client);
+  const lease = context.client.lease.bind(context.client);
   let unread: RawConnection | undefined;
   // An unread listing uses up the queue's share while the lease request is in flight.
-  context.client.receive = async (name, options) => {
+  context.client.lease = async (name, options) => {
     unread = await connect(`GET ${queue.path}/messages HTTP/1.1\r\nHost: localhost\r\n\r\n`);
     unread.socket.pause();
     await until('the listing is counted', () => context.traffic.bytes > 20 * MIB);
-    return receive(name, options);
+    return lease(name, options);
   };
   t.like((await own.call('POST', `${queue.path}/receive`, {})).body, { code: 'overloaded', outcome_unknown: false });
   t.is((await own.call('GET', `${queue.path}/messages`)).status, 429);
@@ -183,12 +183,12 @@ test('a client that hangs up just as its message is leased costs no attempt', as
   const { context, connect, idle, queue } = await setUp(t);
   await queue.send('m');
   const connection = await connect();
-  const receive = context.client.receive.bind(context.client);
-  context.client.receive = async (name, options) => {
-    const messages = await receive(name, options);
+  const lease = context.client.lease.bind(context.client);
+  context.client.lease = async (name, options) => {
+    const leases = await lease(name, options);
     connection.close();
     await until('the gateway notices', () => options?.signal?.aborted === true);
-    return messages;
+    return leases;
   };
   connection.send(postText(`${queue.path}/receive`, LONG_POLL));
   await connection.end();
@@ -201,18 +201,18 @@ for (const late of ['release', 'lease']) {
     const { context, connect, idle, queue } = await setUp(t);
     await queue.send({ body: 'first', key: 'k' }, { body: 'second', key: 'k' });
     const connection = await connect();
-    const receive = context.client.receive.bind(context.client);
+    const lease = context.client.lease.bind(context.client);
     const repeated = new Promise<{ receipt: string }[]>((resolve) => {
-      context.client.receive = async (name, options) => {
-        const early = late === 'release' ? await receive(name, options) : undefined;
+      context.client.lease = async (name, options) => {
+        const early = late === 'release' ? await lease(name, options) : undefined;
         connection.close();
         await until('the gateway notices', () => options?.signal?.aborted === true);
         resolve(await queue.receive({ request_id: 'r' }));
         // This signal fires while the lease request is in flight.
         const controller = new AbortController();
-        const messages = early ?? receive(name, { ...options, signal: controller.signal });
+        const leases = early ?? lease(name, { ...options, signal: controller.signal });
         setImmediate(() => controller.abort());
-        return messages;
+        return leases;
       };
     });
     await context.client.catalog.getQueue(queue.name);

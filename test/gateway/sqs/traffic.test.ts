@@ -56,14 +56,14 @@ test('a client that hangs up before its reply is written costs no attempt', asyn
   const { QueueUrl, send, next } = await newQueue(sqsClient(api.url));
   await send('a');
   const connection = await RawConnection.open(gateway.port);
-  const receive = context.client.receive.bind(context.client);
+  const lease = context.client.lease.bind(context.client);
   const leased = new Promise<number>((resolve) => {
-    context.client.receive = async (name, options) => {
-      const messages = await receive(name, options);
+    context.client.lease = async (name, options) => {
+      const leases = await lease(name, options);
       connection.socket.destroy();
-      if (options?.signal !== undefined) await once(options.signal, 'abort');
-      resolve(messages.length);
-      return messages;
+      if (options.signal !== undefined) await once(options.signal, 'abort');
+      resolve(leases?.reply.messages.length ?? 0);
+      return leases;
     };
   });
   connection.send(requestText('ReceiveMessage', JSON.stringify({ QueueUrl })));
@@ -76,15 +76,15 @@ test('a late release for a client that hung up leaves the messages that a repeat
   const { QueueUrl, send, next, counts } = await newQueue(sqsClient(api.url), FIFO);
   await send('a', 'group');
   const connection = await RawConnection.open(gateway.port);
-  const receive = context.client.receive.bind(context.client);
+  const lease = context.client.lease.bind(context.client);
   const attempt = { ReceiveRequestAttemptId: 'attempt' };
   const repeated = new Promise((resolve) => {
-    context.client.receive = async (name, options) => {
-      const messages = await receive(name, options);
+    context.client.lease = async (name, options) => {
+      const leases = await lease(name, options);
       connection.socket.destroy();
-      if (options?.signal !== undefined) await once(options.signal, 'abort');
+      if (options.signal !== undefined) await once(options.signal, 'abort');
       resolve((await next(attempt)).Body);
-      return messages;
+      return leases;
     };
   });
   connection.send(requestText('ReceiveMessage', JSON.stringify({ QueueUrl, ...attempt })));

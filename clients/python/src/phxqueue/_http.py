@@ -169,7 +169,7 @@ class Connection(asyncio.Protocol):
     def _end_reply(self, keeps_connection: bool) -> None:
         reply = Reply(self._status, self._headers, self._content)
         self._status, self._content, self._length, self._parser = 0, bytearray(), None, None
-        if reply.headers.get("content-encoding") in ("gzip", "deflate"):
+        if reply.headers.get("content-encoding", "").lower() in ("gzip", "deflate"):
             unpacking = zlib.decompressobj(zlib.MAX_WBITS | 32)
             reply = reply._replace(content=unpacking.decompress(reply.content, REPLY_BYTES_MAX + 1))
         # A server may refuse a request before it has read all of it.

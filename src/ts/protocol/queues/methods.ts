@@ -85,7 +85,7 @@ export const QUEUE_METHODS = {
   FailStep: { kind: 'write', request: 'FailStepRequest', response: 'StepResponse', check_ms: CHECK_MS },
   ContinueAsNew: { kind: 'write', request: 'ContinueRequest', response: 'StepResponse',
     check_ms: CHECK_MS, carries_messages: true },
-  SignalMessage: { kind: 'change', request: 'SignalRequest', response: 'SignalResponse' },
+  SignalMessage: { kind: 'change', request: 'SignalRequest', response: 'CountResponse' },
   ReportSteps: { kind: 'read', request: 'ReportStepsRequest', response: 'CountResponse' },
   ListChildren: { kind: 'read', request: 'ListChildrenRequest', response: 'ListChildrenResponse',
     lists_messages: true },

@@ -8,6 +8,7 @@ import { ignoreFailure } from '../../../../errors.js';
 import type {
   ConfirmRequest,
   CountResponse,
+  Init,
   LeaseRequest,
   LeaseResponse,
   QueueTarget,
@@ -61,7 +62,7 @@ export class Subscriptions {
   }
 
   /** Handles an Unsubscribe request. The count is that of the subscriptions that it ends. */
-  unsubscribe(target: QueueTarget, { request_id, subscription_id }: UnsubscribeRequest): CountResponse {
+  unsubscribe(target: QueueTarget, { request_id, subscription_id }: UnsubscribeRequest): Init<CountResponse> {
     this.#tools.context.partition(target);
     const found = this.#tools.repetitions.of(target, request_id).filter(({ id }) => id === subscription_id);
     for (const subscription of found) subscription.cancel();
@@ -69,7 +70,7 @@ export class Subscriptions {
   }
 
   /** Handles a Confirm request. The count is that of the leases that were unconfirmed. */
-  confirm(target: QueueTarget, { leases }: ConfirmRequest): CountResponse {
+  confirm(target: QueueTarget, { leases }: ConfirmRequest): Init<CountResponse> {
     const { context } = this.#tools;
     context.partition(target);
     return { count: context.unconfirmed.confirm(target, leases) };

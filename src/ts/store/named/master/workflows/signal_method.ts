@@ -1,5 +1,5 @@
 /** Handles the SignalMessage request. */
-import { encode, type QueueTarget, type SignalRequest, type SignalResponse } from '../../../../protocol/messages.js';
+import { type CountResponse, encode, type QueueTarget, type SignalRequest } from '../../../../protocol/messages.js';
 import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { checkKey, SIGNAL_VALUE_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import { checkEntry } from '../../../../protocol/queues/workflows.js';
@@ -19,7 +19,7 @@ export async function signalMessage(
   context: QueueContext,
   target: QueueTarget,
   request: SignalRequest,
-): Promise<SignalResponse> {
+): Promise<CountResponse> {
   const { name, value, signal_id, change: stamp } = request;
   checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
   checkKey('id', signal_id);
@@ -45,6 +45,6 @@ export async function signalMessage(
   return toResponse(await recordingRefusal(context, target, { stamp, is_signal: true, record: change }, signal));
 }
 
-function toResponse(result: number): SignalResponse {
+function toResponse(result: number): CountResponse {
   return { count: result % LATE, is_late: result >= LATE };
 }
