@@ -50,8 +50,8 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'paxos/storage/value_cache.js',
-        from: 'this.#groups.get(group)?.get(instance)',
-        to: 'this.#groups.get(0)?.get(instance)',
+        from: 'cached = this.#groups.get(group)?.get(instance)',
+        to: 'cached = this.#groups.get(0)?.get(instance)',
       },
     ],
   },

@@ -125,10 +125,11 @@ class Run {
 
   async #act({ ms, fails }: StepStatement & { op: 'run' }, step: string, context: Sdk.StepContext): Promise<number> {
     print({ event: 'begin', step, key: context.idempotencyKey, ...this.#labels });
-    await delay(Math.random() * ms);
+    // These choices must differ between runs and processes, so they have no seed.
+    await delay((randomInt(1_000) * ms) / 1_000);
     const problem = `planned failure ${randomInt(100, 1_000)}`;
     if (fails === 'finally') throw new NonRetryableError(problem);
-    if (fails === 'always' || (fails === 'sometimes' && Math.random() < 0.5)) {
+    if (fails === 'always' || (fails === 'sometimes' && randomInt(2) === 0)) {
       throw Object.assign(new Error(problem), { code: 'E_TEST' });
     }
     // Release 0.4.0 gives an action no signal.

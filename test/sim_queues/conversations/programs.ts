@@ -1,6 +1,7 @@
 /**
  * This folder runs conversations: workflows that read a queue of signals, and continue as new after a few of them. They
- * run in the simulator, and across moves on virtual stores (moves.test.ts). This file has their senders, workers and operators, and rules.ts judges what they see.
+ * run in the simulator, and across moves on virtual stores (moves.test.ts). This file has their senders,
+ * workers and operators, and rules.ts judges what they see.
  */
 import type { Random } from '../../sim/random.js';
 import { unlessPassing } from '../clients.js';

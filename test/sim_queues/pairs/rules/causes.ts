@@ -68,8 +68,10 @@ export function causesOfEnd(change: Change, job: Job, { facts, contents }: Obser
     has_successor && isNewest(change, job, contents),
   );
   const { retention_ms } = partition.settings;
+  // A workflow that has woken has the time of that, but its retention counts from its send.
+  const aging = job.journal.length > 0 && job.original ? [job.original, ...copies] : copies;
   add(
-    command.tick && retention_ms > 0 && copies.some(({ time_ms }) => time_ms + retention_ms <= now.wall_ms),
+    command.tick && retention_ms > 0 && aging.some(({ time_ms }) => time_ms + retention_ms <= now.wall_ms),
     'expiry',
     'expired',
   );
