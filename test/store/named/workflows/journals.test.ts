@@ -240,6 +240,20 @@ test('a workflow stays in the history from its last end, and then leaves no stat
   t.is(stateBytes(), 0);
 });
 
+test('a workflow that ends in one group at level 4 and in another at level 5 leaves no state', async (t) => {
+  const settings = { history_ms: 20_000, groups: ['default', 'audit'] };
+  const { begin, next, clock, store, stateBytes } = await startWorkflows(t, settings);
+  store.log.level = 4;
+  for (const order of [await begin(), await next('orders', { group: 'audit' })]) {
+    await order.record('a');
+    await clock.advance(1_000);
+    await order.ack();
+    store.log.level = 5;
+  }
+  await clock.advance(60_000);
+  t.is(stateBytes(), 0);
+});
+
 test('journals count against the size of the history, which drops the earliest end first', async (t) => {
   const { begin, cluster, clock, details } = await startWorkflows(t);
   const [long, plain] = [await begin(), await begin({ body: Buffer.alloc(60 * KIB) })];

@@ -206,9 +206,13 @@ export class Workflows {
     }
     const { wall_ms } = this.#partition;
     this.journals.save(group, { ...journal, phase: Phase.ended, since_ms: wall_ms });
-    if (hasFeature(this.#partition.level, 'history_from_end')) return;
+    const has_end_log = hasFeature(this.#partition.level, 'history_from_end');
+    if (has_end_log && this.history.positions.count === 0) return;
     const ref = this.#partition.copiesOf(id).at(-1);
-    if (ref !== undefined) this.history.keep(id, ref.position, wall_ms);
+    // An end from before the upgrade keeps its position until the message's last end is released.
+    if (ref !== undefined && (!has_end_log || this.history.positions.has(ref.position))) {
+      this.history.keep(id, ref.position, wall_ms);
+    }
   }
 
   #isLastEnd(id: number, position: number, ended_ms: number): boolean {
