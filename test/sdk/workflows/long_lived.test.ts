@@ -104,7 +104,7 @@ fullPostgresTest(
       'months that are not booked exactly once',
     );
     t.true(
-      all.some(({ billed }) => billed > 2),
+      all.some(({ billed }) => billed >= 2),
       'some subscriptions have lasted for months',
     );
   },

@@ -11,7 +11,7 @@ import { fieldsOf } from './message_fields.js';
 
 /**
  * An encoded `QueueMessage` that has only the fields that a client may set, each within its limits. It can stand for
- * the decoded message, but decodes its body and its headers only if somebody reads them.
+ * the decoded message, but decodes its body and its headers only if a caller reads them.
  */
 export class CheckedRecord implements QueueMessage {
   readonly encoded: Buffer;

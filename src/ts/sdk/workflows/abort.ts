@@ -16,7 +16,7 @@ export class Abort {
   /** Whether this run gets aborts as failures. Otherwise only `message.signal` fires. */
   readonly is_enabled: boolean;
   readonly #lease: Lease;
-  /** The server goes on reporting a thrown abort until its failure is recorded. */
+  /** The server keeps reporting a thrown abort until its failure is recorded. */
   #state: 'none' | 'reported' | 'thrown';
 
   /** `is_pending` says that the delivery has come with an abort, which an earlier worker has asked to get. */

@@ -117,7 +117,7 @@ export class CallRules {
     return this.#refused.has(call);
   }
 
-  /** Warns once if the handler goes on after a failure that a later run may not see. */
+  /** Warns once if the handler continues after a failure that a later run may not see. */
   warnOfUnrecordedFailure(next: Call): void {
     if (next.parent !== undefined || this.#checked_failures >= this.#failures.count) return;
     const failure = this.#failures
@@ -127,7 +127,7 @@ export class CallRules {
     if (failure === undefined || this.#lease.abort_reason !== undefined || !this.#lease.may_ack) return;
     const { session, queue, id } = this.#source;
     const line =
-      'handler goes on after a failure that is not recorded, so a later run may differ: give the step a retry';
+      'handler continues after a failure that is not recorded, so a later run may differ: give the step a retry';
     session.logger.warn({ queue, id, step: failure.call.name }, line);
   }
 

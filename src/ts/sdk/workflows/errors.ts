@@ -1,4 +1,4 @@
-/** The errors of steps: how a journal keeps them, and which ones no retry can mend. */
+/** The errors of steps: how a journal keeps them, and which ones no retry can fix. */
 import { describeError } from '../../common/describe.js';
 import { cutText, cutToLength } from '../../common/error_text.js';
 import { argumentError, NonRetryableError, PhxQueueError } from '../errors.js';

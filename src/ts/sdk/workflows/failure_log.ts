@@ -1,4 +1,4 @@
-/** The failures that one run has seen. A final one is recorded if the handler goes on, so that it cannot be undone. */
+/** The failures that one run has seen. A final one is recorded if the handler continues, so that it cannot be undone. */
 import { isNonRetryable, PhxQueueError } from '../errors.js';
 import { type Abort, isAbortError } from './abort.js';
 import type { Action } from './actions.js';
@@ -107,7 +107,7 @@ export class FailureLog {
     return this.#scopes.get(action)?.recording;
   }
 
-  /** Starts to record the final failures that the handler or an action has got, because its code goes on. */
+  /** Starts to record the final failures that the handler or an action has got, because its code continues. */
   recordIn(action: Action | undefined): void {
     const scope = this.#scopes.get(action);
     const due = scope?.unrecorded.filter(mustBeRecorded) ?? [];
@@ -142,7 +142,7 @@ export class FailureLog {
       const { step } = await writer.writeAlone('step-failures', getFields);
       journal.add(step ?? { name: call.name, kind: 'failure' });
     } catch (refusal) {
-      // Below feature level 5 the handler goes on without the record.
+      // Below feature level 5 the handler continues without the record.
       if (refusal instanceof PhxQueueError && isTooOld(refusal)) return;
       throw refusal;
     }

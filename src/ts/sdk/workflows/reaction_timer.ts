@@ -2,7 +2,7 @@
 import { startTimer, stopTimer } from '../clock.js';
 import type { StepClock } from './source.js';
 
-/** How long a handler gets to end or to go on. */
+/** How long a handler gets to end or to continue. */
 const REACTION_MS = 1_000;
 
 /** Runs while a handler may be reacting to a failure. That time does not count against the handler's limit. */

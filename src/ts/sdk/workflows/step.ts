@@ -117,7 +117,7 @@ export interface ReceivedSignal<Value = unknown> {
 export interface Step {
   /**
    * Calls `action` and records its value, of up to 1 MiB as JSON. Later runs get that value without the call. Only a
-   * crash or a lost lease repeats an action that has succeeded. A final failure is recorded if the handler goes on.
+   * crash or a lost lease repeats an action that has succeeded. A final failure is recorded if the handler continues.
    */
   run<Value>(
     name: string,
