@@ -5,13 +5,15 @@ import { type Job, messageOf, placeOf, shareKey } from '../view.js';
 
 /** Checks the leases that a command has granted. */
 export function checkLeases({ before, after, leased }: Change, observer: Observer): void {
+  // The same command may take a message from the backlog, to wait behind the one that it leases.
+  const asTakenBefore = (job: Job): Job => ({ ...job, is_taken: before.get(job.name)?.is_taken ?? false });
   for (const job of leased) {
     const { name, group, content } = job;
     observer.facts.add('leased', messageOf(job));
     observer.check(before.get(name)?.is_open && !job.is_aborted, 'no finished or aborted message starts', job);
     const others = [...after.values()].filter((other) => other.group === group && !leased.includes(other));
     observer.check(
-      !others.some((other) => blocks(other, { ...job, is_taken: before.get(name)?.is_taken ?? false })),
+      !others.some((other) => blocks(asTakenBefore(other), asTakenBefore(job))),
       'each key is delivered in order',
       job,
     );
