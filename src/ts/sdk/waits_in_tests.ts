@@ -36,7 +36,7 @@ const IDLE_OPTIONS = new OptionReader<IdleOptions>('untilIdle', {
 });
 
 /**
- * Resolves once no message of any queue is ready, in flight or on its way to another queue. What remains waits for a
+ * Resolves once no message of any queue is ready, in flight or being forwarded to another queue. What remains waits for a
  * time, a signal or its children, or is behind such a message of its key. It rejects with `timeout`, and then names a
  * queue that has work. It covers the queues on which the API key has the right `monitor`.
  */

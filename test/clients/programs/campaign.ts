@@ -137,7 +137,7 @@ export async function runCampaign(t: ExecutionContext, url: string, plan: Plan):
     const [seen, bodies] = [events.length, programs.splice(0, plan.wave_size).map((body) => ({ body }))];
     ids.push(...(await queue.sendBatch(bodies)).map(({ id }) => id));
     const due = seen + random.integer(4, 16) * plan.wave_size;
-    await until('the wave is under way', async () => events.length >= due || (await isFinished()));
+    await until('the wave has started', async () => events.length >= due || (await isFinished()));
     const [disturbance, at] = [
       DISTURBANCES[wave % DISTURBANCES.length],
       plan.spares_second ? 0 : random.pick([0, 1] as const),

@@ -20,7 +20,7 @@ const stepOf = (event: SeenEvent): string => `${journalOf(event)}, step ${event.
 
 /**
  * Returns the calls and outcomes of a run that every later run must repeat. They end before a failure that need not be
- * recorded, because it is not final or because no later call has got under way.
+ * recorded, because it is not final or because no later call has started.
  */
 function pathOf(run: readonly SeenEvent[]): string[] {
   const isFollowed = (at: number): boolean => {

@@ -70,7 +70,7 @@ check(
 );
 check('an earlier failure is not recorded', 'steps undo, nack', /declined/, saga);
 check(
-  'below feature level 5, the handler goes on without the record',
+  'below feature level 5, the handler continues without the record',
   'failure hotel, steps undo, nack',
   /declined/,
   saga,
@@ -95,7 +95,7 @@ check('a failure that nothing awaits is not recorded', 'steps b, steps c, dead',
   await step.run('b', slow);
   await step.run('c', slow);
 });
-check('a wait goes on beside a final failure that is caught', 'failure a, suspend reply', null, ({ step }) =>
+check('a wait continues beside a final failure that is caught', 'failure a, suspend reply', null, ({ step }) =>
   Promise.all([step.run('a', refuse).catch(ignore), step.waitFor('reply')]),
 );
 test('the wait for a reaction to a final failure does not use up a short time limit', async (t) => {
@@ -118,7 +118,7 @@ check('a handler may give up a wait after a final failure beside it', 'failure a
   Promise.all([step.waitFor('reply'), step.run('a', refuse)]).catch(() => step.sleep('nap', 1)),
 );
 check(
-  'a step that goes on after a nested failure records it',
+  'a step that continues after a nested failure records it',
   'failure in, steps undo, steps out, ack',
   null,
   ({ step }) => step.run('out', () => step.run('in', refuse).catch(() => step.run('undo', slow))),
@@ -161,7 +161,7 @@ test('a later run gets a recorded failure without the call, and lastAttempt as i
   t.deepEqual((await handle(t, handler, { message: { steps } })).calls, ['ack']);
 });
 
-test('a handler that goes on after a failure that is not final gets one warning', async (t) => {
+test('a handler that continues after a failure that is not final gets one warning', async (t) => {
   const { warnings } = await handle(t, async ({ step }) => {
     for (const name of ['a', 'b', 'c']) await step.run(name, fail).catch(ignore);
   });

@@ -11,7 +11,7 @@ import type { StepSource } from './source.js';
 /** Identifies the action whose code runs. It is a symbol, because timers and sockets retain it. */
 const current_action = new AsyncLocalStorage<symbol>();
 
-/** One call of the function of `step.run`, or one pass over the children of a spawn. */
+/** One call of the function of `step.run`, or one iteration over the children of a spawn. */
 export class Action {
   readonly call: Call;
   /** The calls that this action's code has made, also through further actions. */

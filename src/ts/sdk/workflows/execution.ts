@@ -109,7 +109,7 @@ export class Execution {
     // An action that started during a suspension could not be recorded.
     while (this.#is_leaving) await this.#changes.until(() => !this.#is_leaving);
     // An action needs its nested steps in order to finish.
-    if (call.parent === undefined) this.#checkMayGoOn(call);
+    if (call.parent === undefined) this.#checkMayContinue(call);
     else this.checkLease();
     this.#rules.checkAwaits();
     this.journal.reserve(call.name);
@@ -372,7 +372,7 @@ export class Execution {
   }
 
   /** Throws if the run must not start another action. */
-  #checkMayGoOn(call: Call): void {
+  #checkMayContinue(call: Call): void {
     const [stop, { worker }] = [this.#stop, this.source];
     const precedes_restart = this.#before_restart?.has(call) === true;
     if (stop.error !== undefined && !precedes_restart) throw stop.error;

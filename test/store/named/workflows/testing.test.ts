@@ -78,7 +78,7 @@ test('a wait whose time is up is work before a tick has ended it', async (t) => 
   t.is(await activity(flows), 'orders: a timer is due');
 });
 
-test('a child is work on its way to its queue, and so is its outcome on the way back', async (t) => {
+test('a child is work until it reaches its queue, and so is its outcome until it returns', async (t) => {
   const flows = await startWorkflows(t);
   const [releaseChild, releaseOutcome] = [hold(flows.child_store, 'Send'), hold(flows.store, 'ReportChildren')];
   const order = await flows.begin();
@@ -91,7 +91,7 @@ test('a child is work on its way to its queue, and so is its outcome on the way 
   releaseOutcome();
 });
 
-test('a dead letter is work until it has reached its dead-letter queue, and again on its way back', async (t) => {
+test('a dead letter is work until it has reached its dead-letter queue, and again while it returns', async (t) => {
   const flows = await startWorkflows(t, { max_attempts: 1, dead_letter_queue: 'parts' });
   const onlyOrders = (name: string): boolean => name === 'orders';
   const release = hold(flows.child_store, 'Send');

@@ -19,7 +19,7 @@ export function activityOf(partition: Partition, now: Times, has_aborts: boolean
   if (workflows) events += workflows.children.ended_count + workflows.spawned.abort_count;
   const work =
     Array.from(groups.values(), workOfGroup).find((each) => each !== undefined) ??
-    messagesUnderWay(partition) ??
+    messagesInTransit(partition) ??
     (has_aborts ? 'an abort has yet to reach the children of a workflow' : undefined) ??
     (timeToNextTimer(partition, now) <= 0 ? 'a timer is due' : '');
   return { work, events };
@@ -40,7 +40,7 @@ function isBlockedByKeys(group: LeaseGroup): boolean {
   return available === 0 && !Number.isFinite(next_due_ms);
 }
 
-function messagesUnderWay({ waiting_sends, control, settings, groups, returning }: Partition): string | undefined {
+function messagesInTransit({ waiting_sends, control, settings, groups, returning }: Partition): string | undefined {
   const [target] = waiting_sends.targets();
   if (target !== undefined) return `a message has yet to reach queue "${target.queue}"`;
   for (const { queue, notices } of control?.workflows?.children.senders.values() ?? [])

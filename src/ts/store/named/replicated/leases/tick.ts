@@ -38,7 +38,7 @@ export function tick(partition: Partition, history_bytes_max: number, now: Comma
   return expired;
 }
 
-/** Whether a partition has waits from below feature level 5, and no sweep is under way that would convert them. */
+/** Whether a partition has waits from below feature level 5, and no sweep is running that would convert them. */
 export function hasUnconvertedWaits({ control, shared }: Partition): boolean {
   if (!control?.workflows || control.is_behind) return false;
   return shared?.groups.some(({ unsettled }) => unsettled.suspended_backoff_count > 0) === true;
