@@ -1,4 +1,5 @@
 /** The statements and the forms of query that a handler of the inbox may use. */
+import assert from 'node:assert';
 import { once } from 'node:events';
 import type { ExecutionContext } from 'ava';
 import pg from 'pg';
@@ -176,6 +177,10 @@ export function statementCases(url: string): void {
       });
       t.deepEqual(outcome, FAILED, title);
     }
+    const own_query = await attempt((tx) => Promise.all([unseen(tx, 'commit'), tx.query(put(1))]));
+    t.deepEqual(own_query, FAILED, 'a query of the handler that waits behind the COMMIT');
+    const inbox_query = await attempt((tx) => void unseen(tx, 'commit'));
+    t.deepEqual(inbox_query, FAILED, 'a query of the inbox that waits behind the COMMIT');
   });
 
   postgresTest('a handler may reuse the object of a query that still waits for its turn', async (t) => {
@@ -208,7 +213,13 @@ export function statementCases(url: string): void {
 
   postgresTest('PostgreSQL refuses a second statement that the lexer has missed', async (t) => {
     const client = await begin(t, await installedPool(t, undefined, { options: '-c standard_conforming_strings=off' }));
-    const { tx } = new HandlerQueries({ client, standard_strings: true, checkOpen() {} }, () => undefined);
+    const target = {
+      client,
+      standard_strings: true,
+      checkOpen() {},
+      explain: (error: unknown) => assert.fail(error as Error),
+    };
+    const { tx } = new HandlerQueries(target, () => undefined);
     await t.throwsAsync(tx.query(String.raw`select '\''; commit; --'`), { message: /multiple commands/ });
   });
 

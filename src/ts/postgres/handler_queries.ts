@@ -35,6 +35,8 @@ export interface QueryTarget {
   readonly standard_strings: boolean;
   /** Throws once the transaction has ended. */
   checkOpen(): void;
+  /** Throws the error of a query, or the end of the transaction if that has caused it. */
+  readonly explain: (error: unknown) => never;
 }
 
 /** By connection: the texts of named transaction commands. They are never prepared, so `pg` does not know them. */
@@ -195,7 +197,7 @@ export class HandlerQueries {
   async #send(config: Config): Promise<QueryResult> {
     const { client } = this.#target;
     this.#target.checkOpen();
-    const result: QueryResult = await Reflect.apply(client.query, client, [config]);
+    const result: QueryResult = await Reflect.apply(client.query, client, [config]).catch(this.#target.explain);
     this.#target.checkOpen();
     return result;
   }

@@ -2,7 +2,7 @@
 import type { Pool, PoolClient, QueryResult } from 'pg';
 import { PhxQueueError } from '../sdk/errors.js';
 import { discard, inTime, internalsOf, lastResult, queryAlone, queryInTime } from './connections.js';
-import { ignoreError, type Queryable } from './database.js';
+import { codeOf, ignoreError, type Queryable } from './database.js';
 import { HandlerQueries, type QueryTarget } from './handler_queries.js';
 import { OPEN_GUARD } from './nested_transactions.js';
 
@@ -40,8 +40,13 @@ export class InboxConnection implements QueryTarget {
   /** Runs a statement of the inbox. */
   async query(text: string, values?: unknown[]): Promise<QueryResult> {
     this.checkOpen();
-    return queryInTime(this.#pool, this.client, text, values, STATEMENT_MS_MAX);
+    return queryInTime(this.#pool, this.client, text, values, STATEMENT_MS_MAX).catch(this.explain);
   }
+
+  /** `pg` fails the queries that wait behind the end of the transaction with no more than "Connection terminated". */
+  readonly explain = (error: unknown): never => {
+    throw codeOf(error) === undefined ? (this.#end ?? error) : error;
+  };
 
   /** Opens the transaction, at the isolation level that the application has chosen. */
   async begin(): Promise<void> {
