@@ -5,7 +5,7 @@ import { SEND_RECORDS } from '../../src/ts/common/stream_records.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { decode, encode, type Init, type QueueMessage } from '../../src/ts/protocol/messages.js';
 import { CheckedRecord, hasOnlyClientFields } from '../../src/ts/protocol/queues/checked_record.js';
-import { encodeSend } from '../../src/ts/protocol/queues/many_headers.js';
+import { decodeSend, encodeSend } from '../../src/ts/protocol/queues/many_headers.js';
 import { checkMessage, newRecord, storedCopy } from '../../src/ts/protocol/queues/message.js';
 import { CheckedSends } from '../../src/ts/sdk/transport/calls.js';
 import { Handles } from '../../src/ts/sdk/transport/handles.js';
@@ -129,8 +129,18 @@ test('a relayed send has its records unchanged', (t) => {
   const relayed = encodeSend({ settled_below: 3, messages: messages.map((each) => new CheckedRecord(bytesOf(each))) });
   t.deepEqual(
     decode('SendRequest', relayed as Uint8Array),
-    decode('SendRequest', encode('SendRequest', { settled_below: 3, messages })),
+    decode('SendRequest', encode('SendRequest', { settled_below: 3, messages, has_records: true })),
   );
+});
+
+test('the master keeps relayed records encoded, and checks them again', (t) => {
+  const requestOf = (message: Init<QueueMessage>, has_records: boolean) =>
+    encode('SendRequest', { settled_below: 3, messages: [message], has_records });
+  const request = decodeSend(requestOf({ key: 'a' }, true));
+  t.deepEqual(request.messages, [new CheckedRecord(bytesOf({ key: 'a' }))]);
+  t.is(request.settled_below, 3);
+  t.throws(() => decodeSend(requestOf({ origin: {} }, true)), { message: /a client cannot set field 8/ });
+  t.deepEqual(decodeSend(requestOf({ origin: {} }, false)), decode('SendRequest', requestOf({ origin: {} }, false)));
 });
 
 test('a message that the SDK encodes arrives with the same fields, and its record has no padding', (t) => {

@@ -1,6 +1,6 @@
 import test from 'ava';
+import { varintBytes, writeVarint } from '../../src/ts/common/varint.js';
 import { encode } from '../../src/ts/protocol/messages.js';
-import { varintBytes, writeVarint } from '../../src/ts/protocol/varint.js';
 import { fc } from '../support/seeded.js';
 
 test('writes the same varints as protobufjs, from 0 to 2^53 - 1', (t) => {

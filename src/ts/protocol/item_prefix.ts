@@ -1,7 +1,7 @@
 /** Wraps already encoded items and requests in length-delimited fields, so that their bytes stay unchanged. */
 
+import { varintBytes, writeVarint } from '../common/varint.js';
 import { AddManyRequestTag, AddRequestTag } from './generated/types.js';
-import { varintBytes, writeVarint } from './varint.js';
 
 /** The tags of the two fields whose content is passed through already encoded. */
 export const FramedField = { item: AddRequestTag.items, add: AddManyRequestTag.adds } as const;

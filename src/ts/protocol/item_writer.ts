@@ -3,9 +3,9 @@
  * intermediate objects.
  */
 
+import { varintBytes, writeVarint } from '../common/varint.js';
 import { MetaTag, QItemTag } from './generated/types.js';
 import { WIRE_CURSOR_NONE } from './limits.js';
-import { varintBytes, writeVarint } from './varint.js';
 
 /** The fields that a producer sets on a new item. */
 export interface NewItem {

@@ -2,9 +2,9 @@
 import { isUtf8 } from 'node:buffer';
 import { checkFields, checkSizes, checkText, sizeOfHeader } from '../../common/message_check.js';
 import { RecordTag } from '../../common/stream_records.js';
+import { varintBytes, writeVarint } from '../../common/varint.js';
 import { WireReader } from '../../common/wire_reader.js';
 import { decode, type MessageHeader, type QueueMessage, type RetrySettings } from '../messages.js';
-import { varintBytes, writeVarint } from '../varint.js';
 import { QueueError } from './errors.js';
 import { DEFAULT_PRIORITY, PRIORITY_MAX, QUEUE_ERRORS } from './limits.js';
 import { fieldsOf } from './message_fields.js';

@@ -64,7 +64,7 @@ export function encodeSend(request: Init<SendRequest>): Uint8Array | Promise<Uin
   if (!messages.every((message) => message instanceof CheckedRecord)) {
     return hasManyHeaders(request) ? encodeSendInTurns(request) : encode('SendRequest', request);
   }
-  const head = encode('SendRequest', others);
+  const head = encode('SendRequest', { ...others, has_records: true });
   const writer = new WireWriter(messages.reduce((sum, { encoded }) => sum + 1 + SIZE_OF.bytes(encoded), head.length));
   writer.buffer.set(head);
   writer.pos = head.length;
@@ -81,27 +81,44 @@ export async function encodeSendInTurns({ messages, ...others }: Init<SendReques
   return concatInTurns([encode('SendRequest', others), ...parts]);
 }
 
+/** Decodes a Send request. Relayed records keep the form in which they are stored. */
+export function decodeSend(body: Uint8Array): SendRequest {
+  const { request, records } = splitSend(body);
+  request.messages = records.map(readerOf(request));
+  return request;
+}
+
 /** Decodes a Send request without its messages, so that a refusal costs little. `decodeMessages` adds them. */
 export function decodeSendInTurns(body: Uint8Array): { request: SendRequest; decodeMessages: () => Promise<void> } {
+  const { request, records } = splitSend(body);
+  const decodeMessages = async (): Promise<void> => {
+    request.messages = await mapInTurns(records, readerOf(request));
+  };
+  return { request, decodeMessages };
+}
+
+function readerOf({ has_records }: SendRequest): (record: Buffer) => QueueMessage {
+  return has_records ? (record) => new CheckedRecord(record) : (record) => decode('QueueMessage', record);
+}
+
+function splitSend(body: Uint8Array): { request: SendRequest; records: Buffer[] } {
   // Reading a text from a plain Uint8Array would make a Buffer each time.
-  const reader = new WireReader(Buffer.from(body.buffer, body.byteOffset, body.length));
-  const records: Uint8Array[] = [];
+  const bytes = Buffer.from(body.buffer, body.byteOffset, body.length);
+  const reader = new WireReader(bytes);
+  const records: Buffer[] = [];
   const others: Uint8Array[] = [];
   let others_start = 0;
   while (reader.pos < reader.end) {
     const start = reader.pos;
     const tag = reader.tag();
     if (tag === MESSAGE_TAG) {
-      others.push(body.subarray(others_start, start));
-      records.push(reader.content());
-      others_start = reader.pos;
+      if (start > others_start) others.push(bytes.subarray(others_start, start));
+      others_start = reader.contentEnd();
+      records.push(bytes.subarray(reader.pos, others_start));
+      reader.pos = others_start;
     } else reader.skip(tag);
   }
-  const request = decode('SendRequest', Buffer.concat([...others, body.subarray(others_start)]));
-  const decodeMessages = async (): Promise<void> => {
-    request.messages = await mapInTurns(records, (record) => decode('QueueMessage', record));
-  };
-  return { request, decodeMessages };
+  return { request: decode('SendRequest', Buffer.concat([...others, bytes.subarray(others_start)])), records };
 }
 
 /** The number and the size of the fields of an encoded message that have one tag. */

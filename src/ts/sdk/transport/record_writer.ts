@@ -1,6 +1,7 @@
 /** Encodes the payload of SEND_RECORDS. A node stores each record as it is, so its lengths are as short as possible. */
 import { STREAM_JSON_BYTES_MAX } from '../../common/stream_frames.js';
 import { RecordTag, SEND_RECORDS, SENT_RECORD_TAG } from '../../common/stream_records.js';
+import { varintBytes, writeVarint } from '../../common/varint.js';
 import type { CheckedMessage, CheckedSends } from './calls.js';
 
 /** A text is cut at the end of this buffer, which is so far behind the limit of a payload that the cut is noticed. */
@@ -57,32 +58,20 @@ function writeText(tag: number, text: string | undefined, encoding?: 'base64'): 
 }
 
 function writeNumber(tag: number, value: number | undefined): void {
-  if (value !== undefined) at = writeVarint(writeVarint(at, tag), value);
+  if (value !== undefined) at = writeVarint(SCRATCH, writeVarint(SCRATCH, at, tag), value);
 }
 
 /** Leaves room for the length of about `expected_bytes`, and returns the position of the content. */
 function beginField(tag: number, expected_bytes: number): number {
-  at = writeVarint(at, tag) + lengthBytes(expected_bytes);
+  at = writeVarint(SCRATCH, at, tag) + varintBytes(expected_bytes);
   return at;
 }
 
 /** Writes the length before the content, which moves if the length is longer or shorter than expected. */
 function endField(start: number, expected_bytes: number): void {
   const length = at - start;
-  const shift = lengthBytes(length) - lengthBytes(expected_bytes);
+  const shift = varintBytes(length) - varintBytes(expected_bytes);
   if (shift !== 0) SCRATCH.copyWithin(start + shift, start, at);
-  writeVarint(start - lengthBytes(expected_bytes), length);
+  writeVarint(SCRATCH, start - varintBytes(expected_bytes), length);
   at += shift;
-}
-
-function lengthBytes(length: number): number {
-  return length < 2 ** 7 ? 1 : length < 2 ** 14 ? 2 : 3;
-}
-
-/** Returns the position after the number. */
-function writeVarint(position: number, value: number): number {
-  let [next, rest] = [position, value];
-  for (; rest > 0x7f; rest = Math.floor(rest / 0x80)) SCRATCH[next++] = (rest & 0x7f) | 0x80;
-  SCRATCH[next] = rest;
-  return next + 1;
 }

@@ -16,7 +16,12 @@ import {
 import { LateAttemptError } from '../../protocol/queues/change_stamp.js';
 import { CheckedRecord } from '../../protocol/queues/checked_record.js';
 import { QueueError } from '../../protocol/queues/errors.js';
-import { AT_ONCE_HEADERS_MAX, countHeaders, decodeSendInTurns } from '../../protocol/queues/many_headers.js';
+import {
+  AT_ONCE_HEADERS_MAX,
+  countHeaders,
+  decodeSend,
+  decodeSendInTurns,
+} from '../../protocol/queues/many_headers.js';
 import {
   type MethodEntry,
   QUEUE_METHODS,
@@ -182,7 +187,8 @@ export class QueueService {
     const size = checkRequestSize(method, body);
     const has_many_headers = size - body.length > DECODED_HEADER_BYTES * AT_ONCE_HEADERS_MAX;
     const in_turns = has_many_headers ? decodeSendInTurns(body) : undefined;
-    const request = (in_turns?.request ?? decode(entry.request, body)) as RequestOf<Method>;
+    const request = (in_turns?.request ??
+      (method === 'Send' ? decodeSend(body) : decode(entry.request, body))) as RequestOf<Method>;
     if (this.#queues === null) return { result: RetCode.NO_MASTER, body: [] };
     const response = await this.#run(method, request, size, caller, in_turns?.decodeMessages);
     return { result: RetCode.OK, body: [encode(entry.response, response as object)] };

@@ -7,10 +7,11 @@
  *
  * As in the C++ original, every reply has a redirect_addr, which is empty unless the client is redirected.
  */
+
+import { varintBytes, writeVarint } from '../../common/varint.js';
 import { PhxError } from '../../errors.js';
 import { type CursorRun, encode, type Init, type PartAnswer, type Session } from '../../protocol/messages.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';
-import { varintBytes, writeVarint } from '../../protocol/varint.js';
 import type { RpcAnswer } from '../../rpc/server/server.js';
 import type { StoreAddress } from '../config/store_view.js';
 import { CURSOR_NONE, cursorToWire } from '../shared/cursor.js';

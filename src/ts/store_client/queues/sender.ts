@@ -137,7 +137,7 @@ export class PartitionSender {
         return this.#connection.callMaster('Send', { queue, index }, {
           target, messages, producer_id, sequences, settled_below, age_ms,
           source: '', durable_source: undefined, waiting_source: '', is_return: false, is_awaited: false, has_children: false,
-          from_step_hashes: [],
+          from_step_hashes: [], has_records: true,
         });
       };
       return this.#checkLevel(queue, index, messages)?.then(call) ?? call();
