@@ -1,5 +1,5 @@
 /** Measures the CPU time, memory and disk writes of the servers and of this process, mostly from /proc. */
-import { readFile } from 'node:fs/promises';
+import { readFileSync } from 'node:fs';
 import type { Cost } from './row.js';
 import { processorTicks, stolenPercent } from './stolen_time.js';
 import { longestTurns } from './turns.js';
@@ -25,7 +25,8 @@ export interface WatchedServer {
 /** Returns the usage of one process, without its children. Returns null if it has exited or there is no /proc. */
 export async function usageOf(pid: number | null): Promise<Usage | null> {
   try {
-    const stat = await readFile(`/proc/${pid}/stat`, 'utf8');
+    // Under load, each step of an asynchronous read can wait a second for its turn of the event loop.
+    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
     // `fields[0]` is the third field of the file, which follows the command name.
     const fields = stat
       .slice(stat.lastIndexOf(')') + 2)
@@ -43,7 +44,7 @@ export async function usageOf(pid: number | null): Promise<Usage | null> {
 
 /** Returns the most resident memory that a running process has had since it started. */
 export async function peakRssBytes(pid: number | null): Promise<number> {
-  const status = await readFile(`/proc/${pid}/status`, 'utf8');
+  const status = readFileSync(`/proc/${pid}/status`, 'utf8');
   return Number(/^VmHWM:\s+(\d+) kB$/m.exec(status)?.[1]) * 1024;
 }
 
