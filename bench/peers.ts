@@ -34,6 +34,8 @@ const COLD = { from_ms: 1_000, seconds: 3, warm_ups: 5 };
 const IDLE_FACTOR = 8;
 /** The warm-up rounds of a workload without batches. A JIT compiler needs thousands of calls on each node. */
 const UNBATCHED_WARM_UPS = 3;
+/** The same for the whole cycle of the variants. Their clusters run no other workload that would warm them up. */
+const VARIANT_WARM_UPS = 4;
 
 interface Run {
   readonly options: Options;
@@ -77,7 +79,7 @@ function withPeers<T>([peer, ...rest]: typeof PEERS, use: (brokers: readonly Bro
 async function warmUp(broker: Broker, workload: Workload, seconds: number): Promise<void> {
   // At a low rate a round warms up nothing, and the other workloads run the same code.
   if (workload.length !== undefined) return;
-  const rounds = workload.concurrency > 1 ? 1 : UNBATCHED_WARM_UPS;
+  const rounds = workload.warm_ups ?? (workload.concurrency > 1 ? 1 : UNBATCHED_WARM_UPS);
   for (let round = 0; round < rounds; round += 1) await measureRound(broker, workload, seconds);
 }
 
@@ -141,7 +143,7 @@ function variantRows(run: Run): Promise<Row[]> {
   const { options, engine } = run;
   const next = ([variant, ...rest]: typeof VARIANTS, brokers: readonly Broker[]): Promise<Row[]> =>
     variant === undefined
-      ? compareAll(brokers, [WHOLE_CYCLE], run, (labels, plain, others) =>
+      ? compareAll(brokers, [{ ...WHOLE_CYCLE, warm_ups: VARIANT_WARM_UPS }], run, (labels, plain, others) =>
           compareVariants(labels, others, plain, 'of_plain'),
         )
       : variant.start(engine, (broker) => next(rest, [...brokers, broker]));

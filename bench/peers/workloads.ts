@@ -26,6 +26,8 @@ export interface Workload {
   readonly length?: number;
   /** The unmeasured start of a round, if it must not follow from the round's length. */
   readonly warm_up_ms?: number;
+  /** The number of unmeasured rounds, if it must not follow from the concurrency. */
+  readonly warm_ups?: number;
 }
 
 const CYCLE = { concurrency: 1_000, consumed: true } as const;
