@@ -1,31 +1,26 @@
 /**
  * `npm run bench -- stores`: the CPU time per message of a cluster with 1, 2 and 4 stores. Each cluster gets the same
- * load on 16 queues. The figures are CPU times of threads, so they mean something even if the stores share cores.
+ * load from the SDK on 16 queues. The figures are CPU times of threads, so they hold even if the stores share cores.
  */
 import { readFile, writeFile } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { ServeCluster, type ServeProcess } from '../harness/serve_cluster.js';
 import { addStore, startFirstNode } from '../harness/serve_stores.js';
-import { SILENT_LOGGER } from '../src/ts/common/logger.js';
 import { assert } from '../src/ts/errors.js';
-import { watchPeerTopology } from '../src/ts/gateway/process/peer_topology.js';
 import { textCodec } from '../src/ts/sdk/body.js';
 import { connect } from '../src/ts/sdk/client.js';
-import { rpcAddressOf } from '../src/ts/store_client/operator/member_list.js';
-import { QueueClient } from '../src/ts/store_client/queues/queue_client.js';
 import { withCleanup } from './common/cleanup.js';
 import { endProgress, fixed, printTable, progress } from './common/output.js';
 import { usageOf } from './common/usage.js';
 
-const USAGE = `usage: npm run bench -- stores [--stores N,N,...] [--nodes N] [--messages N] [--warm-up N] [--batch N] [--sdk] [--json FILE]
+const USAGE = `usage: npm run bench -- stores [--stores N,N,...] [--nodes N] [--messages N] [--warm-up N] [--batch N] [--json FILE]
 
   --stores N,N,...   the numbers of stores (1,2,4)
   --nodes N          the nodes of each store: 1, 3 or 5 (1)
   --messages N       the messages to send, receive and acknowledge (500000)
   --warm-up N        the messages before those (as many again for each store)
   --batch N          the messages in each request (100)
-  --sdk              use the SDK and the nodes' gateways, instead of calling the stores as a gateway does
   --json FILE        write the results as JSON`;
 
 const QUEUES = Array.from({ length: 16 }, (_, index) => `bench-${index}`);
@@ -62,7 +57,6 @@ const { values } = parseArgs({
     messages: { type: 'string', default: '500000' },
     'warm-up': { type: 'string' },
     batch: { type: 'string', default: '100' },
-    sdk: { type: 'boolean', default: false },
     json: { type: 'string' },
     help: { type: 'boolean', default: false },
   },
@@ -108,29 +102,6 @@ async function sdkLoad(cluster: ServeCluster): Promise<Load> {
   };
 }
 
-async function directLoad(cluster: ServeCluster): Promise<Load> {
-  const { ip: host, port } = rpcAddressOf(cluster.node(0).address);
-  const peers = await watchPeerTopology([{ host, port }], SILENT_LOGGER);
-  const client = new QueueClient({ topology: peers.topology });
-  const [body, options] = [Buffer.from(BODY), { timeout_ms: TIMEOUT_MS }];
-  return {
-    async cycle(queue, keys) {
-      await client.send(
-        queue,
-        keys.map((key) => ({ body, key })),
-        options,
-      );
-      for (let left = keys.length; left > 0; ) {
-        const receipts = (await client.receive(queue, { max: left, ...options })).map(({ receipt }) => receipt);
-        assert(receipts.length > 0, 'the messages that were sent can be received');
-        for (const error of await client.leases.ack(queue, receipts, options)) if (error) throw error;
-        left -= receipts.length;
-      }
-    },
-    close: () => Promise.all([client.close(), peers.close()]),
-  };
-}
-
 /** Each queue has one caller, and gets the same share of the messages. */
 async function runLoad(load: Load, count: number): Promise<void> {
   const call = async (queue: string): Promise<void> => {
@@ -152,7 +123,7 @@ async function measure(stores: number): Promise<Omit<StoresRow, 'of_first'>> {
     const admin = await connect(cluster.url, { timeoutMs: TIMEOUT_MS });
     for (const [index, queue] of QUEUES.entries()) await admin.createQueue(queue, { stores: [1 + (index % stores)] });
     await admin.close();
-    const load = await (values.sdk ? sdkLoad : directLoad)(cluster);
+    const load = await sdkLoad(cluster);
     // Each process compiles its own code, so each store needs the warm-up that a single store gets.
     await runLoad(load, Number(values['warm-up'] ?? stores * messages));
     const [before, began_ms] = [await Promise.all(cluster.nodes.map(sample)), performance.now()];

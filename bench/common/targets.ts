@@ -155,13 +155,6 @@ export const GOALS: readonly Goal[] = [
     at_most: { written_per_payload_byte: 1.15 },
   },
   {
-    name: 'throughput of other keys beside a blocked key',
-    subject: 'queues',
-    case: '2,000,000 behind a blocked key',
-    at_least: { throughput_ratio: 0.8 },
-    at_most: { bytes_per_message: 100 },
-  },
-  {
     name: 'cost per message with many tenants',
     subject: 'queues',
     case: '100,000 tenants',
@@ -173,27 +166,6 @@ export const GOALS: readonly Goal[] = [
     case: '1,000,000 fall due',
     at_most: { p99_ms: 100, master_changes: 0 },
   },
-  {
-    name: 'cost per message at ten times the backlog',
-    subject: 'queues',
-    case: 'backlog of 1,000,000',
-    at_most: { store_cpu_ratio: 1.5 },
-  },
-  ...['1,000 idle queues', '1,000 idle queues with workers'].map((name) => {
-    return { name, subject: 'queues', case: name, at_most: { cpu_percent: 5, store_rss_mib: 150 } };
-  }),
-  {
-    name: 'CPU use of idle schedules',
-    subject: 'queues',
-    case: '10,000 idle schedules',
-    at_most: { added_cpu_percent: 1 },
-  },
-  { name: 'punctual runs', subject: 'queues', case: '100 runs in each second', at_most: { p99_ms: 100 } },
-  { name: 'memory of leases in flight', subject: 'queues', case: '100,000 leases', at_most: { added_rss_mib: 50 } },
-  ...['1,000,000 delayed messages', '1,000,000 dead letters'].map((name) => {
-    const at_most = { store_rss_mib: 300, peak_rss_mib: 300, restart_peak_rss_mib: 300 };
-    return { name, subject: 'queues', case: name, payload_bytes: 1_024, at_most };
-  }),
   ...['send', 'cycle'].map((name) => {
     const at_least = { of_plain: 0.75 };
     return {

@@ -1,53 +1,17 @@
-/** The parts that measure how much one key, tenant or queue affects the others, on three replicas. */
+/** The parts that measure how much many tenants, or another queue, slow a queue down, on three replicas. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { BATCH_MESSAGES_MAX, GROUPS_MAX } from '../../src/ts/protocol/queues/limits.js';
+import { BATCH_MESSAGES_MAX } from '../../src/ts/protocol/queues/limits.js';
 import { latenciesOf } from '../common/latencies.js';
 import type { Engine, Options } from '../common/options.js';
 import { progress, whole } from '../common/output.js';
 import { NO_COST, type Row } from '../common/row.js';
-import { usageOf } from '../common/usage.js';
 import { CALL, inBatches, Load, PAYLOAD_BYTES, scaled, withStore } from './load.js';
 import { alternate, warmUp, withTwoLoads } from './throughput.js';
 
-const BLOCKED_MESSAGES = 2_000_000;
 const [FEW_TENANTS, MANY_TENANTS] = [10, 100_000];
 const DUE_MESSAGES = 1_000_000;
 const PROBE_MS = 10;
 const PROBES_PER_CHECK = 20;
-
-/** Compares a queue without a backlog with one in which many messages wait for the lease of their key's first message. */
-export function measureBlocked(options: Options, engine: Engine): Promise<Row[]> {
-  const [waiting, batch] = [scaled(options, BLOCKED_MESSAGES), options.number('batch')];
-  progress(`queues: ${engine}, ${whole(waiting)} messages behind a blocked key`);
-  return withTwoLoads(options, engine, async (plain, blocked) => {
-    const groups = Array.from({ length: GROUPS_MAX - 1 }, (_, index) => `group${index}`);
-    for (const { store, queue } of [plain, blocked]) {
-      for (const group of groups) await store.client.catalog.putGroup(queue, group, {}, CALL);
-    }
-    const send = (count: number): Promise<unknown> => blocked.send(count, () => ({ key: 'blocked' }));
-    await send(1);
-    for (const group of ['default', ...groups]) await blocked.store.client.receive(blocked.queue, { group, ...CALL });
-    // The first half fills the caches, so the second one shows what a message adds.
-    const half = Math.floor(waiting / 2);
-    const rss_bytes: number[] = [];
-    for (const count of [waiting - half, half]) {
-      await inBatches(count, BATCH_MESSAGES_MAX, send);
-      await delay(options.number('seconds') * 1_000);
-      const usages = await Promise.all(blocked.store.cluster.stores.map(({ pid }) => usageOf(pid)));
-      rss_bytes.push(usages.reduce((sum, usage) => sum + (usage?.rss_bytes ?? Number.NaN), 0) / usages.length);
-    }
-    const bytes_per_message = ((rss_bytes[1] ?? 0) - (rss_bytes[0] ?? 0)) / half;
-    await warmUp(options, [plain, blocked], batch);
-    const workloads = [
-      { name: 'no blocked key', load: plain },
-      { name: `${whole(waiting)} behind a blocked key`, load: blocked },
-    ];
-    const rows = await alternate(options, engine, workloads, batch);
-    await plain.expect({});
-    await blocked.expect({ ready: waiting, in_flight: 1 });
-    return rows.map((row, index) => (index === 0 ? row : { ...row, details: { ...row.details, bytes_per_message } }));
-  });
-}
 
 /** Compares two queues with the same constant backlog, which belongs to few tenants or to many. */
 export function measureTenants(options: Options, engine: Engine): Promise<Row[]> {

@@ -5,7 +5,6 @@ import { BATCH_MESSAGES_MAX, LEASE_MS_MAX, RECEIVE_WAIT_MS_MAX } from '../../src
 import type { GroupCounts } from '../../src/ts/store_client/queues/admin_client.js';
 import { QueueClient } from '../../src/ts/store_client/queues/queue_client.js';
 import type { OutgoingMessage } from '../../src/ts/store_client/queues/sender.js';
-import type { SettleResults } from '../../src/ts/store_client/queues/settler.js';
 import { withCleanup } from '../common/cleanup.js';
 import type { Options } from '../common/options.js';
 import { type ItemCount, withProfiledCluster } from '../common/profile.js';
@@ -14,7 +13,7 @@ import type { ClusterSpec } from '../common/servers.js';
 
 /** The number of calls that a load keeps in flight. */
 export const CALLERS = 16;
-/** The size of a message's body, unless a part specifies another. */
+/** The size of a message's body. */
 export const PAYLOAD_BYTES = 100;
 /** A master lease that prevents elections when the load starves the stores of CPU time. */
 export const LONG_MASTER_LEASE_MS = 5_000;
@@ -70,23 +69,20 @@ export async function inBatches(
 export class Load {
   readonly store: Store;
   readonly queue: string;
-  readonly payload_bytes: number;
   /** The fields of a message for which the caller gives none. It gets the number of the message in this load. */
   fieldsOf: (number: number) => OutgoingMessage = sharedKey;
-  readonly #body: Buffer;
+  readonly #body = Buffer.alloc(PAYLOAD_BYTES, 'x');
   #sent = 0;
 
   /** Creates a queue with the default settings, except that its leases outlast the benchmark. */
-  static async create(store: Store, queue: string, payload_bytes = PAYLOAD_BYTES): Promise<Load> {
+  static async create(store: Store, queue: string): Promise<Load> {
     await store.client.catalog.createQueue(queue, { lease_ms: LEASE_MS_MAX }, CALL);
-    return new Load(store, queue, payload_bytes);
+    return new Load(store, queue);
   }
 
-  private constructor(store: Store, queue: string, payload_bytes: number) {
+  private constructor(store: Store, queue: string) {
     this.store = store;
     this.queue = queue;
-    this.payload_bytes = payload_bytes;
-    this.#body = Buffer.alloc(payload_bytes, 'x');
   }
 
   /** Sends messages in one call, and returns their ids. */
@@ -98,8 +94,8 @@ export class Load {
     });
   }
 
-  /** Leases `count` messages, and passes the receipts of each reply to `settle`. Without it, they stay in flight. */
-  async receive(count: number, settle?: (receipts: string[]) => Promise<SettleResults>): Promise<void> {
+  /** Leases and acknowledges `count` messages. */
+  async #consume(count: number): Promise<void> {
     for (let left = count; left > 0; ) {
       const messages = await this.store.client.receive(this.queue, {
         max: left,
@@ -108,7 +104,8 @@ export class Load {
       });
       assert(messages.length > 0, 'the messages that were sent can be received');
       left -= messages.length;
-      for (const error of (await settle?.(messages.map(({ receipt }) => receipt))) ?? []) if (error) throw error;
+      const receipts = messages.map(({ receipt }) => receipt);
+      for (const error of await this.store.client.leases.ack(this.queue, receipts, CALL)) if (error) throw error;
     }
   }
 
@@ -117,7 +114,7 @@ export class Load {
     this.store.profiled.items += count;
     return inBatches(count, batch, async (size) => {
       await this.send(size);
-      await this.receive(size, (receipts) => this.store.client.leases.ack(this.queue, receipts, CALL));
+      await this.#consume(size);
     });
   }
 

@@ -1,16 +1,15 @@
 /** The parts that send, receive and acknowledge messages as fast as they can, on three replicas. */
 import type { Engine, Options } from '../common/options.js';
-import { progress, whole } from '../common/output.js';
+import { progress } from '../common/output.js';
 import { NO_LATENCIES, type Row } from '../common/row.js';
 import { watchedStores } from '../common/servers.js';
 import { UsageWatch } from '../common/usage.js';
 import { median, medianRatio } from '../storage/medians.js';
-import { CALLERS, inBatches, LONG_MASTER_LEASE_MS, Load, PAYLOAD_BYTES, scaled, withStore } from './load.js';
+import { CALLERS, LONG_MASTER_LEASE_MS, Load, PAYLOAD_BYTES, scaled, withStore } from './load.js';
 
 /** The number of sends in one round, and in the warm-up. */
 const ROUND_SENDS = 400;
 const WARM_UP_SENDS = 1_000;
-const SMALL_BACKLOG = 100_000;
 
 /** One of the workloads of a comparison. */
 export interface Workload {
@@ -30,23 +29,6 @@ export async function measureCycle(options: Options, engine: Engine): Promise<Ro
     });
   }
   return rows;
-}
-
-/** Compares two queues whose backlogs stay constant, and differ by a factor of ten. */
-export function measureBacklog(options: Options, engine: Engine): Promise<Row[]> {
-  const [backlog, batch] = [scaled(options, SMALL_BACKLOG), options.number('batch')];
-  progress(`queues: ${engine}, backlogs of ${whole(backlog)} and ${whole(10 * backlog)}`);
-  return withTwoLoads(options, engine, async (small, large) => {
-    const workloads = [
-      { ready: backlog, load: small },
-      { ready: 10 * backlog, load: large },
-    ].map(({ ready, load }) => ({ name: `backlog of ${whole(ready)}`, ready, load }));
-    for (const { ready, load } of workloads) await inBatches(ready, batch, (size) => load.send(size));
-    await warmUp(options, [small, large], batch);
-    const rows = await alternate(options, engine, workloads, batch);
-    for (const { ready, load } of workloads) await load.expect({ ready });
-    return rows;
-  });
 }
 
 function withLoad<T>(engine: Engine, profile: boolean, use: (load: Load) => Promise<T>): Promise<T> {

@@ -33,10 +33,10 @@ export function resultsOf({ machine, raw, rows }: Report): Record<string, string
     `${whole(raw.syncs_per_s)} synced writes per second (${fixed(raw.sync_p50_ms, 2)} ms each) and ` +
       `${whole(raw.round_trips_per_s)} loopback round trips per second (${fixed(raw.round_trip_p50_ms, 3)} ms each).`,
   ].join('\n');
-  const goalTable = (goals: readonly Goal[]): string =>
+  const engineTable = (goals: readonly Goal[]): string =>
     table(
-      ['Workload', 'Goal', 'Bare processes', 'native', 'portable'],
-      goals.flatMap((goal) => goalRows(goal, targets, bareFor(goal, rows))),
+      ['Workload', 'Bare processes', 'native', 'portable'],
+      goals.flatMap((goal) => figureRows(goal, targets, bareFor(goal, rows))),
     );
   const peer_goals = targets.filter(({ name }) => GOALS.some((goal) => goal.name === name && goal.subject === 'peers'));
   return {
@@ -49,14 +49,14 @@ export function resultsOf({ machine, raw, rows }: Report): Record<string, string
     'docs/internals/benchmarks.md': [table(['Workload', 'Goal', 'PhxQueue'], peer_goals.map(goalCells))],
     'docs/from-files/performance.md': [
       '## Producer and Consumer, by engine',
-      goalTable(measured.filter(({ subject }) => subject !== 'peers' && subject !== 'footprint')),
+      engineTable(measured.filter(({ subject }) => subject !== 'peers' && subject !== 'footprint')),
       '## Failover and recovery',
       table(
         ['Case', 'Engine', 'Items/s', 'p50 ms', 'p99 ms'],
         rows.filter(({ subject }) => subject === 'recovery').map(rowCells),
       ),
       '## Memory of a store',
-      goalTable(measured.filter(({ subject }) => subject === 'footprint')),
+      engineTable(measured.filter(({ subject }) => subject === 'footprint')),
     ],
   };
 }
@@ -88,23 +88,20 @@ function boldIf(is_bold: boolean, text: string): string {
   return is_bold ? `**${text}**` : text;
 }
 
-function goalRows(
+/** Returns a row for each figure that a goal names. The page is for users, so it omits the goals. */
+function figureRows(
   { name, at_least = {}, at_most = {} }: Goal,
   targets: readonly GoalResult[],
   bare: Row | undefined,
 ): string[][] {
-  const limits = [
-    ...Object.entries(at_least).map(([key, goal]) => ({ key, sign: '≥', goal })),
-    ...Object.entries(at_most).map(([key, goal]) => ({ key, sign: '≤', goal })),
-  ];
-  return limits.map(({ key, sign, goal }, index) => {
+  return Object.keys({ ...at_least, ...at_most }).map((key, index) => {
     const reached = (engine: string): string => {
       const found = targets.find((each) => each.name === name && each.key === key && each.engine === engine);
-      return found === undefined ? '' : boldIf(found.met, figure(key, found.value));
+      return found === undefined ? '' : figure(key, found.value);
     };
     const limit = bare === undefined ? null : metricOf(bare, key);
     const bare_cell = limit === null ? '' : figure(key, limit);
-    return [index === 0 ? name : '', `${sign} ${figure(key, goal)}`, bare_cell, reached('native'), reached('portable')];
+    return [index === 0 ? name : '', bare_cell, reached('native'), reached('portable')];
   });
 }
 

@@ -316,7 +316,7 @@ test('a benchmark report replaces the tables in the docs, says where a peer wins
     return page.slice(page.indexOf('<!-- written by'), page.indexOf('<!-- end of'));
   });
   const written = pages.join('');
-  t.true(written.includes('| 1 connection, one item per Add | ≥ 950/s | 2,500/s | **1,900/s** |'));
+  t.true(written.includes('| 1 connection, one item per Add | 2,500/s | 1,900/s |'));
   t.false(written.includes('| 1,000 enqueues in flight |'), 'the tables omit workloads that were not measured');
   t.regex(written, /Another queue wins these rows:\n\n- memory[^\n]*: Other\n\n/);
   const readme = withGenerated(readFileSync('README.md', 'utf8'), summaryOf(report));
