@@ -63,3 +63,11 @@ def test_a_connection_goes_on_after_an_address_that_refuses_it(name, listeners, 
     listeners[0].close()
     with phxqueue.connect(name, **PATIENT) as client:
         assert queue.get(client.queue(queue.name).send(1).id).body == 1
+
+
+@pytest.mark.parametrize("name", [(socket.AF_INET, "127.0.0.2")], indirect=True, ids=["IPv4"])
+@pytest.mark.parametrize("has_two_urls", [False, True])
+def test_connect_reaches_the_next_server_although_its_time_limit_allows_no_failover(name, url, has_two_urls):
+    urls = [name.replace("localhost", "127.0.0.2"), url] if has_two_urls else name
+    with phxqueue.connect(urls, timeout_ms=6_000, failover_ms=6_000) as client:
+        assert isinstance(client.list_queues(), list)

@@ -81,8 +81,7 @@ export async function connect(
   const failoverMs = readTimeout('failoverMs', read.failoverMs, FAILOVER_MS);
   const transport = new Transport(urls, { apiKey, tls, logger, timeoutMs, failoverMs, transport: name });
   try {
-    const request = { query: { limit: 1, counts: false }, failFast: true };
-    const reply = await transport.request<{ queues?: unknown } | undefined>('GET', '/v1/queues', request);
+    const reply = await transport.requestFirst<{ queues?: unknown } | undefined>('/v1/queues?limit=1&counts=false');
     if (!Array.isArray(reply?.queues)) throw new PhxQueueError('bad_reply', `${urls} is not a PhxQueue server`);
   } catch (error) {
     transport.close();

@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
+import { connect } from '../../../src/ts/sdk/client.js';
 import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
 import { diagnose } from '../../../src/ts/sdk/transport/connector.js';
 import { Transport, type TransportOptions } from '../../../src/ts/sdk/transport/transport.js';
@@ -59,6 +60,26 @@ test('fails over from servers that refuse, reset or are unavailable, and stays w
 test('fails over from a server that accepts connections but hangs', async (t) => {
   const [hanging, healthy] = [await fakeServer(t, () => 'hang'), await scripted(t)];
   t.deepEqual(await open(t, [hanging.url, healthy.url], { failoverMs: 50 }).request('GET', '/'), OK.body);
+});
+
+test('connect reaches the next URL within a time limit that is shorter than failoverMs', async (t) => {
+  const [frozen, healthy] = [await fakeServer(t, () => 'hang'), await scripted(t, { body: { queues: [] } })];
+  const client = await connect([frozen.url, healthy.url], { timeoutMs: 8_000, failoverMs: 8_000 });
+  await client.queue('any').delete();
+  await client.close();
+  t.deepEqual([frozen.seen.length, healthy.seen.length], [1, 2]);
+});
+
+test('the first request still awaits a slow server after it has asked the next, and stays with it', async (t) => {
+  const asked = gate<Answer>();
+  const slow = await fakeServer(t, () => asked.opened);
+  const frozen = await fakeServer(t, () => {
+    asked.open(OK);
+    return 'hang';
+  });
+  const transport = open(t, [slow.url, frozen.url], { timeoutMs: 8_000 });
+  t.deepEqual(await transport.requestFirst('/'), OK.body);
+  t.is(transport.url, slow.url);
 });
 
 test('repeats an unrepeatable request only if it cannot have taken effect', async (t) => {

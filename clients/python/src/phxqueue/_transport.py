@@ -73,6 +73,8 @@ class _Server:
         self.is_down = False
         self.is_closed = False
         self.addresses = Addresses()
+        # The IP address of the latest connection.
+        self.address: str | None = None
         self.clock_offset_ms = time.time() * 1000 - now() * 1000
         self._tls = tls
         self._url = url
@@ -131,6 +133,7 @@ class _Server:
     async def _connect(self, attempt: _Attempt) -> Connection:
         wanted, attempt.address = attempt.address, None
         connected, attempt.address = await open_socket(self.addresses.arrange(await look_up(self._url), wanted))
+        self.address = attempt.address
         return await open_connection(connected, attempt.address, self._url, self._tls)
 
     def _read(self, attempt: _Attempt, reply: Reply) -> Any:
@@ -177,7 +180,8 @@ class Transport:
         self.ended_at = -math.inf
         self._settings = settings
         self._servers = [_Server(url, settings.tls) for url in settings.urls]
-        self._current = 0
+        # The server that gets the next request, and the one that has answered last.
+        self._current = self._answered = 0
         self._closed: asyncio.Future[None] = loop.create_future()
 
     @property
@@ -227,7 +231,7 @@ class Transport:
             if method == "DELETE" or path.endswith(("/abort", "/purge")):
                 self.ended_at = now()
             if not isinstance(outcome, PhxQueueError):
-                server.is_down = False
+                server.is_down, self._answered = False, index
                 return outcome
             is_unknown |= outcome.outcome_unknown
             # A broken proxy or another program may answer at one address only. A sender splits its request after 413.
@@ -261,6 +265,32 @@ class Transport:
                 patience_s *= 2
             await self.pause(pause_s)
         raise closed_error(is_unknown)
+
+    async def request_first(self, path: str) -> Json:
+        """Like `request` with `fail_fast`, for a GET that looks for a server that answers.
+
+        If the time limit is too short to wait `failover_s` for each server, it also asks the next one whenever half of
+        the remaining time has passed. It still awaits the earlier ones, because they may only be slow.
+        """
+        until = now() + self.timeout_s
+        asking = [spawn(self.request("GET", path, until=until, fail_fast=True))]
+        try:
+            while not await any_done(min((until - now()) / 2, _ATTEMPT_S_MAX), *asking):
+                count = self._address_count
+                if len(asking) >= count or count * self._settings.failover_s <= self.timeout_s:
+                    break
+                server = self._servers[self._current]
+                server.leave(server.address)
+                self._current = (self._current + 1) % len(self._servers)
+                asking.append(spawn(self.request("GET", path, until=until, fail_fast=True)))
+            await asyncio.wait(asking, return_when=asyncio.FIRST_COMPLETED)
+            # Reading each exception keeps asyncio from logging it.
+            ended = sorted((task for task in asking if task.done()), key=lambda task: task.exception() is not None)
+            self._current = self._answered
+            return ended[0].result()
+        finally:
+            for task in asking:
+                task.cancel()
 
     async def results(
         self, path: str, body: bytes | Callable[[bool], bytes], count: int, until: float, earlier: float | None = None

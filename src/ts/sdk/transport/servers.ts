@@ -30,8 +30,9 @@ export class Servers {
   readonly headers: Readonly<Record<string, string>>;
   readonly leaders: Leaders;
   readonly closing = new AbortController();
-  /** The server that has answered last. */
+  /** The server that gets the next request, and the one that has answered last. */
   current: Endpoint;
+  answered: Endpoint | undefined;
   /** Applies `RequestOptions.failFast` to all requests. */
   fails_fast = false;
   readonly #endpoints: readonly Endpoint[];
@@ -75,8 +76,9 @@ export class Servers {
     this.#down.add(endpoint);
   }
 
-  /** Logs the first answer after a logged failure. */
+  /** Records an answer, and logs the first one after a logged failure. */
   noteAnswer(endpoint: Endpoint): void {
+    this.answered = endpoint;
     if (this.#down.delete(endpoint)) this.#logger.info({ url: endpoint.url }, 'server answers again');
   }
 
