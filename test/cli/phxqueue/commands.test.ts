@@ -59,6 +59,29 @@ test.serial('receive releases a delivery whose reply it has not read when it is 
   t.like(await counts(queue), { ready: 1, in_flight: 0 });
 });
 
+test.serial('receive --follow outlasts an outage of an hour, during a receive and during an ack', async (t) => {
+  const queue = await api.newQueue();
+  const skip = `let hours = 0; const now = performance.now.bind(performance);
+    performance.now = () => now() + hours * 3600000; process.on('SIGUSR2', () => console.log('hour', ++hours));`;
+  const waits: number[] = [];
+  let hours = 0;
+  const server = await proxy(t, api.url, async ({ path, body }, forward) => {
+    if (path.endsWith('/receive')) waits.push(body.wait_ms);
+    if (hours === 0 ? waits.length < 2 : hours > 1 || !path.endsWith('/ack')) return forward();
+    hours += 1;
+    run.child.kill('SIGUSR2');
+    await run.prints(`hour ${hours}`);
+    if (hours === 1) await api.call('POST', `/v1/queues/${queue}/messages`, { messages: [{ body: 'job' }] });
+    return 'reset';
+  });
+  const env = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(skip)}` };
+  const run = start(`receive ${queue} --follow --max 1 --url ${server.url}`, { env });
+  await run.succeeded();
+  t.deepEqual(waits, [1, 20_000, 20_000]);
+  t.regex(run.stderr, /server does not answer.*server answers again/s);
+  t.like(await counts(queue), { acknowledged: 1 });
+});
+
 test.serial('receive releases the messages behind a blocked write when it is stopped', async (t) => {
   const queue = await queueWith(['x'.repeat(MIB), 'behind']);
   const run = start(`receive ${queue} --max 2`);

@@ -1,6 +1,7 @@
 /** Calls the public HTTP API for the client commands. */
 import dns from 'node:dns';
 import { UsageError } from '../../common/command_line.js';
+import { type Logger, lineLogger } from '../../common/logger.js';
 import { pemOf } from '../../common/net/pem.js';
 import { errorMessage } from '../../errors.js';
 import type { Client, ConnectOptions } from '../../sdk/client.js';
@@ -8,6 +9,7 @@ import { PhxQueueError } from '../../sdk/errors.js';
 import type { RequestOptions, Transport } from '../../sdk/transport/transport.js';
 import type { ClientOptions } from './command.js';
 import { readOptionFile, valueIn } from './input.js';
+import { printError } from './output.js';
 
 const REQUEST_MS_MAX = 30_000;
 
@@ -26,15 +28,24 @@ export interface Api {
   request<T>(method: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE', path: string, options?: RequestOptions): Promise<T>;
 }
 
-/** Runs `work` with a connection to the servers that the options name. */
-export async function withApi<T>(options: ClientOptions, work: (api: Api) => Promise<T>): Promise<T> {
-  const transport = await openTransport(options);
+/**
+ * Runs `work` with a connection to the servers that the options name. With `outlasts_outages`, the requests after the
+ * first answer have no time limit, and standard error reports each outage.
+ */
+export async function withApi<T>(
+  options: ClientOptions,
+  work: (api: Api) => Promise<T>,
+  { outlasts_outages = false }: { readonly outlasts_outages?: boolean | undefined } = {},
+): Promise<T> {
+  const logger = lineLogger((_level, line) => outlasts_outages && has_answered && printError(line));
+  const transport = await openTransport(options, logger);
   // A wrong URL fails at once. A server that has answered may be restarting, so later requests wait for it.
   let has_answered = false;
   try {
     return await work({
       async request<Reply>(method: string, path: string, request: RequestOptions = {}) {
-        const reply = await transport.request<Reply>(method, path, { failFast: !has_answered, ...request });
+        const timeoutMs = outlasts_outages && has_answered ? Number.POSITIVE_INFINITY : undefined;
+        const reply = await transport.request<Reply>(method, path, { failFast: !has_answered, timeoutMs, ...request });
         has_answered = true;
         return reply;
       },
@@ -78,11 +89,11 @@ export function queuePath(queue: string, ...parts: readonly string[]): string {
   return `/v1/queues/${segments.join('/')}`;
 }
 
-async function openTransport(options: ClientOptions): Promise<Transport> {
+async function openTransport(options: ClientOptions, logger: Logger): Promise<Transport> {
   const settings = await connectOptions(options);
   const { Transport } = await import('../../sdk/transport/transport.js');
   try {
-    return new Transport(options.url, settings);
+    return new Transport(options.url, { logger, ...settings });
   } catch (error) {
     throw new UsageError(errorMessage(error));
   }

@@ -56,7 +56,7 @@ export function register(program: Command): void {
   })
     .argument('<queue>', 'The queue.')
     .option('--group <group>', 'Receive as this group instead of `default`.')
-    .option('-f, --follow', 'Keep waiting for messages until Ctrl-C.')
+    .option('-f, --follow', 'Keep waiting for messages until Ctrl-C, also through an outage.')
     .option(
       '-n, --max <count>',
       'Stop after this many messages: 1 by default, unlimited with --follow.',
@@ -71,7 +71,7 @@ export function register(program: Command): void {
     .option('--no-ack', 'Do not acknowledge. Each message returns when its lease ends, which counts as an attempt.')
     .addOption(new Option('--raw', 'Add no newline after a body.').conflicts('json'))
     .action((queue: string, options: ReceiveOptions) =>
-      withApi(options, (api) => receive(api, queue, options, stopSignal())),
+      withApi(options, (api) => receive(api, queue, options, stopSignal()), { outlasts_outages: options.follow }),
     );
 }
 
@@ -83,9 +83,10 @@ async function receive(api: Api, queue: string, options: ReceiveOptions, signal:
   const worker = `cli-${hostname()}-${process.pid}`;
   let total = 0;
   let until_ms = performance.now() + idle_ms_max;
-  while (total < total_max && !signal.aborted) {
+  // Only a server that has answered is awaited in an outage, so the first poll of --follow is short.
+  for (let poll_ms = follow ? 1 : POLL_MS_MAX; total < total_max && !signal.aborted; poll_ms = POLL_MS_MAX) {
     const max = Math.min(total_max - total, LEASED_MESSAGES_MAX);
-    const wait_ms = Math.max(0, Math.min(Math.ceil(until_ms - performance.now()), POLL_MS_MAX));
+    const wait_ms = Math.max(0, Math.min(Math.ceil(until_ms - performance.now()), poll_ms));
     const body = { group, max, per_key: max, wait_ms, lease_ms, worker, request_id: crypto.randomUUID() };
     const received = await api
       .request<Received>('POST', path, { body, signal, waitMs: wait_ms, repeatable: true })
