@@ -104,3 +104,13 @@ test("a call for another queue does not wait for all of one queue's burst", asyn
   await Promise.all(burst);
   t.deepEqual(order, numbers);
 });
+
+test('a settlement does not wait for a burst unless it has sends, so that a later ack cannot overtake it', async (t) => {
+  const { connection, counts } = newConnection(...new Array<number>(102).fill(RetCode.NOT_MASTER));
+  const burst = Array.from({ length: 100 }, () => connection.callPartition('Confirm', PARTITION, {}));
+  const with_sends = connection.callPartition('Settle', PARTITION, { sends: [{}] });
+  t.is(counts.direct, 40);
+  const plain = connection.callPartition('Settle', PARTITION, {});
+  t.is(counts.direct, 41);
+  await Promise.all([...burst, with_sends, plain]);
+});

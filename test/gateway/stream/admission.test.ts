@@ -105,11 +105,26 @@ async function deliverOnce({ context, calls, caller, reached }: Gateway) {
   const call = { ...context, client: { subscribe }, caller, exchange, params: { queue: 'q' }, body: {} };
   const deliveries: StreamExchange[] = [];
   const running = new StreamSubscription(calls, (delivery) => deliveries.push(delivery)).run(call as never);
+  running.catch(() => undefined);
   const reply = { messages: [{ id: 1, lease: 1, message: Buffer.of(), steps: [] }], lease_ms: 1 };
   options.onDelivery?.({ target: { queue: QUEUE, group_id: 1 }, index: 0, reply } as never);
   await nextTurn();
   return { exchange, running, interrupt, written: () => deliveries[0]?.close(true) };
 }
+
+test('a subscription counts as a waiting call until it ends, and is refused if too many wait', async (t) => {
+  const gateway = startGateway();
+  const { waits } = gateway.traffic;
+  waits.hold('q', 5_999);
+  const first = await deliverOnce(gateway);
+  await t.throwsAsync(
+    deliverOnce(gateway).then(({ running }) => running),
+    { code: 'overloaded' },
+  );
+  first.interrupt();
+  await first.running;
+  t.true(waits.hasRoom('q'));
+});
 
 test('a subscription leases again only after its delivery has left', async (t) => {
   const gateway = startGateway();

@@ -52,15 +52,16 @@ export async function openStream2(t: ExecutionContext, url: string, options: Cli
       call?.replies.push({ ...part, body: Object(table?.decode(part.payload ?? Buffer.of(), 'client')).value });
     }
   });
-  await once(socket, 'open');
+  await once(socket.setMaxListeners(0), 'open');
   const write = (...parts: FramePart[]) => socket.send(PARTS.encode({ parts }));
-  function start(name: keyof typeof FrameKind, queue: string, body: object = {}) {
+  /** `to` is the name of a queue, or a handle. */
+  function start(name: keyof typeof FrameKind, to: string | number, body: object = {}) {
     const [kind, replies] = [FrameKind[name], [] as (typeof calls)[number]['replies']];
     const id = calls.push({ kind, replies });
     write({
       id,
       kind,
-      queue,
+      ...(typeof to === 'string' ? { queue: to } : { handle: to }),
       payload: body instanceof Buffer ? body : (PAYLOADS[kind]?.call.encode(body) ?? undefined),
     });
     const next = async () => {

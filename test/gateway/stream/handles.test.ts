@@ -13,7 +13,7 @@ import { message, sendAll } from '../../store/named/fixture.js';
 import { startMoves } from '../../store/named/moves/fixture.js';
 import { until } from '../../support/waiting.js';
 import { addKeyedGateway, KEYS_ON, startStore } from '../auth/fixture.js';
-import { shareGateway } from '../fixture.js';
+import { addGateway, shareGateway } from '../fixture.js';
 
 const api = shareGateway();
 const schema = new protobuf.Root().loadSync('proto/stream.proto', { keepCase: true });
@@ -113,6 +113,16 @@ test('an ack on a handle does not overtake a nack or an extension that the SDK h
   // The nack withdraws the later message of its key, which must be handled again after the retry.
   const [, acked] = await Promise.allSettled([a?.nack(), b?.ack()]);
   t.like(acked, { reason: { code: 'lease_lost' } });
+});
+
+test('a reply on a handle names the leader, also after the gateway has forgotten the entry of its queue', async (t) => {
+  const other = await addGateway(t, api.cluster, { ownStore: undefined, own_replica: { ip: '127.0.0.1', port: 1 } });
+  const [queue, stream] = [await other.newQueue(), await connectPlainly(t, other.url)];
+  const { handle, leader } = await stream.send({ queue });
+  t.truthy(leader);
+  // The deletion of a group drops the entry from the cache.
+  await other.call('DELETE', `/v1/queues/${queue}/groups/default`);
+  t.like(await stream.send({ handle }), { status: 200, leader });
 });
 
 test('a bad call on a handle is refused, and stores nothing', async (t) => {

@@ -7,7 +7,7 @@ import type { NewLeases } from '../../store_client/queues/receiver.js';
 import { type DecodedBody, Exchange } from '../api/exchange.js';
 import { ApiError } from '../api/problem.js';
 import type { Traffic } from '../api/traffic.js';
-import type { Handles } from './handles.js';
+import type { Handle, Handles } from './handles.js';
 import type { StreamSubscription } from './subscription.js';
 
 const NO_BYTES = Buffer.alloc(0);
@@ -27,6 +27,8 @@ export class StreamExchange extends Exchange {
   readonly payloads: Payloads | undefined;
   readonly handles: Handles;
   readonly arrived_ms = performance.now();
+  /** Set for a call on a handle, whose queue the cache of the catalog may have forgotten. */
+  queue_entry: QueueEntry | undefined;
   /** Set for a SUBSCRIBE. */
   subscription: StreamSubscription | undefined;
   /** Set once a receive has leased messages. */
@@ -49,6 +51,16 @@ export class StreamExchange extends Exchange {
   /** The payload of the call. */
   get payload(): Buffer {
     return this.part.payload ?? NO_BYTES;
+  }
+
+  /** Admits a call on a handle, and counts its payload in the share of the handle's queue. Throws as `Handles.use` does. */
+  useHandle(number: number, is_send: boolean): Handle {
+    const handle = this.handles.use(number, is_send);
+    this.queue_entry = handle.queue;
+    this.queue = handle.queue.name;
+    this.may_send = is_send;
+    this.countBody(this.payload.length);
+    return handle;
   }
 
   override noteLeases({ since_ms, confirm }: NewLeases): void {

@@ -69,10 +69,7 @@ export function sendByName(call: Call<{ queue: string }>, exchange: StreamExchan
 
 /** Runs a SEND_RECORDS that names a handle. It may throw instead of rejecting. */
 export function sendOnHandle(context: GatewayContext, exchange: StreamExchange, number: number): Promise<HandleReply> {
-  const handle = exchange.handles.use(number, true);
-  exchange.queue = handle.queue.name;
-  exchange.may_send = true;
-  exchange.countBody(exchange.payload.length);
+  const handle = exchange.useHandle(number, true);
   const batch = readBatch(context, exchange);
   const onFailure = (error: unknown): never => {
     if (!mayBeStale(error)) throw error;
@@ -96,10 +93,8 @@ export function ackOnHandle(
   exchange: StreamExchange,
   number: number,
 ): Promise<HandleReply> {
-  const handle = exchange.handles.use(number, false);
+  const handle = exchange.useHandle(number, false);
   const { queue, group_id } = handle;
-  exchange.queue = queue.name;
-  exchange.countBody(exchange.payload.length);
   const { ids, leases, partitions } = decode<Record<'ids' | 'leases' | 'partitions', number[]>>(ACK_RECORDS, exchange);
   checkCount(ids, 'ids');
   exchange.countBody(VALUE_BYTES * ids.length);

@@ -2,7 +2,7 @@
 import { startTimer } from '../../common/timers.js';
 import { REQUESTS_MS_MAX, TurnBudget } from '../../common/turn_budget.js';
 import { assert, PhxError } from '../../errors.js';
-import type { Addr, Init, LeaseRequest, LeaseResponse, QueueTarget } from '../../protocol/messages.js';
+import type { Addr, Init, LeaseRequest, LeaseResponse, QueueTarget, SettleRequest } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import type { QueueMethod, RequestOf, ResponseOf } from '../../protocol/queues/methods.js';
 
@@ -112,13 +112,10 @@ export class DirectCalls {
     signal: AbortSignal | undefined,
   ): Promise<DirectAnswer<Method>> {
     const start = (onAnswer: (answer: DirectAnswer<Method>) => void) => store.call(method, request, onAnswer);
-    return this.#track(method, request.target?.queue_uid, start, timeout_ms, signal, true);
+    return this.#track(method, request.target?.queue_uid, start, timeout_ms, signal, isPaced(method, request));
   }
 
-  /**
-   * Like `call`, with `OwnStore.run`. A settlement starts at once, so that it shares a commit with the lease for the
-   * credit behind it. It is little work, and the gateway paces the input that carries it.
-   */
+  /** Like `call`, with `OwnStore.run`. */
   run<Method extends HotMethod>(
     store: OwnStore,
     method: Method,
@@ -126,7 +123,7 @@ export class DirectCalls {
     timeout_ms: number,
   ): Promise<HotAnswer<Method>> {
     const start = (onAnswer: (answer: HotAnswer<Method>) => void) => store.run(method, request, onAnswer);
-    return this.#track(method, request.target?.queue_uid, start, timeout_ms, undefined, method === 'Send');
+    return this.#track(method, request.target?.queue_uid, start, timeout_ms, undefined, isPaced(method, request));
   }
 
   #track<Answer>(
@@ -212,6 +209,14 @@ export class DirectCalls {
     }
     this.#checkAt(Math.max(next_ms, now_ms + CHECK_MS_MIN));
   };
+}
+
+/**
+ * A settlement without sends starts at once, so that settlements keep their order, and share a commit with the lease for
+ * the credit behind them. It is little work, and the gateway paces the input that carries it.
+ */
+function isPaced(method: QueueMethod, request: object): boolean {
+  return method !== 'Settle' || Boolean((request as Init<SettleRequest>).sends?.length);
 }
 
 function noReply(): QueueError {

@@ -200,9 +200,9 @@ export class QueueClient {
   }
 
   /** The name of the node that last led a queue with one partition, if that is not the node of `own_replica`. */
-  leaderElsewhere(name: string): string | undefined {
+  leaderElsewhere(name_or_entry: string | QueueEntry): string | undefined {
     const own = this.#own_replica;
-    const queue = own && this.catalog.cached(name);
+    const queue = own && (typeof name_or_entry === 'string' ? this.catalog.cached(name_or_entry) : name_or_entry);
     const partition = queue?.partitions.length === 1 ? this.#connection.placements.addressOf(queue, 0) : undefined;
     const master = partition === undefined ? null : this.#connection.knownMaster(partition);
     return master === null || (master.ip === own?.ip && master.port === own.port) ? undefined : nodeNameOf(master);

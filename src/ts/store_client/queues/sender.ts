@@ -126,11 +126,10 @@ export class PartitionSender {
     producer: ProducerSequence,
   ): Promise<PartitionOutcome[]> {
     checkProducer(producer);
-    const { id: producer_id, first_sequence, settled_below } = producer;
-    const age_ms = producer.repeated ? ASSUMED_AGE_MS : 0;
+    const { id: producer_id, first_sequence } = producer;
     const parts = splitByPartition(queue, records, producer_id, first_sequence);
     return this.#sendParts(queue, parts, (index, { messages, positions }) => {
-      const sequences = positions.map((position) => first_sequence + position);
+      const { sequences, settled_below, age_ms = 0 } = numberingOf(producer, positions);
       const call = (): Promise<Init<SendResponse>> => {
         const target = this.#connection.targetOf({ queue, index });
         // biome-ignore format: the fields share lines.
@@ -195,16 +194,9 @@ export class PartitionSender {
     const checking = this.#checkLevel(queue, index, messages, options);
     if (checking !== undefined) await checking;
     const producer_id = producer?.id ?? this.#producer_id;
-    const call = (
-      numbering: Numbering & { age_ms?: number | undefined },
-      call_options: CallOptions,
-    ): Promise<SendResponse> =>
+    const call = (numbering: Numbering, call_options: CallOptions): Promise<SendResponse> =>
       this.#connection.callPartition('Send', { queue, index }, { messages, producer_id, ...numbering }, call_options);
-    if (producer !== undefined) {
-      const sequences = positions.map((position) => producer.first_sequence + position);
-      const age_ms = producer.repeated ? ASSUMED_AGE_MS : undefined;
-      return call({ sequences, settled_below: producer.settled_below, age_ms }, options);
-    }
+    if (producer !== undefined) return call(numberingOf(producer, positions), options);
     const key = `${queue.queue_uid}:${index}`;
     const window = this.#windows.get(key) ?? new SendWindow(this.#connection.environment, this.#unused_sequence);
     this.#windows.set(key, window);
@@ -235,6 +227,15 @@ export function splitByPartition<Message extends OutgoingMessage>(
     }
   });
   return parts;
+}
+
+/** The numbers of the messages at some positions of a send, and the age that a repetition states. */
+function numberingOf(
+  { first_sequence, settled_below, repeated }: ProducerSequence,
+  positions: readonly number[],
+): { sequences: number[]; settled_below: number; age_ms: number | undefined } {
+  const sequences = positions.map((position) => first_sequence + position);
+  return { sequences, settled_below, age_ms: repeated ? ASSUMED_AGE_MS : undefined };
 }
 
 function checkProducer({ id, first_sequence, settled_below }: ProducerSequence): void {

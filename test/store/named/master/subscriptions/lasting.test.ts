@@ -1,7 +1,9 @@
 /** A lasting subscription that moves between its own node's master and another one, in virtual time. */
 import test, { type ExecutionContext } from 'ava';
+import { FairBudget } from '../../../../../src/ts/common/fair_budget.js';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import { RetCode } from '../../../../../src/ts/protocol/ret_code.js';
+import { DirectCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
 import type { MasterRecipient } from '../../../../../src/ts/store_client/queues/direct_calls.js';
 import { message, sendAll } from '../../fixture.js';
 import { startVirtual } from '../background/virtual_store.js';
@@ -64,4 +66,21 @@ test('the wait that a delivery reports includes the time before its own node bec
   own.recipient?.onDelivery(complete('LeaseResponse', { messages: [{ id: 1, lease: 1 }], waited_ms: 500 }), 1);
   const waited_ms = (await run(running))?.waited_ms ?? 0;
   t.true(waited_ms >= 30_500 && waited_ms <= 31_000, String(waited_ms));
+});
+
+test("subscriptions beyond the number that their own node's master holds share a watch, and get their messages", async (t) => {
+  const { clock, store, client, run } = startVirtual(t);
+  await run(client.catalog.createQueue('q'));
+  const replies = new FairBudget<number>({ bytes_max: Infinity, owner_bytes_max: Infinity });
+  const server = {
+    beginDirect: () => new DirectCaller(replies),
+    endDirect: () => undefined,
+    failDirect: () => t.fail(),
+  };
+  const own = store.service.direct(server, { ip: '127.0.0.1', port: 1, paxos_port: 0 });
+  const running = Array.from({ length: 120 }, () => client.subscribe('q', { ownMaster: () => own }).run());
+  await clock.advance(1_000);
+  t.is(store.queues.watches.count, 76);
+  await run(sendAll(client, 'q', ...running.map(() => message('a'))));
+  t.is((await run(Promise.all(running))).flatMap((last) => last?.reply.messages ?? []).length, 120);
 });
