@@ -5,7 +5,7 @@ import type { Socket } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../harness/serve_cluster.js';
 import { STREAM_JSON_BYTES_MAX } from '../../src/ts/common/stream_frames.js';
-import { openStream } from '../gateway/stream/fixture.js';
+import { openStream, openStream2 } from '../gateway/stream/fixture.js';
 import { fullTest, IS_FULL } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
 import { request, startCluster } from './fixture.js';
@@ -24,6 +24,7 @@ import {
   statusOf,
   useOtherQueue,
 } from './large_calls.js';
+import { RECORD_BATCHES, sendOnHandle } from './large_records.js';
 
 const CAP_BYTES = 1024 * MIB;
 const HAS_PRLIMIT = spawnSync('prlimit', ['--version']).status === 0;
@@ -133,6 +134,48 @@ slow('three nodes survive the largest sends, receives and listings through all o
   const nodes = await startNodes(t, 3);
   await flood(t, nodes, [largestBatch()], 120, 3);
   await flood(t, nodes, [LIST, RECEIVE], 120, 1);
+});
+
+slow('three nodes survive the largest sends on handles, and store no refused one', async (t) => {
+  const nodes = await startNodes(t, 3);
+  const messages = { stored: 0, dropped: 0, overloaded: 0 };
+  const run = async (_: unknown, at: number): Promise<void> => {
+    // Most of the bytes are in large bodies.
+    const records = RECORD_BATCHES[at < 18 ? Math.floor(at / 3) % 3 : 0] ?? [];
+    for (const outcome of await sendOnHandle(t, nodes[at % 3] as ServeProcess, records, records.length > 1 ? 8 : 48)) {
+      t.regex(outcome, /^(stored|dropped|overloaded)$/);
+      messages[outcome as keyof typeof messages] += records.length;
+    }
+  };
+  const others = nodes.map((node) =>
+    until('the flood begins', () => messages.stored > 0).then(() => useOtherQueue(t, node)),
+  );
+  await Promise.all([...Array.from({ length: 90 }, run), ...others]);
+  const { sent } = await countsOf(nodes);
+  const peaks = nodes.map(({ pid }) => /VmHWM:.*/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[0]);
+  t.log(messages, ...peaks);
+  t.true(messages.overloaded > 0, 'the flood reaches a limit');
+  t.true(sent >= messages.stored && sent <= messages.stored + messages.dropped, `${sent} are stored`);
+});
+
+slow('a node survives lasting subscriptions that wait or read nothing, and serves another queue', async (t) => {
+  const nodes = await startNodes(t);
+  const [node] = nodes as [ServeProcess];
+  await request(nodes, 'PUT', '/v1/queues/empty', {});
+  await fill(nodes, largestBatch(), 50);
+  const open = () => openStream2(t, node.url, {}, '?silence_ms=60000');
+  const waiting = (await Promise.all(Array.from({ length: 12 }, open))).flatMap((stream) =>
+    Array.from({ length: 1_000 }, () => stream.start('SUBSCRIBE_RECORDS', 'empty', { repeated: false })),
+  );
+  const refused = (): number => waiting.filter(({ replies }) => replies[0]?.status === 429).length;
+  await until('the surplus subscriptions are refused', () => refused() === 6_000);
+  for (const stream of await Promise.all(Array.from({ length: 40 }, open))) {
+    stream.socket.pause();
+    stream.start('SUBSCRIBE_RECORDS', 'large', { max: 1_000, repeated: false }).credit(1_000_000);
+  }
+  await until('the unread replies fill the share of their queue', async () => (await call(node, LIST)) === 429);
+  await useOtherQueue(t, node);
+  t.log(/VmHWM:.*/.exec(readFileSync(`/proc/${node.pid}/status`, 'utf8'))?.[0]);
 });
 
 type Problem = { readonly code: string };

@@ -13,6 +13,7 @@ import { fullTest } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
 import { request, startCluster } from './fixture.js';
 import { call, escapedBatch, headerBatch, largestBatch, useOtherQueue } from './large_calls.js';
+import { RECORD_BATCHES, sendOnHandle } from './large_records.js';
 
 const LOAD_MS = 60_000;
 const PAUSE_MS = 200;
@@ -98,4 +99,17 @@ fullTest('neither 40 senders of the largest batches nor a storm of TLS connectio
     t.log(`${handshakes} handshakes`);
     t.true(handshakes > 0);
   });
+});
+
+fullTest('40 senders of the largest batches on handles change no master', async (t) => {
+  t.timeout(600_000);
+  const { nodes } = await startCluster(t, { nodes: 3 });
+  for (const name of ['large', 'other']) await request(nodes, 'PUT', `/v1/queues/${name}`, { lease_ms: 600_000 });
+  const outcomes = new Set<string>();
+  await checkLoad(t, nodes, 40, async (node, client) => {
+    const records = RECORD_BATCHES[Math.floor(client / nodes.length) % RECORD_BATCHES.length] ?? [];
+    for (const outcome of await sendOnHandle(t, node, records, 8)) outcomes.add(outcome);
+  });
+  for (const refusal of ['overloaded', 'dropped', 'queue_full']) outcomes.delete(refusal);
+  t.deepEqual([...outcomes], ['stored']);
 });

@@ -1,4 +1,4 @@
-/** Runs nodes of each release in one cluster with nodes of this checkout, under traffic from that release's SDK. */
+/** Runs nodes of each release in one cluster with nodes of this checkout, under traffic from the SDKs of both. */
 
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -6,6 +6,7 @@ import type { ExecutionContext } from 'ava';
 import { PHXQUEUE } from '../../../harness/serve_cluster.js';
 import { listNewStore, startJoining } from '../../../harness/serve_stores.js';
 import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/feature_levels.js';
+import { open } from '../../sdk/client/fixture.js';
 import { Orders, request, startCluster, untilMembers } from '../../serve/fixture.js';
 import { cli, untilStores, writeFolder } from '../../serve/stores_fixture.js';
 import { fullTest } from '../../support/tiers.js';
@@ -27,27 +28,27 @@ async function assertRolls(t: ExecutionContext, released: Released, released_lev
   await Promise.all(nodes.map((node) => node.start(['--peers', peers, '--self', node.address]).ready()));
   const client = await released.connect(cluster);
   const queue = await client.createQueue<number>('orders', { partitions: 4, maxAttempts: 0, leaseMs: 10_000 });
+  // This SDK sends records, which a new node relays to the masters of the old ones.
+  const new_queue = (await open(t, cluster.urls)).queue<number>('orders');
 
   // Each key's bodies count from 1. A redelivery may repeat the latest number, but no number may be skipped.
   const accounts = KEYS.map((key) => ({ key, sent: 0, handled: 0 }));
   const out_of_order: string[] = [];
-  queue.work(
-    ({ key, body }) => {
-      const account = accounts.find((one) => one.key === key);
-      if (account && (body === account.handled || body === account.handled + 1)) account.handled = body;
-      else out_of_order.push(`${key}: ${body} after ${account?.handled}`);
-    },
-    { concurrency: KEYS.length, onError: () => undefined },
-  );
+  const handle = ({ key, body }: { key: string | undefined; body: number }): void => {
+    const account = accounts.find((one) => one.key === key);
+    if (account && (body === account.handled || body === account.handled + 1)) account.handled = body;
+    else out_of_order.push(`${key}: ${body} after ${account?.handled}`);
+  };
+  for (const each of [queue, new_queue]) each.work(handle, { concurrency: KEYS.length / 2, onError: () => undefined });
   let is_sending = true;
   t.teardown(() => {
     is_sending = false;
   });
   const sending = Promise.all(
-    accounts.map(async (account) => {
+    accounts.map(async (account, at) => {
       while (is_sending) {
         if (account.sent - account.handled < BACKLOG_MESSAGES_MAX) {
-          await queue.send(account.sent + 1, { key: account.key });
+          await (at % 2 === 0 ? queue : new_queue).send(account.sent + 1, { key: account.key });
           account.sent += 1;
         }
         await delay(SEND_PAUSE_MS);

@@ -1,0 +1,46 @@
+/** The largest valid sends of each shape on a handle of the queue `large`. */
+import { randomUUID } from 'node:crypto';
+import type { ExecutionContext } from 'ava';
+import type { ServeProcess } from '../../harness/serve_cluster.js';
+import { STREAM_JSON_BYTES_MAX } from '../../src/ts/common/stream_frames.js';
+import { OUTCOMES, type Outcomes, SEND_RECORDS } from '../../src/ts/common/stream_records.js';
+import { encode, type Init, type QueueMessage } from '../../src/ts/protocol/messages.js';
+import { openStream2 } from '../gateway/stream/fixture.js';
+
+const batchOf = (count: number, message: Init<QueueMessage>): Uint8Array[] =>
+  Array(count).fill(encode('QueueMessage', message));
+
+/** One large body, many tiny headers, and many tiny messages. */
+export const RECORD_BATCHES: readonly Uint8Array[][] = [
+  batchOf(1, { body: Buffer.alloc(STREAM_JSON_BYTES_MAX - 1_024, 'x') }),
+  batchOf(7, { headers: Array.from({ length: 5_000 }, (_, at) => ({ name: at.toString(36) })) }),
+  batchOf(1_000, {}),
+];
+
+/**
+ * Opens a stream and a handle, and sends a batch `count` times at once. Resolves to the outcome of each call: 'stored',
+ * the code of its error, or 'dropped' if the node has ended or refused the stream.
+ */
+export async function sendOnHandle(t: ExecutionContext, { url }: ServeProcess, records: Uint8Array[], count: number) {
+  const stream = await openStream2(t, url, {}, '?silence_ms=60000').catch(() => undefined);
+  if (stream === undefined) return ['dropped'];
+  const id = randomUUID();
+  const send = (to: string | number, batch: Uint8Array[], first_sequence: number) => {
+    const payload = SEND_RECORDS.encode({ records: batch, producer: { id, first_sequence } });
+    const reply = stream.call('SEND_RECORDS', to, payload).catch(() => undefined);
+    return Promise.race([reply, stream.closed.then(() => undefined)]);
+  };
+  const opened = await send('large', [], 1);
+  const handle = opened?.handle;
+  const replies = await (handle === undefined
+    ? [opened]
+    : Promise.all(Array.from({ length: count }, (_, at) => send(handle, records, 1 + at * records.length))));
+  stream.socket.terminate();
+  return replies.map((reply): string => {
+    if (reply?.status !== 200) return reply?.body.code ?? 'dropped';
+    const { failures }: Outcomes<{ code: string }> = Object(
+      OUTCOMES.decode(reply.payload ?? Buffer.of(), 'client'),
+    ).value;
+    return failures[0]?.error.code ?? 'stored';
+  });
+}
