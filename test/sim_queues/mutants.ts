@@ -359,17 +359,12 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'a subscription takes its limit as further credit',
+    name: "a master takes a subscription's limit as further credit",
     violation: /limit exceeded:/,
     seeds: { sim_queues: 3 },
     changes: [
       {
         file: 'store/named/master/subscriptions/subscription.js',
-        from: 'this.#limit - this.#delivered',
-        to: 'this.#limit',
-      },
-      {
-        file: 'store_client/queues/subscription.js',
         from: 'this.#limit - this.#delivered',
         to: 'this.#limit',
       },

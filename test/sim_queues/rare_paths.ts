@@ -59,6 +59,8 @@ const RARE_PATHS: readonly string[] = [
   'a status has the outcome purged',
   'a subscription delivers again',
   'a subscription delivers again from its credit at the master',
+  'a subscription is cancelled at the master',
+  'a subscription loses its master',
   'a tenant waits at its concurrency',
   'a tenant waits for its rate',
   'a subscription waits and gets messages',

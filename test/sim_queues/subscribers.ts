@@ -148,35 +148,57 @@ export class StreamWorker {
         });
         if (continues) subscription.resume(messages.length);
       };
+      // After a break, two subscriptions share their request ids, and each gets the leases of the other's credit.
+      const mayFindLeases = (): boolean => repeated || !is_open;
       const subscription = gateway.queues.subscribe(request.queue.name, {
         ...fields,
         onDelivery: (delivery) => void write(delivery, true).catch(reject),
-        ownMaster: (target) => (is_beside_master ? this.#masterOf(target, gateway) : undefined),
+        ownMaster: (target) => (is_beside_master ? this.#masterOf(target, gateway, mayFindLeases) : undefined),
       });
       const running = gateway.attempt(request.queue, group, subscription.run());
       running.then((last) => write(last ?? undefined, false, last === null)).catch(reject);
     });
   }
 
-  /** Returns the master of a partition. While its process is paused or dead, so is the subscription there. */
-  #masterOf(target: QueueTarget, gateway: Client): Pick<OwnStore, 'subscribe'> | undefined {
+  /**
+   * Returns the master of a partition. While its process is paused or dead, so is the subscription there. The limit is
+   * checked here too, because a gateway hides a surplus from its worker.
+   */
+  #masterOf(
+    target: QueueTarget,
+    gateway: Client,
+    mayFindLeases: () => boolean,
+  ): Pick<OwnStore, 'subscribe'> | undefined {
     const server = [...this.#servers.values()].find(({ alive, own_store }) => alive && own_store.leads(target));
     if (server === undefined) return undefined;
     return {
       subscribe(request, { onDelivery, onEnd }) {
-        let deliveries = 0;
+        const { world, history } = gateway;
+        let [leased, highest_limit] = [0, request.max ?? 0];
         const inner = server.own_store.subscribe(request, {
           onDelivery(reply, limit) {
-            deliveries += 1;
-            if (deliveries > 1) gateway.world.sometimes('a subscription delivers again from its credit at the master');
+            if (leased > 0) world.sometimes('a subscription delivers again from its credit at the master');
+            leased += reply.messages.length;
+            if (leased > highest_limit && !mayFindLeases())
+              history.violate(
+                'limit exceeded',
+                `${server.name} leased ${leased} of ${highest_limit} for ${gateway.name}`,
+              );
             gateway.deliver(() => onDelivery(reply, limit));
           },
-          onEnd: (failure) => gateway.deliver(() => onEnd(failure)),
+          onEnd(failure) {
+            if (failure === undefined) world.sometimes('a subscription is cancelled at the master');
+            else if (!server.own_store.leads(target)) world.sometimes('a subscription loses its master');
+            gateway.deliver(() => onEnd(failure));
+          },
         });
         return (
           inner && {
             start: () => server.deliver(() => inner.start()),
-            raise: (limit) => server.deliver(() => inner.raise(limit)),
+            raise(limit) {
+              highest_limit = Math.max(highest_limit, limit);
+              server.deliver(() => inner.raise(limit));
+            },
             resume: (count) => server.deliver(() => inner.resume(count)),
             cancel: () => server.deliver(() => inner.cancel()),
             confirm: (leases) => server.deliver(() => inner.confirm(leases)),
