@@ -3,11 +3,12 @@
 const Module = require('node:module');
 const { setFlagsFromString } = require('node:v8');
 const { bundleOf, isServer, run } = require('./bundle_cache.cjs');
+const { preloadInTestServers } = require('./test_servers.cjs');
 
 const is_pool_worker = process.argv[1] === require.resolve('./worker.mjs');
 // A file that has a process of its own may measure it, so that process keeps V8's defaults.
 if (!(is_pool_worker && process.argv.includes('--alone'))) optimizeLate();
-if (is_pool_worker) preloadInTestServers();
+if (is_pool_worker) preloadInTestServers(__filename);
 
 const { runMain } = Module;
 Module.runMain = (program = process.argv[1]) => {
@@ -27,15 +28,4 @@ function optimizeLate() {
   if (isServer() || !process.versions.v8.startsWith('11.')) return;
   // The default is 3 ticks.
   setFlagsFromString('--ticks-before-optimization=20 --max-bytecode-size-for-early-opt=0');
-}
-
-/** `startServer` of `phxqueue/testing` gives its server none of the caller's NODE_OPTIONS. */
-function preloadInTestServers() {
-  const { prototype } = require('node:child_process').ChildProcess;
-  const { spawn } = prototype;
-  const restore = (pair) => (pair === 'NODE_OPTIONS=' ? `${pair}--require ${JSON.stringify(__filename)}` : pair);
-  prototype.spawn = function (options) {
-    const is_test_server = options.args[1]?.endsWith('/serve/temporary.js');
-    return spawn.call(this, is_test_server ? { ...options, envPairs: options.envPairs.map(restore) } : options);
-  };
 }
