@@ -54,6 +54,8 @@ interface Suspension {
   phase: 'installing' | 'restoring' | 'fetching';
   /** Whether the running core continues afterwards. Otherwise a new core is created from the log. */
   readonly keeps_core: boolean;
+  /** Whether a restore has begun. The state machine is then ahead of the core, so only a complete restore resumes it. */
+  has_restore_begun: boolean;
   backfill: Backfill | null;
   /**
    * The gap that `backfill` fetches, and the time from which peers could have answered. Null once this replica has
@@ -317,7 +319,7 @@ export class StateTransfer {
     const suspension = this.#suspensions.get(group);
     this.#options.restored.checkpoints.keep(group, null);
     if (suspension === undefined || this.#closed) return;
-    if (suspension.keeps_core) this.#resume(group, suspension, []);
+    if (suspension.keeps_core && !suspension.has_restore_begun) this.#resume(group, suspension, []);
     else this.#restore(group, suspension);
   }
 
@@ -331,6 +333,7 @@ export class StateTransfer {
 
   #restore(group: number, suspension: Suspension): void {
     suspension.phase = 'restoring';
+    suspension.has_restore_begun = true;
     suspension.backfill = null;
     const restored = suspension.keeps_core ? this.#restoreState(group) : this.#restoreGroup(group);
     restored
@@ -413,5 +416,5 @@ export class StateTransfer {
 }
 
 function newSuspension(phase: Suspension['phase'], keeps_core: boolean): Suspension {
-  return { phase, keeps_core, backfill: null, awaited: null, source: null, queued: [] };
+  return { phase, keeps_core, has_restore_begun: false, backfill: null, awaited: null, source: null, queued: [] };
 }
