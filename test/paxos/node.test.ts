@@ -368,3 +368,11 @@ test('closes a connection to the Paxos port that speaks another protocol', async
   socket.write('POST / HTTP/1.0\r\n\r\n');
   await t.notThrowsAsync(once(socket, 'close'));
 });
+
+test('a master refuses a proposal that its service does not admit', async (t) => {
+  const single = await cluster(t, 1);
+  await single.start(1);
+  const { node } = single.at(await single.master());
+  node.admits = () => false;
+  await t.throwsAsync(node.propose(0, [Buffer.from('a')]), { code: 'PROPOSE_FAST_REJECT' });
+});

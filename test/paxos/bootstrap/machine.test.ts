@@ -323,3 +323,12 @@ test('limits the remembered incarnations, and keeps the initial member', (t) => 
     [1, 18, 19, 20].map((seed) => reportOf(seed).incarnation),
   );
 });
+
+test('a replica that only joins says what it waits for, before and after its first record is durable', (t) => {
+  const config = { replica: 1, replicas: 3, boot_id: 'f'.repeat(16), nameOf: String, joins_only: true };
+  const machine = new BootstrapMachine(config, ownOf(1), []);
+  machine.step({ type: 'start' });
+  t.is(machine.not_ready_reason, 'the first node record is not durable yet');
+  machine.step({ type: 'durable', record: 1 });
+  t.is(machine.not_ready_reason, 'waiting for a replica of the existing cluster');
+});

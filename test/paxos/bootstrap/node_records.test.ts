@@ -167,3 +167,12 @@ test('does not count node records as records of a Paxos group', (t) => {
   t.false(hasGroupRecords({ groups: () => [NODE_GROUP] }));
   t.true(hasGroupRecords({ groups: () => [0, NODE_GROUP] }));
 });
+
+test('refuses an initial feature level that is no count', (t) => {
+  const damaged = OWN_JSON.replace('"birth"', '"initial_level":-1,"birth"');
+  t.throws(() => readNodeRecords(logOf([damaged, PEERS_JSON])), { message: /initial feature level/ });
+});
+
+test('refuses a peer that is no object', (t) => {
+  t.throws(() => readNodeRecords(logOf([OWN_JSON, '{"version":2,"peers":[null]}'])), { message: /not a JSON object/ });
+});

@@ -269,3 +269,9 @@ test('close lets the current checkpoint finish and starts no other', async (t) =
   t.is(rig.store.record(1), null);
   t.is(await rig.checkpointer.run(), 0);
 });
+
+test('a backup cannot capture a suspended group', async (t) => {
+  const rig = await Rig.start(t);
+  rig.suspended.add(0);
+  t.is(rig.checkpointer.capture(0), null);
+});

@@ -347,3 +347,27 @@ for (const [loss, kept] of [
     );
   });
 }
+
+test('an older checkpoint does not replace a newer one', async (t) => {
+  const store = new CheckpointStore(await open(t, 'portable', folderInMemory(t)));
+  await store.write(GROUP, checkpoint(20));
+  await store.write(GROUP, checkpoint(10));
+  t.is(store.record(GROUP)?.instance, 20);
+});
+
+test('does not serve a chunk of the wrong length as a part of a checkpoint', async (t) => {
+  const log = await open(t, 'portable', folderInMemory(t));
+  const store = new CheckpointStore(log);
+  const record = await store.write(GROUP, checkpoint(10));
+  await append(log, { kind: RecordKind.entry, group: SHADOW, instance: record.first_chunk, body: [Buffer.of(1)] });
+  await t.throwsAsync(store.readAt(GROUP, record, 0, CHUNK_BYTES), { code: 'LOG_CORRUPT' });
+});
+
+test('refuses a membership that is cut short, or that has fewer members than its count', (t) => {
+  const bytes = Buffer.concat(encodeConfigurations([INITIAL_CONFIGURATION]));
+  for (let length = 0; length < bytes.length; length += 1) {
+    t.throws(() => decodeConfigurations(bytes.subarray(0, length)), { code: 'LOG_CORRUPT' }, `${length} bytes`);
+  }
+  bytes.writeUInt32LE(INITIAL_CONFIGURATION.members.length + 1);
+  t.throws(() => decodeConfigurations(bytes), { code: 'LOG_CORRUPT' });
+});

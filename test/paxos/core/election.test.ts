@@ -194,3 +194,10 @@ test('does not send a promise that a higher one superseded while it was being wr
     [ballotFrom(ballotOf(1, 3))],
   );
 });
+
+test('the only member asks nobody for values while it may not vote', (t) => {
+  const probe = new Probe({}, emptyOf(1));
+  probe.step({ type: 'voting', allowed: false });
+  probe.pass(5_000);
+  t.deepEqual(probe.askedToFetch(), []);
+});

@@ -314,3 +314,17 @@ test('the only voter stays master through stalls that outlast its lease', (t) =>
   }
   t.deepEqual(probe.answered, [1, 2, 3]);
 });
+
+test('a leader holds proposals back while its unapplied values take half of their limit', (t) => {
+  const probe = new Probe({ accepted_ahead_bytes_max: 10_000 });
+  const ballot = ballotFrom(probe.lead());
+  probe.grant();
+  const proposed = () => [...new Set(probe.take('accept').map(({ instance }) => instance))];
+  probe.propose(1, 'a'.repeat(6_000));
+  probe.propose(2, 'b');
+  t.deepEqual(proposed(), [1]);
+  probe.sync();
+  probe.receive(2, { type: 'accepted', ballot, instances: [1] });
+  probe.step({ type: 'flush' });
+  t.deepEqual(proposed(), [2]);
+});

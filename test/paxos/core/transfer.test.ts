@@ -162,3 +162,13 @@ test('a release ends the lease grant for its ballot', (t) => {
 function acceptOf(ballot: number): Omit<Message & { type: 'accept' }, 'type'> {
   return { ballot: ballotFrom(ballot), instance: 2, chosen_through: 0, value: new Uint8Array(16) };
 }
+
+test('a replica that may not lead starts no election at a take_over', (t) => {
+  const probe = new Probe();
+  probe.step({ type: 'may_lead', allowed: false });
+  probe.receive(3, heartbeatAt(ballotOf(1, 3), 0));
+  probe.sync();
+  probe.receive(3, { type: 'take_over', ballot: ballotFrom(ballotOf(1, 3)) });
+  probe.sync();
+  t.deepEqual(probe.take('prepare'), []);
+});

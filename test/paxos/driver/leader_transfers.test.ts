@@ -42,3 +42,14 @@ test('transferAll gives up after three attempts if no transfer completes', async
   t.deepEqual(ended, [0]);
   t.is(requests, 3);
 });
+
+test('a follower requests no transfer', async (t) => {
+  const leader_transfers = new LeaderTransfers({
+    groups: [{ ...STUCK_GROUP, role: 'follower' }],
+    core: { candidate_lag_max: 0 },
+    runtime: { after: () => () => undefined },
+    isConnected: () => true,
+    requestTransfer: () => t.fail('a transfer was requested'),
+  });
+  t.false(await leader_transfers.transfer(0, null));
+});

@@ -6,6 +6,7 @@ import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { DEFAULT_CHECKPOINT_OPTIONS } from '../../../src/ts/paxos/checkpoint/checkpointer.js';
+import { shadowGroupOf } from '../../../src/ts/paxos/checkpoint/format.js';
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
 import { replicaNumberOf } from '../../../src/ts/paxos/core/member_ids.js';
 import { DEFAULT_CORE_OPTIONS } from '../../../src/ts/paxos/core/types.js';
@@ -13,25 +14,25 @@ import { noopValue } from '../../../src/ts/paxos/core/value.js';
 import { LocalGroups } from '../../../src/ts/paxos/driver/recovery.js';
 import { RecordReplacer, type RecordReplacerOptions } from '../../../src/ts/paxos/repair/record_replacer.js';
 import { PROCESS_RUNTIME } from '../../../src/ts/paxos/runtime.js';
-import { entryOf, promisedIn, recordOf } from '../../../src/ts/paxos/storage/records.js';
+import { entryOf, MARK_LEARNED, promisedIn, recordOf } from '../../../src/ts/paxos/storage/records.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { LogRepair } from '../../../src/ts/wal/repair/log_repair.js';
+import type { Replacement } from '../../../src/ts/wal/repair/scrubber.js';
 import { append, type EngineName, engines, folderInMemory, identity, open } from '../../wal/fixture.js';
 import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
 
 const [OLD, PROMISED, NEWER] = [ballotFrom(257), ballotFrom(513), ballotFrom(769)];
 const VALUE = noopValue(OLD);
 
+const failAsDamaged = () => Promise.reject(new PhxError('LOG_CORRUPT', 'damaged'));
+const FULL = new PhxError('LOG_FULL', 'the disk is full', { retryable: true });
+
 /**
  * Creates a replacer for a log in which instances 1 and 2 are applied, and instance 3 is only accepted. All three
  * entries are unreadable. The peers hold copies with an older ballot than this replica has promised.
  */
-async function replacerOf(
-  t: ExecutionContext,
-  engine: EngineName,
-  changes: Partial<RecordReplacerOptions> = {},
-): Promise<{ log: LogEngine; replacer: RecordReplacer }> {
+async function replacerOf(t: ExecutionContext, engine: EngineName, changes: Partial<RecordReplacerOptions> = {}) {
   const folder = folderInMemory(t);
   const log = await open(t, engine, folder);
   const entries = [1, 2, 3].map((instance) =>
@@ -47,9 +48,11 @@ async function replacerOf(
     checkpoints: DEFAULT_CHECKPOINT_OPTIONS,
     runtime: PROCESS_RUNTIME,
   });
+  /** The methods that the replacer gets instead of the log's own. */
+  const faults: Partial<LogEngine> = { read: failAsDamaged };
   const damaged = new Proxy(log, {
     get: (target, name) => {
-      if (name === 'read') return () => Promise.reject(new PhxError('LOG_CORRUPT', 'damaged'));
+      if (name in faults) return Reflect.get(faults, name);
       const member: unknown = Reflect.get(target, name);
       return typeof member === 'function' ? member.bind(target) : member;
     },
@@ -69,7 +72,7 @@ async function replacerOf(
     setAbstaining: () => t.fail('the replica abstains'),
     ...changes,
   });
-  return { log, replacer };
+  return { log, replacer, restored, faults };
 }
 
 for (const engine of engines) {
@@ -125,4 +128,102 @@ test('abstains while a majority of the members lacks the entries, until the last
   lacking = [2, 3];
   await Promise.all([replacer.replaceEntry(0, 1), replacer.replaceEntry(0, 2)]);
   t.deepEqual(changes, [true, true, false]);
+});
+
+test('does not replace an entry that can be read again', async (t) => {
+  const { replacer, faults } = await replacerOf(t, 'portable');
+  faults.read = async () => VALUE;
+  t.is(await replacer.replaceEntry(0, 2), 'readable');
+});
+
+test('has no source for an entry of a group that the replica does not run', async (t) => {
+  const { replacer } = await replacerOf(t, 'portable');
+  t.is(await replacer.replaceEntry(7, 1), 'unavailable');
+});
+
+test("does not take another group's entry for the damaged one", async (t) => {
+  const { replacer } = await replacerOf(t, 'portable', {
+    send: (to) => replacer.onLearn(1, to, [{ instance: 2, ballot: OLD, value: VALUE }]),
+    after: (_delay_ms, run) => PROCESS_RUNTIME.after(0, run),
+  });
+  t.is(await replacer.replaceEntry(0, 2), 'unavailable');
+});
+
+type World = Awaited<ReturnType<typeof replacerOf>>;
+
+const DURING_THE_FETCH: [event: string, result: Replacement, happen: (world: World) => unknown][] = [
+  ['the log is truncated', 'readable', ({ faults }) => Object.assign(faults, { has: () => false })],
+  ['its group is suspended', 'postponed', ({ restored }) => restored.suspended.set(0, null)],
+  ['the replica is closed', 'postponed', ({ replacer }) => queueMicrotask(() => replacer.close())],
+  [
+    'the disk fills up',
+    'postponed',
+    ({ faults }) => {
+      faults.append = (_records, done) => done(FULL);
+    },
+  ],
+];
+
+for (const [event, result, happen] of DURING_THE_FETCH) {
+  test(`appends no copy of an entry if ${event} during the fetch`, async (t) => {
+    const world: World = await replacerOf(t, 'portable', {
+      send: (to) => {
+        happen(world);
+        world.replacer.onLearn(0, to, [{ instance: 2, ballot: OLD, value: VALUE }]);
+      },
+    });
+    t.is(await world.replacer.replaceEntry(0, 2), result);
+    t.is(world.log.stats().appended_records, 4);
+  });
+}
+
+test('postpones an entry while 64 others are being replaced', async (t) => {
+  const { replacer, faults } = await replacerOf(t, 'portable');
+  faults.read = async () => VALUE;
+  const results = await Promise.all(Array.from({ length: 65 }, (_, at) => replacer.replaceEntry(0, at + 1)));
+  t.deepEqual(results.slice(-2), ['readable', 'postponed']);
+});
+
+test('a repair of all entries fails at one that cannot be replaced yet', async (t) => {
+  const { replacer, faults } = await replacerOf(t, 'portable');
+  faults.readRange = failAsDamaged;
+  t.false(await replacer.replaceEntries(async () => undefined));
+});
+
+test('rewriting the state records fails on a full disk', async (t) => {
+  const { replacer, faults } = await replacerOf(t, 'portable');
+  faults.append = (records, done) => done(records.length > 0 ? FULL : null);
+  t.false(await replacer.rewriteStates());
+});
+
+test('does not rewrite the state records unless the earlier appends are durable', async (t) => {
+  const { replacer, faults } = await replacerOf(t, 'portable');
+  faults.append = (records, done) => done(records.length === 0 ? FULL : null);
+  t.false(await replacer.rewriteStates());
+});
+
+/** Like `replacerOf`, with a checkpoint of the applied instances. */
+async function withCheckpoint(t: ExecutionContext, changes?: Partial<RecordReplacerOptions>) {
+  const world = await replacerOf(t, 'portable', changes);
+  const { checkpointer, checkpoints } = world.restored;
+  checkpointer.force(0);
+  await checkpointer.run();
+  const chunk = checkpoints.record(0)?.first_chunk ?? 0;
+  return { ...world, replaceChunk: () => world.replacer.replaceEntry(shadowGroupOf(0), chunk) };
+}
+
+test('a new checkpoint replaces a damaged one, once', async (t) => {
+  const { replaceChunk } = await withCheckpoint(t);
+  t.deepEqual([await replaceChunk(), await replaceChunk()], ['replaced', 'readable']);
+});
+
+test('a damaged checkpoint is postponed if no new one is written', async (t) => {
+  const { replaceChunk } = await withCheckpoint(t, { checkpoint: async () => undefined });
+  t.is(await replaceChunk(), 'postponed');
+});
+
+test('the copy of an entry that a checkpoint covers is marked as chosen, and is no vote', async (t) => {
+  const { log, replacer } = await withCheckpoint(t);
+  t.is(await replacer.replaceEntry(0, 2), 'replaced');
+  t.like(entryOf(2, (await log.read(0, 2)) ?? Buffer.alloc(0)), { ballot: OLD, chosen_through: 2 + MARK_LEARNED });
 });

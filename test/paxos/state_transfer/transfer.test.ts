@@ -495,3 +495,26 @@ test('a sender reports a damaged local checkpoint and sends no part of it', asyn
   t.is(pair.sender.streams, 0);
   t.is(pair.sent.length, 0);
 });
+
+test('ignores a part of another checkpoint', async (t) => {
+  const pair = await Pair.start(t);
+  pair.sender.offer(RECEIVER, GROUP, pair.now_ms);
+  pair.deliver(await pair.next());
+  pair.deliver(await pair.next());
+  const part = await pair.next();
+  if (part.type === 'snapshot_part') pair.deliver({ ...part, id: { ...part.id, instance: 99 } });
+  t.is(pair.receiver.progress(GROUP)?.received_bytes, 0);
+});
+
+test('drops a newer checkpoint if the install of an older one cannot be cancelled', async (t) => {
+  const pair = await Pair.start(t);
+  pair.suspension = new Promise(() => undefined);
+  for (const instance of [101, 200]) {
+    await pair.checkpoint(instance, 10);
+    pair.sender = pair.newSender(SENDING);
+    pair.sender.offer(RECEIVER, GROUP, pair.now_ms);
+    for (const _ of ['offer', 'request', 'part']) pair.deliver(await pair.next());
+    if (instance === 101) await pair.next();
+  }
+  t.is(pair.receiver.progress(GROUP)?.instance, 101);
+});

@@ -12,7 +12,14 @@ import { CheckpointStore, type NewCheckpoint } from '../../../src/ts/paxos/check
 import { ballotFrom, NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import type { Restored } from '../../../src/ts/paxos/core/state.js';
 import type { LogWrite } from '../../../src/ts/paxos/core/types.js';
-import { entryOf, type Gap, recordOf, restoreGroup } from '../../../src/ts/paxos/storage/records.js';
+import {
+  entryOf,
+  type Gap,
+  recordOf,
+  requireEntry,
+  restoreGroup,
+  stateOf,
+} from '../../../src/ts/paxos/storage/records.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { openFastLog } from '../../support/fast_log.js';
 import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/initial_state.js';
@@ -192,4 +199,23 @@ test("below a peer's checkpoint, trusts only entries that are marked as chosen",
 test('rejects an entry record that is too short', (t) => {
   t.throws(() => entryOf(1, new Uint8Array(15)), { code: 'LOG_CORRUPT' });
   t.is(entryOf(1, new Uint8Array(16)).value.length, 0);
+});
+
+for (const write of [
+  { type: 'promise', ballot: ballotFrom(257) },
+  { type: 'longest_grant', lease_ms: 400 },
+] as const) {
+  const { instance: slot, body } = recordOf(0, write);
+
+  test(`reads a ${write.type} record back`, (t) => {
+    t.deepEqual(stateOf(slot, Buffer.concat(body)), write);
+  });
+
+  test(`refuses a ${write.type} record of the wrong length`, (t) => {
+    t.throws(() => stateOf(slot, Buffer.concat([...body, Buffer.of(0)])), { code: 'LOG_CORRUPT' });
+  });
+}
+
+test('reports a required entry that the log lacks as damage', (t) => {
+  t.throws(() => requireEntry(0, 7, null), { code: 'LOG_CORRUPT', message: /instance 7 is missing/ });
 });

@@ -141,3 +141,28 @@ test('decodes random bytes to messages or fails with PROTOBUF_PARSE', (t) => {
     { numRuns: 1_000 },
   );
 });
+
+/** The offsets in a frame with one message. */
+const [TYPE_AT, FIELDS_AT] = [12, 13];
+const ACCEPTED: PeerMessage = { type: 'accepted', ballot: ballotFrom(1), instances: [1] };
+
+/** Adds a byte to a frame's only message. */
+function withExtraByte(frame: Buffer): Buffer {
+  frame.writeUInt32LE(frame.length - 3);
+  return Buffer.concat([frame, Buffer.of(0)]);
+}
+
+const MALFORMED: [problem: RegExp, message: PeerMessage, damage: (frame: Buffer) => Buffer][] = [
+  [/length field does not match/, { type: 'removed' }, withExtraByte],
+  [/unknown message type 127/, { type: 'removed' }, (frame) => frame.fill(127, TYPE_AT)],
+  [/instance count does not match/, ACCEPTED, withExtraByte],
+  [/exceeds 2\^53/, { type: 'fetch', from: 1, through: 1 }, (frame) => frame.fill(0xff, FIELDS_AT)],
+  [/truncated entry/, { type: 'learn', entries: [] }, withExtraByte],
+];
+
+for (const [problem, original, damage] of MALFORMED) {
+  test(`names the problem of a malformed message: ${problem.source}`, (t) => {
+    const frame = damage(frameOf([{ group: 1, from: 1, to: 2, message: original }]));
+    t.throws(() => decodeMessages(frame), { code: 'PROTOBUF_PARSE', message: problem });
+  });
+}

@@ -4,7 +4,15 @@
  */
 
 import test from 'ava';
-import { encodeHello, encodeHelloReply, encodeStatus, HelloReader } from '../../../src/ts/paxos/transport/handshake.js';
+import { encodeFrame, FRAME_HEAD_BYTES } from '../../../src/ts/paxos/transport/frames.js';
+import {
+  decodeStatus,
+  encodeHello,
+  encodeHelloReply,
+  encodeStatus,
+  HelloReader,
+  HelloReplyReader,
+} from '../../../src/ts/paxos/transport/handshake.js';
 import { reportOf } from './sockets.js';
 
 const hello = { cluster: 'test/store/1', from: 2, to: 1, groups: 3, replicas: 3, report: reportOf(2) };
@@ -79,4 +87,15 @@ test('rejects a malformed hello with a reason', (t) => {
     t.regex(reasonOf(withBody(JSON.stringify({ ...fields, ...wrong }))) ?? '', /malformed/, JSON.stringify(wrong));
   }
   t.regex(reasonOf(withBody('{"version":9}')) ?? '', /protocol version 9/);
+});
+
+test('rejects a reply to a hello that holds no report', (t) => {
+  const accepted = encodeHelloReply({ type: 'accepted', report: reportOf(1) }).subarray(0, 1);
+  const reply = Buffer.concat([accepted, encodeFrame([Buffer.from('null')], FRAME_HEAD_BYTES + 4)]);
+  t.throws(() => new HelloReplyReader().push(reply), { code: 'PROTOBUF_PARSE', message: /malformed hello reply/ });
+});
+
+test('rejects a status that is longer than its length field', (t) => {
+  const status = Buffer.concat([...encodeStatus(reportOf(1)), Buffer.from(' ')]);
+  t.throws(() => decodeStatus(status), { code: 'PROTOBUF_PARSE' });
 });

@@ -189,7 +189,6 @@ export class QueueService {
     const in_turns = has_many_headers ? decodeSendInTurns(body) : undefined;
     const request = (in_turns?.request ??
       (method === 'Send' ? decodeSend(body) : decode(entry.request, body))) as RequestOf<Method>;
-    if (this.#queues === null) return { result: RetCode.NO_MASTER, body: [] };
     const response = await this.#run(method, request, size, caller, in_turns?.decodeMessages);
     return { result: RetCode.OK, body: [encode(entry.response, response as object)] };
   }

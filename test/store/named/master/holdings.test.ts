@@ -43,3 +43,17 @@ test('a recovered queue does not replace a queue that has its new name', (t) => 
   const [orders, directory] = [entry('orders', 1), directoryOf(entry('orders.recovered-1', 2))];
   t.is(holdingsOf(orders).nameFor(directory, orders, false), 'orders.recovered-1-2');
 });
+
+test('a lost partition does not get the number of one that survived', (t) => {
+  const base = entry('orders', 1);
+  const queue = { ...base, settings: { ...DEFAULT_SETTINGS, partitions: 2 } };
+  const holdings = new Holdings();
+  const partitions = [{ queue_id: 2, config: { queue, index: 0 } }];
+  holdings.add(2, [{ paxos_groups: 1, partitions, closed_uids: [], placements: [], known_stores: [] }]);
+  const numbers = holdings.adopt(directoryOf(), 'orders', queue, true).partitions.map(({ queue_id }) => queue_id);
+  t.deepEqual(numbers, [2, 3]);
+});
+
+test('the partitions of a pub are not adopted, because the files define it', (t) => {
+  t.is(holdingsOf({ ...entry('pub-1', 1), pub_id: 1 }).held.size, 0);
+});

@@ -1,5 +1,7 @@
 /** The compact structures that hold references, against plain models. */
 import test from 'ava';
+import { NumberMap } from '../../../../../src/ts/store/named/replicated/leases/collections/number_map.js';
+import { PositionSet } from '../../../../../src/ts/store/named/replicated/leases/collections/position_set.js';
 import { DeliveryRows, RowField } from '../../../../../src/ts/store/named/replicated/leases/delivery.js';
 import { DeliveryHeap } from '../../../../../src/ts/store/named/replicated/leases/delivery_heap.js';
 import { MessageTable } from '../../../../../src/ts/store/named/replicated/leases/message_table.js';
@@ -48,4 +50,33 @@ test('a link keeps a distance beyond 32 bits, also when its chunk grows and shri
   table.remove(1);
   t.deepEqual([table.link(2, Link.next), table.link(3, Link.next), table.link(far, Link.previous)], [3, far, 3]);
   t.is(table.link(2, Link.previous), 0);
+});
+
+test('removing a key that a map lacks does not change its size', (t) => {
+  const map = new NumberMap();
+  map.set(1, 1);
+  map.set(2, 0);
+  t.is(map.size, 1);
+});
+
+function tableOf(count: number): MessageTable {
+  const table = new MessageTable();
+  for (let position = 1; position <= count; position += 1) table.append({ ...refAt(position), time_ms: 9 });
+  return table;
+}
+
+test('lowering the times of a table stops when its steps are used up', (t) => {
+  const table = tableOf(3);
+  let steps = 2;
+  table.lowerTimes(5, () => steps-- > 0);
+  t.deepEqual(
+    Array.from(table.from(0), ({ time_ms }) => time_ms),
+    [5, 5, 9],
+  );
+});
+
+test('the sum of a part of a table is given up if it needs too many reads', (t) => {
+  const [table, part] = [tableOf(10), new PositionSet()];
+  part.add(3);
+  t.deepEqual([table.sumOf(part, 10)?.count, table.sumOf(part, 9)], [1, null]);
 });

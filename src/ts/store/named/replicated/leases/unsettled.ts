@@ -170,9 +170,8 @@ export class Unsettled implements Relocatable {
     this.setState(delivery, DeliveryState.WAITING);
   }
 
-  /** Lets a message in flight keep its lease without a slot. For the listener, it is in backoff until the lease ends. */
+  /** Takes the slot from a message that keeps its lease. For the listener, it is in backoff until the lease ends. */
   freeSlot(delivery: Delivery): void {
-    if (delivery.is_slot_freed) return;
     delivery.is_slot_freed = true;
     this.#freed_slots += 1;
     this.listener?.moved(delivery, 'in_flight', 'backoff');

@@ -1,0 +1,68 @@
+/** Which gateway pushes for which group, and the end of a push. Nothing here connects to a URL. */
+import test, { type ExecutionContext } from 'ava';
+import { complete } from '../../../../src/ts/protocol/complete.js';
+import { PUSH_GROUPS_MAX } from '../../../../src/ts/protocol/queues/push.js';
+import { setPush } from '../../../../src/ts/store/named/master/push/settings_change.js';
+import { assertRefused } from '../shared_store.js';
+import { startMaster } from './fixture.js';
+
+const GROUP = { queue: 'jobs', group: 'default' };
+const SET_PUSH = {
+  push: { url: 'http://127.0.0.1:1/', concurrency: 1, timeout_ms: 1 },
+  random_secret: `whsec_${'A'.repeat(32)}`,
+  ...GROUP,
+};
+
+async function startPushing(t: ExecutionContext) {
+  const master = await startMaster(t);
+  await master.callCatalog('SetPush', SET_PUSH);
+  /** Resolves to the number of groups that a gateway serves. */
+  const claim = async (gateway: string, fields: object = {}) =>
+    (await master.callCatalog('ClaimPushes', { gateway, ...fields })).assignments.length;
+  return { ...master, claim };
+}
+
+test('a second gateway does not get a claimed group, even if it reports on it', async (t) => {
+  const { queue, claim } = await startPushing(t);
+  t.is(await claim('first'), 1);
+  t.is(await claim('second', { reports: [{ queue_uid: queue.queue_uid, group_id: 1 }] }), 0);
+});
+
+test('a gateway that leaves gives up its groups', async (t) => {
+  const { claim } = await startPushing(t);
+  await claim('first');
+  t.is(await claim('first', { is_leaving: true }), 0);
+});
+
+test('the number of gateways is limited, and a known one can still renew its claims', async (t) => {
+  const { store, run, claim } = await startPushing(t);
+  const { ClaimPushes } = store.queues.handlers;
+  const caller = { gone: false, onGone: () => () => undefined };
+  const target = complete('QueueTarget', {});
+  for (let number = 0; number < 1_024; number += 1)
+    void ClaimPushes(target, complete('ClaimPushesRequest', { gateway: `g${number}` }), caller);
+  await assertRefused(t, claim('another'), 'overloaded', /too many gateways/);
+  t.is(await run(claim('g0')), 1);
+});
+
+test('a group whose push is removed can be received from again', async (t) => {
+  const { callCatalog, send, receive } = await startPushing(t);
+  await callCatalog('SetPush', GROUP);
+  await send('a');
+  t.is((await receive()).length, 1);
+});
+
+test('a repeated removal of a push reports that its queue has been deleted since', async (t) => {
+  const { callCatalog, stamp } = await startPushing(t);
+  const removal = { change: stamp(), ...GROUP };
+  await callCatalog('SetPush', removal);
+  await callCatalog('DeleteQueue', { name: 'jobs' });
+  await assertRefused(t, callCatalog('SetPush', removal), 'queue_not_found');
+});
+
+test('a new push is refused once the cluster has its maximum', async (t) => {
+  const { queue, clock } = await startMaster(t);
+  const add = async (push_groups: number) => setPush(queue, complete('SetPushRequest', SET_PUSH), push_groups, clock);
+  await t.notThrowsAsync(add(PUSH_GROUPS_MAX - 1));
+  await assertRefused(t, add(PUSH_GROUPS_MAX), 'too_many_groups');
+});

@@ -1,0 +1,76 @@
+/** Joins and listings that name one spawn, and requests of a handler whose two copies are both proposed. */
+import test from 'ava';
+import { ERROR, joined, startWorkflows } from './fixture.js';
+
+test('a spawn without children is joined at once, and lists none of another spawn', async (t) => {
+  const { begin, next, clock, children } = await startWorkflows(t);
+  const order = await begin();
+  await order.spawn('some', 2);
+  await order.spawn('none', 0);
+  await (await next('parts')).ack('done');
+  await clock.advance(2_000);
+  t.like(await order.suspend({ name: 'join', for: 'children', spawn: 'none' }), joined(0, 0, 0));
+  t.deepEqual(await children(order.id, { spawn: 'none' }), []);
+});
+
+test('the listing of a spawn leaves out the children of spawns between and after its parts', async (t) => {
+  const { begin, poll, handle, clock, children } = await startWorkflows(t);
+  const order = await begin();
+  await order.spawn('listed', 1, { done: false });
+  await order.spawn('between', 1);
+  await order.spawn('listed', 1, { first_index: 1 });
+  await order.spawn('after', 1);
+  await clock.advance(2_000);
+  for (const child of await poll('parts')) await handle(child, 'parts').ack('done');
+  await clock.advance(2_000);
+  t.deepEqual(await children(order.id, { spawn: 'listed' }), ['0 acknowledged done', '2 acknowledged done']);
+});
+
+test('a listing of unfinished children has each child of several spawns once', async (t) => {
+  const { begin, client, run } = await startWorkflows(t);
+  const order = await begin();
+  for (const name of ['a', 'b', 'c']) await order.spawn(name, 2);
+  const { children } = await run(client.workflows.listChildren('orders', order.id, { unfinished: true, limit: 3 }));
+  t.deepEqual(
+    children.map(({ index }) => index),
+    [0, 1, 2],
+  );
+});
+
+test('two copies of the failure of a step record it once', async (t) => {
+  const { begin, next, client, run } = await startWorkflows(t);
+  const { receipt, nack } = await begin();
+  const fail = () => client.workflows.fail('orders', { receipt, name: 'charge', value: ERROR, after: 'continue' });
+  await run(Promise.all([fail(), fail()]));
+  await nack();
+  t.is((await next()).entries.length, 1);
+});
+
+test('two copies of a continuation start one new run', async (t) => {
+  const { begin, next, client, run } = await startWorkflows(t);
+  const { receipt } = await begin();
+  const restart = () => client.workflows.continueAsNew('orders', { receipt, value: '7' });
+  await run(Promise.all([restart(), restart()]));
+  t.like((await next()).start, { generation: 1 });
+});
+
+test('a spawn from below feature level 5 is joined by the counts of all children', async (t) => {
+  const { begin, cluster } = await startWorkflows(t);
+  const setLevel = (level: number) => {
+    for (const { log } of cluster.stores) log.level = level;
+  };
+  setLevel(4);
+  const order = await begin();
+  await order.spawn('old', 2);
+  setLevel(5);
+  t.like(await order.suspend({ name: 'join', for: 'children', spawn: 'old', timeout_ms: 0 }), joined(2, 0, 0, true));
+});
+
+test('a failure that names an unknown later step is recorded last', async (t) => {
+  const { begin, next } = await startWorkflows(t);
+  const order = await begin();
+  for (const name of ['a', 'b']) await order.step(name);
+  await order.fail('c', { before: 'unknown' });
+  await order.nack();
+  t.deepEqual(Object.keys((await next()).journal), ['a', 'b', 'c']);
+});
