@@ -6,7 +6,7 @@ import { POSTGRES } from '../../harness/postgres.js';
 import { HAS_PYTHON, PYTHON } from '../../harness/python.js';
 import { ServeCluster } from '../../harness/serve_cluster.js';
 import { Run, scratchFolder } from '../cli/phxqueue/fixture.js';
-import { pythonBlocksOf } from '../guide/snippets.js';
+import { codeOf, pythonBlocksOf } from '../guide/snippets.js';
 import { installedPool, ownPostgres, startRelay, untilRelayed } from '../postgres/fixture.js';
 import { all, newName, open, sharedServer } from '../sdk/client/fixture.js';
 import { makeCertificates } from '../support/certificates.js';
@@ -112,8 +112,12 @@ installTest('a wheel runs the program of the README in an empty folder', async (
   await runFirstProgram(t, await install(t, join(wheels, readdirSync(wheels)[0] ?? '')));
 });
 
-installTest('an install from a git URL runs the program of the README in an empty folder', async (t) => {
-  await runFirstProgram(t, await install(t, `git+file://${resolve('.')}#subdirectory=clients/python`));
+installTest("each of the guide's installs runs the program of the README in an empty folder", async (t) => {
+  const commands = codeOf('docs/guide/python.md', 'sh').join('').trim().split('\n');
+  for (const command of commands) {
+    const source = /^pip install "(.+)"$/.exec(command)?.[1] ?? '';
+    await runFirstProgram(t, await install(t, source.replace(/^\.|\/path\/to\/clone/, resolve('.'))));
+  }
 });
 
 slowTest('kill -9 of each node in turn fails no send, and loses, repeats and reorders nothing', async (t) => {

@@ -2,13 +2,16 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { parse } from 'yaml';
+import { freePorts } from '../../harness/free_ports.js';
 import { HAS_PYTHON, PYTHON } from '../../harness/python.js';
 import { ServeCluster } from '../../harness/serve_cluster.js';
 import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
-import { pythonBlocksOf, snippetsOf } from '../guide/snippets.js';
-import { sharedServer } from '../sdk/client/fixture.js';
+import { codeOf, pythonBlocksOf, snippetsOf } from '../guide/snippets.js';
+import { open, sharedServer } from '../sdk/client/fixture.js';
 import { makeCertificates } from '../support/certificates.js';
 import { fullTest } from '../support/tiers.js';
+import { until } from '../support/waiting.js';
 
 const PAGE = 'docs/guide/python-worker.md';
 const quickTest = HAS_PYTHON ? test.serial : test.serial.skip;
@@ -42,6 +45,31 @@ quickTest('the pool of the guide bills one order, sends its email, and gives up 
   await pool.prints('giving up on {"email": "bob@example.com", "cents": 0}: no positive amount');
   pool.child.kill('SIGTERM');
   t.is((await pool.ended()).status, 0);
+});
+
+slowTest("the guide's other commands and its container each start a pool that sends an email", async (t) => {
+  const [port] = await freePorts(1);
+  const [{ command, args, livenessProbe }] = parse(codeOf(PAGE, 'yaml').join('')).containers;
+  const container = [...command, ...args]
+    .join(' ')
+    .replace(`0.0.0.0:${livenessProbe.httpGet.port}`, `127.0.0.1:${port}`);
+  const probe = () =>
+    fetch(`http://127.0.0.1:${port}${livenessProbe.httpGet.path}`).then(
+      ({ ok }) => ok,
+      () => false,
+    );
+  const shell = shellWith(t, pythonBlocksOf(PAGE).join(''), { PHXQUEUE_URL: url });
+  const client = await open(t, url);
+  await client.createQueue('orders');
+  const emails = await client.createQueue('emails');
+  for (const script of [...codeOf(PAGE, 'sh').slice(2), container.replace('--processes=4', '--processes=1')]) {
+    const pool = shell(script);
+    await emails.send({ to: 'eve@example.com' });
+    await pool.prints('sent to eve@example.com');
+    if (script.includes('--health-listen')) await until('the probe succeeds', probe);
+    pool.child.kill('SIGTERM');
+    t.is((await pool.ended()).status, 0, script);
+  }
 });
 
 slowTest("the parent fails a frozen handler with the key and the authority of that handler's own client", async (t) => {

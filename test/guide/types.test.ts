@@ -1,21 +1,17 @@
 /** Type-checks every example of the SDK in the README, the getting-started page and the guides. */
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import test from 'ava';
 import { scratchFolder } from '../cli/phxqueue/fixture.js';
-import { sdkGuides, snippetsOf } from './snippets.js';
-
-/** What the examples take from the first example of the SDK guide, and from the reader's application. */
-const GLOBALS = `
-  declare const connect: typeof import('phxqueue').connect;
-  declare const client: import('phxqueue').Client;
-  declare const emails: import('phxqueue').Queue<{ to: string }>;
-  declare const webhookUrl: string;
-  declare function sendEmail(body: { to: string }, options?: { signal: AbortSignal }): Promise<void>;`;
+import { sdkGuides } from './pages.js';
+import { toExamples } from './programs.js';
+import { codeBlocksOf, codeOf } from './snippets.js';
 
 /** Only the published declarations show these two, because the source's private fields make a `Queue` invariant. */
 const VARIANCE = `
+  declare const client: import('phxqueue').Client;
+  declare const emails: import('phxqueue').Queue<{ to: string }>;
   const any_queue: import('phxqueue').Queue = emails;
   // @ts-expect-error
   emails.work(({ step }) => step.spawn('children', client.queue<{ is: 'a' | 'b' }>('q'), [{ body: { is: 'c' } }]));`;
@@ -24,18 +20,22 @@ test('every example of the SDK passes the type checker', (t) => {
   const folder = scratchFolder(t);
   mkdirSync(join(folder, 'node_modules'));
   symlinkSync(resolve('.'), join(folder, 'node_modules/phxqueue'));
-  for (const name of ['zod', '@types']) symlinkSync(resolve('node_modules', name), join(folder, 'node_modules', name));
-  const examples = ['README.md', 'docs/getting-started.md', ...sdkGuides()].flatMap((page) =>
-    snippetsOf(page)
-      .filter(({ language }) => language !== 'sh')
-      .map((snippet, index) => ({ ...snippet, file: `${basename(page, '.md')}_${index}.mts` })),
-  );
-  t.true(examples.length > 15);
-  for (const { language, code, file } of examples) {
-    // JavaScript cannot name the type of a queue's bodies.
-    writeFileSync(join(folder, file), language === 'js' ? code.replace(/\.(createQueue|queue)\(/g, '.$1<any>(') : code);
+  for (const name of ['zod', 'standardwebhooks', '@types']) {
+    symlinkSync(resolve('node_modules', name), join(folder, 'node_modules', name));
   }
-  writeFileSync(join(folder, 'globals.d.ts'), GLOBALS);
+  const write = (page: string, programs: readonly string[]): void => {
+    for (const [at, code] of programs.entries())
+      writeFileSync(join(folder, `${basename(page, '.md')}_${at}.mts`), code);
+  };
+  // JavaScript cannot name the type of a queue's bodies.
+  const withAnyBodies = (code: string): string => code.replace(/\.(createQueue|queue)\(/g, '.$1<any>(');
+  for (const page of ['README.md', 'docs/getting-started.md']) write(page, codeOf(page, 'js').map(withAnyBodies));
+  for (const page of sdkGuides())
+    write(
+      page,
+      toExamples(codeBlocksOf(page)).programs.map(({ code }) => code),
+    );
+  t.true(readdirSync(folder).length > 20);
   writeFileSync(join(folder, 'variance.mts'), VARIANCE);
   const compilerOptions = { module: 'nodenext', strict: true, noEmit: true, skipLibCheck: true, types: ['node'] };
   writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify({ compilerOptions }));

@@ -2,11 +2,16 @@
 import { readFileSync } from 'node:fs';
 import { freePorts } from '../../harness/free_ports.js';
 import { startShop } from '../../harness/shop.js';
-import { snippetsOf } from '../guide/snippets.js';
+import { PHXQUEUE, Run } from '../cli/phxqueue/fixture.js';
+import { runScript } from '../guide/programs.js';
+import { sessionOf, snippetsOf } from '../guide/snippets.js';
 import { fakeServer } from '../sdk/client/fake_server.js';
 import { open } from '../sdk/client/fixture.js';
 import { assertEventually, until } from '../support/waiting.js';
-import { newDatabase, postgresTest } from './fixture.js';
+import { fullPostgresTest, newDatabase, postgresTest } from './fixture.js';
+
+const PAGE = 'docs/guide/payments.md';
+const [placing, showing, relaying] = sessionOf(PAGE);
 
 function withoutIndentation(code: string): string {
   return code.replace(/^ +/gm, '');
@@ -36,14 +41,17 @@ export function shopCases(url: string): void {
         );
         return (await response.text()).trim();
       };
+      const onPort = (text = ''): string => text.replace(':3000/', `:${port}/`).trim();
+      const curl = async (command?: string): Promise<string> => (await runScript(onPort(command), url)).trim();
       await printed('listening');
       const order = { id: '1001', customer: 'c-42', product: 'tea' };
-      t.regex(await call('/orders', order), /^accepted/);
+      t.is(await curl(placing?.command), onPort(placing?.output));
       t.is(await call('/orders', order), 'already accepted');
       t.is(await call('/orders', { ...order, id: '1002', product: 'cake' }), 'no such product');
       t.is(await call('/warehouse', order), 'wrong signature');
       await call('/orders', { ...order, id: '1003', product: 'piano' });
       await assertEventually(t, () => call('/orders/1001'), 'paid 350 cents, shipped');
+      t.is(await curl(showing?.command), onPort(showing?.output));
       await assertEventually(t, () => call('/orders/1003'), 'not paid: NonRetryableError: the card was declined');
       await printed('e-mail to c-42: We have charged 350 cents for order 1001.');
       t.is((await client.queue('orders').info()).sent, 2);
@@ -68,9 +76,18 @@ export function shopCases(url: string): void {
     },
   );
 
+  fullPostgresTest('the command in the guide to payments starts a relay', async (t) => {
+    const command = relaying?.command.replace(/postgres:\S+/, await newDatabase());
+    const relay = new Run('sh', ['-c', `exec env ${command?.replace(' phxqueue ', ` ${PHXQUEUE} `)}`], {
+      env: { PHXQUEUE_URL: url },
+    });
+    t.teardown(() => void relay.child.kill('SIGKILL'));
+    await t.notThrowsAsync(relay.prints('relay is active'));
+  });
+
   postgresTest('the code in the guide to payments is that of the shop', async (t) => {
     const files = ['shop', 'web', 'workers'].map((name) => readFileSync(`examples/shop/${name}.ts`, 'utf8'));
-    const excerpts = snippetsOf('docs/guide/payments.md').filter(({ language }) => language === 'ts');
+    const excerpts = snippetsOf(PAGE).filter(({ language }) => language === 'ts');
     t.true(excerpts.length > 3);
     for (const { code } of excerpts)
       t.true(withoutIndentation(files.join('')).includes(withoutIndentation(code)), code);

@@ -1,11 +1,15 @@
 // Runs the shell sessions of docs/guide/cli.md against `phxqueue serve`.
-import { readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { ServeCluster } from '../../../harness/serve_cluster.js';
-import { untilIdle } from '../../../src/ts/testing.js';
+import { startServer, untilIdle } from '../../../src/ts/testing.js';
+import { runScript } from '../../guide/programs.js';
+import { codeOf, sessionOf } from '../../guide/snippets.js';
 import { open } from '../../sdk/client/fixture.js';
+import { fullTest } from '../../support/tiers.js';
 import { failNextMessage, PHXQUEUE, Run } from './fixture.js';
+
+const PAGE = 'docs/guide/cli.md';
 
 /** Ids, times and ages differ between runs, and the widths of the columns with them. */
 function stable(text: string): string {
@@ -37,17 +41,23 @@ async function runTrips(t: ExecutionContext, url: string): Promise<void> {
 test('the commands of the guide print what the guide shows', async (t) => {
   const cluster = await ServeCluster.start({ nodes: 1 });
   t.teardown(() => cluster.close());
-  const page = readFileSync('docs/guide/cli.md', 'utf8');
-  const sessions = [...page.matchAll(/^```console\n(.*?)^```/gms)].map(([, text]) => text).join('');
-  const steps = [...sessions.matchAll(/^\$ (.+)\n((?:\n|[^$\n].*\n)*)/gm)];
+  const steps = sessionOf(PAGE);
   t.true(steps.length > 10);
   const env = { PHXQUEUE_URL: cluster.url, PATH: `${dirname(PHXQUEUE)}:${process.env['PATH']}` };
-  for (const [, command = '', expected = ''] of steps) {
+  for (const { command, output } of steps) {
     if (command.includes('dead-letters list orders')) await failNextMessage(cluster.url, 'orders', 'shipping');
     if (command.includes('peek trips')) await runTrips(t, cluster.url);
     const { stdout } = await new Run('sh', ['-c', command], { env }).succeeded();
-    t.is(stable(stdout), stable(expected), command);
+    t.is(stable(stdout), stable(output), command);
   }
   const redriven = await (await open(t, cluster.url)).queue('trips').get({ dedupId: 'bob' });
   t.is(redriven.groups[0]?.generation, 1, 'the redrive went back to a step');
+});
+
+fullTest('the benchmarks of the guide each report a rate', async (t) => {
+  const { url, stop } = await startServer();
+  t.teardown(stop);
+  for (const command of codeOf(PAGE, 'sh').join('').trim().split('\n')) {
+    t.regex(await runScript(command.replace('bench', 'bench --duration 1s'), url), /messages\/s/, command);
+  }
 });

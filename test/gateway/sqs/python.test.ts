@@ -1,13 +1,15 @@
-/** Runs boto3 and a Celery worker against a gateway that checks signatures. It installs them with pip. */
+/** Runs boto3 and a Celery worker against a gateway that checks signatures, and the guide's examples. It needs pip. */
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { errorMessage } from '../../../src/ts/errors.js';
 import { digestOf, keyIdOf, newSecret } from '../../../src/ts/protocol/queues/keys.js';
+import { Run, scratchFolder } from '../../cli/phxqueue/fixture.js';
+import { codeBlocksOf } from '../../guide/snippets.js';
 import { IS_FULL } from '../../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { startApi } from '../fixture.js';
@@ -83,4 +85,25 @@ pythonTest('a Celery worker runs tasks, retries and countdowns', async (t) => {
   await until('every task has run and is deleted', isDone, 200).catch(() => t.fail(output));
   t.deepEqual(ran(), expected);
   t.like(await read('/v1/queues/celery'), { sent: expected.length, groups: [{ ready: 0, in_flight: 0 }] });
+});
+
+pythonTest('each client of the guide delivers a message', async (t) => {
+  const blocks = codeBlocksOf('docs/guide/sqs.md').map(({ code }) => code);
+  const [variables = '', boto3 = '', javascript = '', tasks = '', celery = ''] = blocks;
+  const [{ url }, folder] = [await startApi(t), scratchFolder(t)];
+  await writeFile(join(folder, 'tasks.py'), tasks);
+  const PATH = `${join(venv, 'bin')}:${process.env['PATH']}`;
+  const env = { ...AWS_ENV, PATH, PYTHONPYCACHEPREFIX: join(venv, 'cache'), C_FORCE_ROOT: 'true' };
+  const start = (script: string, cwd: string, input = ''): Run => {
+    const shell = new Run('sh', ['-ec', variables.replace('http://127.0.0.1:7400', url) + script], { cwd, env, input });
+    t.teardown(async () => {
+      shell.child.kill('SIGTERM');
+      await shell.ended();
+    });
+    return shell;
+  };
+  t.is((await start('exec python', folder, boto3).succeeded()).stdout, 'Hello\n');
+  await start(`exec ${process.execPath} --input-type=module`, '.', javascript).prints('Hello\n');
+  // A Celery worker logs what its tasks print.
+  await start(`exec 2>&1\n${celery.replace(/^celery /m, 'exec celery ')}`, folder).prints('Hello, Ada');
 });
