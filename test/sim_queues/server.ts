@@ -8,6 +8,7 @@ import type { PaxosNode } from '../../src/ts/paxos/node.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { DirectCaller } from '../../src/ts/rpc/server/direct_caller.js';
 import type { QueueView } from '../../src/ts/store/config/queue_view.js';
+import type { MasterLimits } from '../../src/ts/store/named/master/limits.js';
 import { NamedQueues } from '../../src/ts/store/named/named_queues.js';
 import { QueueService } from '../../src/ts/store/named/service.js';
 import { describeFinding } from '../../src/ts/store/shared/findings.js';
@@ -17,6 +18,7 @@ import type { Random } from '../sim/random.js';
 import type { Replica } from '../sim/replica.js';
 import type { Service } from '../sim/scenario.js';
 import type { World } from '../sim/world.js';
+import { limitsOf, watchBounds } from '../store/named/small_limits.js';
 import { checkRepeatedChanges } from './repeated_changes.js';
 import type { Listener, SimRpc } from './rpc.js';
 
@@ -27,6 +29,7 @@ const MEMORY_PERIOD_MS = 700;
 export interface ServerSettings extends Pick<QueueView, 'history_bytes_max' | 'propose_wait_threshold_ms'> {
   readonly garbage_bytes_min: number;
   readonly state_bytes_max: number;
+  readonly limits: MasterLimits;
   readonly wait_limits: { readonly waits_max: number; readonly wait_max_ms: number };
 }
 
@@ -40,6 +43,7 @@ export interface Host {
 /** Draws limits that are small enough for a short run to trim history, carry records forward and truncate the log. */
 export function drawServerSettings(random: Random): ServerSettings {
   return {
+    limits: limitsOf(() => Number.POSITIVE_INFINITY),
     history_bytes_max: random.pick([0, 2_000, 20_000]),
     state_bytes_max: random.pick([20_000, Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY]),
     garbage_bytes_min: random.pick([200, 2_000]),
@@ -81,7 +85,7 @@ export class Server implements Service, Listener {
       gate: new ProposeGate({ groups: node.groups, now_ms: () => environment.monotonic_ms() }),
       wait_limits: settings.wait_limits,
       garbage_bytes_min: settings.garbage_bytes_min,
-      move_command_bytes: 1_500,
+      limits: settings.limits,
       hasSpace: (group) =>
         node.router.hasSpace(group) || (replica.log?.low_on_space !== true && !replica.isMaster(group)),
       // The replicas have different limits, so their snapshots would differ if applying a command read them.
@@ -102,6 +106,7 @@ export class Server implements Service, Listener {
       },
       onFatal,
     });
+    watchBounds(this.#queues, (problem) => world.violation(`${this.name}: ${problem}`));
     const service = new QueueService();
     service.serve(this.#queues);
     this.methods = checkRepeatedChanges(world, service.methods);

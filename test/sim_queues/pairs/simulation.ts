@@ -2,8 +2,9 @@
  * This folder holds the pair simulator. It aims random operations at messages with random combinations of states, and
  * checks every command against the manual (docs/internals/testing.md). This file runs one seed.
  */
-import { StepBudget } from '../../../src/ts/store/named/replicated/leases/step_budget.js';
+
 import { describeFinding } from '../../../src/ts/store/shared/findings.js';
+import { withCostlySteps } from '../../store/named/costly_steps.js';
 import { checkNothingLeft, drain } from './drain.js';
 import type { Observer } from './observer.js';
 import { OPERATOR_ACTIONS } from './operators.js';
@@ -30,23 +31,14 @@ const STORE_ACTIONS: Record<string, [number, Action]> = {
   upgrade: [2.5, upgrade],
 };
 
-/** Runs a seed until its first violation. Only one run may be in progress, because it changes `Steps.prototype`. */
+/** Runs a seed until its first violation. Only one run may be in progress, because it changes the cost of steps. */
 export async function simulate(seed: number, trace?: (line: string) => void): Promise<Observer> {
   const world = new World(seed, RULES, trace);
   const { observer, cluster, random } = world;
-  // With costly steps, a purge or a replay of a few messages takes several commands, as one of millions would.
-  const [{ take }, factor] = [StepBudget.prototype, random.pick([1, 1, 400])];
-  StepBudget.prototype.take = function (cost = 1) {
-    return take.call(this, cost * factor);
-  };
-  try {
+  await withCostlySteps(random.pick([1, 1, 400]), async () => {
     for (const phase of [createQueues, act, drain, checkNothingLeft])
       if (observer.violations.size === 0) await phase(world);
-  } catch (error) {
-    cluster.fatal.push(error);
-  } finally {
-    StepBudget.prototype.take = take;
-  }
+  }).catch((error: unknown) => cluster.fatal.push(error));
   for (const each of cluster.stores.flatMap(({ findings }) => findings))
     observer.check(false, 'reconciliation finds nothing', describeFinding(each));
   for (const error of cluster.fatal) observer.check(false, 'nothing fails', String((error as Error).stack));

@@ -2,10 +2,13 @@
 import { sleep } from '../../../src/ts/common/environment.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { decode } from '../../../src/ts/protocol/messages.js';
+import { MASTER_LIMITS } from '../../../src/ts/store/named/master/limits.js';
+import { NamedQueues } from '../../../src/ts/store/named/named_queues.js';
 import type { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
 import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sender.js';
 import { Random } from '../../sim/random.js';
 import { VirtualCluster, type VirtualStore } from '../../store/named/master/background/virtual_store.js';
+import { drawLimits, watchBounds } from '../../store/named/small_limits.js';
 import { STATES } from './coverage.js';
 import { Observer, type Rule } from './observer.js';
 import type { Job } from './view.js';
@@ -15,6 +18,8 @@ export const QUEUES = ['jobs', 'parts'] as const;
 export const DEAD = 'dead';
 /** The longest time after which the second copy of a request arrives. */
 const LATE_MS_MAX = 1_500;
+/** Later seeds have tiny limits. The quick tier takes its seeds from the earlier ones, whose moves and forwarding end sooner. */
+const FIRST_SMALL_SEED = 21;
 
 /** Something that a client or an operator does. */
 export type Action = (world: World) => unknown;
@@ -41,6 +46,12 @@ export class World {
     this.observer = new Observer(rules, trace && ((line) => trace(`${this.clock.monotonic_ms()} ${line}`)));
     this.cluster.serve_topology = { catalog_store: 1, removed_stores: [] };
     this.cluster.history_bytes_max = this.random.pick([3_000, 2 ** 30, 2 ** 30]);
+    const limits = seed < FIRST_SMALL_SEED ? MASTER_LIMITS : drawLimits(seed);
+    this.cluster.createQueues = (_store, options) => {
+      const queues = new NamedQueues({ limits, ...options });
+      watchBounds(queues, (problem) => this.observer.check(false, 'a master keeps its limits', problem));
+      return queues;
+    };
     this.#disturbCalls();
     const level = this.random.pick([2, 3, 4, 5]);
     for (const store_id of [1, 2]) {

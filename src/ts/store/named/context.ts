@@ -27,6 +27,7 @@ import type { MemoryLimits } from '../shared/replica_resources.js';
 import { withStoreTime } from '../shared/store_time.js';
 import type { StoreStateMachine } from '../state/state_machine.js';
 import { FullDiskGate } from './master/full_disk.js';
+import { MASTER_LIMITS, type MasterLimits } from './master/limits.js';
 import { SendThrottle } from './master/methods/send_throttle.js';
 import { Workers } from './master/methods/workers.js';
 import { Holders } from './master/results/holders.js';
@@ -59,11 +60,8 @@ export interface NamedQueuesOptions {
    * @default 8 MiB
    */
   readonly garbage_bytes_min?: number;
-  /**
-   * The size of the commands in which a partition moves.
-   * @default 1 MiB
-   */
-  readonly move_command_bytes?: number;
+  /** @default MASTER_LIMITS */
+  readonly limits?: MasterLimits;
   /**
    * Resolves to the least disk space that a replica of the store can spare, and updates `memoryLimits`.
    * @default no limit
@@ -124,6 +122,7 @@ export type CommandTarget = Pick<QueueTarget, 'queue_uid' | 'queue_id'> & { read
 export class QueueContext {
   /** The wall clock of its `environment` is the store's time, and not the local one. */
   readonly options: NamedQueuesOptions;
+  readonly limits: MasterLimits;
   readonly workers: Workers;
   readonly holders = new Holders();
   /** Has only the groups whose leases this replica has served. */
@@ -139,6 +138,7 @@ export class QueueContext {
 
   constructor(options: NamedQueuesOptions) {
     this.options = { ...options, environment: withStoreTime(options.environment, options) };
+    this.limits = options.limits ?? MASTER_LIMITS;
     this.workers = new Workers(options.environment);
     this.#process_id = options.environment.random() % 2 ** 32;
     for (let paxos_group = 0; paxos_group < options.log.groups; paxos_group += 1) this.resetClock(paxos_group);

@@ -2,8 +2,6 @@
 import type { ExecutionContext } from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { decode } from '../../../../src/ts/protocol/messages.js';
-import type { RestorePause } from '../../../../src/ts/store/backup/pause.js';
-import { StoreRenewal } from '../../../../src/ts/store/backup/renewal.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
 import { startVirtual, type VirtualStore } from '../master/background/virtual_store.js';
@@ -56,18 +54,6 @@ export async function startMoves(t: ExecutionContext, settings: NewQueueSettings
     },
     /** The number of copies in each store, whether or not they serve. */
     copies: () => cluster.stores.map(({ state }) => state.count + state.placements.arrivals().length),
-    /** Returns a function that restores a store alone to its present state. Its log must not be truncated meanwhile. */
-    backUp(store: VirtualStore) {
-      const { machine } = store;
-      const [snapshot, retention] = [Buffer.concat(machine.snapshot(0)), Buffer.concat(machine.retention(0))];
-      return (pause?: RestorePause) => {
-        machine.restore(0, snapshot, retention);
-        machine.restored(0);
-        new StoreRenewal(store.store_id, 1, (counter) => counter + 2 ** 33, pause).renew(machine.group(0), true);
-        store.checkpoint();
-        store.log.corrupt.clear();
-        store.restart();
-      };
-    },
+    backUp: (store: VirtualStore) => store.backUp(),
   };
 }

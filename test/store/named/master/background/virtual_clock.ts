@@ -47,6 +47,11 @@ export class VirtualClock implements Environment {
     await this.#run(this.#now_ms + duration_ms, () => false);
   }
 
+  /** Like `advance`, but stops as soon as the condition holds. */
+  async pass(duration_ms: number, holds: () => boolean) {
+    await this.#run(this.#now_ms + duration_ms, holds);
+  }
+
   /** Lets time pass until the condition holds. */
   async until(what: string, holds: () => boolean) {
     if (!(await this.#run(this.#now_ms + RECEIVE_WAIT_MS_MAX, holds))) throw new Error(`gave up waiting until ${what}`);

@@ -8,7 +8,10 @@ import { PhxError } from '../../../../../src/ts/errors.js';
 import { commandsIn } from '../../../../../src/ts/paxos/driver/recovery.js';
 import { decode, type Init, type QItem } from '../../../../../src/ts/protocol/messages.js';
 import type { RpcClient } from '../../../../../src/ts/rpc/client/client.js';
+import type { RestorePause } from '../../../../../src/ts/store/backup/pause.js';
+import { StoreRenewal } from '../../../../../src/ts/store/backup/renewal.js';
 import type { PubView } from '../../../../../src/ts/store/config/queue_view.js';
+import type { NamedQueuesOptions } from '../../../../../src/ts/store/named/context.js';
 import { NamedQueues } from '../../../../../src/ts/store/named/named_queues.js';
 import { QueueService } from '../../../../../src/ts/store/named/service.js';
 import type { Finding } from '../../../../../src/ts/store/shared/findings.js';
@@ -156,14 +159,33 @@ export class VirtualStore {
 
   /** Loses all memory, and recovers from the last checkpoint and the log, as a new master would. */
   restart() {
+    this.queues.stop();
+    this.recover();
+    this.queues = this.#start();
+  }
+
+  /** Rebuilds the replicated state from the last checkpoint and the log, while the process keeps running. */
+  recover() {
     const { instance, first_needed, snapshot, retention } = this.#checkpoint;
     const values = this.#values(first_needed);
-    this.queues.stop();
     this.machine.restore(0, snapshot, retention);
     for (const [at, value] of values) if (at <= instance) this.machine.reindex(0, at, commandsIn(value));
     this.machine.restored(0);
     for (const [at, value] of values) if (at > instance) this.machine.apply(0, at, commandsIn(value));
-    this.queues = this.#start();
+  }
+
+  /** Returns a function that restores the store alone to its present state. */
+  backUp() {
+    const { machine } = this;
+    const { snapshot, retention } = this.#capture(0);
+    return (pause?: RestorePause) => {
+      machine.restore(0, snapshot, retention);
+      machine.restored(0);
+      new StoreRenewal(this.store_id, 1, (counter) => counter + 2 ** 33, pause).renew(machine.group(0), true);
+      this.checkpoint();
+      this.log.corrupt.clear();
+      this.restart();
+    };
   }
 
   #capture(instance: number) {
@@ -179,7 +201,7 @@ export class VirtualStore {
 
   #start() {
     const { clock, rpc, fatal } = this.#cluster;
-    const queues: NamedQueues = new NamedQueues({
+    const queues: NamedQueues = this.#cluster.createQueues(this, {
       log: this.log,
       machine: this.machine,
       view: () => {
@@ -236,6 +258,8 @@ export class VirtualCluster {
   history_bytes_max = 0;
   /** Set to the fields that the topology of `phxqueue serve` has. */
   serve_topology: { catalog_store: number; removed_stores: number[] } | undefined;
+  /** Starts the process of a store. A test may replace it, to change the options. */
+  createQueues = (_store: VirtualStore, options: NamedQueuesOptions) => new NamedQueues(options);
   readonly rpc: Pick<RpcClient, 'call'> = {
     call: async ({ port }, _service, method, body) => {
       await sleep(this.clock, 1);

@@ -26,8 +26,6 @@ import { BackgroundTasks } from './background.js';
 
 /** A request waits this long for a partition to accept its new settings. The sweep continues afterwards. */
 const INSTALL_OPTIONS = { timeout_ms: 5_000 };
-/** Maximum number of partitions of one queue that are being installed at once. */
-const INSTALLS_MAX = 64;
 /** Maximum number of changes that wait for their turn. */
 const WAITING_CHANGES_MAX = 2_000;
 
@@ -303,7 +301,8 @@ export class CatalogMaster {
         await call.catch((error: unknown) => (isRemoved(index) ? undefined : Promise.reject(error)));
       }
     };
-    await Promise.all(Array.from({ length: Math.min(INSTALLS_MAX, queue.partitions.length) }, work));
+    const length = Math.min(this.#context.limits.installs_max, queue.partitions.length);
+    await Promise.all(Array.from({ length }, work));
     await this.#serially(async () => {
       const { catalog } = this.directory();
       const current = catalog.get(queue.name);

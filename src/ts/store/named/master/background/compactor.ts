@@ -9,8 +9,7 @@ import type { Partition } from '../../replicated/leases/partition.js';
 import { BackgroundTasks } from './background.js';
 
 const MIB = 1024 * 1024;
-/** The limits of one CARRY command. It always has space for one record. */
-const CARRY_RECORDS_MAX = 1_000;
+/** The size of the records in one CARRY command. It always has space for one. */
 const CARRY_BYTES_MAX = MIB / 2;
 /** The rate at which a store carries records forward, shared equally by the Paxos groups that do so. */
 const CARRY_BYTES_PER_MS = (16 * MIB) / 1_000;
@@ -119,7 +118,7 @@ export class Compactor {
     try {
       for (const target of Array.from(this.#context.state(paxos_group).values(), (each) => targetOf(each))) {
         while (this.#context.leads(paxos_group)) {
-          const old = oldRecords(this.#context.find(target), before);
+          const old = oldRecords(this.#context.find(target), before, this.#context.limits.carried_records_max);
           if (old.length === 0) break;
           const refs = old.map(({ ref }) => ref);
           const bytes = refs.reduce((sum, { length }) => sum + length, 0);
@@ -140,13 +139,13 @@ export class Compactor {
 }
 
 /** Selects the records for one CARRY command. */
-function oldRecords(partition: Partition | undefined, before: number): OldRecord[] {
+function oldRecords(partition: Partition | undefined, before: number, count_max: number): OldRecord[] {
   const old: OldRecord[] = [];
   let bytes = 0;
   for (const { table, group_id, refs } of partition?.tables() ?? []) {
     for (const ref of refs.olderThan(before)) {
       bytes += ref.length;
-      if (old.length === CARRY_RECORDS_MAX || (old.length > 0 && bytes > CARRY_BYTES_MAX)) return old;
+      if (old.length === count_max || (old.length > 0 && bytes > CARRY_BYTES_MAX)) return old;
       old.push({ table, group_id, ref: movedRef(ref, ref.position, ref.time_ms) });
     }
   }

@@ -160,7 +160,8 @@ export class Forwarder {
     try {
       if (!this.#leads(backlog)) throw new RefusalError(refusal(RetCode.NO_MASTER));
       const partition = this.#context.find(backlog.from);
-      const refs = firstRefs((partition && backlog.refsIn(partition))?.from(0) ?? [], batch_size, BATCH_BYTES);
+      const count_max = Math.min(batch_size, this.#context.limits.forwarded_messages_max);
+      const refs = firstRefs((partition && backlog.refsIn(partition))?.from(0) ?? [], count_max, BATCH_BYTES);
       if (partition === undefined || refs.length === 0) return;
       const { sends, removeThrough } = await backlog.read(partition, refs);
       for (const { method = 'Send', queue, index, request } of sends) {

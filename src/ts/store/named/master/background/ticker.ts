@@ -9,8 +9,6 @@ import { SuspendedError } from '../../replicated/moves/placements.js';
 import { hasFutureTimes } from '../../replicated/time/future_times.js';
 import { BackgroundTasks } from './background.js';
 
-/** Maximum number of ticks that a Paxos group has in flight. */
-const TICKS_MAX = 256;
 /** While leases or backoffs run, a sweep replicates a clock this old. A restart of all replicas loses the rest. */
 const CLOCK_REPLICATION_MS = 5_000;
 /** The sweep sets the timers that lie further ahead. */
@@ -102,8 +100,9 @@ export class Ticker {
         this.#arm(paxos_group, wait_ms);
         return;
       }
-      for (let start = 0; start < due.length; start += TICKS_MAX) {
-        await Promise.all(due.slice(start, start + TICKS_MAX).map((each) => this.#tick(each, sweep)));
+      const { ticks_max } = context.limits;
+      for (let start = 0; start < due.length; start += ticks_max) {
+        await Promise.all(due.slice(start, start + ticks_max).map((each) => this.#tick(each, sweep)));
       }
     }
   }

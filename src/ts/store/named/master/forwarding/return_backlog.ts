@@ -7,12 +7,7 @@ import { targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type Backlog, type BacklogKind, type BacklogTools, partitionKey } from './backlog.js';
 
-/** The most messages that one step of a redrive examines, and that one batch sends back. */
-export const RETURN_MESSAGES_MAX = 256;
-
-const RETURNS: BacklogKind = {
-  first_batch_size: RETURN_MESSAGES_MAX,
-  batch_size_max: RETURN_MESSAGES_MAX,
+const RETURNS: Pick<BacklogKind, 'warning' | 'routine_reasons'> = {
   warning: 'cannot return messages from a dead_letter_queue; will retry',
   routine_reasons: ['queue_not_found', 'group_not_found'],
 };
@@ -32,8 +27,9 @@ interface ReturnSend {
 /** The messages of a partition that are being returned. One whose queue or group no longer exists stays here. */
 export function returnBacklog({ context, reader, findQueue }: BacklogTools, holder: Partition): Backlog {
   const [from, source] = [targetOf(holder), `return/${holder.queue.queue_uid}/${holder.index}`];
+  const batch_size_max = context.limits.returned_messages_max;
   return {
-    kind: RETURNS,
+    kind: { first_batch_size: batch_size_max, batch_size_max, ...RETURNS },
     id: source,
     from,
     // The targets are known only once a batch has been read.

@@ -15,7 +15,6 @@ import {
 import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
 import {
   ACK_SENDS_MAX,
-  BATCH_BYTES_MAX,
   BATCH_MESSAGES_MAX,
   checkBatch,
   DELAY_MS_MAX,
@@ -148,7 +147,7 @@ async function listSends(
   let bytes = 0;
   const page = found.slice(0, limit).filter(({ ref }, at) => {
     bytes += ref.length;
-    return at === 0 || bytes <= BATCH_BYTES_MAX;
+    return at === 0 || bytes <= context.limits.page_bytes_max;
   });
   const records = await reader.read(
     target.queue_id,

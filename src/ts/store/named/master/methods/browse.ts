@@ -2,7 +2,7 @@
 import { assert } from '../../../../errors.js';
 import type { Init, ListMessagesRequest, MessagesResponse, QueueTarget } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
-import { BATCH_BYTES_MAX, BATCH_MESSAGES_MAX, checkKey } from '../../../../protocol/queues/limits.js';
+import { BATCH_MESSAGES_MAX, checkKey } from '../../../../protocol/queues/limits.js';
 import { LISTED_STATES, type MessageState } from '../../../../protocol/queues/methods.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
@@ -18,8 +18,6 @@ import { listFinished } from '../results/finished.js';
 import { type Report, type Reporter, sizeOfReport } from '../results/reports.js';
 import { optionalHash } from '../workflows/names.js';
 
-/** Maximum number of messages that one request examines in each table, so that a search by key stays short. */
-const SCANNED_MAX = 200_000;
 /** Looking for a wait in a journal counts as this many messages, and each entry of the journal as this much of one. */
 const [JOURNAL_COST, ENTRY_COST] = [20, 0.25];
 
@@ -52,10 +50,11 @@ export async function listMessages(
   const wait_hash = optionalHash(context, target, 'waiting_step', waiting_step, 'step_listings');
   const sources =
     wait_hash === 0 ? sourcesOf(partition, group, state, after + 1) : [group?.unsettledFrom(after + 1) ?? []];
-  const search = { from: after + 1, before: Number.POSITIVE_INFINITY, reason };
+  const { scanned_messages_max, searched_dead_max, page_bytes_max } = context.limits;
+  const search = { from: after + 1, before: Number.POSITIVE_INFINITY, reason, count_max: searched_dead_max };
   let [matches, end] =
     reason === '' || group === undefined
-      ? select(partition, group, sources, request, wait_hash)
+      ? select(partition, group, sources, request, wait_hash, scanned_messages_max)
       : await searchDeadLetters(reader, target, group, search);
   const now = context.now(context.paxosGroupOf(target));
   const page: Report[] = [];
@@ -64,7 +63,7 @@ export async function listMessages(
     const status = state === 'dead' ? statusOfDeadLetter(group, ref) : listedStatus(partition, group, ref, state, now);
     const report = reporter.report(group, status);
     bytes += sizeOfReport(report);
-    if (page.length === limit || (page.length > 0 && bytes > BATCH_BYTES_MAX)) end = Math.min(end, ref.position);
+    if (page.length === limit || (page.length > 0 && bytes > page_bytes_max)) end = Math.min(end, ref.position);
     if (ref.position >= end) break;
     // A message that this group has aborted or purged may still be delayed for the others.
     if (status.outcome === 'aborted' || status.outcome === 'purged') continue;
@@ -85,6 +84,7 @@ function select(
   sources: readonly Iterable<MessageRef | Delivery>[],
   { state, key, tenant, limit }: ListMessagesRequest,
   wait_hash: number,
+  scanned_max: number,
 ): [matches: MessageRef[], end: number] {
   const [key_hash, tenant_hash] = [scopedKeyHash(key, tenant, nonce), tenantHash(tenant, nonce)];
   const matches: MessageRef[] = [];
@@ -92,7 +92,7 @@ function select(
   for (const source of sources) {
     let [scanned, matched] = [0, 0];
     for (const each of source) {
-      if (matched === limit || scanned >= SCANNED_MAX) {
+      if (matched === limit || scanned >= scanned_max) {
         end = Math.min(end, each.position);
         break;
       }

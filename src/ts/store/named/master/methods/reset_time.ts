@@ -17,8 +17,6 @@ import { hasFutureTimes } from '../../replicated/time/future_times.js';
 import { checkResettable } from '../../replicated/time/reset.js';
 import { admit } from '../change_admission.js';
 
-/** The most schedules that are changed at once. */
-const REWINDS_MAX = 256;
 /** The check of the schedules yields to other work after this long, because parsing a cron expression is slow. */
 const TURN_MS_MAX = 10;
 
@@ -90,7 +88,8 @@ async function rewindSchedules(context: QueueContext, partition: Partition): Pro
     const { wall_ms } = context.now(context.paxosGroupOf(partition));
     const until_ms = environment.monotonic_ms() + TURN_MS_MAX;
     const rewinds: Promise<unknown>[] = [];
-    for (const { name, version, definition, next_ms: due_ms } of schedules.slice(checked, checked + REWINDS_MAX)) {
+    const batch = schedules.slice(checked, checked + context.limits.rewinds_max);
+    for (const { name, version, definition, next_ms: due_ms } of batch) {
       const next_ms = timetableOf(definition.times, due_ms).next(wall_ms);
       const command = { name, version, next_ms, rewind: true };
       if (next_ms < due_ms) rewinds.push(context.apply(targetOf(partition), 'schedule', command).catch(ignoreDeletion));

@@ -23,9 +23,6 @@ import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { admitForGroup, notesOf, withNotes } from '../change_admission.js';
 
-/** The number of messages that a listing reads at once. Each may have 1 MiB. */
-const NAMES_PER_READ = 8;
-
 /** Handles a ListTenants request. The state has only the hashes of tenants, so each name comes from a message. */
 export async function listTenants(
   context: QueueContext,
@@ -40,9 +37,9 @@ export async function listTenants(
     .slice(0, limit)
     .map(({ hash, ready, in_flight, backoff }) => ({ hash, ready, in_flight, delayed: backoff }));
   const tenants: TenantCounts[] = [];
-  for (let start = 0; start < page.length; start += NAMES_PER_READ) {
+  for (let start = 0; start < page.length; start += context.limits.tenant_reads_max) {
     const partition = context.partition(target);
-    const named = page.slice(start, start + NAMES_PER_READ).flatMap((counts) => {
+    const named = page.slice(start, start + context.limits.tenant_reads_max).flatMap((counts) => {
       const ref = anyMessageOf(partition, counts.hash);
       return ref === undefined ? [] : [{ counts, ref }];
     });

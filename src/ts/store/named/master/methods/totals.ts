@@ -8,9 +8,6 @@ import type { Partition } from '../../replicated/leases/partition.js';
 import { cursorStats, groupStats } from './stats.js';
 import type { Watches } from './watches.js';
 
-/** A page ends with the queue at which it has this many partitions and groups of partitions. */
-export const TOTALS_PER_PAGE = 2_000;
-
 /** Reads the counts of the Paxos groups that this replica leads, or a page of them. It scans no messages. */
 export function ledTotals(
   context: QueueContext,
@@ -27,7 +24,7 @@ export function ledTotals(
   accounts.update();
   const rest = led.size === 0 ? [] : [...accounts.queues.keys()].filter((queue_uid) => queue_uid > after_queue_uid);
   let [count, last_queue_uid] = [0, 0];
-  for (const queue_uid of is_paged ? smallest(rest, TOTALS_PER_PAGE) : rest) {
+  for (const queue_uid of is_paged ? smallest(rest, context.limits.totals_per_page_max) : rest) {
     for (const partition of accounts.queues.get(queue_uid)?.partitions.keys() ?? []) {
       const paxos_group = context.paxosGroupOf(partition);
       const { name, pub_id } = partition.queue;
@@ -36,7 +33,7 @@ export function ledTotals(
       led.get(paxos_group)?.push(leaseTotals(context, watches, partition, queue, context.now(paxos_group).wall_ms));
       count += 1 + (led.has(paxos_group) ? partition.groups.size : 0);
     }
-    if (!is_paged || count < TOTALS_PER_PAGE) continue;
+    if (!is_paged || count < context.limits.totals_per_page_max) continue;
     last_queue_uid = queue_uid;
     break;
   }

@@ -24,13 +24,8 @@ import { notesOf } from '../change_admission.js';
 import { callCopy, checkRoom, STEP_OPTIONS } from './copies.js';
 import { sizeOfPartition } from './room.js';
 
-/** The limits of one command. It always has space for one record. */
-const COMMAND_BYTES_MAX = 1024 * 1024;
-const COMMAND_RECORDS_MAX = 4_096;
 /** The commands with the state are this many times larger, because requests wait for each of their commits. */
 const STATE_FACTOR = 3;
-/** One search of the partition collects at most this many records, unless a single Paxos instance has more. */
-const SEARCH_RECORDS_MAX = 32_768;
 /** The source freezes once no more than this many commands are left, or after it has tried this often to get there. */
 const FROZEN_COMMANDS_MAX = 2;
 const CATCH_UP_ROUNDS_MAX = 20;
@@ -72,7 +67,7 @@ export class Upload {
     this.#reader = reader;
     this.#source = source;
     this.#paxos_group = context.paxosGroupOf(source);
-    this.#command_bytes = context.options.move_command_bytes ?? COMMAND_BYTES_MAX;
+    this.#command_bytes = context.limits.move_bytes_max;
     this.#backlog_through = context.options.log.appliedThrough(this.#paxos_group);
     this.#span = this.#backlog_through;
   }
@@ -149,19 +144,14 @@ export class Upload {
     const partition = this.#partition();
     const last = { instance: this.#status.last_instance, offset: this.#status.last_offset };
     const applied = this.#context.options.log.appliedThrough(this.#paxos_group);
+    const count_max = this.#context.limits.move_search_records_max;
     for (let from = last.instance; ; ) {
       const is_all = from + this.#span > applied;
       const end = is_all ? Number.POSITIVE_INFINITY : from + this.#span;
-      const records = recordsIn(
-        partition,
-        last,
-        from,
-        end,
-        this.#span > 1 ? SEARCH_RECORDS_MAX : Number.POSITIVE_INFINITY,
-      );
+      const records = recordsIn(partition, last, from, end, this.#span > 1 ? count_max : Number.POSITIVE_INFINITY);
       if (records === null) this.#span = Math.ceil(Math.min(this.#span, applied + 1 - from) / 4) || 1;
       else {
-        if (!is_all && records.length < SEARCH_RECORDS_MAX / 4) this.#span *= 2;
+        if (!is_all && records.length < count_max / 4) this.#span *= 2;
         if (is_all || records.length > 0) return { records, is_all };
         from = end;
       }
@@ -174,7 +164,7 @@ export class Upload {
       const bytes_per_s = this.#bytes_per_s;
       const batch: RecordLocation[] = [];
       let [bytes, backlog_bytes] = [0, 0];
-      for (const location of locations.slice(start, start + COMMAND_RECORDS_MAX)) {
+      for (const location of locations.slice(start, start + this.#context.limits.move_records_max)) {
         bytes += location.length;
         if (batch.length > 0 && (bytes > this.#command_bytes || backlog_bytes >= bytes_per_s)) break;
         if (isBacklog(location)) backlog_bytes += location.length;

@@ -2,7 +2,7 @@
 import { withoutStack } from '../../../../common/error_text.js';
 import type { Init, MatchingDeadRequest, QueueTarget, ScanResponse } from '../../../../protocol/messages.js';
 import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
-import { BATCH_MESSAGES_MAX, checkBatch } from '../../../../protocol/queues/limits.js';
+import { checkBatch } from '../../../../protocol/queues/limits.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
@@ -16,22 +16,23 @@ interface Search {
   readonly from: number;
   readonly before: number;
   readonly reason: string;
+  readonly count_max: number;
 }
 
 /**
- * Examines the next 1,000 dead letters. Resolves to those that match, and to the first position that it has not examined.
+ * Examines the next `count_max` dead letters. Resolves to those that match, and to the first position that it has not examined.
  * The stack of an error does not count, because its frames would match many texts by accident.
  */
 export async function searchDeadLetters(
   reader: RecordReader,
   target: QueueTarget,
   group: LeaseGroup,
-  { from, before, reason }: Search,
+  { from, before, reason, count_max }: Search,
 ): Promise<[matches: MessageRef[], next: number]> {
   const examined: MessageRef[] = [];
   let next = before;
   for (const ref of group.dead.from(from)) {
-    if (examined.length === BATCH_MESSAGES_MAX) next = Math.min(before, ref.position);
+    if (examined.length === count_max) next = Math.min(before, ref.position);
     if (ref.position >= next) break;
     examined.push(ref);
   }
@@ -73,7 +74,8 @@ export function removeMatchingDead(
     progress,
     change,
     async search(partition, from, before) {
-      const [matches, next] = await searchDeadLetters(reader, target, group, { from, before, reason });
+      const count_max = context.limits.searched_dead_max;
+      const [matches, next] = await searchDeadLetters(reader, target, group, { from, before, reason, count_max });
       const positions = matches.flatMap(({ id, position }) => (wanted.size === 0 || wanted.has(id) ? position : []));
       const apply: Selection['apply'] = async (record) => {
         const { dead_letter_queue } = partition.settings;

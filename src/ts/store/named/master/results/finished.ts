@@ -1,7 +1,6 @@
 /** Lists the messages of the history that a group has finished with, in the order of their ends. */
 import type { Init, ListMessagesRequest, MessagesResponse, QueueTarget } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
-import { BATCH_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import { OUTCOMES } from '../../../../protocol/queues/methods.js';
 import type { QueueContext } from '../../context.js';
 import type { Times } from '../../replicated/leases/command.js';
@@ -14,8 +13,6 @@ import { type MessageStatus, statusOf } from '../../replicated/leases/status.js'
 import { type Place, placesOf } from './finished_order.js';
 import { type Report, type Reporter, sizeOfReport } from './reports.js';
 
-/** Maximum number of messages that one request examines. A page may therefore be short. */
-const EXAMINED_MAX = 3_000;
 /** A place that has no candidate counts as this much of a message, because it needs no read. */
 const SKIPPED_COST = 1 / 32;
 
@@ -39,6 +36,7 @@ export async function listFinished(
   let [examined, bytes] = [0, 0];
   let last: Place | undefined;
   let has_more = false;
+  const { page_bytes_max, examined_finished_max } = context.limits;
   for (const place of placesOf(partition, group, request)) {
     const ref = place.position === 0 ? undefined : partition.messages.get(place.position);
     const is_selected =
@@ -47,8 +45,8 @@ export async function listFinished(
     const report = status && reporter.report(group, status);
     if (report !== undefined) bytes += sizeOfReport(report);
     // The client merges the pages of all partitions, so they share the limit on size.
-    const is_full = page.length === limit || (page.length > 0 && bytes > BATCH_BYTES_MAX / settings.partitions);
-    has_more = is_full || examined >= EXAMINED_MAX;
+    const is_full = page.length === limit || (page.length > 0 && bytes > page_bytes_max / settings.partitions);
+    has_more = is_full || examined >= examined_finished_max;
     if (has_more) break;
     examined += ref === undefined ? SKIPPED_COST : 1;
     last = place;

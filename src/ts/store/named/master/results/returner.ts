@@ -25,7 +25,6 @@ import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import type { Forwarder } from '../background/forwarder.js';
 import { firstRefs } from '../forwarding/backlog.js';
-import { RETURN_MESSAGES_MAX } from '../forwarding/return_backlog.js';
 import { dedupDigest, prepare, proposeSend } from '../methods/send.js';
 import { workOf } from '../methods/send_throttle.js';
 import { optionalHash } from '../workflows/names.js';
@@ -80,7 +79,7 @@ function searchOrigins(
     (ids.size === 0 || ids.has(origin.id)) &&
     origin.reason.includes(reason);
   return async (partition, from, before) => {
-    const [refs, next] = candidatesOf(partition, from, before);
+    const [refs, next] = candidatesOf(partition, from, before, context.limits.returned_messages_max);
     const messages = await reader.read(target.queue_id, refs).then(decodeRecords);
     const take = refs.flatMap(({ id }, at) => (matches(messages[at]?.origin) ? id : []));
     return { next, apply: (change) => context.apply(target, 'returns', { take, from_step_hash, change }) };
@@ -150,7 +149,12 @@ async function proposeReturned(
 }
 
 /** The next messages that may still wait in a group, and the first position after them. */
-function candidatesOf(partition: Partition, from: number, before: number): [refs: MessageRef[], next: number] {
+function candidatesOf(
+  partition: Partition,
+  from: number,
+  before: number,
+  count_max: number,
+): [refs: MessageRef[], next: number] {
   const { groups, messages, history_end } = partition;
   const lists: Iterable<MessageRef>[] = groups.size === 0 ? [messages.from(Math.max(from, history_end))] : [];
   for (const group of groups.values()) {
@@ -160,14 +164,14 @@ function candidatesOf(partition: Partition, from: number, before: number): [refs
   // The result is complete only up to the lowest position at which the search of a list has stopped.
   let end = before;
   for (const list of lists) {
-    const refs = firstRefs(list, RETURN_MESSAGES_MAX, Number.POSITIVE_INFINITY);
-    if (refs.length === RETURN_MESSAGES_MAX) end = Math.min(end, (refs.at(-1)?.position ?? 0) + 1);
+    const refs = firstRefs(list, count_max, Number.POSITIVE_INFINITY);
+    if (refs.length === count_max) end = Math.min(end, (refs.at(-1)?.position ?? 0) + 1);
     for (const ref of refs) found.set(ref.position, ref);
   }
   const sorted = [...found.values()]
     .filter(({ position }) => position < end)
     .sort((one, other) => one.position - other.position);
-  const refs = firstRefs(sorted, RETURN_MESSAGES_MAX, BATCH_BYTES_MAX);
+  const refs = firstRefs(sorted, count_max, BATCH_BYTES_MAX);
   return [refs, sorted[refs.length]?.position ?? end];
 }
 

@@ -9,8 +9,6 @@ import type { RunSender } from './run_sender.js';
 
 /** The timer covers only the runs within this time. The sweep, which comes every second, finds the later ones. */
 const TIMER_MS_MAX = 2_000;
-/** Maximum number of steps that a Paxos group has in flight. */
-const STEPS_MAX = 256;
 /** Planning yields to other work after this long. */
 const TURN_MS_MAX = 10;
 /** A step that has failed is planned again after this long. */
@@ -76,7 +74,7 @@ export class ScheduleRunner {
       const is_replaced = this.#context.find(targetOf(partition)) !== partition;
       if (schedule === undefined || wake_ms > now_ms + TIMER_MS_MAX || is_replaced) this.#soon.delete(partition);
       else if (wake_ms > now_ms) this.#arm(wake_ms - this.#wallMs());
-      else if (this.#steps >= STEPS_MAX) break;
+      else if (this.#steps >= this.#context.limits.schedule_steps_max) break;
       else if (environment.monotonic_ms() > until_ms) {
         this.#arm(0);
         break;
@@ -103,7 +101,7 @@ export class ScheduleRunner {
       // This has no effect if the step was applied, because the schedule is then another object.
       partition.schedules?.postpone(schedule, this.#wallMs() + RETRY_MS);
       this.check(partition);
-      if (this.#steps === STEPS_MAX - 1) this.#arm(0);
+      if (this.#steps === this.#context.limits.schedule_steps_max - 1) this.#arm(0);
     }
   }
 

@@ -30,9 +30,6 @@ import type { ShareBalancer } from '../shares/balancer.js';
 import { NO_CHANGE, RunSender } from './run_sender.js';
 import { ScheduleRunner } from './runner.js';
 
-/** A page of one partition ends once the messages of its schedules have this size. */
-const PAGE_BYTES_MAX = 256 * 1024;
-
 /** The RPC methods of schedules. */
 export type ScheduleMethod =
   | 'PutSchedule'
@@ -53,7 +50,7 @@ export class ScheduleService {
     },
     ListSchedules: async (target, request) => {
       const partition = this.#context.partition(target);
-      const { schedules, has_more } = listSchedules(partition, request);
+      const { schedules, has_more } = listSchedules(partition, request, this.#context.limits.schedule_page_bytes_max);
       return {
         schedules: await Promise.all(schedules.map((each) => this.#sender.withOutcome(partition, each))),
         has_more,
@@ -185,12 +182,13 @@ export class ScheduleService {
 function listSchedules(
   partition: Partition,
   { after, limit }: ListSchedulesRequest,
+  bytes_max: number,
 ): { schedules: Schedule[]; has_more: boolean } {
   checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
   const schedules: Schedule[] = [];
   let bytes = 0;
   for (const schedule of partition.schedules?.after(after) ?? []) {
-    if (schedules.length === limit || bytes >= PAGE_BYTES_MAX) return { schedules, has_more: true };
+    if (schedules.length === limit || bytes >= bytes_max) return { schedules, has_more: true };
     schedules.push(schedule);
     bytes += schedule.definition.message.length;
   }

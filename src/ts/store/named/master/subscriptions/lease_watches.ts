@@ -7,8 +7,6 @@ import { EXPIRED, LOST } from '../../replicated/leases/lease_numbers.js';
 
 /** The watches of a queue that keeps changing are checked this often, so that a commit costs the same without them. */
 const CHECK_MS = 20;
-/** The most leases that the watches of one replica may name. It bounds the work of one check. */
-const LEASES_MAX = 100_000;
 
 /** Ends its call if it has something to report, or if `must_end` is set. */
 type Watch = (must_end: boolean) => void;
@@ -35,7 +33,7 @@ export class LeaseWatches {
     checkBatch(ids.length);
     checkArgument(leases.length === ids.length, 'the request needs one lease number for each id');
     if (this.#is_closed) throw new QueueError('unavailable', 'this replica is stopping');
-    if (this.#count >= wait_limits.waits_max || this.#leases + ids.length > LEASES_MAX) {
+    if (this.#count >= wait_limits.waits_max || this.#leases + ids.length > this.#context.limits.watched_leases_max) {
       throw new QueueError('overloaded', 'this replica already watches too many leases');
     }
     return new Promise((resolve, reject) => {

@@ -6,8 +6,6 @@ import type { LeaseGrant } from '../../replicated/leases/grant.js';
 
 /** A shorter lease needs no confirmation, because it could expire before a live worker's confirmation arrives. */
 const CONFIRMED_LEASE_MS_MIN = 500;
-/** The most unconfirmed leases of one Paxos group. Further leases count as confirmed. */
-const UNCONFIRMED_MAX = 100_000;
 
 type GroupTarget = Required<CommandTarget>;
 
@@ -38,7 +36,8 @@ export class UnconfirmedLeases {
   add(target: GroupTarget, grants: readonly LeaseGrant[], lease_ms: number): boolean {
     const paxos_group = this.#context.paxosGroupOf(target);
     const leases = this.#leases.get(paxos_group) ?? new Leases();
-    if (grants.length === 0 || lease_ms < CONFIRMED_LEASE_MS_MIN || leases.count >= UNCONFIRMED_MAX) return false;
+    const is_full = leases.count >= this.#context.limits.unconfirmed_leases_max;
+    if (grants.length === 0 || lease_ms < CONFIRMED_LEASE_MS_MIN || is_full) return false;
     const group = leases.groups.get(keyOf(target)) ?? { target, ids: new Map() };
     const unsettled = this.#context.find(target)?.groups.get(target.group_id)?.unsettled;
     this.#leases.set(paxos_group, leases);

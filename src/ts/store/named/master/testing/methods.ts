@@ -18,9 +18,6 @@ import { admitInPartition, notesOf, withNotes } from '../change_admission.js';
 import type { WorkflowService } from '../workflows/service.js';
 import { activityOf } from './activity.js';
 
-/** A page ends once it has examined this many messages, or has this many waits. */
-const PAGE_SIZE = 1_000;
-
 /** The names of these methods. */
 export type TestingMethod = 'GetActivity' | 'ListWaits' | 'SkipWaits';
 
@@ -44,7 +41,7 @@ function listWaits(context: QueueContext, target: QueueTarget, from: number): In
   const waits: PendingWait[] = [];
   let examined = 0;
   for (const each of group_id === 0 ? partition.delayed.table.from(from) : (group?.unsettledFrom(from) ?? [])) {
-    if (Math.max(examined, waits.length) >= PAGE_SIZE) return { waits, next: each.position };
+    if (Math.max(examined, waits.length) >= context.limits.listed_waits_max) return { waits, next: each.position };
     examined += 1;
     const { id } = each;
     if (each instanceof Delivery) {

@@ -11,8 +11,6 @@ import { Absence, type BacklogTools } from '../forwarding/backlog.js';
 
 /** The time between two checks of the children in one queue. */
 const CHECK_INTERVAL_MS = 10_000;
-/** The most children that one request names. */
-const PAGE_SIZE = 5_000;
 /** The most parts of spawns that a listing examines. */
 const SCANNED_PARTS_MAX = 50_000;
 const CALL_OPTIONS = { timeout_ms: 3_000 };
@@ -129,7 +127,7 @@ export class ChildChecker {
       const [numbers, abort]: [number[], number[]] = [[], []];
       let owner = spawned.ownerOf(next);
       for (const number of to.unfinished.from(next)) {
-        if (numbers.length === PAGE_SIZE) break;
+        if (numbers.length === context.limits.checked_children_max) break;
         next = number + 1;
         if (number > owner.part.key) owner = spawned.ownerOf(number);
         const is_aborted = owner.parent?.is_aborted === 1;

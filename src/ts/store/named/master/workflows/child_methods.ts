@@ -28,10 +28,6 @@ import { messageNotFound } from '../results/reports.js';
 import type { ChildChecker } from './child_checker.js';
 import { optionalHash } from './names.js';
 
-/** The most children that one command aborts. */
-const ABORTS_MAX = 250;
-/** The most stored outcomes that one request examines. */
-const SCANNED_MAX = 100_000;
 const ABORT_REASON = Buffer.from('the parent was aborted');
 
 /** Handles a ReportChildren request on the parents' partition. Resolves to the number of first outcomes. */
@@ -83,8 +79,12 @@ export async function checkChildren(
   const idOf = (number: number): number => sender?.ids.get(number) ?? 0;
   const found = request.numbers.map(idOf);
   const ids = request.abort.map(idOf).filter((id) => groupToAbort(partition, id) !== undefined);
-  for (let at = 0; at < ids.length; at += ABORTS_MAX) {
-    await context.apply(target, 'abort_children', { ids: ids.slice(at, at + ABORTS_MAX), reason: ABORT_REASON });
+  const { aborted_children_max } = context.limits;
+  for (let at = 0; at < ids.length; at += aborted_children_max) {
+    await context.apply(target, 'abort_children', {
+      ids: ids.slice(at, at + aborted_children_max),
+      reason: ABORT_REASON,
+    });
   }
   return found;
 }
@@ -128,7 +128,7 @@ export async function listChildren(
   let [scanned, bytes, next] = [0, 0, 0];
   for (const row of children.from(journal, Math.max(from, only?.first_index ?? 0))) {
     if (only !== undefined && row.key - first_key >= only.end_index) break;
-    if (page.length === limit || bytes >= BODY_BYTES_MAX || scanned === SCANNED_MAX) {
+    if (page.length === limit || bytes >= BODY_BYTES_MAX || scanned === context.limits.scanned_children_max) {
       next = row.key - first_key;
       break;
     }
