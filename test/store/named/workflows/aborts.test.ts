@@ -117,8 +117,22 @@ test('a forced abort ends a waiting clean-up', async (t) => {
 test('a workflow that continues as new after an abort can be aborted again', async (t) => {
   const { order, abort, next } = await startCleaningUp(t);
   await order.continueAsNew();
+  const second = await next();
+  t.false(second.start?.abort_requested);
   await abort();
-  t.true((await next()).start?.abort_requested);
+  t.true((await second.step('a')).abort_requested);
+});
+
+test('an abort during the clean-up reaches the run after continueAsNew, and no later one', async (t) => {
+  const { order, abort, next, restart } = await startCleaningUp(t);
+  await abort();
+  restart();
+  await order.continueAsNew();
+  const second = await next();
+  t.true(second.start?.abort_requested);
+  await second.fail('paid', { aborted: true });
+  await second.continueAsNew();
+  t.false((await next()).start?.abort_requested);
 });
 
 test('a replay does not restart a workflow during its clean-up', async (t) => {

@@ -171,6 +171,33 @@ test('a removed spawn sends new children with the same indexes, and its old ones
   t.deepEqual(await children(order.id), ['0 acknowledged kept', '1 acknowledged new']);
 });
 
+for (const leaves of ['continues as new', 'loses its journal']) {
+  test(`a parent that ${leaves} is remembered until its kept child has ended, and no longer`, async (t) => {
+    const { begin, next, redrive, clock, cluster, store } = await startWorkflows(t);
+    const order = await begin();
+    await order.spawn('kept', 1);
+    await order.spawn('again', 2);
+    const [kept, early, late] = [await next('parts'), await next('parts'), await next('parts')];
+    const end = (child: typeof kept) => child.ack().then(() => clock.advance(500));
+    const workflows = store.partition('orders').control?.workflows;
+    await order.nack({ dead: true });
+    await redrive('again');
+    await end(early);
+    const second = await next();
+    if (leaves === 'continues as new') await second.continueAsNew();
+    else {
+      cluster.history_bytes_max = 0;
+      await second.ack();
+      await clock.advance(5_000);
+      t.is(workflows?.journals.by_group.size, 0);
+    }
+    await end(late);
+    t.is(workflows?.spawned.parents.count, 1, 'only this row can pass an abort on to the kept child');
+    await end(kept);
+    t.is(workflows?.spawned.parents.count, 0);
+  });
+}
+
 test('a join lists a kept child that has ended after the children of a removed spawn', async (t) => {
   const { begin, next, redrive, children, clock } = await startWorkflows(t);
   const order = await begin();

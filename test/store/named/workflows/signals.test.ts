@@ -142,8 +142,8 @@ test('a full group misses a signal that another group takes, and only the wait t
   t.is(await read(order, 'c', ['stop'], 0), '');
 });
 
-test('the gaps of too many names become one, which stops a wait of any name', async (t) => {
-  const { order, audit, say, stateBytes } = await startFull(t, 1);
+test('the gaps of too many names become one, which stops every wait of the run', async (t) => {
+  const { order, audit, next, say, stateBytes } = await startFull(t, 1);
   const miss = async (name: string): Promise<void> => {
     await say(order.id, name, 1);
     await read(audit, `read ${name}`, [name]);
@@ -153,4 +153,16 @@ test('the gaps of too many names become one, which stops a wait of any name', as
   await miss('further');
   t.is(stateBytes() - before, 4 * 56, 'two ids, and the signal and the entry of the other group');
   await assertRefused(t, read(order, 'a', ['further']), 'workflow_limit');
+  await assertRefused(t, read(order, 'b', [`name ${UNREAD_SIGNALS_MAX}`]), 'workflow_limit');
+  await order.continueAsNew();
+  t.is(await read(await next(), 'a', ['further'], 0), '', 'the gap ends with the run that has learnt of it');
+});
+
+test('a signal is late if each group has either ended its wait or missed it', async (t) => {
+  const { order, audit, client, run, details } = await startFull(t, 1);
+  await audit.wait('cancel', 'signal', 0);
+  const cancel = () => run(client.workflows.signal('orders', order.id, { name: 'cancel', value: '1' }));
+  t.deepEqual(await cancel(), { duplicate: false, late: true });
+  t.deepEqual(await cancel(), { duplicate: true, late: true });
+  t.like(await details(order.id), { journal: { missed_signals: 1 } });
 });

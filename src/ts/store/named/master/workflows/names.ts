@@ -5,9 +5,22 @@ import { checkKey } from '../../../../protocol/queues/limits.js';
 import type { QueueContext } from '../../context.js';
 import { digestOf } from '../../replicated/leases/digests.js';
 
+const CACHED_NAMES_MAX = 1_000;
+const step_hashes = new Map<string, number>();
+
 /** A 53-bit hash. Two names in a journal of the largest size collide with a probability of 1 in 180 million. */
 export function hashOf(text: string): number {
   return Number(Buffer.from(digestOf(text)).readBigUInt64BE() >> 11n);
+}
+
+/** Like `hashOf`, for the checked name of a step. Most messages repeat the same few names. */
+export function hashOfStep(name: string): number {
+  const known = step_hashes.get(name);
+  if (known !== undefined) return known;
+  if (step_hashes.size === CACHED_NAMES_MAX) step_hashes.clear();
+  const hash = hashOf(name);
+  step_hashes.set(name, hash);
+  return hash;
 }
 
 /** The hash of a name in an optional field of a request, or 0 without one. Throws QueueError if the store lacks the field. */

@@ -38,7 +38,7 @@ import { checkFailure, checkStep } from '../../replicated/workflows/steps.js';
 import { checkWait } from '../../replicated/workflows/waits.js';
 import { checkWaitingSend } from '../forwarding/waiting_send_methods.js';
 import { computedValue, readEntries, toUnread } from './journal_reader.js';
-import { hashOf, optionalHash } from './names.js';
+import { hashOf, hashOfStep, optionalHash } from './names.js';
 
 /** A child carries this many of the keys, and of the queues, of its nearest ancestors. */
 const ANCESTORS_MAX = 64;
@@ -173,12 +173,12 @@ function commandOf(request: StepRequest): StepCommand {
   checkInteger('the number of pending steps', pending.length, 0, isWait(kind) ? PENDING_STEPS_MAX : 0);
   for (const each of awaited) checkStepName(each, is_any ? 'signals' : 'spawn');
   for (const each of pending) checkStepName(each.name, 'pending');
-  const names = new Set(pending.map((each) => each.name));
-  checkArgument(names.size === pending.length, 'pending must not name a step twice', 'pending');
+  const is_unique = pending.length < 2 || new Set(pending.map((each) => each.name)).size === pending.length;
+  checkArgument(is_unique, 'pending must not name a step twice', 'pending');
   // biome-ignore format: the fields share lines.
   return {
     id, lease, kind, timeout_ms, until_ms, first_index, done, sends, is_recursive: false,
-    name_hash: has_wait ? hashOf(name) : 0, record: encode('JournalEntry', { name, value }),
+    name_hash: has_wait ? hashOfStep(name) : 0, record: encode('JournalEntry', { name, value }),
     generation: request.generation, catches_abort: request.catches_abort, awaited_hashes: awaited.map(hashOf),
     open_record: is_any ? encode('JournalEntry', { name, value: JSON.stringify(awaited) }) : NO_RECORD,
     pending: pending.map((each) => ({ name_hash: hashOf(each.name), attempt: each.attempt })),

@@ -62,6 +62,20 @@ export class CaughtAborts {
     if (row?.state === AbortState.pending) abort.put({ ...row, state: AbortState.caught, name_hash });
   }
 
+  /** Notes a further abort. It does not disturb a clean-up, and one that is still pending stands for both. */
+  repeat(group: LeaseGroup, id: number): void {
+    const row = this.of(group, id);
+    if (row?.state === AbortState.caught) this.#journals.sections.abort.put({ ...row, is_repeated: 1 });
+  }
+
+  /** Ends the clean-up of a workflow that continues as new. The next run gets an abort that has come meanwhile. */
+  endCleanUp(group: LeaseGroup, id: number): void {
+    const row = this.of(group, id);
+    if (row?.state !== AbortState.caught) return;
+    if (row.is_repeated === 1) this.request(group, id, locationOf(row));
+    else group.control?.dropAbort(id);
+  }
+
   /** Lets a pending or caught abort end its message. */
   stopCatching(group: LeaseGroup, id: number): void {
     if (this.stateOf(group, id) !== AbortState.none) group.control?.abort(id, null, true);
@@ -77,6 +91,7 @@ export class CaughtAborts {
   #put(journal: JournalNumber, state: number, last_lease: number, reason: RecordLocation | null): void {
     const { abort } = this.#journals.sections;
     const { instance, offset, length, checksum } = reason ?? NO_RECORD;
-    abort.put({ key: abort.keyOf(journal), state, last_lease, name_hash: 0, instance, offset, length, checksum });
+    const key = abort.keyOf(journal);
+    abort.put({ key, state, last_lease, name_hash: 0, is_repeated: 0, instance, offset, length, checksum });
   }
 }

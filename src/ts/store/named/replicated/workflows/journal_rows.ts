@@ -97,6 +97,8 @@ const ABORT = {
   last_lease: 'id',
   /** The name of the entry that has recorded the abort's error. */
   name_hash: 'key_hash',
+  /** 1 if a further abort has come since then. */
+  is_repeated: 'time_ms',
   ...LOCATION,
 } as const;
 
@@ -105,6 +107,9 @@ const RESTART = { from_step_hash: 'key_hash' } as const;
 
 /** The number of signals that the group has missed, and of the ids that it has ever remembered. */
 const SIGNAL_COUNTS = { missed: 'id', ids: 'key_hash' } as const;
+
+/** The number of unfinished children whose spawns a redrive has removed. The parent's counts leave them out. */
+const REMOVED_CHILDREN = { unfinished: 'id' } as const;
 
 /** The id of a signal. The rows form a ring. */
 const SIGNAL_ID = { id_hash: 'key_hash', is_late: 'attempts' } as const;
@@ -143,6 +148,7 @@ export function sectionsOf(rows: MessageTable) {
     /** The record has the name of the step with whose error the last attempt has ended. */
     failed_step: new Section(rows, LOCATION, AFTER_CHILDREN + 3),
     signal_counts: new Section(rows, SIGNAL_COUNTS, AFTER_CHILDREN + 4),
+    removed_children: new Section(rows, REMOVED_CHILDREN, AFTER_CHILDREN + 5),
     awaited: new Section(rows, AWAITED, AFTER_CHILDREN + 100, AWAITED_SIGNALS_MAX),
     signal_ids: new Section(rows, SIGNAL_ID, AFTER_CHILDREN + 1_000, SIGNAL_IDS_KEPT),
     spawns: new Section(rows, SPAWN, AFTER_CHILDREN + 2_000, JOURNAL_ENTRIES_MAX),

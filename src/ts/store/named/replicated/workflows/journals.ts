@@ -75,11 +75,17 @@ export class Journals {
   }
 
   get({ entry }: LeaseGroup, id: number): Journal | undefined {
-    const row = this.by_group.get(entry.group_id)?.get(id);
-    if (row === undefined) return undefined;
-    const { finished_and_wait } = row;
-    const [finished, wait] = [Math.floor(finished_and_wait / FINISHED_UNIT), finished_and_wait % FINISHED_UNIT];
-    return Object.assign(row, { finished, wait });
+    const ref = this.by_group.get(entry.group_id)?.refs.get(id);
+    if (ref === undefined) return undefined;
+    const finished_and_wait = ref[JOURNAL.finished_and_wait];
+    // Every step reads its journal several times, and a literal is much faster than the loop of `RowTable`.
+    // biome-ignore format: the fields share lines.
+    return {
+      key: id, number: ref[JOURNAL.number], parent: ref[JOURNAL.parent], entries: ref[JOURNAL.entries],
+      bytes: ref[JOURNAL.bytes], finished_and_wait, phase: ref[JOURNAL.phase], since_ms: ref[JOURNAL.since_ms],
+      ended_bytes: ref[JOURNAL.ended_bytes], finished: Math.floor(finished_and_wait / FINISHED_UNIT),
+      wait: finished_and_wait % FINISHED_UNIT,
+    };
   }
 
   /** Returns an empty journal. The caller must save it, and give it a row, which reserves its number. */

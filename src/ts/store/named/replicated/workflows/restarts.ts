@@ -59,8 +59,7 @@ export function applyContinue(
   Object.assign(journal, { entries: 0, finished: 0, wait: 0, bytes: command.record.length });
   writer.resetAttempts();
   writer.save();
-  // The handler has caught the abort and continues, so a later abort must reach it again.
-  if (workflows.aborts.stateOf(group, command.id) === AbortState.caught) group.control?.dropAbort(command.id);
+  workflows.aborts.endCleanUp(group, command.id);
   interrupt(group, delivery, CONTINUED, () => group.unsettled.wake(delivery, now.wall_ms));
   return null;
 }
@@ -176,6 +175,7 @@ function removeChildren(
     parent.total -= total;
     parent.acknowledged -= acknowledged;
     parent.failed -= failed;
+    workflows.countRemovedChildren(journal, total - acknowledged - failed);
     // The parts of two spawns may have alternated, and their indexes with them.
     const from = end_index - first_index === total ? first_index : Math.max(first_index, kept_end);
     parent.detail_bytes = Math.max(0, parent.detail_bytes - children.clear(journal, from, end_index));
@@ -196,12 +196,11 @@ function lowerRanks({ journals }: Workflows, journal: Journal, rank: number): vo
 }
 
 /** Lets all children of a journal run on without it. */
-function detachChildren({ journals, spawned }: Workflows, journal: Journal): void {
-  const parent = spawned.parents.get(journal.parent);
-  if (parent !== undefined) spawned.save({ ...parent, journal: 0 });
+function detachChildren(workflows: Workflows, journal: Journal): void {
+  const { children, spawns, removed_children } = workflows.journals.sections;
+  workflows.detachParent(journal);
   journal.parent = 0;
-  journals.sections.children.clear(journal);
-  journals.sections.spawns.clear(journal);
+  for (const section of [children, spawns, removed_children]) section.clear(journal);
 }
 
 /** Without `carried`, the carried value stays. */

@@ -52,7 +52,9 @@ export function checkSignal(partition: Partition, command: SignalCommand, now: M
     throw new QueueError('message_finished', 'every group has finished this message, so nothing would read the signal');
   // A repetition gets the first answer, also if a group has been redriven since.
   const is_repeated = command.id_hash !== 0 && copies.length > 0;
-  const is_late = copies.every(Boolean) && (is_repeated || recipients.every((each) => each.is_late));
+  const has_late_group = copies.length > 0 || recipients.some((each) => each.is_late);
+  const has_reader = !is_repeated && recipients.some((each) => !each.is_late && !each.is_full);
+  const is_late = copies.every(Boolean) && has_late_group && !has_reader;
   if (!is_late && copies.length === 0 && recipients.every(({ is_full }) => is_full)) refuseAsFull();
   return { recipients, is_late };
 }
@@ -63,7 +65,7 @@ export function applySignal(partition: Partition, command: SignalCommand, now: C
   for (const group of partition.groups.values()) finishRestart(group, id);
   const { recipients, is_late } = checkSignal(partition, command, now);
   const has_queues = hasFeature(now.level, 'signal_queues');
-  for (const { group, signals, is_full } of recipients) {
+  for (const { group, signals, is_full, is_late: has_ended_wait } of recipients) {
     const workflows = partition.useControl().useWorkflows();
     const { journals } = workflows;
     const journal = journals.get(group, id) ?? journals.create(id);
@@ -71,12 +73,11 @@ export function applySignal(partition: Partition, command: SignalCommand, now: C
     const is_awaited = wait?.kind === StepKind.signal && wait.name_hash === name_hash;
     // Below feature level 5, a wait pauses while the cluster is down, so it can last beyond its deadline.
     const time_ms = !has_queues && is_awaited ? Math.min(now.wall_ms, wait.time_ms) : now.wall_ms;
-    if (is_late) {
-      // It is stored only so that the status can show it.
-      if (signals.filter((each) => each.is_late).length < UNREAD_SIGNALS_MAX)
-        addRow(journals, journal, { name_hash, time_ms, is_late }, now.locate(command.record));
-    } else if (is_full) addGap(journals, journal, signals, name_hash, time_ms);
-    else addRow(journals, journal, { name_hash, time_ms }, now.locate(command.record));
+    if (is_full && !(is_late && has_ended_wait)) addGap(journals, journal, signals, name_hash, time_ms);
+    else if (!is_late) addRow(journals, journal, { name_hash, time_ms }, now.locate(command.record));
+    // A late signal is stored only so that the status can show it.
+    else if (signals.filter((each) => each.is_late).length < UNREAD_SIGNALS_MAX)
+      addRow(journals, journal, { name_hash, time_ms, is_late }, now.locate(command.record));
     if (id_hash !== 0) remember(journals, journal, id_hash, is_late);
     // A message that was both redriven and replayed has ended once, and waits again.
     if (journal.phase >= Phase.ended) journal.phase = Phase.queued;
@@ -92,7 +93,7 @@ export function endsWait({ groups }: Partition, { id, name_hash }: SignalCommand
   return [...groups.values()].some((group) => group.unsettled.get(id)?.is_suspended && awaits(group, id, name_hash));
 }
 
-/** Whether the signal that a group has in place of this one was late. Undefined if it has none. */
+/** Whether the signal that a group has in place of this one was late or missed. Undefined if it has none. */
 function findCopy(group: LeaseGroup, { id, name_hash, id_hash }: SignalCommand): boolean | undefined {
   const journals = group.workflows?.journals;
   const journal = journals?.get(group, id);
@@ -103,7 +104,8 @@ function findCopy(group: LeaseGroup, { id, name_hash, id_hash }: SignalCommand):
   }
   const entry = journals.find(journal, name_hash);
   if (entry?.kind === StepKind.signal && entry.total > 0) return false;
-  return journals.entries.signalsOf(journal, name_hash)[0]?.is_late;
+  const [first] = journals.entries.signalsOf(journal, name_hash);
+  return first && (first.is_late || first.is_gap);
 }
 
 function recipientOf(group: LeaseGroup, { id, name_hash }: SignalCommand, { wall_ms, level }: Moment): Recipient {
@@ -153,7 +155,7 @@ function addRow(
   journals.entries.putSignal({ position, reader_hash: 0, is_late: false, is_gap: false, ...fields, ...record });
 }
 
-/** Notes that a group has missed a signal. The gaps of too many names become one gap, which stops a wait of any name. */
+/** Notes that a group has missed a signal. The gaps of too many names become one gap, which stops waits of any name. */
 function addGap(
   journals: Journals,
   journal: Journal,

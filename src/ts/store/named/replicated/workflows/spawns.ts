@@ -75,7 +75,11 @@ export function countChildren(
     count += 1;
     workflows.failed_child_count += Number(failed);
     const spawn = parent && spawnOf(journals, parent, part);
-    if (parent === undefined || spawn === null) continue;
+    if (parent === undefined) continue;
+    if (spawn === null) {
+      workflows.countRemovedChildren({ number: parent.journal }, -1);
+      continue;
+    }
     const outcome = failed ? 'failed' : 'acknowledged';
     parent[outcome] += 1;
     parent.detail_bytes += detail_bytes;

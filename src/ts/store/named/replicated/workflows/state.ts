@@ -15,6 +15,7 @@ import type { NamedTable, Partition } from '../leases/partition.js';
 import { NO_RECORD } from '../leases/row_table.js';
 import { CaughtAborts } from './aborts.js';
 import { Children } from './children.js';
+import type { JournalNumber } from './journal_rows.js';
 import { type Journal, Journals, Phase } from './journals.js';
 import { KeptHistory } from './kept_history.js';
 import { finishRestart } from './restarts.js';
@@ -145,8 +146,25 @@ export class Workflows {
 
   /** Removes the journal of a message. Its children keep running, and their outcomes are discarded. */
   dropJournal(group_id: number, id: number): void {
-    const parent = this.spawned.parents.get(this.journals.drop(group_id, id)?.parent ?? 0);
-    if (parent !== undefined) this.spawned.save({ ...parent, journal: 0 });
+    const journal = this.journals.drop(group_id, id);
+    if (journal !== undefined) this.detachParent(journal);
+  }
+
+  /** Changes the number of a journal's unfinished children whose spawns a redrive has removed. */
+  countRemovedChildren(journal: JournalNumber, change: number): void {
+    const section = this.journals.sections.removed_children;
+    section.put({ key: section.keyOf(journal), unfinished: (section.get(journal)?.unfinished ?? 0) + change });
+  }
+
+  /**
+   * Lets a parent's row outlast its journal. Only the journal tells the children of removed spawns from the others, so they
+   * count again from here on. The row would otherwise end before its last child, which an abort could then not reach.
+   */
+  detachParent(journal: Pick<Journal, 'number' | 'parent'>): void {
+    const parent = this.spawned.parents.get(journal.parent);
+    if (parent === undefined) return;
+    const removed = this.journals.sections.removed_children.get(journal)?.unfinished ?? 0;
+    this.spawned.save({ ...parent, total: parent.total + removed, journal: 0 });
   }
 
   /** The tables whose positions are the ids of messages. */

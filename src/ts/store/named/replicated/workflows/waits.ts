@@ -221,8 +221,10 @@ function progressOfWait(
   const names = is_any ? command.awaited_hashes : [command.name_hash];
   // A wait for any signal also takes one that came after its deadline, so that a loop never acts on a stale timeout.
   const through_ms = is_any ? NEVER : (entry?.time_ms ?? NEVER);
+  // A gap without a name may hide any signal, so it also stops the waits after the first one.
   const signal = signals.find(
-    (each) => isUnread(each) && each.time_ms <= through_ms && (each.name_hash === 0 || names.includes(each.name_hash)),
+    (each) =>
+      each.time_ms <= through_ms && (each.name_hash === 0 || (isUnread(each) && names.includes(each.name_hash))),
   );
   if (signal === undefined) return { entry, deadline_ms, end_ms: deadline_ms, counts: NO_CHILDREN, source_bytes: 0 };
   const [end_ms, counts] = [Math.min(signal.time_ms, wall_ms), { ...NO_CHILDREN, total: 1 }];

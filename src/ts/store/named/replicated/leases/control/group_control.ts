@@ -70,7 +70,7 @@ export class GroupControl {
 
   /**
    * Aborts a message that the group has not finished. One that is in flight keeps its lease. Unless the abort is forced,
-   * a workflow that catches aborts is only woken. Returns false if this has changed nothing for the message.
+   * a workflow that catches aborts is only woken. Returns false if the message was aborted already.
    */
   abort(id: number, reason: RecordLocation | null, is_forced = false): boolean {
     const group = this.#group;
@@ -86,7 +86,10 @@ export class GroupControl {
     const is_first = caught === undefined || caught.state === AbortState.none;
     this.abort_count += Number(is_first);
     if (caught !== undefined && !is_forced && !this.#awaitsReplay(id)) {
-      if (!is_first) return false;
+      if (!is_first) {
+        workflows?.aborts.repeat(group, id);
+        return false;
+      }
       workflows?.aborts.request(group, id, reason);
       for (const ref of this.#partition.copiesOf(id)) this.#skip(ref);
       if (delivery?.state === DeliveryState.BACKOFF) group.unsettled.wake(delivery, this.#partition.wall_ms);
