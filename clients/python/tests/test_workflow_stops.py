@@ -10,7 +10,7 @@ import pytest
 from flows import DAY_MS, both_forms, done, entries, fail
 from support import TIMEOUT_MS, TIMEOUT_S, run_async, status, until, until_state
 
-from phxqueue import NonRetryableError, PhxQueueError, _limits
+from phxqueue import NonRetryableError, PhxQueueError, _limits, _step_grace, _step_writer
 from phxqueue._transport import Transport
 from phxqueue.testing import skip_waits, until_idle
 
@@ -51,6 +51,72 @@ def test_a_close_with_a_time_limit_hands_a_workflow_over_between_two_steps(flow,
     assert (found["state"], found["attempts"], calls, flow.errors) == ("ready", 0, ["first"], [])
     assert flow.run(handler, form)["outcome"] == "acknowledged"
     assert calls == ["first", "second"]
+
+
+@pytest.mark.parametrize("reason", ["close", "no room"])
+@pytest.mark.parametrize("is_caught", [True, False])
+def test_a_hand_over_records_a_final_failure_only_if_it_is_caught(flow, refusals, monkeypatch, reason, is_caught):
+    monkeypatch.setattr(_step_writer, "ROOM_S", 0)
+    monkeypatch.setattr(_step_grace, "_GRACE_S", 0.1 if is_caught else TIMEOUT_S)
+    started, leases = threading.Event(), []
+
+    async def handler(message):
+        stopped = asyncio.Event()
+        leases.append(message._lease)
+
+        async def decline():
+            started.set()
+            await stopped.wait()
+            await asyncio.sleep(0.05)
+            raise NonRetryableError("declined")
+
+        async def pay():
+            try:
+                await message.step.run("pay", decline)
+            except NonRetryableError:
+                await asyncio.sleep(0.05)
+                if not is_caught:
+                    raise
+
+        async def ship():
+            scheduler = message._workflow.scheduler
+            if reason == "close":
+                await asyncio.to_thread(until, lambda: message._lease.is_winding_down)
+            spawn = asyncio.ensure_future(message.step.spawn("ship", flow.queue.name, [{"body": 1}]))
+            await asyncio.to_thread(until, lambda: reason == "close" or scheduler._has_no_room)
+            stopped.set()
+            await spawn
+
+        await asyncio.gather(pay(), ship())
+
+    refusals["spawn"] = ("store_full", "the disk is full")
+    close = flow.start(handler)
+    started.wait(TIMEOUT_S)
+    if reason == "no room":
+        until(lambda: leases[0].choice is not None)
+    close(TIMEOUT_MS)
+    found = status(flow.queue, flow.sent)
+    assert (found["state"] == "dead", len(found.get("steps", []))) == (not is_caught, is_caught)
+
+
+def test_the_failure_of_a_step_waits_for_room_like_a_value(flow, refusals, monkeypatch, caplog):
+    monkeypatch.setattr(_step_writer, "ROOM_S", 0)
+    refusals["step-failures"], calls = ("store_full", "the disk is full"), []
+
+    def decline():
+        calls.append("pay")
+        raise NonRetryableError("declined")
+
+    def handler(message):
+        with contextlib.suppress(NonRetryableError):
+            message.step.run("pay", decline)
+        message.step.run("undo", int)
+
+    flow.start(handler, "blocking")
+    until(lambda: "the disk is full" in caplog.text)
+    refusals.clear()
+    until_state(flow.queue, flow.sent, "settled")
+    assert calls == ["pay"]
 
 
 def test_a_close_with_a_time_limit_stops_neither_a_nested_step_nor_a_batch(queue):

@@ -101,6 +101,21 @@ test.serial('waitForAny takes the oldest signal, and a sender learns of duplicat
   t.deepEqual(await result(), ['b 0', 'a 1', 'b 2', null]);
 });
 
+test.serial('the handler runs until it blocks between two steps whose replies arrive together', async (t) => {
+  const { queue, result } = await setUp(t);
+  const seen: string[] = [];
+  queue.work(async ({ step }) => {
+    const branch = async (name: string): Promise<void> => {
+      await step.run(name, () => 1);
+      for (const _ of range(3)) seen.push(await Promise.resolve(name));
+    };
+    // The first requests of a client may precede its stream.
+    for (const round of range(5)) await Promise.all([branch(`a${round}`), branch(`b${round}`)]);
+  });
+  await result();
+  t.is(seen.filter((name, at) => name !== seen[at - 1]).length, 10);
+});
+
 test.serial('sleepUntil waits for years, and not for the past', async (t) => {
   const { queue, idle, status } = await setUp(t);
   const date = new Date(Date.now() + 1_000 * DAY_MS);

@@ -161,6 +161,25 @@ test('a later run gets a recorded failure without the call, and lastAttempt as i
   t.deepEqual((await handle(t, handler, { message: { steps } })).calls, ['ack']);
 });
 
+test('a failure is an instance of the same subclasses of NonRetryableError in every run', async (t) => {
+  class PaymentError extends NonRetryableError {}
+  class Declined extends PaymentError {}
+  class Expired extends PaymentError {}
+  const seen: unknown[] = [];
+  const decline = () => Promise.reject(new Declined());
+  const handler: Handler = async ({ step }) => {
+    for (const [name, options] of [['a'], ['b', RETRY]] as const) {
+      const error = await step.run(name, decline, options).catch((thrown: unknown) => thrown);
+      seen.push([Declined, PaymentError, Expired].map((kind) => error instanceof kind));
+    }
+    await step.run('undo', ignore);
+  };
+  const first = await handle(t, handler);
+  const steps = first.bodies('step-failures').map(({ name, error }) => failure(name, error));
+  t.deepEqual((await handle(t, handler, { message: { steps } })).calls, ['steps undo', 'ack']);
+  t.deepEqual(seen, Array(4).fill([true, true, false]));
+});
+
 test('a handler that continues after a failure that is not final gets one warning', async (t) => {
   const { warnings } = await handle(t, async ({ step }) => {
     for (const name of ['a', 'b', 'c']) await step.run(name, fail).catch(ignore);
@@ -251,6 +270,25 @@ test('a close with a time limit lets the running step finish, and then releases 
   t.is(bodies('release')[0].delay_ms, undefined);
 });
 
+for (const [title, react, expected] of [
+  ['records a final failure that the handler has caught', (failing) => failing.catch(never), 'failure a, release'],
+  ['does not hide a final failure from a slow finally block', (failing) => failing.finally(slow), 'dead'],
+] satisfies [string, (failing: Promise<unknown>) => unknown, string][]) {
+  test(`a hand-over ${title}`, async (t) => {
+    const [running, closing] = [gate(), gate()];
+    const { calls, worker } = await start(t, ({ step }) => {
+      const action = () => {
+        running.open();
+        return closing.opened.then(slow).then(refuse);
+      };
+      return Promise.all([react(step.run('a', action)), closing.opened.then(() => step.run('b', slow))]);
+    });
+    await running.opened;
+    await Promise.all([worker.close({ timeoutMs: 60_000 }), closing.open()]);
+    t.is(calls.join(', '), expected);
+  });
+}
+
 test('a close with a time limit lets a batch finish all of its steps', async (t) => {
   const { calls, worker } = await start(t, twoSteps, { is_batch: true });
   await worker.close({ timeoutMs: 60_000 });
@@ -267,37 +305,40 @@ for (const is_batch of [false, true]) {
   });
 }
 
-test('a value without space is kept beyond the time limit, while plain handlers run and workflows are postponed', async (t) => {
-  const [began_ms, timeoutMs, actions] = [performance.now(), 500, [] as string[]];
-  let is_full = true;
-  const handler = async ({ id, step }: Message) => {
-    if (id !== 'plain') for (const name of ['a', 'b']) await step.run(name, () => actions.push(`${id} ${name}`));
-  };
-  const { calls, errors, messages, bodies, worker } = await start(t, handler, {
-    options: { timeoutMs },
-    answer: (call) => (call === 'steps a' && is_full ? FULL : undefined),
-  });
-  await until('the value is refused', () => calls.includes('steps a'));
-  for (const [id, call] of [
-    ['plain', 'ack'],
-    ['other', 'release'],
-  ] as const) {
-    messages.push({ id, receipt: id, body: '1', headers: {}, attempt: 1 });
-    await until(`the worker has handled ${id}`, () => calls.includes(call));
-  }
-  await until('the time limit has passed', () => performance.now() > began_ms + 2 * timeoutMs);
-  is_full = false;
-  await until('the first message is handed over, because its slot is gone', () => bodies('release').length === 2);
-  await worker.close();
-  t.deepEqual([actions, errors], [['id a'], []]);
-  t.deepEqual(
-    bodies('release').map(({ receipts, delay_ms }) => [receipts, delay_ms >= 1_000]),
-    [
-      [['other'], true],
-      [['r'], false],
-    ],
-  );
-});
+test.serial(
+  'a value without space is kept beyond the time limit, while plain handlers run and workflows are postponed',
+  async (t) => {
+    const [began_ms, timeoutMs, actions] = [performance.now(), 500, [] as string[]];
+    let is_full = true;
+    const handler = async ({ id, step }: Message) => {
+      if (id !== 'plain') for (const name of ['a', 'b']) await step.run(name, () => actions.push(`${id} ${name}`));
+    };
+    const { calls, errors, messages, bodies, worker } = await start(t, handler, {
+      options: { timeoutMs },
+      answer: (call) => (call === 'steps a' && is_full ? FULL : undefined),
+    });
+    await until('the value is refused', () => calls.includes('steps a'));
+    for (const [id, call] of [
+      ['plain', 'ack'],
+      ['other', 'release'],
+    ] as const) {
+      messages.push({ id, receipt: id, body: '1', headers: {}, attempt: 1 });
+      await until(`the worker has handled ${id}`, () => calls.includes(call));
+    }
+    await until('the time limit has passed', () => performance.now() > began_ms + 2 * timeoutMs);
+    is_full = false;
+    await until('the first message is handed over, because its slot is gone', () => bodies('release').length === 2);
+    await worker.close();
+    t.deepEqual([actions, errors], [['id a'], []]);
+    t.deepEqual(
+      bodies('release').map(({ receipts, delay_ms }) => [receipts, delay_ms >= 1_000]),
+      [
+        [['other'], true],
+        [['r'], false],
+      ],
+    );
+  },
+);
 
 check(
   'a close does not wait for space beyond the time limit',

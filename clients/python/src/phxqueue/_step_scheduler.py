@@ -333,6 +333,9 @@ class Scheduler:
             if not call.is_nested and (self._has_no_room or is_late):
                 continue
             if failure := self._failures.next_to_record(call.scope):
+                # A call that waits for the release does not show that the handler has caught the failure.
+                if call.perform is not None and self._must_stop_before(call):
+                    continue
                 return self._record_failure(failure, [call])
             is_left_behind = call.is_wait and call.is_optional
             if self._is_abort_due and not call.is_nested and call.kind != "continue" and not is_left_behind:
@@ -391,20 +394,21 @@ class Scheduler:
             if call.kind == "continue":
                 error = self._failures.find_beside(call) or self._failures.find_unseen()
                 return self._refuse([call], error) if error else self._continue(call)
-        if self._admitted or (self._pending and self._has_no_room):
-            return self._release()
-        if self._has_returned:
+        must_release = bool(self._admitted or (self._pending and self._has_no_room))
+        if self._has_returned and not must_release:
             self._drop_pending()
-        if not self._pending:
+        if not self._pending and not must_release:
             return False
-        wait = next((call for call in reversed(self._pending) if call.is_wait), None)
+        wait = next((call for call in reversed(self._pending) if call.is_wait and not must_release), None)
         if wait and (error := self._failures.find_beside(wait) or self._failures.find_unseen()):
             return self._refuse([wait], error)
         if now() < self._grace.until:
             self._wake_at(self._grace.until)
             return False
         if failure := self._failures.next_to_record(self.handler):
-            return self._record_failure(failure, list(self._pending))
+            return self._record_failure(failure, [*self._admitted, *self._pending])
+        if must_release:
+            return self._release()
         if self._is_abort_due:
             return self._throw_abort(max(self._pending, key=self._rank_for_abort))
         return self._suspend(wait)

@@ -11,7 +11,7 @@ from ._json import Json, to_json
 # The most requests of one message at a time. Each needs a connection, and a handler may gather thousands of steps.
 _REQUESTS_MAX = 16
 ROOM_S = 2
-"""How long a request without a step's value keeps trying if it finds no room, and how long its message then waits."""
+"""How long a request without a step's outcome keeps trying if it finds no room, and how long its message then waits."""
 
 
 class NoRoom(Exception):
@@ -53,10 +53,10 @@ class Writer:
         self._note_level_5()
         return {}
 
-    async def post(self, route: str, body: bytes) -> Json:
+    async def post(self, route: str, body: bytes, *, is_optional: bool = False) -> Json:
         """Makes a request, and repeats it while no server answers and the lease lasts."""
-        if route == "steps":
-            return await self._post_value(body)
+        if route in ("steps", "step-failures") and not is_optional:
+            return await self._post_outcome(route, body)
         lease, ends_lease = self._lease, route in ("suspend", "continue")
         lease.is_suspending |= ends_lease
         try:
@@ -80,8 +80,8 @@ class Writer:
         self._pauses -= 1
         self._restart_timer()
 
-    async def _post_value(self, body: bytes) -> Json:
-        """Keeps the value of an action until the server has room, because giving up would repeat the action."""
+    async def _post_outcome(self, route: str, body: bytes) -> Json:
+        """Keeps the outcome of an action until the server has room, because giving up would repeat the action."""
         lease, host, mark = self._lease, self._message._host, object()
         has_waited = is_timed = False
 
@@ -89,7 +89,7 @@ class Writer:
             nonlocal has_waited, is_timed
             if not has_waited:
                 has_waited = True
-                logger.warning("%r keeps the value of a step until there is room: %s", self._message, error)
+                logger.warning("%r keeps the outcome of a step until there is room: %s", self._message, error)
                 if host is not None:
                     host.without_room[mark] = lease
                     self.has_lost_slot = True
@@ -101,7 +101,7 @@ class Writer:
 
         self.pause_timer()
         try:
-            return await self._repeat("POST", "steps", body, wait_for_room)
+            return await self._repeat("POST", route, body, wait_for_room)
         finally:
             self.resume_timer()
             if host is not None:

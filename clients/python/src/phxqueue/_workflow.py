@@ -167,7 +167,7 @@ class Workflow:
         async def report() -> None:
             # Without the report, the status lacks `failed_step`, or the next attempt gets the abort again.
             with contextlib.suppress(PhxQueueError, NoRoom):
-                await self.scheduler.writer.post("step-failures", body)
+                await self.scheduler.writer.post("step-failures", body, is_optional=True)
             complete(reported, None)
 
         drained.add_done_callback(lambda _: session.io.post(lambda: session.start(report())))

@@ -98,29 +98,32 @@ export class Actions {
   /** Calls `work` as an action. After `timeout_ms`, this rejects with `step_timeout` and ignores the outcome of `work`. */
   run<Value>(action: Action, work: () => Value, timeout_ms = Number.POSITIVE_INFINITY): Promise<Awaited<Value>> {
     const { name, parent } = action.call;
-    const key = Symbol(name);
+    if (parent === undefined && timeout_ms === Number.POSITIVE_INFINITY) return this.#call(action, work);
     const expire = (): void =>
       action.timeOut(new PhxQueueError('step_timeout', `step "${name}" did not finish within ${timeout_ms} ms`));
     return new Promise((resolve, reject) => {
       action.onTimeout(reject);
       parent?.onTimeout((error) => action.timeOut(error));
-      if (action.timeout !== undefined) return;
-      const timer = startTimer(expire, timeout_ms);
-      this.#unfinished.set(key, action);
-      const { session, queue } = this.#source;
-      const endReports = RunningSteps.of(session).add({ queue, receipt: this.#lease.json.receipt, name });
-      action.onTimeout(endReports);
-      void current_action.run(key, async () => {
-        try {
-          resolve(await work());
-        } catch (error) {
-          reject(error);
-        }
+      if (action.timeout === undefined) this.#call(action, work, startTimer(expire, timeout_ms)).then(resolve, reject);
+    });
+  }
+
+  #call<Value>(action: Action, work: () => Value, timer?: NodeJS.Timeout): Promise<Awaited<Value>> {
+    const { name } = action.call;
+    const key = Symbol(name);
+    this.#unfinished.set(key, action);
+    const { session, queue } = this.#source;
+    const endReports = RunningSteps.of(session).add({ queue, receipt: this.#lease.json.receipt, name });
+    action.onTimeout(endReports);
+    return current_action.run(key, async (): Promise<Awaited<Value>> => {
+      try {
+        return await work();
+      } finally {
         stopTimer(timer);
         endReports();
         if (action.timeout === undefined) this.#unfinished.delete(key);
         action.close();
-      });
+      }
     });
   }
 }

@@ -6,18 +6,16 @@ export type CallKind = 'run' | 'spawn' | 'sleep' | 'signal' | 'any_signal' | 'jo
 
 /** A promise that knows whether anything awaits it. That tells a handled failure from one that the handler missed. */
 class StepPromise<Value> extends Promise<Value> {
-  static override readonly [Symbol.species] = Promise;
   is_awaited = false;
-
-  // biome-ignore lint/suspicious/noThenProperty: `await`, `catch` and `Promise.all` all call this method
-  override then<A = Value, B = never>(
-    onValue?: ((value: Value) => A | PromiseLike<A>) | null,
-    onError?: ((error: unknown) => B | PromiseLike<B>) | null,
-  ): Promise<A | B> {
-    this.is_awaited = true;
-    return super.then(onValue, onError);
-  }
 }
+
+// `await`, `then` and `Promise.all` all read the constructor. If that is `Promise`, they need no wrapper around the promise.
+Object.defineProperty(StepPromise.prototype, 'constructor', {
+  get(this: StepPromise<unknown>) {
+    this.is_awaited = true;
+    return Promise;
+  },
+});
 
 /** The facts about a call that do not depend on the type of its value. */
 export interface Call {
@@ -54,8 +52,10 @@ export class StepCall<Value> implements Call {
   }
 
   reject(error: unknown, may_end_process: boolean): void {
-    // This handles the rejection without counting as an `await`.
-    if (!may_end_process) void Promise.prototype.then.call(this.promise, undefined, () => undefined);
+    const { is_awaited } = this.promise;
+    if (!may_end_process) this.promise.catch(() => undefined);
+    // That handler does not count as an `await`.
+    this.promise.is_awaited = is_awaited;
     this.#reject(error);
   }
 }

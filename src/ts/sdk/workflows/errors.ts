@@ -1,7 +1,7 @@
 /** The errors of steps: how a journal keeps them, and which ones no retry can fix. */
 import { describeError } from '../../common/describe.js';
 import { cutText, cutToLength } from '../../common/error_text.js';
-import { argumentError, NonRetryableError, PhxQueueError } from '../errors.js';
+import { argumentError, NonRetryableError, ORIGINAL_CLASSES, PhxQueueError } from '../errors.js';
 import { ERROR_BYTES_MAX } from '../limits.js';
 
 /** The most characters in the name or the code of a recorded error. */
@@ -12,11 +12,14 @@ export interface ErrorSummary {
   readonly name: string;
   readonly message: string;
   readonly code?: string | number | undefined;
+  /** The names of the error's classes that extend `NonRetryableError`, separated by spaces. */
+  readonly type?: string | undefined;
 }
 
 /**
  * The final failure of a workflow's step. It has the `name`, `message` and `code` of the original error, which are the
  * same in every run of the handler. A handler that ends with it makes its message a dead letter at once.
+ * `instanceof` also matches the original's class if that extends `NonRetryableError`.
  */
 export class StepFailedError extends NonRetryableError {
   /** The name of the step that has failed. */
@@ -24,11 +27,12 @@ export class StepFailedError extends NonRetryableError {
   /** The code of the original error, if that was a string or a number. */
   readonly code: string | number | undefined;
 
-  constructor(step: string, { name, message, code }: ErrorSummary, options?: { cause?: unknown }) {
+  constructor(step: string, { name, message, code, type }: ErrorSummary, options?: { cause?: unknown }) {
     super(message, options);
     this.name = name;
     this.step = step;
     this.code = code;
+    if (typeof type === 'string') ORIGINAL_CLASSES.set(this, type.split(' '));
   }
 }
 
@@ -42,6 +46,7 @@ export function summarize(error: unknown): ErrorSummary {
     name: typeof name === 'string' && name !== '' ? toLabel(name) : 'Error',
     message: cutText(text.toWellFormed(), ERROR_BYTES_MAX),
     code: typeof code === 'string' ? toLabel(code) : Number.isFinite(code) ? Number(code) : undefined,
+    type: toLabel(subclassesOf(error).join(' ')) || undefined,
   };
 }
 
@@ -96,6 +101,15 @@ export function namingUpgrade<Reply>(what: string, field: string, reply: Promise
       ? toUpgradeError(error, what)
       : error;
   });
+}
+
+function subclassesOf(error: unknown): readonly string[] {
+  if (!(error instanceof NonRetryableError)) return [];
+  const names = [...(ORIGINAL_CLASSES.get(error) ?? [])];
+  for (let kind = error.constructor; kind.prototype instanceof NonRetryableError; kind = Object.getPrototypeOf(kind)) {
+    if (kind !== StepFailedError && kind.name !== '') names.push(kind.name);
+  }
+  return names;
 }
 
 function toLabel(text: string): string {

@@ -52,7 +52,7 @@ export class Execution {
   constructor(source: StepSource, lease: Lease) {
     const journal = new Journal(lease.json.steps);
     const abort = new Abort(lease, source.worker?.throws_abort === true, journal.has_abort);
-    const listener = { onIdle: this.#schedule, onAbort: () => abort.noteReported() };
+    const listener = { onIdle: () => this.#scheduleIfNeeded(), onAbort: () => abort.noteReported() };
     lease.step_clock ??= new StepClock();
     this.source = source;
     this.journal = journal;
@@ -64,7 +64,7 @@ export class Execution {
     this.#order = new OutcomeOrder(journal);
     this.#failures = new FailureLog({ journal, abort, writer: this.#writer, order: this.#order });
     this.#rules = new CallRules(source, lease, this.#failures);
-    this.#stop = new Stop(source, lease);
+    this.#stop = new Stop(source, lease, () => this.#recordFailures());
     this.#reaction = new ReactionTimer(lease.step_clock, this.#schedule);
   }
 
@@ -97,23 +97,16 @@ export class Execution {
   }
 
   /** Calls `work` once an action of the call may start, at once if possible. A `feature` needs feature level 5. */
-  async begin<Value>(call: Call, work: (action: Action) => Promise<Value>, feature?: string): Promise<Value> {
+  begin<Value>(call: Call, work: (action: Action) => Promise<Value>, feature?: string): Promise<Value> {
     const needed = feature ?? (this.source.worker?.throws_abort ? "onAbort: 'throw'" : undefined);
-    const level_check = needed && checkLevel(this.source, needed);
-    if (level_check) await level_check;
-    const recording = this.#failures.recordingIn(call.parent);
-    if (recording !== undefined) await recording;
-    const { wait } = this.#waits;
-    if (wait !== undefined) await endOfTurn();
-    if (wait !== undefined && wait === this.#waits.wait) this.#rules.noteActionBeside(wait.call);
-    // An action that started during a suspension could not be recorded.
-    while (this.#is_leaving) await this.#changes.until(() => !this.#is_leaving);
-    // An action needs its nested steps in order to finish.
-    if (call.parent === undefined) this.#checkMayContinue(call);
-    else this.checkLease();
-    this.#rules.checkAwaits();
-    this.journal.reserve(call.name);
-    return work(this.actions.create(call));
+    const level_check = needed ? checkLevel(this.source, needed) : undefined;
+    const obstacle = level_check ?? this.#failures.recordingIn(call.parent) ?? this.#waits.wait;
+    if (obstacle !== undefined || this.#is_leaving) return this.#beginLater(call, work, level_check);
+    try {
+      return work(this.#admit(call));
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /** Calls the action of a spawn after those of the earlier ones. */
@@ -226,20 +219,23 @@ export class Execution {
   }
 
   async #carryOut<Value>(call: StepCall<Value>, perform: Perform, read: (text?: string) => Value): Promise<void> {
+    let is_alone = false;
     this.#open.add(call);
-    this.#schedule();
+    if (call.kind !== 'run') this.#schedule();
     try {
       const recorded = this.#rules.claim(call, this.journal);
       const entry = recorded ?? this.journal.add(await this.#perform(call, perform));
-      this.#order.addEntry(entry, recorded === undefined, () =>
-        this.#deliver(call, entry, read, recorded === undefined),
-      );
+      const is_new = recorded === undefined;
+      // No other reply to this run can come in the same turn, so the outcome needs no turn of its own.
+      is_alone = is_new && call.kind === 'run' && this.#open.size === 1;
+      this.#order.addEntry(entry, is_new, () => this.#deliver(call, entry, read, is_new));
     } catch (error) {
       this.#noteError(call, error);
     }
     this.#open.delete(call);
     this.#changes.notify();
-    this.#schedule();
+    if (is_alone) this.#order.deliverNext(this.#writer.is_busy);
+    this.#scheduleIfNeeded();
   }
 
   #perform(call: Call, perform: Perform): Promise<EntryJson> {
@@ -248,6 +244,32 @@ export class Execution {
       this.#rules.warnOfUnrecordedFailure(call);
     }
     return perform(call);
+  }
+
+  async #beginLater<Value>(
+    call: Call,
+    work: (action: Action) => Promise<Value>,
+    level_check: Promise<void> | undefined,
+  ): Promise<Value> {
+    if (level_check !== undefined) await level_check;
+    const recording = this.#failures.recordingIn(call.parent);
+    if (recording !== undefined) await recording;
+    const { wait } = this.#waits;
+    if (wait !== undefined) await endOfTurn();
+    if (wait !== undefined && wait === this.#waits.wait) this.#rules.noteActionBeside(wait.call);
+    // An action that started during a suspension could not be recorded.
+    while (this.#is_leaving) await this.#changes.until(() => !this.#is_leaving);
+    return work(this.#admit(call));
+  }
+
+  /** Returns the next action of a call, or throws if that must not start. */
+  #admit(call: Call): Action {
+    // An action needs its nested steps in order to finish.
+    if (call.parent === undefined) this.#checkMayContinue(call);
+    else this.checkLease();
+    this.#rules.checkAwaits();
+    this.journal.reserve(call.name);
+    return this.actions.create(call);
   }
 
   #noteError(call: Call, caught: unknown): void {
@@ -286,9 +308,15 @@ export class Execution {
     }
   }
 
+  /** A run whose calls are all running needs no turn. */
+  #scheduleIfNeeded(): void {
+    const may_leave = this.#waits.size > 0 || this.#stop.error !== undefined || this.#ending !== undefined;
+    if (may_leave || !this.#order.is_empty) this.#schedule();
+  }
+
   /** The handler runs until it blocks between two turns. */
   #takeTurn(): void {
-    if (this.#order.deliverNext(this.#writer.is_busy)) this.#schedule();
+    if (this.#order.deliverNext(this.#writer.is_busy)) this.#scheduleIfNeeded();
     else if (!this.#writer.is_busy && !this.#is_leaving && this.#open.size === this.#waits.size) this.#whenIdle();
   }
 
@@ -296,6 +324,7 @@ export class Execution {
   #whenIdle(): void {
     const ending = this.#ending;
     const has_failed = ending !== undefined && (ending.has_thrown || this.#findProblemOfReturn(ending.failures));
+    if (this.#reaction.is_running && this.#stop.error !== undefined) return;
     const endLease = has_failed ? undefined : this.#stop.takeEndOfLease();
     if (endLease !== undefined) return void this.#leave(endLease);
     const asked = this.#waits.select(ending !== undefined);
@@ -322,7 +351,10 @@ export class Execution {
   async #leave(endLease: () => Promise<void>): Promise<void> {
     this.#is_leaving = true;
     this.#lease.is_suspending = true;
+    // The handler is not to blame for a slow server.
+    this.#lease.step_clock?.stop();
     await endLease();
+    this.#lease.step_clock?.restart();
     this.#is_leaving = false;
     this.#lease.is_suspending = false;
     this.#changes.notify();
@@ -389,9 +421,10 @@ export class Execution {
     return this.#failures.recordingIn(undefined);
   }
 
-  /** Only other calls could suspend the message before the handler has reacted to a failure. */
+  /** Only other calls or a stop could end the lease before the handler has reacted to a failure. */
   #awaitReaction({ parent }: Call): void {
-    if (parent === undefined && this.#ending === undefined && this.#open.size > 0) this.#reaction.start();
+    const may_leave = this.#open.size > 0 || this.#stop.error !== undefined;
+    if (parent === undefined && this.#ending === undefined && may_leave) this.#reaction.start();
   }
 
   #end(has_thrown: boolean): { readonly failures: number } {

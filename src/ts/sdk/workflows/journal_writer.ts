@@ -109,38 +109,48 @@ export class JournalWriter {
 
   /** Makes a request. If the server has no space, only the outcome of an action waits for more than two seconds. */
   write(route: Route, fields: object): Promise<WriteReply> {
-    return this.#withPermits(1, () => this.#repeat(route, fields));
+    return this.#request(route, 1, () => fields);
   }
 
   /** Makes a request while no other is in progress. `getFields` sees the effects of all earlier replies. */
   writeAlone(route: Route, getFields: () => object): Promise<WriteReply> {
-    return this.#withPermits(REQUESTS_MAX, async () => {
-      await endOfTurn();
-      return this.#repeat(route, getFields());
-    });
+    return this.#request(route, REQUESTS_MAX, getFields);
   }
 
   /** Tells the server with which step's error the handler has ended. Only the note of an abort is worth a long wait. */
   async writeEnd(name: string | undefined, aborted: boolean): Promise<void> {
     // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
     const fields = { name, then: 'end', aborted: aborted || undefined };
-    const writing = aborted ? this.write('step-failures', fields) : this.#post('step-failures', fields, END_TIMEOUT_MS);
+    const writing = aborted
+      ? this.write('step-failures', fields)
+      : this.#post('step-failures', fields, END_TIMEOUT_MS).then((reply) => this.#noteReply(reply));
     // The nack that follows reports a server that fails.
     await writing.catch(() => undefined);
   }
 
-  async #withPermits(permits: number, work: () => Promise<WriteReply>): Promise<WriteReply> {
+  async #request(route: Route, permits: number, getFields: () => object): Promise<WriteReply> {
     const is_queued = this.#queued.length > 0 || permits > this.#free_permits;
     this.#clock.stop();
     if (is_queued) await new Promise<void>((start) => this.#queued.push({ permits, start }));
     else this.#free_permits -= permits;
     try {
       if (is_queued && this.#lease.abort_reason !== undefined) throw this.#lease.abort_reason;
-      return await work();
+      if (permits === REQUESTS_MAX) await endOfTurn();
+      checkNotSettled(this.#lease);
+      const fields = getFields();
+      try {
+        return this.#noteReply(await this.#post(route, fields));
+      } catch (error) {
+        return this.#noteReply(await this.#repeat(route, fields, asPhxQueueError(error)));
+      }
     } finally {
       this.#clock.restart();
       this.#free_permits += permits;
-      for (let [next] = this.#queued; next !== undefined && next.permits <= this.#free_permits; [next] = this.#queued) {
+      for (
+        let next = this.#queued[0];
+        next !== undefined && next.permits <= this.#free_permits;
+        next = this.#queued[0]
+      ) {
         this.#free_permits -= next.permits;
         this.#queued.shift()?.start();
       }
@@ -148,27 +158,28 @@ export class JournalWriter {
     }
   }
 
-  async #repeat(route: Route, fields: object): Promise<WriteReply> {
+  /** Repeats a request that has failed, if its error allows that. */
+  async #repeat(route: Route, fields: object, first_error: PhxQueueError): Promise<WriteReply> {
     const [lease, began_ms, backoff] = [this.#lease, now(), new Backoff(REPEAT_BACKOFF)];
     const is_outcome = route === 'steps' || route === 'step-failures';
     let stopWaiting: (() => void) | undefined;
     try {
-      for (let attempts = 1; ; attempts += 1) {
+      for (let [attempts, error] = [1, first_error]; ; attempts += 1) {
+        const may_repeat = isFull(error)
+          ? is_outcome || now() - began_ms < SPACE_WAIT_MS_MAX
+          : error.retryable || (error.outcomeUnknown && error.code !== 'closed' && attempts < DOUBTFUL_ATTEMPTS_MAX);
+        if (!may_repeat || error.code === 'lease_lost' || (!lease.is_kept && now() >= lease.until_ms)) {
+          throw this.#explain(route, error);
+        }
+        if (is_outcome && isFull(error)) stopWaiting ??= this.#waitForSpace(error);
+        await pause(backoff.next(), lease.loss_signal);
+        if (lease.abort_reason !== undefined) throw lease.abort_reason;
         checkNotSettled(lease);
         try {
           return await this.#post(route, fields);
         } catch (caught) {
-          const error = asPhxQueueError(caught);
-          const may_repeat = isFull(error)
-            ? is_outcome || now() - began_ms < SPACE_WAIT_MS_MAX
-            : error.retryable || (error.outcomeUnknown && error.code !== 'closed' && attempts < DOUBTFUL_ATTEMPTS_MAX);
-          if (!may_repeat || error.code === 'lease_lost' || (!lease.is_kept && now() >= lease.until_ms)) {
-            throw this.#explain(route, error);
-          }
-          if (is_outcome && isFull(error)) stopWaiting ??= this.#waitForSpace(error);
+          error = asPhxQueueError(caught);
         }
-        await pause(backoff.next(), lease.loss_signal);
-        if (lease.abort_reason !== undefined) throw lease.abort_reason;
       }
     } finally {
       stopWaiting?.();
@@ -188,14 +199,17 @@ export class JournalWriter {
     };
   }
 
-  async #post(route: Route, fields: object, timeoutMs?: number): Promise<WriteReply> {
+  #post(route: Route, fields: object, timeoutMs?: number): Promise<WriteReply> {
     const { session, queue } = this.#source;
     const { receipt } = this.#lease.json;
     const body = { receipt, generation: this.#generation, on_abort: this.#on_abort, ...fields };
     const [kind, options] = [FRAME_KINDS[route], { body, repeatable: true, timeoutMs }];
-    const reply = await (kind === undefined
-      ? session.request<WriteReply>('POST', pathOf(queue, route), options)
-      : session.call<WriteReply>({ kind, queue }, options));
+    return kind === undefined
+      ? session.request('POST', pathOf(queue, route), options)
+      : session.call({ kind, queue }, options);
+  }
+
+  #noteReply(reply: WriteReply): WriteReply {
     if (reply.abort_requested) this.#listener.onAbort();
     return reply;
   }

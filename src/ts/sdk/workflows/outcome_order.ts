@@ -28,6 +28,11 @@ export class OutcomeOrder {
     return this.#delivered.length;
   }
 
+  /** Whether the handler has got all outcomes so far. */
+  get is_empty(): boolean {
+    return this.#ready.length + this.#failures.length === 0;
+  }
+
   /** Adds a call whose entry is finished. */
   addEntry(entry: Entry, is_new: boolean, deliver: () => void): void {
     const before = this.#ready.findLastIndex((each) => each.entry.index <= entry.index);

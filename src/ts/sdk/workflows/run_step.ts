@@ -1,5 +1,5 @@
 /** `step.run`: the attempts of one action, and the record of its value. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { describeValue } from '../../common/describe.js';
 import { RETRY_FIELDS } from '../../common/message_fields.js';
 import { errorMessage } from '../../errors.js';
@@ -104,9 +104,8 @@ function backoffMs({ backoffMinMs, backoffMaxMs }: Retry, failures: number): num
 function newContext({ source: { id, group }, journal }: Execution, action: Action, attempt: number): StepContext {
   // Generation 0 keeps the keys of release 0.4.0.
   const prefix = journal.generation > 0 ? `${journal.generation}\n` : '';
-  const hash = createHash('sha256').update(`${prefix}${id}\n${group}\n${action.call.name}`);
   return {
-    idempotencyKey: hash.digest('hex').slice(0, 32),
+    idempotencyKey: hash('sha256', `${prefix}${id}\n${group}\n${action.call.name}`).slice(0, 32),
     attempt,
     get signal() {
       return action.signal;

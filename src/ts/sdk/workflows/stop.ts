@@ -14,9 +14,12 @@ export class Stop {
   readonly #source: StepSource;
   readonly #lease: Lease;
   readonly #calls: Call[] = [];
+  readonly #recordFailures: () => Promise<void> | undefined;
   #endLease: (() => Promise<void>) | undefined;
 
-  constructor(source: StepSource, lease: Lease) {
+  /** `recordFailures` precedes a release, so that the next run does not try a finally failed step again. */
+  constructor(source: StepSource, lease: Lease, recordFailures: () => Promise<void> | undefined) {
+    this.#recordFailures = recordFailures;
     this.#source = source;
     this.#lease = lease;
   }
@@ -60,7 +63,8 @@ export class Stop {
   }
 
   /** A release counts no attempt. A worker repeats and reports a failed one, and otherwise the lease expires. */
-  #release(fields?: object): Promise<void> {
-    return this.#lease.finish('release', fields).catch(() => undefined);
+  async #release(fields?: object): Promise<void> {
+    await this.#recordFailures()?.catch(() => undefined);
+    await this.#lease.finish('release', fields).catch(() => undefined);
   }
 }
