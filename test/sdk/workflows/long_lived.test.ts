@@ -6,7 +6,8 @@ import { startChats } from '../../../examples/workflows/conversation.js';
 import { ServeCluster } from '../../../harness/serve_cluster.js';
 import { SupervisedProgram } from '../../../harness/shop.js';
 import { SIGNAL_IDS_KEPT } from '../../../src/ts/common/api_limits.js';
-import { startServer } from '../../../src/ts/testing.js';
+import { ENDED_LEASES_MAX, STATE_WEIGHTS } from '../../../src/ts/store/named/replicated/leases/limits.js';
+import { REF_BYTES } from '../../../src/ts/store/named/replicated/leases/message_ref.js';
 import { fullPostgresTest, installedPool, newDatabase } from '../../postgres/fixture.js';
 import { Random } from '../../sim/random.js';
 import { SEED } from '../../support/seeded.js';
@@ -25,9 +26,14 @@ const DELAY_MS_MAX = 1_000;
 const ROUNDS = 8;
 const TURNS = 10_000;
 /** The cost of a turn is the mean of this many. */
-const SAMPLE_TURNS = 50;
-/** The other turns are asked this many at a time, which is faster. */
-const BURST_TURNS = 50;
+const SAMPLE_TURNS = 80;
+/** To answer repeated requests, a message remembers the ids of its last signals, and a group the ends of its last leases. */
+const REMEMBERED_BYTES_MAX = SIGNAL_IDS_KEPT * REF_BYTES + ENDED_LEASES_MAX * STATE_WEIGHTS.ended_lease;
+
+interface Conversation {
+  readonly id: string;
+  turns: number;
+}
 
 fullPostgresTest(
   'no subscription is billed after its cancellation or twice, while workers and nodes are killed',
@@ -47,7 +53,7 @@ fullPostgresTest(
     t.teardown(async () => void (await Promise.all(workers.map((worker) => worker.stop()))));
 
     const random = new Random(SEED);
-    const cancelled: { plan: number; id: string; months_max: number }[] = [];
+    const cancelled: { plan: number; id: string; months_max: number; is_billing: boolean }[] = [];
     const booked = new Map<number, number[]>();
     async function readBookings(): Promise<void> {
       const select = 'select plan, array_agg(month order by month) as months from bookings group by plan';
@@ -67,12 +73,13 @@ fullPostgresTest(
         // The journal shows whose waits had ended when the cancellation was confirmed, or a moment later.
         const { generation = 0, steps = [] } = (await plans.get(id)).groups[0] ?? {};
         const has_timed_out = steps.some(({ name, value }) => name === 'month' && value === undefined);
-        cancelled.push({ plan, id, months_max: generation + Number(has_timed_out) });
+        cancelled.push({ plan, id, months_max: generation + Number(has_timed_out), is_billing: has_timed_out });
       }
     }
     async function kill(): Promise<void> {
       for (const round of range(ROUNDS)) {
         await until(`round ${round} is due`, () => cancelled.length > ((round + 0.5) * SUBSCRIPTIONS) / ROUNDS, 100);
+        t.timeout(10 * TEST_TIMEOUT_MS);
         workers[round % 2]?.kill();
         if (round % 2 === 1) continue;
         const node = cluster.node(round % 3);
@@ -90,7 +97,11 @@ fullPostgresTest(
       billed: results[at] ?? 0,
       months: booked.get(plan) ?? [],
     }));
-    t.log(`${all.reduce((sum, { months }) => sum + months.length, 0)} months are booked`);
+    const during_bills = cancelled.filter(({ is_billing }) => is_billing).length;
+    const by_months = range(Math.max(...results.map(Number)) + 1).map((n) => all.filter(({ billed }) => billed === n));
+    t.log(
+      `${during_bills} were cancelled during a bill; by their months from 0: ${by_months.map(({ length }) => length)}`,
+    );
     t.deepEqual(
       all.filter(({ billed, months_max }) => billed > months_max),
       [],
@@ -105,58 +116,66 @@ fullPostgresTest(
     );
     t.true(
       all.some(({ billed }) => billed >= 2),
-      'some subscriptions have lasted for months',
+      'some subscriptions have been billed after a wait',
     );
+    t.true(during_bills > 0, 'some cancellations have come during a bill');
+    t.true(during_bills < SUBSCRIPTIONS, 'some cancellations have come before or during a wait');
   },
 );
 
 fullTest(
-  'turn 10,000 of a conversation takes the requests and bytes of turn 100, and the memory of turn 1,000, within a factor of 1.5',
+  'turn 10,000 of a conversation takes the requests, bytes and state of turn 100 within a factor of 1.5, apart from two bounded tables',
   async (t) => {
-    t.timeout(10 * TEST_TIMEOUT_MS);
-    const server = await startServer();
-    t.teardown(server.stop);
-    const wire = await tcpProxy(t, server.url);
+    const cluster = await ServeCluster.start({ nodes: 1 });
+    t.teardown(() => cluster.close());
+    const [url = ''] = cluster.urls;
+    const wire = await tcpProxy(t, url);
     wire.download_bytes = Number.MAX_SAFE_INTEGER;
-    let [shown, answered] = [0, { turns: 0, ...gate() }];
-    const show = async (): Promise<void> => (++shown === answered.turns ? answered.open() : undefined);
-    const assistant = { answer: async (question: string) => question, show };
+    let answered = gate();
+    const assistant = { answer: async (question: string) => question, show: async () => answered.open() };
     const { name } = await startChats(await open(t, wire.url), assistant);
-    const chats = (await open(t, server.url)).queue(name);
-    const { id } = await chats.send({ user: 'ada' });
+    const chats = (await open(t, url)).queue(name);
+    const newChat = async (): Promise<Conversation> => ({ id: (await chats.send({ user: 'ada' })).id, turns: 0 });
 
-    let turn = 0;
-    /** Asks up to `burst` questions at once, and waits for their answers. */
-    async function talkUntil(last_turn: number, burst: number): Promise<void> {
-      while (turn < last_turn) {
-        const turns = range(Math.min(burst, last_turn - turn)).map(() => turn++);
-        answered = { turns: turn, ...gate() };
-        const ask = (each: number) =>
-          chats.signal(id, 'question', String(each).padStart(100), { id: `request-${each}` });
-        await Promise.all([answered.opened, ...turns.map(ask)]);
+    async function talkUntil(chat: Conversation, last_turn: number): Promise<void> {
+      for (; chat.turns < last_turn; chat.turns += 1) {
+        // Each turn takes several commits in a row, so the whole test lasts for minutes.
+        if (chat.turns % SAMPLE_TURNS === 0) t.timeout(TEST_TIMEOUT_MS);
+        answered = gate();
+        const question = String(chat.turns).padStart(100);
+        await Promise.all([answered.opened, chats.signal(chat.id, 'question', question, { id: `id-${chat.turns}` })]);
       }
     }
-    async function measure(last_turn: number): Promise<Record<'requests' | 'bytes' | 'memory', number>> {
-      await talkUntil(last_turn - SAMPLE_TURNS, BURST_TURNS);
-      const read = () => ({
+    async function readCounters() {
+      const metrics = await (await fetch(`${url}/metrics`)).text();
+      const metric = (name: string): number => Number(RegExp(`^${name}(?:\\{.*\\})? (\\S+)`, 'm').exec(metrics)?.[1]);
+      const { user, system } = process.cpuUsage();
+      return {
         requests: wire.opcodes.length + wire.requests.length,
         bytes: -wire.download_bytes,
-        ms: performance.now(),
-      });
-      const before = read();
-      await talkUntil(last_turn, 1);
-      const after = read();
-      const perTurn = (field: keyof typeof after): number => (after[field] - before[field]) / SAMPLE_TURNS;
-      const metrics = await (await fetch(`${server.url}/metrics`)).text();
-      const memory = Number(/^phxqueue_queue_memory_bytes\{.*\} (\S+)/m.exec(metrics)?.[1]);
-      const cost = { requests: perTurn('requests'), bytes: perTurn('bytes'), memory };
-      t.log(`turn ${last_turn}: ${JSON.stringify(cost)}, ${perTurn('ms').toFixed(1)} ms`);
+        server_cpu_ms: 1_000 * metric('process_cpu_seconds_total'),
+        client_cpu_ms: (user + system) / 1_000,
+        state_bytes: metric('phxqueue_queue_memory_bytes'),
+        resident_bytes: metric('process_resident_memory_bytes'),
+      };
+    }
+    async function measure(title: string, chat: Conversation, last_turn: number) {
+      await talkUntil(chat, last_turn - SAMPLE_TURNS);
+      const before = await readCounters();
+      await talkUntil(chat, last_turn);
+      const cost = await readCounters();
+      for (const field of ['requests', 'bytes', 'server_cpu_ms', 'client_cpu_ms'] as const)
+        cost[field] = Math.round((100 * (cost[field] - before[field])) / SAMPLE_TURNS) / 100;
+      t.log(`turn ${last_turn} of ${title}: ${JSON.stringify(cost)}`);
       return cost;
     }
-    // The state grows until it has the last 1,000 ids of signals.
-    const [early, grown, late] = [await measure(100), await measure(SIGNAL_IDS_KEPT), await measure(TURNS)];
+    const chat = await newChat();
+    const early = await measure('the conversation', chat, 100);
+    const late = await measure('the conversation', chat, TURNS);
+    // The first turns have also paid for compiling the code, so only a later conversation has comparable times.
+    await measure('a second one', await newChat(), 100);
     t.true(late.requests <= 1.5 * early.requests, 'the requests of the worker');
     t.true(late.bytes <= 1.5 * early.bytes, 'the bytes that the worker receives');
-    t.true(late.memory <= 1.5 * grown.memory, "the memory of the queue's state");
+    t.true(late.state_bytes <= 1.5 * early.state_bytes + REMEMBERED_BYTES_MAX, "the memory of the queue's state");
   },
 );
