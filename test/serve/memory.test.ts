@@ -162,18 +162,21 @@ slow('a node survives lasting subscriptions that wait or read nothing, and serve
   const nodes = await startNodes(t);
   const [node] = nodes as [ServeProcess];
   await request(nodes, 'PUT', '/v1/queues/empty', {});
-  await fill(nodes, largestBatch(), 50);
+  await fill(nodes, largestBatch(), 30);
   const open = () => openStream2(t, node.url, {}, '?silence_ms=60000');
   const waiting = (await Promise.all(Array.from({ length: 12 }, open))).flatMap((stream) =>
     Array.from({ length: 1_000 }, () => stream.start('SUBSCRIBE_RECORDS', 'empty', { repeated: false })),
   );
   const refused = (): number => waiting.filter(({ replies }) => replies[0]?.status === 429).length;
   await until('the surplus subscriptions are refused', () => refused() === 6_000);
-  for (const stream of await Promise.all(Array.from({ length: 40 }, open))) {
+  // The buffers of each connection may take tens of MiB.
+  for (const stream of await Promise.all(Array.from({ length: 2 }, open))) {
     stream.socket.pause();
-    stream.start('SUBSCRIBE_RECORDS', 'large', { max: 1_000, repeated: false }).credit(1_000_000);
+    for (let left = 20; left > 0; left -= 1)
+      stream.start('SUBSCRIBE_RECORDS', 'large', { max: 1_000, repeated: false }).credit(1_000_000);
   }
-  await until('the unread replies fill the share of their queue', async () => (await call(node, LIST)) === 429);
+  const probe = { path: RECEIVE.path, body: Buffer.from('{"group":"missing"}') };
+  await until('the unread replies fill the share of their queue', async () => (await call(node, probe)) === 429, 200);
   await useOtherQueue(t, node);
   t.log(/VmHWM:.*/.exec(readFileSync(`/proc/${node.pid}/status`, 'utf8'))?.[0]);
 });

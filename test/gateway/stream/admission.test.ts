@@ -9,11 +9,22 @@ import { ApiError, RateLimitError } from '../../../src/ts/gateway/api/problem.js
 import { Traffic } from '../../../src/ts/gateway/api/traffic.js';
 import { type Answer, StreamCalls } from '../../../src/ts/gateway/stream/calls.js';
 import type { StreamExchange } from '../../../src/ts/gateway/stream/exchange.js';
+import { recordsReply } from '../../../src/ts/gateway/stream/records.js';
 import { StreamSubscription } from '../../../src/ts/gateway/stream/subscription.js';
+import { encode } from '../../../src/ts/protocol/messages.js';
+import { QueueError, type QueueErrorReason } from '../../../src/ts/protocol/queues/errors.js';
 import type { SubscriptionOptions } from '../../../src/ts/store_client/queues/subscription.js';
 
 const BYTES_MAX = 2 ** 30;
-const QUEUE = { name: 'q', cluster_id: 1, queue_uid: 1, nonce: 1, pub_id: 0, partitions: [{}] } as never;
+const QUEUE = {
+  name: 'q',
+  cluster_id: 1,
+  queue_uid: 1,
+  nonce: 1,
+  pub_id: 0,
+  partitions: [{}],
+  created_at_ms: Date.now(),
+} as never;
 
 /** A gateway whose key is refused with `key.refusal`, if that is set. `reached` lists its calls to the stores. */
 function startGateway() {
@@ -30,15 +41,22 @@ function startGateway() {
   const context = { client, traffic, guard: { readmit: checkKey } };
   const calls = new StreamCalls(context as never, {} as never, versionOf('phxqueue.v2'), () => undefined);
   const { handles } = calls.begin({});
-  function start(kind: number, group_id: number, payload: Buffer) {
-    const exchange = calls.begin({ kind, payload, handle: handles.open(caller as never, QUEUE, group_id).number });
+  function start(kind: number, group_id: number, payload: Buffer, age_ms?: number) {
+    const handle = handles.open(caller as never, QUEUE, group_id).number;
+    const exchange = calls.begin({ kind, payload, handle, age_ms });
     const status = new Promise<Answer>((resolve) => calls.serve(exchange, resolve)).then((answer) => answer.status);
-    return { exchange, status };
+    return { exchange, status, handle };
   }
   const producer = { id: 'p', first_sequence: 1 };
   return {
-    ...{ reached, key, traffic, caller, context, calls, handles },
-    send: () => start(FrameKind.SEND_RECORDS, 0, SEND_RECORDS.encode({ records: [Buffer.of()], producer })),
+    ...{ reached, key, traffic, caller, context, calls, handles, client, start },
+    send: (count = 1, age_ms?: number) =>
+      start(
+        FrameKind.SEND_RECORDS,
+        0,
+        SEND_RECORDS.encode({ records: Array(count).fill(Buffer.of()), producer }),
+        age_ms,
+      ),
     ack: (ids: number[]) => start(FrameKind.ACK_RECORDS, 1, ACK_RECORDS.encode({ ids, leases: ids })),
   };
 }
@@ -76,6 +94,80 @@ test("an ack on a handle counts its bytes and its decoded numbers in its queue's
   t.deepEqual([empty.queue, exchange.queue], ['q', 'q']);
 });
 
+test('a send on a handle is refused if its checked records exceed the memory of the gateway', async (t) => {
+  const { traffic, send, reached } = startGateway();
+  traffic.add(BYTES_MAX - traffic.bytes - 32 * 1024);
+  t.is(await send(1_000).status, 429);
+  t.deepEqual(reached, []);
+});
+
+test('a reply on a handle counts until it has been written', async (t) => {
+  const { traffic, send } = startGateway();
+  const { status } = send(1_000);
+  const before = traffic.bytes;
+  await status;
+  t.true(traffic.bytes >= before + 1_000);
+});
+
+test('a send on a handle that began before its queue was created is not stored', async (t) => {
+  const { send, reached } = startGateway();
+  t.is(await send(1, 3_600_000).status, 404);
+  t.deepEqual(reached, []);
+});
+
+test('a call on a handle is refused if its payload is malformed or lacks its producer', async (t) => {
+  const { start } = startGateway();
+  t.is(await start(FrameKind.ACK_RECORDS, 1, Buffer.of(0xff)).status, 400);
+  t.is(await start(FrameKind.SEND_RECORDS, 0, SEND_RECORDS.encode({ records: [] })).status, 400);
+});
+
+const failed = (reason: QueueErrorReason, is_unknown = false) => new QueueError(reason, 'failed', is_unknown);
+for (const [failure, sendRecords, status, stays_open] of [
+  ['an outage', () => Promise.reject(failed('unavailable')), 503, true],
+  ['a deletion that it may have preceded', () => Promise.reject(failed('queue_not_found', true)), 503, false],
+  ['a replaced store', async () => [{ index: 0, positions: [0], error: failed('wrong_store') }], 200, false],
+] as const) {
+  test(`a send that meets ${failure} gets status ${status}, and its handle ${stays_open ? 'stays' : 'ends'}`, async (t) => {
+    const { client, send } = startGateway();
+    Object.assign(client, { sendRecords });
+    const first = send();
+    t.is(await first.status, status);
+    t.is(send().handle === first.handle, stays_open);
+  });
+}
+
+/** Leases of one message, and a call that has received them. */
+function leasesOf({ calls, caller, reached }: Gateway, message: object = {}, queue: object = {}) {
+  const messages = [{ id: 1, lease: 1, message: Buffer.of(), steps: [], ...message }];
+  const leases = { target: { queue: { ...(QUEUE as object), ...queue }, group_id: 1 }, index: 0, reply: { messages } };
+  const client = { leases: { release: async () => reached.push('release') } };
+  const exchange = calls.begin({ queue: 'q' });
+  return { exchange, reply: () => recordsReply({ client, caller, exchange } as never, leases as never, {}) };
+}
+
+test('a message of a pub, or one with steps or an origin, is not delivered as a record', (t) => {
+  const gateway = startGateway();
+  t.not(leasesOf(gateway).reply(), undefined);
+  t.is(leasesOf(gateway, {}, { pub_id: 1 }).reply(), undefined);
+  t.is(leasesOf(gateway, { steps: [{}] }).reply(), undefined);
+  t.is(leasesOf(gateway, { message: encode('QueueMessage', { origin: {} }) }).reply(), undefined);
+});
+
+test('records are released if their reply is lost', (t) => {
+  const gateway = startGateway();
+  const { exchange, reply } = leasesOf(gateway);
+  reply();
+  exchange.close(false);
+  t.deepEqual(gateway.reached, ['release']);
+});
+
+test("records are released if unread replies have used up their queue's share during the lease", (t) => {
+  const gateway = startGateway();
+  gateway.traffic.replies.hold('q', BYTES_MAX);
+  t.throws(leasesOf(gateway).reply, { code: 'overloaded' });
+  t.deepEqual(gateway.reached, ['release']);
+});
+
 test('an ack on a handle has at most as many messages as a batch', async (t) => {
   const { ack, reached } = startGateway();
   t.is(await ack(Array(1_001).fill(1)).status, 413);
@@ -92,16 +184,20 @@ test('a handle outlasts a refusal for the rate of its key', (t) => {
 });
 
 /** Runs a subscription, and makes one delivery. `written` reports that the delivery has left. */
-async function deliverOnce({ context, calls, caller, reached }: Gateway) {
+async function deliverOnce(
+  { context, calls, caller, reached }: Gateway,
+  { is_cancelled = false, is_waiting = false } = {},
+) {
   let [options, interrupt] = [{} as SubscriptionOptions, (): void => undefined];
   const ended = new Promise<undefined>((resolve) => {
     interrupt = () => resolve(undefined);
   });
   const subscribe = (_queue: string, given: SubscriptionOptions) => {
     options = given;
-    return { raise: () => undefined, resume: () => reached.push('resume'), run: () => ended, interrupt };
+    return { raise: () => undefined, resume: () => reached.push('resume'), run: () => ended, interrupt, is_waiting };
   };
   const exchange = calls.begin({ kind: FrameKind.SUBSCRIBE_RECORDS, queue: 'q' });
+  if (is_cancelled) exchange.interrupt();
   const call = { ...context, client: { subscribe }, caller, exchange, params: { queue: 'q' }, body: {} };
   const deliveries: StreamExchange[] = [];
   const running = new StreamSubscription(calls, (delivery) => deliveries.push(delivery)).run(call as never);
@@ -124,6 +220,18 @@ test('a subscription counts as a waiting call until it ends, and is refused if t
   first.interrupt();
   await first.running;
   t.true(waits.hasRoom('q'));
+});
+
+test('a subscription that is cancelled before its admission ends at once', async (t) => {
+  t.like(await (await deliverOnce(startGateway(), { is_cancelled: true })).running, { messages: [] });
+});
+
+test('a waiting subscription that a revocation ends reports that', async (t) => {
+  const gateway = startGateway();
+  const { exchange, running } = await deliverOnce(gateway, { is_waiting: true });
+  revoke(gateway);
+  exchange.interrupt();
+  await t.throwsAsync(running, { code: 'unauthorized' });
 });
 
 test('a subscription leases again only after its delivery has left', async (t) => {

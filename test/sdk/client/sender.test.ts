@@ -248,3 +248,37 @@ test('a sender cannot be replaced while it sends, or while a message that it gav
   await sender.drain();
   t.deepEqual([...states, sender.is_replaceable], [true, false, false]);
 });
+
+test('a send whose signal has fired before its request is not sent', async (t) => {
+  const { sender, sent } = setUp();
+  const [aborting, message] = [new AbortController(), { json: { body: 'a' }, bytes: 1 } as never];
+  const waiting = sender.addOne(message, aborting.signal);
+  aborting.abort();
+  t.like(await t.throwsAsync(waiting), { code: 'aborted', outcomeUnknown: false });
+  t.throws(() => sender.addOne(message, aborting.signal), { code: 'aborted' });
+  t.deepEqual(await sent(), []);
+});
+
+test('a send does not overtake an earlier one whose schema still runs', async (t) => {
+  const { sender, sent } = setUp();
+  const messageOf = (body: string) => ({ json: { body }, bytes: 1 }) as never;
+  void sender.add(Promise.resolve([messageOf('a')]));
+  void sender.addOne(messageOf('b'), undefined);
+  t.deepEqual(await sent(), ['a,b']);
+});
+
+test('a request has at most 1,000 messages', async (t) => {
+  const { requests, send, sent } = setUp();
+  for (const at of range(1_001)) void send(String.fromCodePoint(0x100 + at));
+  await sent();
+  t.deepEqual(
+    requests.map(({ messages }) => messages.length),
+    [1_000, 1],
+  );
+});
+
+test('a send is refused while unfinished ones fill the buffer', async (t) => {
+  const { send } = setUp();
+  void send('a', 256 * 1024 * 1024);
+  await t.throwsAsync(send('b'), { code: 'buffer_full' });
+});
