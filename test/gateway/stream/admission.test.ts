@@ -115,6 +115,17 @@ test('a send on a handle that began before its queue was created is not stored',
   t.deepEqual(reached, []);
 });
 
+test('a call with a route has the limit of its body, counts it and its reply, and must be protobuf', async (t) => {
+  const { calls, traffic } = startGateway();
+  const exchange = calls.begin({ kind: FrameKind.ACK, payload: Buffer.alloc(100, 0xff) });
+  const before = traffic.bytes;
+  await t.throwsAsync(exchange.readBody(99), { code: 'request_too_large' });
+  const bytes = await exchange.readBody(100);
+  t.throws(() => exchange.decodeBody(bytes), { code: 'invalid_request' });
+  const { payload } = await calls.encode(exchange, { results: [{ ok: true }] });
+  t.is(traffic.bytes - before, bytes.length + payload.length);
+});
+
 test('a call on a handle is refused if its payload is malformed or lacks its producer', async (t) => {
   const { start } = startGateway();
   t.is(await start(FrameKind.ACK_RECORDS, 1, Buffer.of(0xff)).status, 400);

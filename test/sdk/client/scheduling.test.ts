@@ -390,3 +390,15 @@ test.serial('an isolated message does not wait for a batch to fill', async (t) =
   await server.sees('ack i');
   t.deepEqual(seen, ['a', 'i']);
 });
+
+test.serial('a worker whose signal has already fired receives nothing', async (t) => {
+  const { client, seen } = await scripted(t);
+  const before = seen.length;
+  const worker = client.queue('q').work(() => t.fail(), { signal: AbortSignal.abort() });
+  for (const _ of 'ab') await client.listQueues();
+  await worker.close();
+  t.deepEqual(
+    seen.slice(before).map(({ method }) => method),
+    ['GET', 'GET'],
+  );
+});

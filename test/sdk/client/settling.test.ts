@@ -205,3 +205,15 @@ for (const action of ['postpone', 'release', 'nack'] as const) {
     t.deepEqual(server.actions, [`${action === 'nack' ? 'nack' : 'release'} first`, 'release second']);
   });
 }
+
+test('acks with large results are split into requests that a proxy passes', async (t) => {
+  const counts: number[] = [];
+  const call = async (_name: object, { body }: { body: { acks: object[] } }) => {
+    counts.push(body.acks.length);
+    return { results: body.acks.map(() => ({ ok: true })) };
+  };
+  const settler = new Settler({ call, timeout_ms: 60_000 } as never, { kind: FrameKind.ACK, queue: 'q' });
+  for (const receipt of 'abc') settler.add({ receipt } as never, { result: 'x'.repeat(200_000) }, () => undefined);
+  await settler.drain();
+  t.deepEqual(counts, [2, 1]);
+});

@@ -82,6 +82,22 @@ test('the first request still awaits a slow server after it has asked the next, 
   t.is(transport.url, slow.url);
 });
 
+for (const [count, failoverMs] of [
+  [1, 1_000],
+  [2, 250],
+] as const) {
+  test(`the first request asks each of ${count} silent servers once if its time suffices for that`, async (t) => {
+    const servers = await Promise.all(Array.from({ length: count }, () => fakeServer(t, () => 'hang')));
+    const transport = open(
+      t,
+      servers.map(({ url }) => url),
+      { timeoutMs: 600, failoverMs },
+    );
+    await t.throwsAsync(transport.requestFirst('/'), { code: 'unreachable' });
+    t.true(servers.every(({ seen }) => seen.length <= 1));
+  });
+}
+
 test('repeats an unrepeatable request only if it cannot have taken effect', async (t) => {
   const { url, seen } = await scripted(t, problem(429, 'overloaded', { retryable: true }), 'reset');
   const error = await t.throwsAsync(open(t, [await refusingUrl(t), url]).request('POST', '/'));
