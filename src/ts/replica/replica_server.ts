@@ -422,7 +422,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       log: node,
       leader_transfers,
       rules: mastership,
-      reachesLess: (replica) => links.reachesLess(replica),
+      isUnfit: (replica) => links.isUnfit(replica),
       logger: this.#options.logger,
       now_ms: () => performance.now(),
       onTransfer: (reason, done) => metrics.countTransfer(reason, done),

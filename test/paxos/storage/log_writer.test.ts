@@ -3,6 +3,7 @@
  * `writer.add(group, number, records)`, and an append is one call of the log's `append`. `appends` lists the appends,
  * and `durable` lists the writes that were reported as durable, as "GROUP:NUMBER".
  */
+import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
 import { BATCH_BYTES_MAX, IN_FLIGHT_BYTES_MAX, LogWriter } from '../../../src/ts/paxos/storage/log_writer.js';
@@ -171,4 +172,23 @@ test('reports nothing after close', (t) => {
   appends[0]?.done(null);
   t.deepEqual(durable, []);
   t.deepEqual(failures, []);
+});
+
+test('the disk counts as slow while an append is overdue, but not while the writer is idle', (t) => {
+  const { writer } = createFixture();
+  t.false(writer.isSlow(performance.now() + 1_000));
+  writer.add(0, 1, [record(1, 10)]);
+  writer.flush();
+  t.true(writer.isSlow(performance.now() + 1_000));
+});
+
+test('the disk counts as slow for a limited time after a slow append', async (t) => {
+  const { writer, appends } = createFixture();
+  writer.add(0, 1, [record(1, 10)]);
+  writer.flush();
+  await delay(300);
+  const before_ms = performance.now();
+  appends[0]?.done(null);
+  t.true(writer.isSlow(before_ms));
+  t.false(writer.isSlow(performance.now() + 10_000));
 });

@@ -13,11 +13,15 @@ interface Faults {
   /** Late replies to heartbeats still cross the cut links. */
   readonly has_late_replies?: boolean;
   readonly full?: number;
+  readonly slow_disk?: number;
   /** A replica whose release lacks the method `Reach`. */
   readonly old?: number;
 }
 
-function network(size: number, { cut, slow_ms = Number.POSITIVE_INFINITY, has_late_replies, full, old }: Faults) {
+function network(
+  size: number,
+  { cut, slow_ms = Number.POSITIVE_INFINITY, has_late_replies, full, slow_disk, old }: Faults,
+) {
   const replicas = Array.from({ length: size }, (_, index) => ({ id: index + 1, host: '', paxos_port: 0 }));
   const state = { leaders: replicas.map(({ id }) => id), calls: 0, transfers: 0, now_ms: 0 };
   const heartbeat_replies = new Map<number, number>();
@@ -25,7 +29,13 @@ function network(size: number, { cut, slow_ms = Number.POSITIVE_INFINITY, has_la
   const watches: LinkWatch[] = replicas.map(
     ({ id: self }) =>
       new LinkWatch({
-        log: { self, replicas, groups: size, router: { heartbeat_replies, isDiskFull: (replica) => replica === full } },
+        log: {
+          self,
+          replicas,
+          groups: size,
+          has_slow_disk: self === slow_disk,
+          router: { heartbeat_replies, isDiskFull: (replica) => replica === full },
+        },
         leader_transfers: {
           successors: (group) =>
             replicas
@@ -59,8 +69,8 @@ function network(size: number, { cut, slow_ms = Number.POSITIVE_INFINITY, has_la
 test('both ends of a cut link transfer their groups to the replica that reaches both', async (t) => {
   const { watches, settle } = network(3, { cut: ['12'] });
   t.like(await settle(), { leaders: [3, 3, 3], transfers: 2 });
-  t.true(await watches[2]?.reachesLess(1));
-  t.false(await watches[0]?.reachesLess(3));
+  t.true(await watches[2]?.isUnfit(1));
+  t.false(await watches[0]?.isUnfit(3));
 });
 
 test('transfers nothing if a busy peer takes a second to answer', async (t) => {
@@ -78,10 +88,15 @@ test('makes no call while all voters respond', async (t) => {
 test('transfers nothing if no replica is a better leader', async (t) => {
   const down = network(3, { cut: ['12', '23'] });
   t.is((await down.settle()).transfers, 0);
-  t.false(await down.watches[0]?.reachesLess(3), 'balancing continues while a replica is down');
+  t.false(await down.watches[0]?.isUnfit(3), 'balancing continues while a replica is down');
   t.is((await network(3, { cut: ['12'], full: 3 }).settle()).transfers, 0);
   t.is((await network(3, { cut: ['12'], old: 3 }).settle()).transfers, 0);
   t.is((await network(4, { cut: ['12', '34'] }).settle()).transfers, 0);
+});
+
+test('gives no group to a replica with a slow disk', async (t) => {
+  t.is((await network(3, { cut: ['12'], slow_disk: 3 }).settle()).transfers, 0);
+  t.true(await network(3, { cut: [], slow_disk: 3 }).watches[0]?.isUnfit(3), 'balancing avoids it too');
 });
 
 test('skips a replica that is itself behind a cut link', async (t) => {

@@ -74,7 +74,7 @@ class World {
           return master === 1 ? { role: 'master' } : { role: 'follower', master };
         },
       },
-      reachesLess: async (replica) => this.cut_off.has(replica),
+      isUnfit: async (replica) => this.cut_off.has(replica),
       leader_transfers: {
         successors: () => [2, 3].map((replica) => ({ replica, is_eligible: !this.ineligible.has(replica) })),
         transfer: (group, replica) => {

@@ -28,8 +28,8 @@ export interface LeaderBalancerOptions {
   };
   readonly leader_transfers: Pick<LeaderTransfers, 'successors' | 'transfer'>;
   readonly rules: () => MastershipRules;
-  /** Whether a replica misses a peer that this one reaches. It then receives groups only from a full disk. */
-  readonly reachesLess: (replica: number) => Promise<boolean>;
+  /** Whether a replica has a slow disk or misses a peer. It then receives groups only from a full disk. */
+  readonly isUnfit: (replica: number) => Promise<boolean>;
   /** Monotonic clock. */
   readonly now_ms: () => number;
   readonly logger: Logger;
@@ -67,8 +67,8 @@ export class LeaderBalancer {
   readonly #full_at_ms = new Map<number, number>();
   /** By group: the last transfer attempt that was caused by a full local disk. */
   readonly #evacuated_at_ms = new Map<number, number>();
-  /** By replica number: the answers of `reachesLess` in the current round. */
-  readonly #reaches_less = new Map<number, boolean>();
+  /** By replica number: the answers of `isUnfit` in the current round. */
+  readonly #unfit = new Map<number, boolean>();
   #round_at_ms: number;
   #round: Promise<void> | null = null;
   #closed = false;
@@ -135,7 +135,7 @@ export class LeaderBalancer {
   async #rebalance(led: readonly number[]): Promise<void> {
     const counts = this.#countLed();
     const done = new Map<number, number[]>();
-    this.#reaches_less.clear();
+    this.#unfit.clear();
     for (const group of led) await this.#transfer(this.#toPreferred(group, counts), counts, done);
     // Transfer the groups beyond `groups_max`, highest group number first. Groups whose preferred leader is this
     // replica go last.
@@ -183,7 +183,7 @@ export class LeaderBalancer {
   }
 
   async #transfer(move: Move | null, counts: Map<number, number>, done: Map<number, number[]>): Promise<void> {
-    if (move === null || this.#closed || (await this.#isBehindCutLink(move)) || this.#closed) return;
+    if (move === null || this.#closed || (await this.#isUnfit(move)) || this.#closed) return;
     const { group, replica, reason } = move;
     const { log, leader_transfers, now_ms, onTransfer } = this.#options;
     if (reason === 'disk_full') this.#evacuated_at_ms.set(group, now_ms());
@@ -196,11 +196,11 @@ export class LeaderBalancer {
     done.set(replica, [...(done.get(replica) ?? []), group]);
   }
 
-  async #isBehindCutLink({ replica, reason }: Move): Promise<boolean> {
+  async #isUnfit({ replica, reason }: Move): Promise<boolean> {
     if (reason === 'disk_full') return false;
-    const reaches_less = this.#reaches_less.get(replica) ?? (await this.#options.reachesLess(replica));
-    this.#reaches_less.set(replica, reaches_less);
-    return reaches_less;
+    const is_unfit = this.#unfit.get(replica) ?? (await this.#options.isUnfit(replica));
+    this.#unfit.set(replica, is_unfit);
+    return is_unfit;
   }
 
   /** Picks a replica that ranks better than this one as the group's leader. */

@@ -21,6 +21,7 @@ const RETRY_MS = 5_000;
 export interface LinkWatchOptions {
   readonly log: Pick<ReplicatedLog, 'self' | 'groups' | 'replicas'> & {
     readonly router: Pick<PeerRouter, 'isDiskFull' | 'heartbeat_replies'>;
+    readonly has_slow_disk: boolean;
   };
   readonly leader_transfers: Pick<LeaderTransfers, 'successors' | 'transfer'>;
   /** Calls a method of a peer without arguments. Rejects with a PhxError if there is no reply. */
@@ -47,15 +48,19 @@ export class LinkWatch {
     this.#options = options;
   }
 
-  /** Answers the RPC method `Reach` with the JSON `{ replicas }`: this replica and the peers that answer it now. */
+  /** Answers the RPC method `Reach` with a {@link Reach} as JSON. */
   async answer(): Promise<RpcAnswer> {
-    return { result: RetCode.OK, body: [encodeJson({ replicas: await this.#ownReach() })] };
+    const reach: Reach = { replicas: await this.#ownReach(), has_slow_disk: this.#options.log.has_slow_disk };
+    return { result: RetCode.OK, body: [encodeJson(reach)] };
   }
 
-  /** Whether a peer is known to miss a replica that this one reaches. Such a peer should not be given a Paxos group. */
-  async reachesLess(replica: number): Promise<boolean> {
+  /**
+   * Whether a peer is known to have a slow disk, or to miss a replica that this one reaches. Such a peer should not be
+   * given a Paxos group.
+   */
+  async isUnfit(replica: number): Promise<boolean> {
     const [own, other] = await Promise.all([this.#ownReach(), this.#reachOf(replica)]);
-    return other !== null && own.some((id) => !other.includes(id));
+    return other !== null && (other.has_slow_disk === true || own.some((id) => !other.replicas.includes(id)));
   }
 
   /** Transfers all Paxos groups if a voter does not respond to this replica, but does to another one. */
@@ -83,7 +88,9 @@ export class LinkWatch {
 
   /** Finds a candidate that reaches all that this replica reaches, and more. Transfers thus never form a cycle. */
   async #findBetter(candidates: readonly number[], suspects: ReadonlySet<number>): Promise<Better | null> {
-    const reaches = await Promise.all(candidates.map((replica) => this.#reachOf(replica)));
+    const answers = await Promise.all(candidates.map((replica) => this.#reachOf(replica)));
+    // A replica with a slow disk would lose the election or step down, and the groups would come back without end.
+    const reaches = answers.map((answer) => (answer?.has_slow_disk ? undefined : answer?.replicas));
     if (!reaches.some((reach) => reach?.some((id) => suspects.has(id)))) return null;
     const { heartbeat_replies } = this.#options.log.router;
     const before = new Map(heartbeat_replies);
@@ -123,15 +130,23 @@ export class LinkWatch {
   }
 
   /** Resolves to null if the peer does not answer, or runs a release without this method. */
-  async #reachOf(replica: number): Promise<number[] | null> {
+  async #reachOf(replica: number): Promise<Reach | null> {
     const peer = this.#options.log.replicas.find(({ id }) => id === replica);
     const reply = peer === undefined ? null : await this.#call(peer, 'Reach', 3 * ECHO_MS);
-    return reply?.result === RetCode.OK ? decodeJson<{ replicas: number[] }>(reply.body).replicas : null;
+    return reply?.result === RetCode.OK ? decodeJson<Reach>(reply.body) : null;
   }
 
   #call(...call: Parameters<LinkWatchOptions['call']>): Promise<RpcReply | null> {
     return this.#options.call(...call).catch((error) => (error instanceof PhxError ? null : Promise.reject(error)));
   }
+}
+
+/** The answer to the RPC method `Reach`. */
+interface Reach {
+  /** The replica itself, and the peers that answer it now. */
+  readonly replicas: readonly number[];
+  /** Releases before 0.5.0 leave it out. */
+  readonly has_slow_disk?: boolean;
 }
 
 /** A replica that should lead instead of this one, and the peers that only it reaches. */
