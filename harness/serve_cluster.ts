@@ -32,6 +32,8 @@ export interface ServeClusterOptions {
   readonly args?: readonly string[];
   /** Options of Node.js for every node, instead of those that the program sets. */
   readonly node_args?: readonly string[];
+  /** A command that runs each node, such as `nsenter` with its arguments. It must replace itself with the node. */
+  readonly launcher?: readonly string[];
   /** Further environment variables of every node. */
   readonly env?: Readonly<Record<string, string>>;
 }
@@ -75,9 +77,10 @@ export class ServeProcess {
   /** Starts the process with these flags, by default those of the last start. It does not wait until it is ready. */
   start(args: readonly string[] = this.#args): this {
     assert(this.#child === null, 'a node must stop before it starts again');
-    const { args: shared = [], env, node_args } = this.#options;
+    const { args: shared = [], env, node_args, launcher = [] } = this.#options;
     const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('PHXQUEUE_'));
-    const [file, ...first] = node_args ? [process.execPath, ...node_args, this.program] : [this.program];
+    const runtime = node_args ? [process.execPath, ...node_args] : [];
+    const [file = this.program, ...first] = [...launcher, ...runtime, this.program];
     const child = spawn(file, [...first, 'serve', '--data', this.data, '--listen', this.listen, ...shared, ...args], {
       env: { ...Object.fromEntries(inherited), ...env },
       stdio: ['ignore', 'pipe', 'pipe'],

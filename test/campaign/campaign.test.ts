@@ -1,74 +1,79 @@
-/**
- * Uses all features at once on two stores of real nodes, through seeded faults. `PHXQUEUE_TEST_FAULTS` changes the
- * number of faults, which is rounded up to whole rounds.
- */
-import { rmSync } from 'node:fs';
-import type { ExecutionContext } from 'ava';
-import type { Client } from '../../src/ts/client.js';
-import type { ClusterJson, ReconciliationJson } from '../../src/ts/gateway/cluster/schemas.js';
-import { request } from '../serve/fixture.js';
-import { Random } from '../sim/random.js';
+/** Runs campaigns, and shows that they can fail. `PHXQUEUE_TEST_FAULTS` changes the length of the long one. */
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import test, { type ExecutionContext } from 'ava';
+import { Run, scratchFolder } from '../cli/phxqueue/fixture.js';
+import { releaseBuild } from '../compat/release_build.js';
+import { copyProject, type Mutant, mutatedFiles } from '../support/mutants.js';
 import { SEED } from '../support/seeded.js';
 import { fullTest } from '../support/tiers.js';
-import { assertEventually } from '../support/waiting.js';
-import { injectRound } from './faults.js';
-import { Findings } from './findings.js';
-import type { Campaign } from './setup.js';
+import { obstacle } from './machines/namespace.js';
+import type { Report } from './run.js';
 
-const FAULTS = Number(process.env['PHXQUEUE_TEST_FAULTS'] ?? 200);
+const RUN = fileURLToPath(new URL('run.js', import.meta.url));
+const FAULTS = process.env['PHXQUEUE_TEST_FAULTS'] ?? '200';
 const TIMEOUT_MS = 120 * 60_000;
+const OBSTACLE = obstacle();
 
-fullTest(`all features keep their guarantees through ${FAULTS} faults`, async (t) => {
+const IGNORED_LEASE: Mutant = {
+  name: 'a master ignores the end of its lease',
+  changes: [
+    { file: 'paxos/core/group.js', from: 'now_ms < this.#lease_until_ms', to: 'this.#lease_until_ms > -Infinity' },
+    { file: 'paxos/core/leader.js', from: 'overdue_ms > state.extended(options.lease_ms)', to: 'overdue_ms > 20000' },
+  ],
+};
+
+/** Declares a test, or a skipped one whose title says what this machine lacks. */
+function campaignTest(declare: typeof fullTest, title: string, body: (t: ExecutionContext) => Promise<void>): void {
+  if (OBSTACLE === undefined) declare(title, body);
+  else test.skip(`${title}: ${OBSTACLE}`, body);
+}
+
+async function campaign(t: ExecutionContext, args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<Report> {
   t.timeout(TIMEOUT_MS);
-  // A tier that skips the test does not load the AWS SDK and the PostgreSQL driver.
-  const { startCampaign } = await import('./setup.js');
-  const findings = new Findings();
-  t.teardown(() => {
-    if (t.passed) rmSync(findings.folder, { recursive: true });
-    else console.error([...findings.violations, `The campaign's logs are in ${findings.folder}`].join('\n'));
-  });
-  const campaign = await startCampaign(t, new Random(SEED + 1), findings);
-  const { nodes, workers, loads } = campaign;
-  try {
-    await injectFaults(campaign, findings).finally(() => Promise.all(loads.map((load) => load.stop())));
-    t.log(cyclesOf(campaign));
-    // A workload that has failed leaves its messages behind.
-    if (findings.violations.length === 0) await checkEnd(t, campaign);
-  } finally {
-    await Promise.all(workers.map((worker) => worker.kill()));
-    await nodes.end(nodes.all, 'SIGKILL');
-  }
-  t.deepEqual(findings.violations, []);
+  const run = new Run(process.execPath, [RUN, '--seed', String(SEED), ...args], { env });
+  t.teardown(() => run.child.kill());
+  const { stdout, stderr } = await run.ended();
+  if (stderr !== '') t.log(stderr);
+  return JSON.parse(stdout);
+}
+
+/** Runs a campaign that must fail, and deletes its logs. */
+async function violations(t: ExecutionContext, args: readonly string[]): Promise<string> {
+  return (await campaign(t, ['--short', ...args], { TMPDIR: scratchFolder(t) })).violations.join('\n');
+}
+
+campaignTest(
+  fullTest,
+  'three nodes keep their guarantees through partitions, a power cut, damaged files, disk faults and a wrong clock',
+  async (t) => {
+    const { violations, effects } = await campaign(t, ['--short']);
+    t.deepEqual(violations, []);
+    t.true((effects['packets dropped'] ?? 0) > 0, 'the partitions have dropped packets');
+  },
+);
+
+campaignTest(fullTest, `all features keep their guarantees through an upgrade and ${FAULTS} faults`, async (t) => {
+  t.timeout(TIMEOUT_MS);
+  const released = join(await releaseBuild('0.4.0'), 'bin', 'phxqueue');
+  const report = await campaign(t, ['--faults', FAULTS, '--upgrade-from', released]);
+  t.log(JSON.stringify(report, null, 1));
+  t.deepEqual(report.violations, []);
+  t.deepEqual(report.logged_errors, []);
 });
 
-async function injectFaults(campaign: Campaign, findings: Findings): Promise<void> {
-  const { loads } = campaign;
-  const random = new Random(SEED);
-  for (let faults = 0; faults < FAULTS; ) {
-    faults += await injectRound(campaign, random, findings);
-    await Promise.all(loads.map((load) => load.endRound()));
-    findings.note(`${faults} faults; ${cyclesOf(campaign)}`);
-  }
-}
-
-async function checkEnd(t: ExecutionContext, { nodes, loads, client }: Campaign): Promise<void> {
-  const get = <Reply>(path: string): Promise<Reply> => request<Reply>(nodes.all, 'GET', path);
-  await assertEventually(t, () => backlogs(client), []);
-  for (const load of loads) await load.check();
-  await assertEventually(t, async () => (await get<ClusterJson>('/v1/cluster')).health.status, 'healthy');
-  await assertEventually(t, async () => (await get<ReconciliationJson>('/v1/cluster/reconcile')).verdict, 'clean');
-}
-
-/** Resolves to the consumer groups that have not drained, with their counts. */
-async function backlogs(client: Client): Promise<object[]> {
-  return (await client.listQueues()).flatMap(({ name: queue, groups, bytes, waitingSends = 0 }) =>
-    groups.flatMap(({ name: group, ready, inFlight, delayed, dead }) => {
-      const counts = { ready, inFlight, delayed, dead, bytes, waitingSends };
-      return Object.values(counts).every((count) => count === 0) ? [] : [{ queue, group, ...counts }];
-    }),
+campaignTest(fullTest, 'a campaign catches a log that skips its sync', async (t) => {
+  t.regex(
+    await violations(t, ['--skip-syncs', '--faults', '10', '--kinds', 'power cut of all nodes']),
+    /probe.* is lost/,
   );
-}
+});
 
-function cyclesOf({ loads }: Campaign): string {
-  return `cycles: ${loads.map(({ name, cycles }) => `${name} ${cycles}`).join(', ')}`;
-}
+campaignTest(fullTest, 'a campaign catches a master that ignores its lease', async (t) => {
+  const program = join(copyProject(t, IGNORED_LEASE), 'bin', 'phxqueue');
+  t.regex(await violations(t, ['--program', program, '--faults', '30', '--kinds', 'isolated node']), /stale read/);
+});
+
+test('the mutant of the lease applies to the compiled code', (t) => {
+  t.notThrows(() => mutatedFiles(IGNORED_LEASE));
+});

@@ -2,7 +2,7 @@
  * The file to which all consumers append what they have handled. They write before they acknowledge, so its order is
  * the real order across processes, and a killed worker loses no line.
  */
-import { appendFileSync, closeSync, openSync, readFileSync } from 'node:fs';
+import { appendFileSync, openSync, readFileSync } from 'node:fs';
 
 /** One successful run of a handler. */
 export interface Delivery {
@@ -37,10 +37,6 @@ export class Deliveries {
     // SIGKILL can cut a write at a page boundary. The next writer then continues that line.
     for (const line of lines) this.#add(JSON.parse(line.slice(line.lastIndexOf('{'))));
     return this.#consumers.get(consumer) ?? new Map();
-  }
-
-  close(): void {
-    closeSync(this.#file);
   }
 
   #add({ consumer, token, id }: Delivery): void {

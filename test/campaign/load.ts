@@ -3,8 +3,15 @@
 import { pause } from '../../src/ts/sdk/waiting.js';
 import type { Random } from '../sim/random.js';
 import type { Findings } from './findings.js';
+import { inTurns } from './machines/namespace.js';
 import { stretched } from './slowdown.js';
-import { eventually, type Workload } from './workload.js';
+import type { Workload } from './workload.js';
+
+/** Keeps the whole load light, so that the machine has time for the restarts. */
+const REST_FACTOR = 2;
+/** The workloads take turns, so that the load adapts to a slow machine. Each of these runs one cycle at a time. */
+const TURNS = [inTurns(), inTurns(), inTurns()];
+let loads_made = 0;
 
 /** A running workload. It ends at its first violation, because its totals mean nothing afterwards. */
 export class Load {
@@ -15,9 +22,10 @@ export class Load {
   readonly #findings: Findings;
   readonly #stopping = new AbortController();
   #cycle: Promise<void> = Promise.resolve();
+  #running: Promise<void> = Promise.resolve();
   #cycle_began_ms = 0;
-  #cycles_before_round = 0;
   #has_failed = false;
+  readonly #inTurn = TURNS[loads_made++ % TURNS.length] ?? inTurns();
 
   constructor(name: string, workload: Workload, findings: Findings) {
     this.name = name;
@@ -26,16 +34,24 @@ export class Load {
   }
 
   /** Runs cycles until `stop` is called. */
-  async run(random: Random): Promise<void> {
+  start(random: Random): void {
+    this.#running = this.#run(random);
+  }
+
+  async #run(random: Random): Promise<void> {
     const { signal } = this.#stopping;
     while (!signal.aborted && !this.#has_failed) {
-      this.#cycle_began_ms = performance.now();
-      this.#cycle = this.#attempt(async () => {
-        await this.#workload.cycle(`${this.name}-${this.cycles}`);
-        this.cycles += 1;
+      await this.#inTurn(async () => {
+        // Every workload runs at least once.
+        if (signal.aborted && this.cycles > 0) return;
+        this.#cycle_began_ms = performance.now();
+        this.#cycle = this.#attempt(async () => {
+          await this.#workload.cycle(`${this.name}-${this.cycles}`);
+          this.cycles += 1;
+        });
+        await this.#cycle;
       });
-      await this.#cycle;
-      await pause(random.between(0, 2 * stretched(this.#workload.rest_ms)), signal);
+      await pause(random.between(0, 2 * REST_FACTOR * stretched(this.#workload.rest_ms)), signal);
     }
   }
 
@@ -44,19 +60,9 @@ export class Load {
     if (performance.now() - this.#cycle_began_ms >= age_ms) await this.#cycle;
   }
 
-  /**
-   * Demands a finished cycle from each round of faults. It also awaits the current one, because the next failover could
-   * free a message that is stuck, and so hide it.
-   */
-  async endRound(): Promise<void> {
-    await this.#cycle;
-    await eventually(`${this.name} makes progress`, () => this.#has_failed || this.cycles > this.#cycles_before_round);
-    this.#cycles_before_round = this.cycles;
-  }
-
   async stop(): Promise<void> {
     this.#stopping.abort();
-    await this.#cycle;
+    await this.#running;
     await this.#attempt(() => this.#workload.stop?.());
   }
 

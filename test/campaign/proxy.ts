@@ -1,8 +1,7 @@
-/** The network between the clients and one node. */
+/** The network between the workloads' clients and one node. */
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ExecutionContext } from 'ava';
 
 /** A TCP proxy on loopback. */
 export interface CuttingProxy {
@@ -11,11 +10,12 @@ export interface CuttingProxy {
   cut(silence_ms: number): Promise<void>;
 }
 
-/** Starts a proxy that closes after the test. */
-export async function startProxy(t: ExecutionContext, target: string): Promise<CuttingProxy> {
+/** Starts a proxy to the node with this URL. */
+export async function startProxy(target: string): Promise<CuttingProxy> {
+  const { hostname: host, port } = new URL(target);
   const upstreams = new Set<Socket>();
   const server = createServer({ noDelay: true }, (client) => {
-    const upstream = connect({ port: Number(new URL(target).port), host: '127.0.0.1', noDelay: true });
+    const upstream = connect({ host, port: Number(port), noDelay: true });
     const close = (): void => {
       upstreams.delete(upstream);
       upstream.destroy();
@@ -31,9 +31,5 @@ export async function startProxy(t: ExecutionContext, target: string): Promise<C
     for (const upstream of upstreams) upstream.destroy();
   };
   await once(server.listen(0, '127.0.0.1'), 'listening');
-  t.teardown(() => {
-    server.close();
-    return cut(0);
-  });
-  return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, cut };
+  return { url: `https://127.0.0.1:${(server.address() as AddressInfo).port}`, cut };
 }

@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ExecutionContext } from 'ava';
 import { type CreateQueueOptions, PhxQueueError, type Queue } from '../../src/ts/client.js';
 import { Client } from '../../src/ts/sdk/client.js';
 import type { Random } from '../sim/random.js';
@@ -12,15 +11,29 @@ import { stretched } from './slowdown.js';
 const POLL_MS_MIN = 200;
 const POLL_MS_MAX = 3_000;
 const LEASE_MS = 3_000;
+/** The methods of a queue that full disks refuse. */
+const WRITES = ['send', 'sendBatch', 'signal', 'reschedule', 'abort'];
 
 /** The limit of every call and wait. On an overloaded machine, the restart of a store alone takes minutes. */
-export const PATIENT = { timeoutMs: 360_000 };
+export const PATIENT = { timeoutMs: Number(process.env['PHXQUEUE_TEST_PATIENCE_MS'] ?? 360_000) };
+
+/** What a client needs to use the cluster. */
+export interface Credentials {
+  readonly apiKey: string;
+  readonly tls: { readonly ca: string };
+  readonly ca_file: string;
+}
+
+/** Returns the variables that give the credentials to a program. */
+export function environmentOf({ apiKey, ca_file }: Credentials): Record<string, string> {
+  return { PHXQUEUE_API_KEY: apiKey, PHXQUEUE_CA_FILE: ca_file };
+}
 
 /** What a workload is made from. */
 export interface Context {
-  readonly t: ExecutionContext;
   /** The URLs of the proxies. */
   readonly urls: readonly string[];
+  readonly credentials: Credentials;
   /** One client that uses the stream, and one that uses HTTP. */
   readonly clients: readonly Client[];
   readonly deliveries: Deliveries;
@@ -32,7 +45,7 @@ export interface Context {
 
 /** A scenario that repeats throughout the faults. */
 export interface Workload {
-  /** The mean time between two cycles. */
+  /** The mean time between two cycles, before `Load` stretches it. */
   readonly rest_ms: number;
   /** Runs the scenario to its end, so the load adapts to a slow machine. `id` is unique. */
   cycle(id: string): Promise<void>;
@@ -50,7 +63,32 @@ export async function createQueue(
 ): Promise<() => Queue<string>> {
   const defaults = { maxAttempts: 0, backoffMinMs: 50, backoffMaxMs: 300, keepResults: true };
   await random.pick(clients).createQueue(name, { leaseMs: stretched(LEASE_MS), ...defaults, ...options });
-  return () => random.pick(clients).queue<string>(name);
+  return () => waitingForSpace(random.pick(clients).queue<string>(name));
+}
+
+/** Repeats a call that full disks have refused. The SDK leaves that to its caller. */
+async function whenThereIsSpace<Result>(call: () => Promise<Result>): Promise<Result> {
+  const deadline_ms = performance.now() + PATIENT.timeoutMs;
+  for (;;) {
+    try {
+      return await call();
+    } catch (error) {
+      const is_refused = error instanceof PhxQueueError && error.code === 'store_full' && !error.outcomeUnknown;
+      if (!is_refused || performance.now() > deadline_ms) throw error;
+    }
+    await delay(stretched(POLL_MS_MIN));
+  }
+}
+
+function waitingForSpace(queue: Queue<string>): Queue<string> {
+  return new Proxy(queue, {
+    get(target, name) {
+      const value: unknown = Reflect.get(target, name);
+      if (typeof value !== 'function') return value;
+      if (!WRITES.includes(String(name))) return value.bind(target);
+      return (...args: unknown[]) => whenThereIsSpace(() => value.apply(target, args));
+    },
+  });
 }
 
 /**
@@ -63,16 +101,21 @@ export function request<Reply>(
   path: string,
   body?: object,
 ): Promise<Reply> {
-  return Client.sessionOf(random.pick(clients)).request<Reply>(method, `/v1/${path}`, { body, repeatable: true });
+  const session = Client.sessionOf(random.pick(clients));
+  return whenThereIsSpace(() => session.request<Reply>(method, `/v1/${path}`, { body, repeatable: true }));
 }
 
-/** Polls until `holds` is true. The interval grows, so that polls do not slow down a recovery. */
-export async function eventually(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
+/** Polls until `holds` is true. By default the interval grows, so that polls do not slow down a recovery. */
+export async function eventually(
+  what: string,
+  holds: () => boolean | Promise<boolean>,
+  poll_ms?: number,
+): Promise<void> {
   const began_ms = performance.now();
   while (!(await holds())) {
     const waited_ms = performance.now() - began_ms;
     if (waited_ms > PATIENT.timeoutMs) throw new Error(`gave up waiting until ${what}`);
-    await delay(Math.min(stretched(POLL_MS_MIN) + waited_ms / 10, POLL_MS_MAX));
+    await delay(poll_ms ?? Math.min(stretched(POLL_MS_MIN) + waited_ms / 10, POLL_MS_MAX));
   }
 }
 

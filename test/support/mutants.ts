@@ -99,7 +99,7 @@ function run(cwd: string, args: readonly string[]): SpawnSyncReturns<string> {
 }
 
 /** Returns the new text of each file that the mutant changes. Throws unless each `from` occurs exactly once. */
-function mutatedFiles({ name, changes }: Mutant): ReadonlyMap<string, string> {
+export function mutatedFiles({ name, changes }: Mutant): ReadonlyMap<string, string> {
   const texts = new Map<string, string>();
   for (const { file, from, to } of changes) {
     const pieces = (texts.get(file) ?? readFileSync(join(ROOT, SOURCE, file), 'utf8')).split(from);
@@ -110,13 +110,13 @@ function mutatedFiles({ name, changes }: Mutant): ReadonlyMap<string, string> {
 }
 
 /** Copies the compiled project into a temporary folder and applies the mutant there. */
-function copyProject(t: ExecutionContext, mutant: Mutant): string {
+export function copyProject(t: ExecutionContext, mutant: Mutant): string {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-mutant-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   const filter = (path: string): boolean => !/\.(?:map|d\.ts)$/.test(path);
-  for (const name of ['dist', 'package.json'])
+  for (const name of ['dist', 'bin', 'package.json'])
     cpSync(join(ROOT, name), join(folder, name), { recursive: true, filter });
-  for (const name of ['node_modules', 'native', 'src', 'bin']) symlinkSync(join(ROOT, name), join(folder, name));
+  for (const name of ['node_modules', 'native', 'src']) symlinkSync(join(ROOT, name), join(folder, name));
   for (const [file, text] of mutatedFiles(mutant)) writeFileSync(join(folder, SOURCE, file), text);
   return folder;
 }

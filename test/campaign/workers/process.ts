@@ -2,8 +2,9 @@
 import { fileURLToPath } from 'node:url';
 import { HAS_PYTHON, PYTHON } from '../../../harness/python.js';
 import { Run } from '../../cli/phxqueue/fixture.js';
+import type { Cluster } from '../cluster.js';
 import type { Findings } from '../findings.js';
-import { type Context, eventually } from '../workload.js';
+import { type Context, environmentOf, eventually } from '../workload.js';
 
 const NODE_WORKER = fileURLToPath(new URL('worker.js', import.meta.url));
 const PYTHON_WORKER = 'test/campaign/workers/worker.py';
@@ -15,9 +16,9 @@ export class WorkerProcess {
   readonly #findings: Findings;
   #run: Run | undefined;
 
-  constructor(name: string, program: string, args: readonly string[], findings: Findings) {
+  constructor(name: string, program: string, args: readonly string[], env: NodeJS.ProcessEnv, findings: Findings) {
     this.#name = name;
-    this.#spawn = () => new Run(program, args, { input: null });
+    this.#spawn = () => new Run(program, args, { env, input: null });
     this.#findings = findings;
   }
 
@@ -49,16 +50,25 @@ export class WorkerProcess {
   }
 }
 
-/** Starts a Node.js worker for each transport, and a Python worker if Python is installed. */
-export async function startWorkers(context: Context, findings: Findings): Promise<WorkerProcess[]> {
-  const { t, urls, deliveries, postgres_url } = context;
-  const shared = [urls.join(), deliveries.path];
-  const workers = ['stream', 'http'].map((transport) => {
-    const args = [NODE_WORKER, ...shared, transport, postgres_url];
-    return new WorkerProcess(`worker-${transport}`, process.execPath, args, findings);
+/** Starts a Node.js worker for each transport, and a Python worker if Python is installed. They use no proxy. */
+export async function startWorkers(
+  context: Context,
+  { nodes }: Cluster,
+  is_short: boolean,
+  findings: Findings,
+): Promise<WorkerProcess[]> {
+  const { credentials, deliveries, postgres_url } = context;
+  const shared = [deliveries.path, is_short ? 'short' : 'long'];
+  const urls = nodes.map(({ url }) => url);
+  // A client begins with its first URL.
+  const urlsFrom = (first: number): string => [...urls.slice(first), ...urls.slice(0, first)].join();
+  const env = environmentOf(credentials);
+  const workers = (is_short ? ['stream'] : ['stream', 'http']).map((transport, at) => {
+    const args = [NODE_WORKER, urlsFrom(at + 1), ...shared, transport, postgres_url];
+    return new WorkerProcess(`worker-${transport}`, process.execPath, args, env, findings);
   });
-  if (HAS_PYTHON) workers.push(new WorkerProcess('worker-python', PYTHON, [PYTHON_WORKER, ...shared], findings));
-  for (const worker of workers) t.teardown(() => worker.kill());
+  if (HAS_PYTHON)
+    workers.push(new WorkerProcess('worker-python', PYTHON, [PYTHON_WORKER, urlsFrom(2), ...shared], env, findings));
   await Promise.all(workers.map((worker) => worker.restart()));
   return workers;
 }

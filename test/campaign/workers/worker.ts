@@ -1,11 +1,11 @@
-/** The Node.js worker program: `worker.js URLS DELIVERIES TRANSPORT POSTGRES_URL`. It serves the workloads' queues. */
+/** The Node.js worker program: `worker.js URLS DELIVERIES FORM TRANSPORT POSTGRES_URL`. It serves the workloads' queues. */
 
+import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import pg from 'pg';
 import { connect, type Message, type MessageHandler, type WorkOptions } from '../../../src/ts/client.js';
-import { inbox, outbox } from '../../../src/ts/postgres.js';
 import { Deliveries } from '../deliveries.js';
 import { stretched } from '../slowdown.js';
 
@@ -14,9 +14,11 @@ const WORK_MS = 100;
 const FAILOVER_MS = 2_500;
 
 process.stdin.resume().once('end', () => process.exit());
-const [urls = '', path = '', transport, postgres_url] = process.argv.slice(2);
+const [urls = '', path = '', form, transport, postgres_url] = process.argv.slice(2);
 const client = await connect(urls.split(','), {
   transport: transport === 'http' ? 'http' : 'stream',
+  apiKey: process.env['PHXQUEUE_API_KEY'],
+  tls: { ca: readFileSync(process.env['PHXQUEUE_CA_FILE'] ?? '') },
   failoverMs: stretched(FAILOVER_MS),
 });
 const deliveries = new Deliveries(path);
@@ -69,16 +71,30 @@ async function awaitEndlessChild({ body, step }: Message<string>): Promise<void>
   await step.join('join');
 }
 
-for (const queue of ['receipts', 'parcels', 'dedup', 'discards', 'replays', 'limits', 'priorities']) work(queue, echo);
+async function saga({ body, step }: Message<string>): Promise<string[]> {
+  const turn = await step.waitForAny<string>('turn', ['turn']);
+  const retry = { maxAttempts: 100, backoffMinMs: 50, backoffMaxMs: 50 };
+  await step.run('flaky', ({ attempt }) => assert(attempt > 1, 'a planned failure'), { retry });
+  const booking = await step.invoke('book', client.queue<string>('bookings'), `${body}/${turn?.value}`);
+  return step.carried === undefined ? step.continueAsNew(booking) : [step.carried, booking];
+}
+
+for (const queue of ['receipts', 'parcels']) work(queue, echo);
 work('orders', bill, { group: 'billing', perKey: 3 });
 work('orders', echo, { group: 'audit' });
 work('purchases', purchase);
-work('parents', awaitEndlessChild);
-work('endless', runUntilAborted);
-work('delays', () => Date.now());
-work('ticks', (message) => record(message, message.headers['scheduled-for']));
+if (form === 'long') {
+  for (const queue of ['dedup', 'discards', 'replays', 'limits', 'priorities', 'bookings', 'from-python'])
+    work(queue, echo);
+  work('sagas', saga);
+  work('parents', awaitEndlessChild);
+  work('endless', runUntilAborted);
+  work('delays', () => Date.now());
+  work('ticks', (message) => record(message, message.headers['scheduled-for']));
+}
 
 if (postgres_url) {
+  const [{ default: pg }, { inbox, outbox }] = await Promise.all([import('pg'), import('../../../src/ts/postgres.js')]);
   const pool = new pg.Pool({ connectionString: postgres_url });
   const book = inbox.once<string, string>(pool, async (message, tx) => {
     await tx.query('insert into bookings values ($1)', [message.body]);

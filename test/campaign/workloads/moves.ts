@@ -6,7 +6,6 @@ import { type Context, eventually, request, tolerate, type Workload } from '../w
 /** Every move ends, and unless it was cancelled, its partition is then in the target. */
 export async function moves(context: Context): Promise<Workload> {
   const { clients, random } = context;
-  const names = (await random.pick(clients).listQueues()).map(({ name }) => name);
   const placementOf = async (name: string): Promise<number[]> =>
     (await request<{ placement: number[] }>(context, 'GET', `queues/${name}`)).placement;
 
@@ -34,6 +33,9 @@ export async function moves(context: Context): Promise<Workload> {
   return {
     rest_ms: 2_000,
     async cycle() {
+      // Each probe stays in its store.
+      const queues = await random.pick(clients).listQueues();
+      const names = queues.map(({ name }) => name).filter((name) => !name.startsWith('probe-'));
       await Promise.all([...new Set([random.pick(names), random.pick(names)])].map(move));
     },
   };

@@ -8,6 +8,7 @@ import { HAS_PYTHON } from '../../../harness/python.js';
 import { PhxQueueError, type Queue } from '../../../src/ts/client.js';
 import type { Random } from '../../sim/random.js';
 import { Ledger, type Send } from '../ledger.js';
+import { CLIENTS } from '../machines/network.js';
 import { stretched } from '../slowdown.js';
 import { assertCounts, type Context, createQueue, type Workload } from '../workload.js';
 
@@ -29,7 +30,7 @@ export async function orders(context: Context): Promise<Workload> {
       const sends: Send[] = [];
       for (let burst = 0; burst < BURSTS; burst += 1) {
         // Concurrent sends keep their order only within one client.
-        const queue = open();
+        const queue = context.random.pick(context.clients).queue<string>('orders');
         const tokens = Array.from({ length: BURST_SENDS }, (_, at) => `${id}/${sends.length + at}`);
         sends.push(...(await Promise.all(tokens.map((token) => send(queue, token, context.random)))));
       }
@@ -51,15 +52,15 @@ async function send(queue: Queue<string>, token: string, random: Random): Promis
   try {
     await queue.send(token, { key, tenant, headers, priority: random.integer(0, 9) });
   } catch (error) {
-    // The SDK does not retry a send to a store that is down while the queue's other partitions work.
-    if (!(error instanceof PhxQueueError && error.code === 'unavailable')) throw error;
+    // The SDK does not retry a send to full disks, or to a store that is down while the queue's other partitions work.
+    if (!(error instanceof PhxQueueError && ['unavailable', 'store_full'].includes(error.code))) throw error;
     outcome = error.outcomeUnknown ? 'unknown' : 'refused';
   }
   return { token, key: `${tenant}/${key}`, outcome };
 }
 
 /** Starts a receiver that rejects some pushes, and resolves to its URL. */
-async function startReceiver({ t, deliveries, random }: Context): Promise<string> {
+async function startReceiver({ deliveries, random }: Context): Promise<string> {
   const server = createServer(async (request, reply) => {
     const body = await text(request).catch(() => undefined);
     const id = String(request.headers['phxqueue-message-id']);
@@ -67,7 +68,6 @@ async function startReceiver({ t, deliveries, random }: Context): Promise<string
     else deliveries.record({ consumer: 'orders/hooks', token: JSON.parse(body), id });
     reply.end();
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  t.teardown(() => server.close().closeAllConnections());
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  await once(server.listen(0, CLIENTS), 'listening');
+  return `http://${CLIENTS}:${(server.address() as AddressInfo).port}`;
 }

@@ -11,7 +11,8 @@ export async function payments(context: Context): Promise<Workload> {
   const ledger = new Ledger(context.deliveries, ['payments/default']);
   const database = new pg.Client(context.postgres_url);
   await database.connect();
-  context.t.teardown(() => database.end());
+  // The server ends before this process does.
+  database.on('error', () => undefined);
   await outbox.install(database);
   await database.query('create table bookings (token text)');
   return {

@@ -1,6 +1,7 @@
 /** A FIFO queue through the AWS SDK. */
 
 import { SQS, SQSServiceException } from '@aws-sdk/client-sqs';
+import { digestOf, keyIdOf } from '../../../src/ts/protocol/queues/keys.js';
 import { Ledger, type Send } from '../ledger.js';
 import { stretched } from '../slowdown.js';
 import { type Context, eventually, type Workload } from '../workload.js';
@@ -9,13 +10,19 @@ const QUEUE = 'jobs.fifo';
 const CONSUMER = `${QUEUE}/default`;
 
 /** Repeated sends store each message once, and each message group keeps its order. */
-export async function sqs({ t, urls, clients, deliveries, random }: Context): Promise<Workload> {
+export async function sqs({
+  urls,
+  credentials: { apiKey, tls },
+  clients,
+  deliveries,
+  random,
+}: Context): Promise<Workload> {
   process.env['AWS_EC2_METADATA_DISABLED'] = 'true';
-  const credentials = { accessKeyId: 'dummy', secretAccessKey: 'dummy' };
-  const endpoints = urls.map((endpoint) => new SQS({ endpoint, credentials, region: 'us-east-1' }));
-  for (const endpoint of endpoints) t.teardown(() => endpoint.destroy());
+  const credentials = { accessKeyId: keyIdOf(digestOf(apiKey)), secretAccessKey: apiKey };
+  const requestHandler = { httpsAgent: { keepAlive: true, ...tls }, socketTimeout: stretched(5_000) };
+  const endpoints = urls.map((endpoint) => new SQS({ endpoint, credentials, requestHandler, region: 'us-east-1' }));
   const Attributes = { FifoQueue: 'true', VisibilityTimeout: String(stretched(3_000) / 1_000) };
-  const { QueueUrl } = await random.pick(endpoints).createQueue({ QueueName: QUEUE, Attributes });
+  const { QueueUrl } = await random.pick(endpoints.slice(0, 1)).createQueue({ QueueName: QUEUE, Attributes });
   const queue = random.pick(clients).queue(QUEUE);
   const ledger = new Ledger(deliveries, [CONSUMER]);
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { stretched } from '../slowdown.js';
 import { assertCounts, type Context, createQueue, eventually, PATIENT, type Workload } from '../workload.js';
 
-const EVERY_MS = 1_000;
+const EVERY_MS = 5_000;
 
 /** A delayed message runs, and not before it is due. */
 export async function delays(context: Context): Promise<Workload> {

@@ -50,3 +50,21 @@ export async function aborts(context: Context): Promise<Workload> {
     },
   };
 }
+
+/** A workflow retries a step, invokes a child, continues as new, and reads each of two repeated signals once. */
+export async function sagas(context: Context): Promise<Workload> {
+  const open = await createQueue(context, 'sagas');
+  const openChildren = await createQueue(context, 'bookings');
+  return {
+    rest_ms: 1_500,
+    async cycle(token) {
+      const { id } = await open().send(token);
+      for (const turn of ['first', 'first', 'second']) await open().signal(id, 'turn', turn, { id: turn });
+      assert.deepEqual(await open().result(id, PATIENT), [`${token}/first`, `${token}/second`]);
+    },
+    async check(cycles) {
+      await assertCounts(open(), { sent: cycles });
+      await assertCounts(openChildren(), { sent: 2 * cycles });
+    },
+  };
+}
