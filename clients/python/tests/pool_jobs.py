@@ -44,6 +44,9 @@ def act(message):
             time.sleep(HANG_S)
         case "fail":
             raise RuntimeError("declined")
+        case "fail and hang in the hook":
+            phxqueue._handling._HOOK_S_MIN = 0
+            raise RuntimeError("declined")
         case "leak":
             leaked.append(b"x" * 60_000_000)
         case "leak shared memory":
@@ -71,6 +74,8 @@ def act(message):
 
 def note_dead_letter(error, message):
     record("dead letter", message, body=message.body, code=getattr(error, "code", type(error).__name__))
+    if message.body == "fail and hang in the hook":
+        time.sleep(HANG_S)
 
 
 @handlers.on(prefix, on_dead_letter=note_dead_letter)

@@ -3,7 +3,9 @@
 import threading
 
 import pytest
-from support import TIMEOUT_S, until
+from support import TIMEOUT_MS, TIMEOUT_S, until
+
+from phxqueue import _handling
 
 DECLINED = RuntimeError("declined")
 
@@ -26,6 +28,26 @@ def test_close_waits_for_the_hook_which_gets_the_error_itself_and_may_still_use_
     assert has_started.wait(TIMEOUT_S)
     client.close()
     assert seen == [1, DECLINED]
+
+
+@pytest.mark.parametrize("name", ["on_error", "on_dead_letter"])
+def test_a_hook_that_hangs_holds_up_neither_later_hooks_nor_close(queue, name, monkeypatch, caplog):
+    monkeypatch.setattr(_handling, "_HOOK_S_MIN", 0)
+    monkeypatch.setattr(_handling, "_EXTRA_REPORTS_MAX", 0)
+    gate, seen = threading.Event(), set()
+
+    def hang(_, message):
+        seen.add(message.body)
+        gate.wait()
+
+    queue.send_batch({"body": body, "retry": {"max_attempts": 1}} for body in (1, 2))
+    worker = queue.work(decline, timeout_ms=100, **{name: hang})
+    try:
+        until(lambda: seen == {1, 2})
+        worker.close(timeout_ms=TIMEOUT_MS)
+        assert caplog.text.count(f"{name} did not finish within 100 ms") >= 2
+    finally:
+        gate.set()
 
 
 def test_a_body_that_the_schema_refuses_reaches_the_hook_and_an_error_of_the_hook_is_logged(client, queue, caplog):

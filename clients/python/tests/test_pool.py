@@ -89,7 +89,7 @@ def test_a_process_that_dies_is_replaced_with_growing_pauses_and_leaves_no_child
 def test_a_killed_pool_leaves_no_processes_and_releases_its_messages(start, queue):
     sent = queue.send("never")
     pool = start("pool_app:wait_with_child")
-    pool.stdout.readline()
+    assert pool.stdout.readline()
     pool.kill()
     finish(pool)
     assert state_of(queue, sent) == ("ready", 0)

@@ -2,11 +2,12 @@
 
 import os
 import signal
+import subprocess
 import time
 
 import pytest
 from pools import is_running
-from support import TIMEOUT_MS, full_tier, status, until, until_extended, until_state
+from support import TIMEOUT_MS, TIMEOUT_S, full_tier, status, until, until_extended, until_state
 
 LIMITS = ("--timeout-ms=2000", "--kill-after-ms=500", "--concurrency=10")
 LONG_GRACE = ("--timeout-ms=1000", f"--kill-after-ms={10 * TIMEOUT_MS}", "--concurrency=10")
@@ -125,6 +126,31 @@ def test_a_process_that_hangs_outside_of_its_handlers_is_replaced(pools):
     pid = result(pools.blocking, pools.blocking.send("a"))
     os.kill(pid, signal.SIGSTOP)
     assert result(pools.blocking, pools.blocking.send("a")) != pid
+
+
+@full_tier
+@pytest.mark.parametrize("kind", ["blocking", "awaiting"])
+def test_a_process_whose_hook_hangs_is_replaced_and_the_hook_is_not_repeated(pools, kind):
+    queue = getattr(pools, kind)
+    pools.start(*LIMITS)
+    sent, pid = pools.run(queue, "fail and hang in the hook")
+    until(lambda: not is_running(pid))
+    assert result(queue, queue.send("a")) != pid
+    assert "because on_dead_letter has exceeded its time limit" in pools.log
+    assert hook_of(pools, sent)["pid"] == pid
+
+
+@full_tier
+def test_a_process_that_holds_the_gil_does_not_outlive_a_parent_that_is_killed(pools):
+    pool = pools.start()
+    _, pid = pools.run(pools.patient, "hold the GIL")
+    pool.kill()
+    try:
+        # The output ends when no process holds it open.
+        pool.communicate(timeout=TIMEOUT_S)
+    except subprocess.TimeoutExpired:
+        os.killpg(pid, signal.SIGKILL)
+        raise
 
 
 def test_a_crash_gives_back_the_messages_that_have_not_started_and_leaves_the_others_to_their_leases(pools):

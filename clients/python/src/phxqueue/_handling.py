@@ -27,6 +27,8 @@ from ._workflow import Workflow
 
 # How many more calls of hooks than handlers may run at once. A batch must not get a thread for each message.
 _EXTRA_REPORTS_MAX = 32
+# The worker waits for a hook as long as for a handler, but at least for this long.
+_HOOK_S_MIN = 30
 # How long a message is postponed if its follow-ups have no room, and the worker cannot keep it.
 _NO_ROOM_DELAY_MS = 30_000
 # How long a final failure waits for the answer whether its message has been aborted.
@@ -204,23 +206,41 @@ class Handling:
             self._start_reports()
 
     def _start_reports(self) -> None:
-        def count() -> None:
+        reports_max = self._job.concurrency + _EXTRA_REPORTS_MAX
+        while not self._is_closed and self._waiting_reports and self.reports < reports_max:
+            self._start_report(*self._waiting_reports.popleft())
+
+    def _start_report(self, name: str, call: Callable[[], object], on_end: Callable[[], object] | None) -> None:
+        """A hook that hangs is left running, but must not hold up later hooks or `close`."""
+        limit_s, has_ended = max(self._job.timeout_s, _HOOK_S_MIN), False
+
+        def end(has_run: bool) -> None:
+            nonlocal has_ended
+            if has_ended:
+                return
+            has_ended = True
+            if timer is not None:
+                timer.cancel()
+            if on_end is not None and has_run:
+                on_end()
             self.reports -= 1
             self._start_reports()
             self._changes.notify()
 
-        def done(name: str, on_end: Callable[[], object] | None, _: object, failure: BaseException | None) -> None:
+        def time_out() -> None:
+            logger.warning("%s did not finish within %.0f ms, so the worker stops waiting", name, limit_s * 1000)
+            if self._job.supervisor is not None:
+                self._job.supervisor.time_out_hook(name)
+            end(True)
+
+        def done(_: object, failure: BaseException | None) -> None:
             if failure is not None and not isinstance(failure, Abandoned):
                 logger.warning("%s failed", name, exc_info=failure)
-            if on_end is not None and not isinstance(failure, Abandoned):
-                self._session.io.post(on_end)
-            self._session.io.post(count)
+            self._session.io.post(end, not isinstance(failure, Abandoned))
 
-        reports_max = self._job.concurrency + _EXTRA_REPORTS_MAX
-        while not self._is_closed and self._waiting_reports and self.reports < reports_max:
-            self.reports += 1
-            name, call, on_end = self._waiting_reports.popleft()
-            self._runner.start(call, functools.partial(done, name, on_end), self._context.copy())
+        self.reports += 1
+        timer = None if limit_s == math.inf else self._session.io.loop.call_later(limit_s, time_out)
+        self._runner.start(call, done, self._context.copy())
 
     def _report_loss(self, held: Held) -> None:
         if held.lease.abort_reason is not None and held.lease.abort_reason.code == "lease_lost":

@@ -44,3 +44,6 @@ class Supervisor(Protocol):
 
     def begin_hook(self, message: Json, error: BaseException) -> Callable[[], object]:
         """Notes that `on_dead_letter` is due. Returns the function to call once it has ended."""
+
+    def time_out_hook(self, name: str) -> None:
+        """Notes that a call of `on_error` or `on_dead_letter` has exceeded its time limit."""

@@ -37,7 +37,7 @@ class WorkOptions(LeaseOptions, total=False):
     """Gets each failure and its message, or None for a failed receive. By default the logger `phxqueue` gets it."""
     on_dead_letter: Callable[[BaseException, Any], object] | None
     """Gets the last error and its message once the server has stored a dead letter that this worker has made, also
-    after a timeout. A crash skips it."""
+    after a timeout. A crash skips it. The worker waits for either hook for `timeout_ms`, but at least for 30 s."""
     on_abort: Literal["signal", "throw"] | None
     """With `throw`, an abort fails the next step of a workflow with the code `abort_requested`, so that its handler
     can clean up. The default is `signal`, which only sets `message.aborted`, and ends a waiting workflow at once."""

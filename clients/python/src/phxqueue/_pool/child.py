@@ -63,8 +63,11 @@ class Child:
             self._table = undo.enter_context(contextlib.closing(TableReader()))
             self._socket, other = socket.socketpair()
             undo.enter_context(self._socket)
-            with other:
-                descriptors = {"socket": other.fileno(), "table": self._table.descriptor}
+            # Nothing is written to this pipe. Its end shows that the parent has died.
+            lifeline, self._lifeline = os.pipe()
+            undo.callback(os.close, self._lifeline)
+            with other, open(lifeline, "rb"):
+                descriptors = {"socket": other.fileno(), "table": self._table.descriptor, "lifeline": lifeline}
                 # In a process group of its own, a Ctrl-C reaches neither the process nor those that it starts.
                 self._process = subprocess.Popen(
                     command,
@@ -129,6 +132,7 @@ class Child:
         finally:
             self._writer.close()
             self._table.close()
+            os.close(self._lifeline)
             if self._rescue is not None:
                 await self._rescue.close()
 

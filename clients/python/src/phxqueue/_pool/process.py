@@ -38,6 +38,8 @@ from .table import Table
 
 # How long a process whose clients have closed may take to exit, if a handler has timed out and may still be running.
 _EXIT_S = 3
+# How long a process has to release its messages and end, once its parent has died.
+_ORPHAN_S = 10
 
 
 class _Link:
@@ -237,6 +239,17 @@ def _start_session() -> None:
         os.setpgrp()
 
 
+def _start_watchdog(lifeline: int) -> None:
+    """Kills this process group soon after the parent's death. No thread can do that while a handler holds the GIL."""
+    os.set_inheritable(lifeline, False)
+    script = f"trap '' INT TERM; read -r line; command -p sleep {_ORPHAN_S} && kill -s KILL 0"
+    files = [(os.POSIX_SPAWN_DUP2, lifeline, 0), (os.POSIX_SPAWN_CLOSE, 1), (os.POSIX_SPAWN_CLOSE, 2)]
+    # The image of a container may have no shell.
+    with contextlib.suppress(OSError):
+        os.posix_spawn("/bin/sh", ["sh", "-c", script], {}, file_actions=files)
+    os.close(lifeline)
+
+
 def _has_gevent_patched_ssl() -> bool:
     monkey = sys.modules.get("gevent.monkey")
     return monkey is not None and bool(monkey.is_module_patched("ssl"))
@@ -309,6 +322,7 @@ def run_process(start: Json) -> int:
     _start_session()
     link, was_patched, options = _Link(start["socket"]), _has_gevent_patched_ssl(), PoolOptions(**start["options"])
     os.set_inheritable(start["table"], False)
+    _start_watchdog(start["lifeline"])
     try:
         try:
             setup = import_application(options)

@@ -253,6 +253,9 @@ class WorkerSupervisor:
 
         return end
 
+    def time_out_hook(self, name: str) -> None:
+        self._supervision.retire(f"{name} has exceeded its time limit")
+
 
 def _resident_bytes() -> int:
     """Without /proc, this is the most that the process has ever used."""
