@@ -4,12 +4,13 @@ import subprocess
 import sys
 
 import pytest
+from django.apps import apps
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.test import override_settings
 
 import phxqueue
-from phxqueue.django import get_async_client, get_client
+from phxqueue.django import _worker, get_async_client, get_client
 from phxqueue.django._project import all_queues
 
 BACKEND = {"BACKEND": "phxqueue.django.TaskBackend"}
@@ -38,6 +39,8 @@ def test_a_correct_project_has_no_problems():
         ({"HANDLERS": ["project.jobs"]}, "such as 'shop.jobs:handlers'"),
         ({"QUEUES": ["orders"]}, "must give each queue its settings"),
         ({"QUEUES": {"a/b": {}}}, "'a/b' is not a valid name"),
+        ({"QUEUES": {"q" * 81: {}}}, "may have 80 characters"),
+        ({"KEEP_SENT_MS": -1}, "E001: PHXQUEUE['KEEP_SENT_MS'] is not valid"),
         ({"QUEUES": {"a": {"dead_letter_queue": "b"}, "b": {"dead_letter_queue": "a"}}}, "form a cycle"),
         ({"DATABASE": "other"}, "DATABASES has no alias 'other'"),
         ({"RELAY": "no"}, "E001: PHXQUEUE['RELAY'] is not valid"),
@@ -79,6 +82,22 @@ def test_turning_the_outbox_off_accepts_another_database():
 def test_a_mistake_also_stops_a_process_that_runs_no_checks():
     with override_settings(PHXQUEUE={"URLS": []}), pytest.raises(ImproperlyConfigured, match="has no key 'URLS'"):
         get_client()
+
+
+def test_a_backend_needs_the_app(monkeypatch):
+    monkeypatch.setattr(apps, "is_installed", lambda name: False)
+    assert "needs 'phxqueue.django' in INSTALLED_APPS" in " ".join(problems())
+
+
+def test_only_a_single_function_is_served_although_django_cannot_be_set_up(monkeypatch):
+    def fail():
+        raise ImportError("no settings")
+
+    monkeypatch.setattr(_worker, "set_up_if_needed", fail)
+    monkeypatch.setattr(apps, "ready", False)
+    assert _worker.setup_after_import(may_fail=True) is None
+    with pytest.raises(ImportError, match="no settings"):
+        _worker.setup_after_import(may_fail=False)
 
 
 def test_a_queue_is_created_after_the_one_that_takes_its_dead_letters():

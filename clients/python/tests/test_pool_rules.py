@@ -1,0 +1,309 @@
+"""The rules of the pool that its real processes meet rarely or late. These tests call its parts in one process."""
+
+import argparse
+import asyncio
+import contextlib
+import dataclasses
+import functools
+import math
+import os
+import signal
+from unittest.mock import Mock
+
+import pytest
+from support import TIMEOUT_MS, TIMEOUT_S, status
+
+import phxqueue
+from phxqueue._command import add_flags, run_pool
+from phxqueue._handlers import Setup
+from phxqueue._io import now
+from phxqueue._pool import health, parent, supervision
+from phxqueue._pool.calls import Calls
+from phxqueue._pool.child import Child
+from phxqueue._pool.loading import find_handlers
+from phxqueue._pool.protocol import PoolOptions
+from phxqueue._pool.rescue import Rescue, describe_server
+from phxqueue._pool.table import Entry, Kind, Table, TableReader
+from phxqueue._pool.turns import Turns
+
+one, empty = phxqueue.Handlers(), phxqueue.Handlers()
+one.on("orders")(print)
+function = print
+
+
+def options_of(*flags, handlers=()):
+    add_flags(parser := argparse.ArgumentParser())
+    return PoolOptions(**vars(parser.parse_args(flags)), handlers=list(handlers), setup=None)
+
+
+def in_loop(test):
+    """Runs an async test."""
+
+    @functools.wraps(test)
+    def run(**fixtures):
+        asyncio.run(asyncio.wait_for(test(**fixtures), TIMEOUT_S))
+
+    return run
+
+
+def lease_of(id):
+    return Mock(json={"id": id, "receipt": id}, lease_ms=1)
+
+
+@pytest.fixture
+def reader():
+    with contextlib.closing(TableReader()) as reader:
+        yield reader
+
+
+@pytest.fixture
+def supervise(reader, monkeypatch):
+    """Returns a function that makes the `Supervision` of a process without an I/O thread."""
+    monkeypatch.setattr(supervision, "io_thread", Mock)
+    return lambda *flags: supervision.Supervision(options_of(*flags), Table(reader.descriptor), [], Mock())
+
+
+@pytest.mark.parametrize(
+    ("names", "flags", "text"),
+    [
+        (["one"], ["--queue=other"], "--queue 'other' has no handler: choose among orders"),
+        (["one"], ["--batch-size=2"], "use @handlers.on_batch"),
+        (["empty"], [], "there is no handler"),
+        (["function"], [], "so it needs --queue"),
+        (["one", "function"], [], "is not a phxqueue.Handlers"),
+    ],
+)
+def test_a_choice_of_handlers_that_cannot_work_is_refused(names, flags, text):
+    with pytest.raises(phxqueue.PhxQueueError, match=text):
+        find_handlers(options_of(*flags, handlers=[f"{__name__}:{name}" for name in names]), Setup())
+
+
+def test_a_wait_for_batches_needs_their_size(capsys, monkeypatch):
+    monkeypatch.setattr(parent, "Pool", None)
+    assert run_pool(dataclasses.asdict(options_of("--batch-wait-ms=1")), []) == 2
+    assert "--batch-wait-ms needs --batch-size" in capsys.readouterr().err
+
+
+def test_the_table_grows_and_keeps_its_entries(reader):
+    table = Table(reader.descriptor)
+    offsets = [table.add_call(number, 0) for number in range(200)]
+    table.remove(offsets[0])
+    assert sorted(entry.call for entry in reader.read()) == list(range(1, 200))
+
+
+def test_a_process_gives_back_only_the_receive_that_its_parent_has_fenced(supervise, reader):
+    worker = supervision.WorkerSupervisor(supervise(), 0, is_async=False)
+    worker.begin_receive("first")
+    reader.fence(now())
+    assert not worker.end_receive([lease_of("a")])
+    reader.fence(now() - 1)
+    worker.begin_receive("second")
+    assert worker.end_receive([lease_of("b")])
+
+
+def test_a_memory_limit_applies_only_once_the_process_has_had_a_message(supervise):
+    process = supervise("--max-memory=1MB")
+    process.check_memory()
+    assert process.admit(1)
+    process.check_memory()
+    assert not process.admit(1)
+
+
+@pytest.mark.parametrize(("count", "is_excused"), [(1, False), (2, True)])
+def test_a_frozen_process_gives_time_back_only_to_handlers_that_did_not_run_alone(reader, count, is_excused):
+    calls, timers = Calls(Table(reader.descriptor)), [Mock(due=0) for _ in range(count)]
+    for timer in timers:
+        calls.begin(timer, is_async=False)
+    calls._beat_at -= 10
+    calls.beat()
+    assert [timer.excuse.called for timer in timers] == [is_excused] * count
+
+
+@in_loop
+async def test_a_suspect_waits_for_running_calls_and_later_calls_wait_for_it():
+    turns, started = Turns(Mock()), []
+    turns.suspects = {"suspect"}
+    calls = {id: [lease_of(id)] for id in ("earlier", "suspect", "later")}
+
+    async def take(id):
+        await turns.take(calls[id])
+        started.append(id)
+
+    tasks = [asyncio.create_task(take(id)) for id in calls]
+    for index, id in enumerate(calls):
+        await tasks[index]
+        assert started == list(calls)[: index + 1]
+        assert turns.end(calls[id]) == (id == "suspect")
+
+
+@in_loop
+async def test_a_retirement_ends_the_wait_of_a_suspect():
+    turns = Turns(Mock())
+    turns.suspects = {"suspect"}
+    await turns.take([lease_of("earlier")])
+    waiting = asyncio.create_task(turns.take([lease_of("suspect")]))
+    await asyncio.sleep(0)
+    turns.close()
+    assert await waiting
+
+
+@contextlib.asynccontextmanager
+async def silent_child():
+    """A loaded process that never beats, and its table. Nothing watches it until the test calls `_enforce`."""
+    child = Child(["sleep", "600"], {}, options_of("--kill-after-ms=0"), Mock())
+    child.is_loaded, child._silent_s = True, math.inf
+    table = Table(child._table.descriptor)
+    try:
+        yield child, table
+    finally:
+        os.kill(child.pid, signal.SIGKILL)
+        child.note_exit(child._process.wait())
+        child._table.read = list
+        await child.run(Mock())
+
+
+@in_loop
+async def test_a_process_that_is_frozen_outside_of_its_handlers_is_unhealthy_and_is_killed_after_ten_seconds():
+    async with silent_child() as (child, _):
+        assert not child.is_healthy
+        child._enforce(9)
+        assert not child.is_replaced
+        child._enforce(1)
+        assert child.is_replaced
+
+
+@in_loop
+async def test_a_process_is_not_killed_for_a_call_that_has_ended_since_the_table_was_read():
+    async with silent_child() as (child, table):
+        at = table.add_call(1, now() - 10)
+        child._entries = child._table.read()
+        table.remove(at)
+        child._enforce(0)
+        assert not child.is_replaced
+
+
+@in_loop
+async def test_time_that_a_handler_has_got_back_does_not_delay_the_kill():
+    async with silent_child() as (child, table):
+        table.change_call(table.add_call(1, 0), 1, now() + 1_000, 1_010, Kind.CALL)
+        child._entries = child._table.read()
+        child._enforce(0)
+        assert child.is_replaced
+
+
+@pytest.mark.parametrize(
+    ("left_s", "has_timed_out", "culprits"), [(-1, False, {1}), (1_000, False, set()), (-1, True, set())]
+)
+@in_loop
+async def test_a_lone_call_is_the_culprit_only_if_it_is_overdue_and_none_timed_out(left_s, has_timed_out, culprits):
+    async with silent_child() as (child, table):
+        table.add_call(1, now() + left_s)
+        child._is_overdue = True
+        if has_timed_out:
+            child.timed_out.set_result(None)
+        assert child._find_culprits(child._table.read()) == culprits
+
+
+def letter_of(id):
+    return {"message": {"id": id, "receipt": id}}
+
+
+@in_loop
+async def test_three_processes_try_a_hook(caplog):
+    pool, tries = parent.Pool(options_of()), []
+    pool._add_dead_letter(letter_of("a"), Mock())
+    for _ in range(3):
+        pool._dead_letters["a"].child = None
+        tries += pool._assign_dead_letters(Mock())
+    assert tries == [letter_of("a")] * 2
+    assert "on_dead_letter has not ended for the message a" in caplog.text
+
+
+@in_loop
+async def test_the_parent_limits_its_suspects_and_dead_letters(monkeypatch, caplog):
+    monkeypatch.setattr(parent, "_SUSPECTS_MAX", 1)
+    monkeypatch.setattr(parent, "_DEAD_LETTERS_MAX", 1)
+    pool = parent.Pool(options_of())
+    for id in "ab":
+        pool._add_suspects([id])
+        pool._add_dead_letter(letter_of(id), None)
+    assert list(pool._suspects) == ["b"]
+    assert list(pool._dead_letters) == ["a"]
+    assert "on_dead_letter has not ended for the message b" in caplog.text
+
+
+@in_loop
+async def test_a_signal_that_is_repeated_at_once_releases_nothing(monkeypatch):
+    monkeypatch.setattr(parent, "now", lambda: 0)
+    pool = parent.Pool(options_of())
+    pool._children.append(child := Mock())
+    pool._stop()
+    pool._stop()
+    child.tell.assert_not_called()
+
+
+@in_loop
+async def test_a_pool_is_healthy_from_its_first_healthy_process_until_it_stops():
+    pool = parent.Pool(options_of())
+    assert pool._find_problem() == "no process runs its workers"
+    pool._children.append(Mock(is_healthy=True))
+    pool._note_health()
+    assert pool._find_problem() is None
+    pool._stop()
+    assert pool._find_problem() == "the pool is stopping"
+
+
+@pytest.mark.parametrize(("limit", "value"), [("_REQUESTS_MAX", 1), ("_REQUEST_S", 0)])
+@in_loop
+async def test_healthz_closes_a_silent_connection(monkeypatch, limit, value):
+    monkeypatch.setattr(health, "_REQUEST_S", 10 * TIMEOUT_S)
+    monkeypatch.setattr(health, limit, value)
+    async with await health.serve_health("127.0.0.1", 0, lambda: None) as server:
+        connections = [await asyncio.open_connection(*server.sockets[0].getsockname()) for _ in range(2)]
+        assert await connections[0][0].read() == b""
+        for reader, writer in connections:
+            writer.write_eof()
+            await reader.read()
+            writer.close()
+
+
+@pytest.fixture
+def fail_held(client, queue):
+    """Leases the next message as a process does. Returns its receipt, and a function that fails it as the parent."""
+
+    def hold():
+        path = f"/v1/queues/{queue.name}/receive"
+        [message] = client.request("POST", path, {"request_id": "held"})["messages"]
+        entry = Entry(1, 0, 0, 0, 10 * TIMEOUT_MS, "held", message["id"], message["receipt"], Kind.LEASE)
+        worker = {"server": 0, "queue": queue.name, "group": "default", "has_hook": True}
+
+        async def fail():
+            rescue = Rescue({"workers": [worker], "servers": [describe_server(client._settings)]}, None)
+            try:
+                return await rescue.fail([entry], phxqueue.PhxQueueError("handler_timeout", "killed"))
+            finally:
+                await rescue.close()
+
+        return message["receipt"], lambda: asyncio.run(fail())
+
+    return hold
+
+
+@pytest.mark.parametrize(("max_attempts", "is_aborted", "count"), [(1, False, 1), (2, False, 0), (1, True, 0)])
+def test_the_parent_asks_for_a_hook_only_if_it_has_made_a_dead_letter(
+    queue, fail_held, max_attempts, is_aborted, count
+):
+    sent = queue.send(1, retry={"max_attempts": max_attempts})
+    _, fail = fail_held()
+    if is_aborted:
+        queue.abort(sent.id)
+    assert len(fail()) == count
+
+
+def test_the_parent_gives_back_another_message_that_it_leases_while_it_looks_for_a_body(client, queue, fail_held):
+    queue.send(1)
+    receipt, fail = fail_held()
+    client.request("POST", f"/v1/queues/{queue.name}/ack", {"receipts": [receipt]})
+    other = queue.send(2)
+    assert fail() == []
+    assert status(queue, other)["state"] == "ready"
