@@ -164,6 +164,8 @@ def test_a_path_follows_the_prefix_of_the_url_and_cannot_add_a_header(listener):
         (" HTTP://Example.COM:80/?a#b ", "http://example.com"),
         ("https://[::1]:7400/queue/", "https://[::1]:7400/queue"),
         ("http://b\u00fccher.example", "http://xn--bcher-kva.example"),
+        ("http://Fa\u00df\u3002example", "http://xn--fa-hia.example"),
+        ("http://bu\u0308cher.example", "http://xn--bcher-kva.example"),
         ("http://queue_1:7400", "http://queue_1:7400"),
     ],
 )
@@ -178,3 +180,8 @@ def test_a_url_is_normalised(text, url):
 def test_a_text_that_is_no_url_of_a_server_is_refused(text):
     with pytest.raises(PhxQueueError, match="invalid_argument"):
         parse_urls(text)
+
+
+def test_a_host_name_with_an_empty_label_is_refused():
+    with pytest.raises(PhxQueueError, match="invalid_argument"):
+        parse_urls("http://a..example")

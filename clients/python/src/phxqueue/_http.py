@@ -6,6 +6,7 @@ import ipaddress
 import re
 import socket
 import ssl
+import unicodedata
 import zlib
 from dataclasses import dataclass
 from typing import Any, NamedTuple, cast
@@ -44,7 +45,7 @@ class Url:
         if parts.scheme not in _PORTS or not parts.hostname or not text.isprintable() or " " in parts.netloc:
             raise ValueError(text)
         port = _PORTS[parts.scheme] if parts.port is None else parts.port
-        return Url(parts.scheme, parts.hostname.encode("idna").decode(), port, to_target(parts.path).rstrip("/"))
+        return Url(parts.scheme, _to_ascii(parts.hostname), port, to_target(parts.path).rstrip("/"))
 
     @property
     def authority(self) -> str:
@@ -54,6 +55,14 @@ class Url:
 
     def __str__(self) -> str:
         return f"{self.scheme}://{self.authority}{self.path}"
+
+
+def _to_ascii(host: str) -> str:
+    """Encodes a name as IDNA 2008 does. Python's codec follows IDNA 2003, for which "faß.de" is the host "fass.de"."""
+    labels = re.split("[.\u3002]", unicodedata.normalize("NFKC", host).lower())
+    encoded = (label if label.isascii() else "xn--" + label.encode("punycode").decode() for label in labels)
+    # The codec leaves ASCII as it is, but refuses a label that is empty or too long.
+    return ".".join(encoded).encode("idna").decode()
 
 
 @functools.lru_cache(maxsize=256)
