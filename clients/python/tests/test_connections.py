@@ -9,7 +9,7 @@ import ssl
 import pytest
 from support import TIMEOUT_S
 
-from phxqueue import PhxQueueError, _http, _transport
+from phxqueue import PhxQueueError, _http, _io, _transport
 from phxqueue._transport import Settings, Transport, _Attempt, parse_urls
 
 
@@ -20,13 +20,17 @@ def listener():
         yield listener
 
 
-def begin(scheme, listener, is_probe=False):
-    """Returns a task that waits for the reply to one attempt."""
+def transport_to(scheme, listener):
     urls = parse_urls(f"{scheme}://127.0.0.1:{listener.getsockname()[1]}")
     settings = Settings(urls, {}, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), TIMEOUT_S, TIMEOUT_S)
-    transport, attempt = Transport(settings, asyncio.get_running_loop()), _Attempt("POST", "/", {})
+    return Transport(settings, asyncio.get_running_loop())
+
+
+def begin(scheme, listener, is_probe=False):
+    """Returns a task that waits for the reply to one attempt."""
+    transport, attempt = transport_to(scheme, listener), _Attempt("POST", "/", {})
     if is_probe:
-        return asyncio.create_task(transport._probe(transport._servers[0], asyncio.Future(), math.inf))
+        return asyncio.create_task(transport._probe(transport._servers[0], math.inf))
     return asyncio.create_task(transport._send(transport._servers[0], attempt, TIMEOUT_S, False))
 
 
@@ -42,6 +46,51 @@ def test_an_attempt_that_is_given_up_in_any_turn_of_the_loop_does_not_go_on(list
 
     for turns in range(30):
         asyncio.run(give_up_after(turns))
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_a_close_in_any_turn_of_the_loop_ends_a_request_that_gets_no_reply(listener, scheme):
+    async def close_after(turns):
+        transport = transport_to(scheme, listener)
+        waiting = asyncio.create_task(transport.request("POST", "/", until=math.inf, repeatable=False))
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        await transport.close()
+        with pytest.raises(PhxQueueError, match=r"^closed"):
+            await asyncio.wait_for(waiting, TIMEOUT_S)
+
+    for turns in range(30):
+        asyncio.run(close_after(turns))
+
+
+@pytest.mark.parametrize(("scheme", "probes"), [("http", False), ("https", False), ("http", True)])
+def test_an_attempt_without_a_reply_ends_at_its_time_limit(listener, scheme, probes):
+    async def main():
+        transport = transport_to(scheme, listener)
+        return await transport._send(transport._servers[0], _Attempt("POST", "/", {}), 0.05, probes)
+
+    assert asyncio.run(asyncio.wait_for(main(), TIMEOUT_S)).code == "timeout"
+
+
+def test_an_attempt_gets_more_time_if_its_limit_has_passed_while_the_process_was_frozen(listener, monkeypatch):
+    monkeypatch.setattr(_io, "_STALL_GRACE_S", TIMEOUT_S)
+
+    async def main():
+        loop, transport = asyncio.get_running_loop(), transport_to("http", listener)
+        attempt = _Attempt("GET", "/", {})
+        with monkeypatch.context() as patch:
+            # The attempt seems to have begun long before the next turn of the loop.
+            patch.setattr(_transport, "now", lambda: _io.now() - 2 * TIMEOUT_S)
+            sending = asyncio.create_task(transport._send(transport._servers[0], attempt, TIMEOUT_S, False))
+            await asyncio.sleep(0)
+        with (await loop.sock_accept(listener))[0] as peer:
+            assert await loop.sock_recv(peer, 65_536)
+            peer.sendall(PLAIN)
+            outcome = await sending
+        await transport.close()
+        return outcome
+
+    assert asyncio.run(asyncio.wait_for(main(), TIMEOUT_S)) == {"a": 1}
 
 
 def test_an_attempt_that_is_given_up_in_its_tls_handshake_closes_its_socket(listener):

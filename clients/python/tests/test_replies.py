@@ -1,6 +1,5 @@
 """Replies that a healthy server rarely gives. The tests replace them between the client and its connections."""
 
-import asyncio
 import contextlib
 import json
 import threading
@@ -121,9 +120,11 @@ def test_a_worker_keeps_its_message_while_the_sends_of_the_ack_have_no_room(clie
 def test_connect_waits_for_a_server_that_is_slower_than_failover_ms(url, monkeypatch):
     forward, requests = Connection.exchange, []
 
-    async def hang_once(*request):
+    async def hang_once(connection, *request):
         requests.append(request)
-        return await (asyncio.Future() if len(requests) == 1 else forward(*request))
+        if len(requests) == 1:
+            connection._transport.pause_reading()
+        return await forward(connection, *request)
 
     monkeypatch.setattr(Connection, "exchange", hang_once)
     phxqueue.connect(url, timeout_ms=TIMEOUT_MS, failover_ms=50).close()

@@ -119,6 +119,11 @@ class Connection(asyncio.Protocol):
         """Drops the connection, without waiting for the server."""
         self._transport.abort()
 
+    def fail(self, error: Exception) -> None:
+        """Makes the request in progress raise an error."""
+        if self._reply is not None and not self._reply.done():
+            self._reply.set_exception(error)
+
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
 
@@ -126,7 +131,7 @@ class Connection(asyncio.Protocol):
         if error is None and self._parser is not None and self._status:
             # A reply without a length ends with its connection.
             self.data_received(b"")
-        self._fail(error or ConnectionResetError("the server has closed the connection without a reply"))
+        self.fail(error or ConnectionResetError("the server has closed the connection without a reply"))
 
     def data_received(self, data: bytes) -> None:
         if self._reply is None or self._reply.done():
@@ -145,7 +150,7 @@ class Connection(asyncio.Protocol):
             if len(self._content) > REPLY_BYTES_MAX:
                 self._end_reply(False)
         except (h11.ProtocolError, ConnectionError, zlib.error) as error:
-            self._fail(error)
+            self.fail(error)
 
     def _begin_reply(self, data: bytes) -> bytes:
         """Chooses how the reply is read, and returns the data that remains for that."""
@@ -185,10 +190,6 @@ class Connection(asyncio.Protocol):
         self._is_clean = keeps_connection and not self._transport.get_write_buffer_size()
         assert self._reply is not None
         self._reply.set_result(reply)
-
-    def _fail(self, error: Exception) -> None:
-        if self._reply is not None and not self._reply.done():
-            self._reply.set_exception(error)
 
 
 async def look_up(url: Url) -> Found:

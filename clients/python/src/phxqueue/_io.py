@@ -38,8 +38,8 @@ now: Callable[[], float] = (
     if hasattr(time, "clock_gettime")
     else functools.partial(time.monotonic)
 )
-# The shared generator is the application's, which may have seeded it.
-_jitter = random.SystemRandom()
+# The shared generator is the application's, which may have seeded it. `SystemRandom` makes a system call each time.
+_jitter = random.Random()
 
 
 class Channel(Generic[Item]):
@@ -218,6 +218,7 @@ def io_thread() -> IoThread:
 if hasattr(os, "register_at_fork"):
     # A child may get the id of an ancestor that has ended.
     os.register_at_fork(after_in_child=_threads.clear)
+    os.register_at_fork(after_in_child=_jitter.seed)
 
 
 def spawn(coroutine: Coroutine[Any, Any, Result]) -> "asyncio.Task[Result]":
@@ -253,8 +254,14 @@ async def any_done(limit_s: float, *futures: "asyncio.Future[Any]") -> bool:
     return is_done
 
 
+async def outlast_stall(due: float, limit_s: float) -> None:
+    """Prolongs a time limit of `limit_s` that was to end at `due`, if the process has stalled, as `any_done` does."""
+    if now() - due > _STALL_S_MIN:
+        await asyncio.sleep(min(limit_s, _STALL_GRACE_S))
+
+
 async def _wait(limit_s: float, futures: "tuple[asyncio.Future[Any], ...]") -> bool:
-    """Costs half as much as `asyncio.wait`, and every request waits here several times."""
+    """Costs half as much as `asyncio.wait`."""
     loop = asyncio.get_running_loop()
     waiter: asyncio.Future[None] = loop.create_future()
 

@@ -71,11 +71,10 @@ class Settler:
         return pending.outcome
 
     async def _drain(self, kind: tuple[str, bytes, bool]) -> None:
+        """Makes one request, and starts another task for the receipts that do not fit into it."""
         (path, head, _), waiting = kind, self._waiting[kind]
-        slots = self._slots.setdefault(path, asyncio.Semaphore(_REQUESTS_MAX))
-        while waiting:
-            until = now() + self._transport.timeout_s
-            await slots.acquire()
+        until = now() + self._transport.timeout_s
+        async with self._slots.setdefault(path, asyncio.Semaphore(_REQUESTS_MAX)):
             batch = [waiting.popleft()]
             size = len(batch[0].json)
             while (
@@ -84,8 +83,11 @@ class Settler:
                 and (size := size + len(waiting[0].json)) <= _REQUEST_BYTES_MAX
             ):
                 batch.append(waiting.popleft())
-            self._start(self._send(path, head, batch, until)).add_done_callback(lambda _: slots.release())
-        del self._waiting[kind]
+            if waiting:
+                self._start(self._drain(kind))
+            else:
+                del self._waiting[kind]
+            await self._send(path, head, batch, until)
 
     async def _send(self, path: str, head: bytes, batch: list[_Pending], until: float) -> None:
         pauses = backoff()

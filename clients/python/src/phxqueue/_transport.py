@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import email.utils
+import functools
 import json
 import math
 import re
@@ -16,7 +17,7 @@ from typing import Any
 from ._addresses import Addresses
 from ._errors import PhxQueueError, argument_error, closed_error, from_problem, is_transient, logger, with_outcome
 from ._http import REPLY_BYTES_MAX, Connection, Reply, Url, look_up, open_connection, open_socket, to_target
-from ._io import any_done, backoff, now, spawn, wake
+from ._io import any_done, backoff, now, outlast_stall, spawn, wake
 from ._json import Json
 
 # The statuses with which a proxy reports that the server behind it is busy or away. 52x are Cloudflare's.
@@ -60,9 +61,18 @@ class _Attempt:
         self.retry_after_s = 0.0
         # The IP address of the connection, once there is one.
         self.address: str | None = None
+        # Why the transport has given the attempt up, and the function that ends its current wait.
+        self.failure: PhxQueueError | None = None
+        self.interrupt: Callable[[], object] | None = None
 
     def note_sending(self) -> None:
         self.may_have_applied = self.method != "GET"
+
+    def give_up(self, failure: PhxQueueError) -> None:
+        """Makes `_Server.send` return this error, unless the reply has come."""
+        self.failure = failure
+        if self.interrupt is not None:
+            self.interrupt()
 
 
 class _Server:
@@ -88,14 +98,19 @@ class _Server:
         try:
             connection = connection or await self._connect(attempt)
             attempt.address = connection.address
+            if attempt.failure is not None:
+                return attempt.failure
+            attempt.interrupt = functools.partial(connection.fail, ConnectionAbortedError())
             target, headers = self._url.path + to_target(attempt.path), self._host | attempt.headers
             attempt.note_sending()
             return self._read(attempt, await connection.exchange(attempt.method, target, headers, attempt.body or b""))
         except Exception as cause:
             error = self.silence(attempt, "unreachable", str(cause) or type(cause).__name__)
             error.__cause__ = cause
-            return error
+            return attempt.failure or error
         finally:
+            # The connection may soon carry another request.
+            attempt.interrupt = None
             if connection and connection.is_idle and len(self._idle) < _IDLE_CONNECTIONS_MAX and not self.is_closed:
                 self._idle.append((connection, now()))
             elif connection:
@@ -131,6 +146,19 @@ class _Server:
         return None
 
     async def _connect(self, attempt: _Attempt) -> Connection:
+        opening = spawn(self._open(attempt))
+        attempt.interrupt = opening.cancel
+        try:
+            await asyncio.wait([opening])
+        except asyncio.CancelledError:
+            if not opening.cancel() and not opening.cancelled() and opening.exception() is None:
+                opening.result().close()
+            raise
+        if opening.cancelled():
+            raise ConnectionAbortedError
+        return opening.result()
+
+    async def _open(self, attempt: _Attempt) -> Connection:
         wanted, attempt.address = attempt.address, None
         connected, attempt.address = await open_socket(self.addresses.arrange(await look_up(self._url), wanted))
         self.address = attempt.address
@@ -182,6 +210,8 @@ class Transport:
         self._servers = [_Server(url, settings.tls) for url in settings.urls]
         # The server that gets the next request, and the one that has answered last.
         self._current = self._answered = 0
+        self._loop = loop
+        self._attempts: set[_Attempt] = set()
         self._closed: asyncio.Future[None] = loop.create_future()
 
     @property
@@ -308,32 +338,47 @@ class Transport:
     async def close(self) -> None:
         """Closes all connections. Requests in progress and later ones fail with the code `closed`."""
         wake(self._closed)
+        for attempt in self._attempts:
+            attempt.give_up(closed_error(attempt.may_have_applied))
         for server in self._servers:
             await server.close()
 
     async def _send(self, server: _Server, attempt: _Attempt, limit_s: float, probes: bool) -> Json | PhxQueueError:
-        due = now() + limit_s
-        probe_s = self._settings.failover_s / 2 if probes else math.inf
-        sending: asyncio.Task[Json | PhxQueueError] = spawn(server.send(attempt))
-        try:
-            while not await any_done(min(probe_s, due - now()), sending, self._closed):
-                if now() >= due or not probes:
-                    return server.silence(attempt, "timeout", f"no reply within {round(limit_s * 1000)} ms")
-                quiet_s = now() - server.addresses.answered_at.get(attempt.address, -math.inf)
-                should_probe = quiet_s >= probe_s and self._address_count > 1
-                if should_probe and not await self._probe(server, sending, due, attempt.address):
-                    return server.silence(attempt, "timeout", "no reply to a probe")
-            return sending.result() if sending.done() else closed_error(attempt.may_have_applied)
-        finally:
-            sending.cancel()
+        """Runs in the caller's task, so that a reply that comes in time costs only a timer."""
+        began, probe_s = now(), self._settings.failover_s / 2 if probes else math.inf
+        watch: asyncio.TimerHandle | asyncio.Task[None]
 
-    async def _probe(self, server: _Server, poll: "asyncio.Task[Any]", due: float, address: str | None = None) -> bool:
+        def start_watch() -> None:
+            nonlocal watch
+            watch = spawn(self._watch(server, attempt, began, limit_s, probe_s))
+
+        watch = self._loop.call_at(began + min(limit_s, probe_s), start_watch)
+        self._attempts.add(attempt)
+        try:
+            outcome: Json | PhxQueueError = await server.send(attempt)
+            return outcome
+        finally:
+            self._attempts.remove(attempt)
+            watch.cancel()
+
+    async def _watch(self, server: _Server, attempt: _Attempt, began: float, limit_s: float, probe_s: float) -> None:
+        """Gives a slow attempt up at its time limit, or once its server has not answered a probe."""
+        due, first_s = began + limit_s, min(limit_s, probe_s)
+        await outlast_stall(began + first_s, first_s)
+        while now() < due:
+            quiet_s = now() - server.addresses.answered_at.get(attempt.address, -math.inf)
+            if quiet_s >= probe_s and self._address_count > 1 and not await self._probe(server, due, attempt.address):
+                return attempt.give_up(server.silence(attempt, "timeout", "no reply to a probe"))
+            await any_done(min(probe_s, due - now()))
+        attempt.give_up(server.silence(attempt, "timeout", f"no reply within {round(limit_s * 1000)} ms"))
+
+    async def _probe(self, server: _Server, due: float, address: str | None = None) -> bool:
         """A frozen server looks like one that has no messages, so only another request can tell them apart."""
         attempt = _Attempt("GET", "/healthz", self._settings.headers)
         attempt.address = address
         probe = spawn(server.send(attempt))
         try:
-            return await any_done(min(self._settings.failover_s, due - now()), probe, poll, self._closed)
+            return await any_done(min(self._settings.failover_s, due - now()), probe)
         finally:
             probe.cancel()
 

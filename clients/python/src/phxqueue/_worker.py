@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import math
 import uuid
@@ -199,12 +200,13 @@ class WorkerLoop:
         if supervisor is not None:
             supervisor.begin_receive(request_id)
         poll = self._poll = spawn(self.session.lease(self._job.path, fields))
-        await asyncio.wait([poll])
-        is_wanted, self._poll = self._poll is poll, None
         leases: list[Lease] = []
         try:
-            leases = [] if poll.cancelled() else poll.result()
+            # Only the poll is ever cancelled, and not the task of the worker.
+            with contextlib.suppress(asyncio.CancelledError):
+                leases = await poll
         finally:
+            is_wanted, self._poll = self._poll is poll, None
             if supervisor is not None:
                 is_wanted &= supervisor.end_receive(leases)
         if is_wanted:
