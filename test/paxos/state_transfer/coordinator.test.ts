@@ -142,6 +142,7 @@ test('a checkpoint that arrives during a restore is not installed', async (t) =>
   const release = world.hold();
   await world.offer(10);
   await world.untilEvents(1);
+  world.checkpoints.write = () => Promise.reject(new Error('written'));
   await world.offer(20);
   await release();
   t.deepEqual(world.events, ['restore', 'resume']);

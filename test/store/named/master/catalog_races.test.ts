@@ -48,7 +48,8 @@ test('an inactive copy that no move will activate makes its queue unusable', asy
 
 test('a queue is deleted without a wait for its removed store', async (t) => {
   const { cluster, clock, source, client, run } = await startMoves(t);
-  cluster.removeStore(source);
+  source.is_reachable = false;
+  cluster.serve_topology?.removed_stores.push(source.store_id);
   const began_ms = clock.monotonic_ms();
   await run(client.catalog.deleteQueue('jobs'));
   t.true(clock.monotonic_ms() - began_ms < 100);

@@ -19,9 +19,9 @@ for (const [method, fields] of [
   ['RemoveMatchingDead', { redrive: true, reason: 'declined' }],
 ] as const) {
   test(`${method} does not redrive a dead letter that is moving to its dead-letter queue`, async (t) => {
-    const { call, receive } = await withStuckLetter(t);
+    const { store, call } = await withStuckLetter(t);
     await assertRefused(t, call(method, fields as object), 'queue_in_use', /moving to queue "failed"/);
-    t.deepEqual(await receive(), []);
+    t.is(store.log.count('dead_letters'), 0);
   });
 }
 

@@ -30,10 +30,10 @@ test('a listing of unfinished children has each child of several spawns once', a
   const { begin, client, run } = await startWorkflows(t);
   const order = await begin();
   for (const name of ['a', 'b', 'c']) await order.spawn(name, 2);
-  const { children } = await run(client.workflows.listChildren('orders', order.id, { unfinished: true, limit: 3 }));
+  const { children } = await run(client.workflows.listChildren('orders', order.id, { unfinished: true, limit: 9 }));
   t.deepEqual(
     children.map(({ index }) => index),
-    [0, 1, 2],
+    [0, 1, 2, 3, 4, 5],
   );
 });
 

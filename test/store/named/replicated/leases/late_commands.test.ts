@@ -45,12 +45,11 @@ test('a repeated reset of the time does not set it back again', (t) => {
   t.is(queue.state.wall_ms, queue.wall_ms);
 });
 
-test('a release of a running lease that never started refunds one attempt, and frees the key', (t) => {
+test('the release of an unstarted message whose lease still runs keeps its delay', (t) => {
   const queue = new TestQueue();
-  queue.send(keyed('a1', 'a2'));
-  queue.nack(queue.receive(), { delay_ms: 0 });
-  queue.settle(queue.receive(), { action: SettleAction.RELEASE, unstarted: true });
-  t.like(queue.receive(), [{ body: 'a1', attempt: 2 }]);
+  queue.send(['a']);
+  queue.settle(queue.receive(), { action: SettleAction.RELEASE, unstarted: true, duration_ms: 5_000 });
+  t.deepEqual(queue.receive(), []);
 });
 
 /** A message whose lease has expired after its abort. */
