@@ -8,7 +8,6 @@ import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import type { Times } from '../../replicated/leases/command.js';
 import { Delivery, DeliveryState } from '../../replicated/leases/delivery.js';
-import { scopedKeyHash, tenantHash, tenantOf } from '../../replicated/leases/lanes/lane.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
@@ -17,6 +16,7 @@ import { searchDeadLetters } from '../results/dead_letter_search.js';
 import { listFinished } from '../results/finished.js';
 import { type Report, type Reporter, sizeOfReport } from '../results/reports.js';
 import { optionalHash } from '../workflows/names.js';
+import { messageFilter } from './message_filter.js';
 
 /** Looking for a wait in a journal counts as this many messages, and each entry of the journal as this much of one. */
 const [JOURNAL_COST, ENTRY_COST] = [20, 0.25];
@@ -52,14 +52,15 @@ export async function listMessages(
     wait_hash === 0 ? sourcesOf(partition, group, state, after + 1) : [group?.unsettledFrom(after + 1) ?? []];
   const { scanned_messages_max, searched_dead_max, page_bytes_max } = context.limits;
   const search = { from: after + 1, before: Number.POSITIVE_INFINITY, reason, count_max: searched_dead_max };
+  const isSelected = messageFilter(partition, request);
   let [matches, end] =
     reason === '' || group === undefined
-      ? select(partition, group, sources, request, wait_hash, scanned_messages_max)
+      ? select(isSelected, group, sources, request, wait_hash, scanned_messages_max)
       : await searchDeadLetters(reader, target, group, search);
   const now = context.now(context.paxosGroupOf(target));
   const page: Report[] = [];
   let bytes = 0;
-  for (const ref of matches) {
+  for (const ref of matches.filter(isSelected)) {
     const status = state === 'dead' ? statusOfDeadLetter(group, ref) : listedStatus(partition, group, ref, state, now);
     const report = reporter.report(group, status);
     bytes += sizeOfReport(report);
@@ -79,14 +80,13 @@ export async function listMessages(
  * `wait_hash` is 0, their workflows wait at the step of that name.
  */
 function select(
-  { queue: { nonce } }: Partition,
+  isSelected: (ref: MessageRef) => boolean,
   group: LeaseGroup | undefined,
   sources: readonly Iterable<MessageRef | Delivery>[],
-  { state, key, tenant, limit }: ListMessagesRequest,
+  { state, limit }: ListMessagesRequest,
   wait_hash: number,
   scanned_max: number,
 ): [matches: MessageRef[], end: number] {
-  const [key_hash, tenant_hash] = [scopedKeyHash(key, tenant, nonce), tenantHash(tenant, nonce)];
   const matches: MessageRef[] = [];
   let end = Number.POSITIVE_INFINITY;
   for (const source of sources) {
@@ -99,8 +99,7 @@ function select(
       scanned += 1;
       if (each instanceof Delivery && STATE_OF_DELIVERY[each.state] !== state) continue;
       const ref = each instanceof Delivery ? each.ref : each;
-      if (key_hash !== 0 && ref.key_hash !== key_hash) continue;
-      if (tenant_hash !== 0 && tenantOf(ref.lane) !== tenant_hash) continue;
+      if (!isSelected(ref)) continue;
       if (wait_hash !== 0) {
         const journals = group?.workflows?.journals;
         scanned += JOURNAL_COST + ENTRY_COST * ((group && journals?.get(group, ref.id)?.entries) ?? 0);

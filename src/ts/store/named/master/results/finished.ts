@@ -4,12 +4,12 @@ import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.
 import { OUTCOMES } from '../../../../protocol/queues/methods.js';
 import type { QueueContext } from '../../context.js';
 import type { Times } from '../../replicated/leases/command.js';
-import { scopedKeyHash, tenantHash, tenantOf } from '../../replicated/leases/lanes/lane.js';
 import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type MessageStatus, statusOf } from '../../replicated/leases/status.js';
+import { messageFilter } from '../methods/message_filter.js';
 import { type Place, placesOf } from './finished_order.js';
 import { type Report, type Reporter, sizeOfReport } from './reports.js';
 
@@ -23,14 +23,14 @@ export async function listFinished(
   target: QueueTarget,
   request: ListMessagesRequest,
 ): Promise<Init<MessagesResponse>> {
-  const { outcome, key, tenant, limit } = request;
+  const { outcome, limit } = request;
   checkArgument(['', ...OUTCOMES].includes(outcome), `outcome must be one of ${OUTCOMES.join(', ')}`, 'outcome');
   checkInteger('from_ms', request.from_ms, 0);
   const partition = context.partition(target);
   const group = target.group_id === 0 ? undefined : partition.group(target.group_id);
   context.checkFeature(context.paxosGroupOf(target), 'finished_messages');
-  const { queue, settings } = partition;
-  const [key_hash, tenant_hash] = [scopedKeyHash(key, tenant, queue.nonce), tenantHash(tenant, queue.nonce)];
+  const { settings } = partition;
+  const isSelected = messageFilter(partition, request);
   const now = context.now(context.paxosGroupOf(target));
   const [page, places]: [Report[], Place[]] = [[], []];
   let [examined, bytes] = [0, 0];
@@ -39,9 +39,7 @@ export async function listFinished(
   const { page_bytes_max, examined_finished_max } = context.limits;
   for (const place of placesOf(partition, group, request)) {
     const ref = place.position === 0 ? undefined : partition.messages.get(place.position);
-    const is_selected =
-      ref && (key === '' || ref.key_hash === key_hash) && (tenant === '' || tenantOf(ref.lane) === tenant_hash);
-    const status = is_selected ? finishedStatus(partition, group, ref, outcome, now) : undefined;
+    const status = ref && isSelected(ref) ? finishedStatus(partition, group, ref, outcome, now) : undefined;
     const report = status && reporter.report(group, status);
     if (report !== undefined) bytes += sizeOfReport(report);
     // The client merges the pages of all partitions, so they share the limit on size.
