@@ -1,4 +1,4 @@
-import type { Proposal } from '../../src/ts/paxos/core/types.js';
+import type { Proposal, Refusal } from '../../src/ts/paxos/core/types.js';
 import { commandsOf, originOf } from '../../src/ts/paxos/core/value.js';
 
 /** A broken invariant. The message has the simulated time; the runner adds the seed. */
@@ -23,6 +23,8 @@ export class Checker {
   readonly #commands = new Map<number, readonly number[]>();
   readonly #began = new Map<number, number>();
   readonly #acknowledged = new Map<number, Acknowledged>();
+  /** The proposals that a replica has promised not to choose. */
+  readonly #refused = new Set<number>();
   #highest = 0;
   proposed = 0;
   reads = 0;
@@ -67,6 +69,10 @@ export class Checker {
     this.#highest = Math.max(this.#highest, instance);
   }
 
+  refused(id: number, reason: Refusal): void {
+    if (reason !== 'PROPOSE_TIMEOUT') this.#refused.add(id);
+  }
+
   /** Checks that at most one replica considers itself master. */
   masters(masters: readonly number[]): void {
     this.#require(masters.length <= 1, `replicas ${masters.join(' and ')} both serve as master`);
@@ -91,6 +97,8 @@ export class Checker {
     }
     const all = [...this.#commands.values()].flat();
     this.#require(new Set(all).size === all.length, 'a proposal was chosen twice');
+    const refused = all.find((id) => this.#refused.has(id));
+    this.#require(refused === undefined, `proposal ${refused} was refused, but chosen`);
   }
 
   #require(holds: boolean, message: string): void {

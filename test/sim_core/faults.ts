@@ -92,6 +92,22 @@ export function coreOptions({ lease_ms }: Faults, random: Random): CoreOptions {
   };
 }
 
+/** Draws limits that a few proposals reach. */
+export function smallLimits(random: Random): Partial<CoreOptions> {
+  const draw = (name: keyof CoreOptions, ...values: number[]) => ({
+    [name]: random.pick([...values, DEFAULT_CORE_OPTIONS[name]]),
+  });
+  return {
+    ...draw('waiting_max', 1, 20),
+    ...draw('waiting_bytes_max', 12, 100),
+    ...draw('batch_bytes_max', 4, 12),
+    ...draw('accepted_ahead_bytes_max', 100, 1_000),
+    ...draw('fetch_ahead_bytes_max', 1, 200),
+    ...draw('candidate_lag_max', 20, 100),
+    ...draw('apply_batch_max', 2, 32),
+  };
+}
+
 /** Probability that a replica crashes right after it sends a message of this type. */
 export function crashProbability(faults: Faults, type: Message['type']): number {
   switch (type) {

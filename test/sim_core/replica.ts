@@ -1,17 +1,23 @@
 import type { Group } from '../../src/ts/paxos/core/group.js';
 import type { Member } from '../../src/ts/paxos/core/members_codec.js';
+import type { Contract } from './contract.js';
 import type { SimDisk } from './disk.js';
 
 /** A simulated replica: a Paxos core, its disk and its clock. */
 export class Replica {
-  readonly id: number;
+  /** The member id. It changes when the replica returns after its removal. */
+  id: number;
   readonly disk: SimDisk;
   /** The replica's clock: true time times `rate` plus `offset_ms`. */
   readonly rate: number;
   offset_ms: number;
   group: Group | null = null;
+  /** Runs the steps of `group`. */
+  contract: Contract | null = null;
   /** Incremented on each start and crash, so that callbacks scheduled for a dead process do nothing. */
   epoch = 0;
+  /** The epoch in which it got its last new member id, or 0. */
+  returned_in_epoch = 0;
   paused_until_ms = 0;
   /** When the current pause began, or null. */
   paused_since_ms: number | null = null;

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { IS_FULL } from '../support/tiers.js';
-import { Simulation, type SimulationResult } from './simulation.js';
+import { FIRST_WIDE_SEED, Simulation, type SimulationResult } from './simulation.js';
 
 const SEEDS = IS_FULL ? 500 : 3;
 const FAULTS_MS = 60_000;
@@ -41,11 +41,20 @@ const MUST_BE_REACHED = [
   'the machine of a master is suspended',
 ];
 
-function simulate(seed: number): SimulationResult {
+const WIDE_PATHS = [
+  'a replica that has returned wins an election',
+  'refused: PROPOSE_FAST_REJECT',
+  'the cluster grows by two voters',
+];
+
+function simulate(seed: number, faults_ms = FAULTS_MS): SimulationResult {
   try {
-    return new Simulation({ seed, faults_ms: FAULTS_MS }).run();
+    return new Simulation({ seed, faults_ms }).run();
   } catch (cause) {
-    throw new Error(`seed ${seed} failed; replay: npm run sim:core -- --seed ${seed} --trace`, { cause });
+    throw new Error(
+      `seed ${seed} failed; replay: npm run sim:core -- --seed ${seed} --seconds ${faults_ms / 1_000} --trace`,
+      { cause },
+    );
   }
 }
 
@@ -63,6 +72,16 @@ test('the Paxos core keeps its invariants under faults, and runs can be replayed
   t.true(acknowledged > SEEDS * 100, 'the clusters must make progress, or the checks prove nothing');
   // The few seeds of the quick tier cannot reach every rare path.
   if (IS_FULL) for (const name of MUST_BE_REACHED) t.true((reached.get(name) ?? 0) > 0, `never reached: ${name}`);
+});
+
+test('the core keeps its invariants with tiny limits, while the cluster grows and removed replicas return', (t) => {
+  const missing = new Set(WIDE_PATHS);
+  // If the random choices shift, further seeds take the place of the first two.
+  for (const seed of [255, 269, ...Array.from({ length: 100 }, (_, at) => FIRST_WIDE_SEED + at)]) {
+    for (const name of simulate(seed, 10_000).reached.keys()) missing.delete(name);
+    if (missing.size === 0) break;
+  }
+  t.deepEqual([...missing], []);
 });
 
 test('runs with different seeds differ', (t) => {

@@ -2,14 +2,24 @@
 import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { Group } from '../../src/ts/paxos/core/group.js';
+import { NO_ID } from '../../src/ts/paxos/core/member_ids.js';
 import { type Configuration, initialConfiguration } from '../../src/ts/paxos/core/members.js';
 import type { CoreOptions, Effect, Input, Message } from '../../src/ts/paxos/core/types.js';
 import { Random } from '../sim/random.js';
 import { Timeline } from '../sim/timeline.js';
 import { Checker, proposalOf, Violation } from './checker.js';
 import { ClusterView } from './cluster_view.js';
+import { Contract } from './contract.js';
 import { SimDisk } from './disk.js';
-import { coreOptions, crashProbability, deliveryDelays, drawDiskFaults, drawFaults, type Faults } from './faults.js';
+import {
+  coreOptions,
+  crashProbability,
+  deliveryDelays,
+  drawDiskFaults,
+  drawFaults,
+  type Faults,
+  smallLimits,
+} from './faults.js';
 import { leasePath, unbackedLease, uncoveredGrant } from './lease_checker.js';
 import { Operator } from './operator.js';
 import { Partitions } from './partitions.js';
@@ -20,6 +30,14 @@ const STALLS_PER_STARVATION = 6;
 const TICK_MS = 20;
 const CONVERGE_MS = 60_000;
 const PROPOSE_TIMEOUT_MS = 1_500;
+const ELECTION_MS = 20_000;
+const RETURN_CHANCE = 0.7;
+
+/**
+ * From this seed on, the limits are tiny, the cluster may start with one voter, and removed replicas return. The mutants
+ * name earlier seeds.
+ */
+export const FIRST_WIDE_SEED = 251;
 
 /** The parameters of one run. */
 interface SimulationOptions {
@@ -61,6 +79,7 @@ export class Simulation {
   readonly #reached = new Map<string, number>();
   /** Ids of the replicas that have read a corrupt value at any time. */
   readonly #ever_corrupted = new Set<number>();
+  readonly #is_wide: boolean;
   #healing = false;
   #proposals = 0;
 
@@ -70,8 +89,9 @@ export class Simulation {
     this.#checker = new Checker(() => this.#timeline.now_ms);
     const random = this.#random;
     this.#faults = drawFaults(random);
-    this.#core = coreOptions(this.#faults, random);
-    const count = random.pick([3, 3, 3, 5]);
+    this.#is_wide = options.seed >= FIRST_WIDE_SEED;
+    this.#core = { ...coreOptions(this.#faults, random), ...(this.#is_wide && smallLimits(random)) };
+    const count = random.pick(this.#is_wide ? [1, 2, 3] : [3, 3, 3, 5]);
     this.#initial_configuration = initialConfiguration(
       Array.from({ length: count }, (_, index) => ({ ...memberOf(index + 1), role: 'voter' })),
     );
@@ -89,6 +109,8 @@ export class Simulation {
     this.#timeline.runSync(this.#options.faults_ms);
     this.#heal();
     this.#converge();
+    this.#electEachVoter();
+    this.#checker.finish(Math.max(...this.#cluster.active.map(({ applied_through }) => applied_through)));
     return {
       seed: this.#options.seed,
       trace_hash: this.#hash.digest('hex'),
@@ -115,6 +137,7 @@ export class Simulation {
     const chain = replica.corrupted ? (restored.chain ^ 1) >>> 0 : restored.chain;
     const config = { group: 0, self: replica.id, options: this.#core, checksum: crc32, voting: !replica.wiped, seed };
     replica.group = new Group(config, { ...restored, chain }, this.#clock(replica));
+    replica.contract = new Contract(replica.group, this.#core);
     replica.epoch += 1;
     this.#trace(`${replica.id} starts: chosen ${restored.chosen_through}, ${restored.entries.length} above`);
     if (restored.entries.length > 0) this.#markReached('restart with values not known to be chosen');
@@ -173,7 +196,7 @@ export class Simulation {
       return;
     }
     const roleBefore = group.role;
-    const effects = this.#effects(replica, group, input);
+    const effects = this.#effects(replica, input);
     if (group.role !== roleBefore) {
       this.#trace(`${replica.id} becomes ${group.role} at ballot ${group.ballot}`);
       if (group.role === 'leader') this.#markReached('an election is won');
@@ -191,9 +214,12 @@ export class Simulation {
   }
 
   /** Runs one step and returns its effects. A replica that stops because it diverged is repaired and restarted. */
-  #effects(replica: Replica, group: Group, input: Input): Effect[] {
+  #effects(replica: Replica, input: Input): Effect[] {
+    const onBreach = (problem: string): never => {
+      throw new Violation(this.#timeline.now_ms, `replica ${replica.id}: ${problem}`);
+    };
     try {
-      return group.step(this.#clock(replica), input);
+      return replica.contract?.step(this.#clock(replica), input, onBreach) ?? [];
     } catch (error) {
       if (!this.#cluster.mayStop(replica, error)) throw error;
       this.#markReached('a replica that diverged stops');
@@ -223,13 +249,20 @@ export class Simulation {
         break;
       case 'refuse':
         this.#markReached(`refused: ${effect.reason}`);
+        this.#checker.refused(effect.proposal, effect.reason);
         break;
       case 'members':
         if (effect.proposal !== null) this.#markReached('a membership change is acknowledged');
+        if (
+          effect.configuration.members.filter(({ role }) => role === 'voter').length >
+          this.#initial_configuration.members.length + 1
+        )
+          this.#markReached('the cluster grows by two voters');
         this.#partitionMembers(replica);
         break;
       case 'removed':
-        this.#decommission(replica);
+        if (this.#is_wide && this.#random.chance(RETURN_CHANCE)) this.#timeline.after(0, () => this.#rejoin(replica));
+        else this.#decommission(replica);
         break;
       case 'serve_snapshot':
         this.#sendSnapshot(replica, effect.to);
@@ -324,6 +357,23 @@ export class Simulation {
     this.#trace(`${replica.id} is decommissioned`);
     replica.decommissioned = true;
     this.#crash(replica);
+  }
+
+  /** Gives a removed replica a new member id, as the node does without a restart. The operator may then add it again. */
+  #rejoin(replica: Replica): void {
+    if (replica.group?.removed !== true) return;
+    const is_sound = !replica.wiped && !this.#ever_corrupted.has(replica.id);
+    if (!is_sound || replica.paused_since_ms !== null) {
+      this.#decommission(replica);
+      return;
+    }
+    const self = Math.max(...this.#cluster.replicas.map(({ id }) => id)) + 1;
+    this.#trace(`${replica.id} returns as ${self}`);
+    this.#step(replica, { type: 'voting', allowed: false });
+    replica.id = self;
+    replica.returned_in_epoch = replica.epoch;
+    for (const id of [NO_ID, self]) this.#step(replica, { type: 'set_member_id', self: id });
+    this.#step(replica, { type: 'voting', allowed: true });
   }
 
   #checkMasters(): void {
@@ -563,6 +613,27 @@ export class Simulation {
       throw new Violation(this.#timeline.now_ms, `no convergence within ${CONVERGE_MS} ms (${this.#cluster})`);
     }
     this.#checker.finish(Math.min(...this.#cluster.members.map(({ applied_through }) => applied_through)));
+  }
+
+  /** Leaves an election to each voter in turn. The master restarts for that, so that it cannot hand its leadership over. */
+  #electEachVoter(): void {
+    const cluster = this.#cluster;
+    const isMaster = (replica: Replica): boolean => replica.group?.isMaster(this.#clock(replica)) === true;
+    const isSettled = (): boolean => cluster.leader?.group?.configurations.length === 1;
+    this.#timeline.runSync(this.#timeline.now_ms + CONVERGE_MS, isSettled);
+    const roles = cluster.leader?.group?.configurations.at(-1)?.members ?? [];
+    for (const voter of cluster.members.filter(({ id }) =>
+      roles.some((each) => each.id === id && each.role === 'voter'),
+    )) {
+      const { leader } = cluster;
+      if (leader === undefined || leader === voter) continue;
+      this.#crash(leader);
+      this.#start(leader);
+      for (const each of cluster.active) this.#step(each, { type: 'may_lead', allowed: each === voter });
+      this.#timeline.runSync(this.#timeline.now_ms + ELECTION_MS, () => isMaster(voter));
+      if (!isMaster(voter)) throw new Violation(this.#timeline.now_ms, `${voter.id} wins no election (${cluster})`);
+      if (voter.returned_in_epoch === voter.epoch) this.#markReached('a replica that has returned wins an election');
+    }
   }
 
   #markReached(name: string): void {

@@ -9,6 +9,7 @@ const RARE_PATHS: readonly string[] = [
   'a client crashes: worker',
   'a controlled queue is replayed',
   'a damaged log is detected at startup',
+  'a dead letter comes back from a second dead_letter_queue',
   'a dead letter comes back from its dead_letter_queue',
   'a disk is full',
   'a disk is wiped',

@@ -2,10 +2,13 @@
  * A queue and its dead-letter queue beside the other queues of a run. Workers fail most messages, and operators redrive
  * them from the dead-letter queue while a worker handles some there. Each message must be acknowledged once in each group.
  */
+import { FIRST_SMALL_SEED } from '../store/named/small_limits.js';
 import { type Client, type Clients, unlessPassing } from './clients.js';
 import type { History } from './history.js';
 
 const [SOURCE, TARGET] = ['refunds', 'declined'];
+/** In some runs, the dead-letter queue has one of its own. No worker acknowledges a message there. */
+const LAST = 'abandoned';
 const GROUPS = ['a', 'b'];
 const STEP_MEAN_MS = 150;
 const RETRY_MS = 50;
@@ -16,6 +19,7 @@ export class ReturningQueue {
   unfinished: string | null = 'the drain of the returns has not begun';
   readonly #history: History;
   readonly #settings: { readonly partitions: number; readonly history_ms: number }[];
+  readonly #has_chain: boolean;
   readonly #sent = new Set<string>();
   /** By the original id and group: the receipts of the acks that have begun, and whether each is confirmed. */
   readonly #acks = new Map<string, Map<string, boolean>>();
@@ -23,6 +27,7 @@ export class ReturningQueue {
   constructor(history: History) {
     const { random } = history.world;
     this.#history = history;
+    this.#has_chain = history.world.seed >= FIRST_SMALL_SEED && history.world.seed % 2 === 0;
     this.#settings = [SOURCE, TARGET].map(() => ({
       partitions: random.integer(1, 2),
       history_ms: random.pick([0, 60_000]),
@@ -76,7 +81,13 @@ export class ReturningQueue {
   async #create(client: Client): Promise<void> {
     const [source, target] = this.#settings;
     const queues = {
-      [TARGET]: { groups: ['a'], max_attempts: 0, ...target },
+      ...(this.#has_chain && { [LAST]: { groups: ['a'], ...source } }),
+      [TARGET]: {
+        groups: ['a'],
+        max_attempts: 0,
+        ...target,
+        ...(this.#has_chain && { max_attempts: 1, dead_letter_queue: LAST }),
+      },
       [SOURCE]: { groups: GROUPS, max_attempts: 1, dead_letter_queue: TARGET, ...source },
     };
     for (const [name, settings] of Object.entries(queues)) {
@@ -113,6 +124,16 @@ export class ReturningQueue {
   async #redrive(client: Client, is_complete = false): Promise<number> {
     const { catalog, status } = client.queues;
     const { random } = client.world;
+    let from_last = 0;
+    if (this.#has_chain && (is_complete || random.chance(0.5))) {
+      from_last = await status.returnDeadLetters(
+        await catalog.getQueue(TARGET, client.options()),
+        ['a'],
+        {},
+        client.options(),
+      );
+      if (from_last > 0) client.world.sometimes('a dead letter comes back from a second dead_letter_queue');
+    }
     const groups = is_complete ? GROUPS : random.pick([GROUPS, ['a'], ['b']]);
     const filter = is_complete ? {} : random.pick([{}, { reason: 'declined' }]);
     const count = await status.returnDeadLetters(
@@ -122,12 +143,12 @@ export class ReturningQueue {
       client.options(),
     );
     if (count > 0) client.world.sometimes('a dead letter comes back from its dead_letter_queue');
-    return count;
+    return count + from_last;
   }
 
   async #openCount(client: Client): Promise<number> {
     let count = 0;
-    for (const queue of [SOURCE, TARGET]) {
+    for (const queue of this.#has_chain ? [SOURCE, TARGET, LAST] : [SOURCE, TARGET]) {
       const { groups } = await client.queues.admin.stats(queue, client.options());
       for (const { ready, in_flight, delayed, dead } of groups) count += ready + in_flight + delayed + dead;
     }

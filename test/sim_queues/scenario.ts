@@ -78,7 +78,7 @@ export class QueueApplication implements Application {
     this.#rpc = new SimRpc(world, nemesis, store_ids);
     this.#history = new History(world, drawQueues(world.random));
     this.#clients = new Clients(world, this.#rpc, this.#history);
-    this.#settings = drawServerSettings(world.random);
+    this.#settings = drawServerSettings(world.random, world.seed);
     this.#replicas = new ReplicaCheck(world);
     this.#lanes = new LaneRules(this.#history);
     this.#scheduled = new ScheduledQueue(this.#history);

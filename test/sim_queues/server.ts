@@ -18,7 +18,7 @@ import type { Random } from '../sim/random.js';
 import type { Replica } from '../sim/replica.js';
 import type { Service } from '../sim/scenario.js';
 import type { World } from '../sim/world.js';
-import { limitsOf, watchBounds } from '../store/named/small_limits.js';
+import { drawLimits, watchBounds } from '../store/named/small_limits.js';
 import { checkRepeatedChanges } from './repeated_changes.js';
 import type { Listener, SimRpc } from './rpc.js';
 
@@ -41,9 +41,9 @@ export interface Host {
 }
 
 /** Draws limits that are small enough for a short run to trim history, carry records forward and truncate the log. */
-export function drawServerSettings(random: Random): ServerSettings {
+export function drawServerSettings(random: Random, seed: number): ServerSettings {
   return {
-    limits: limitsOf(() => Number.POSITIVE_INFINITY),
+    limits: drawLimits(seed),
     history_bytes_max: random.pick([0, 2_000, 20_000]),
     state_bytes_max: random.pick([20_000, Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY]),
     garbage_bytes_min: random.pick([200, 2_000]),

@@ -1,6 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { PhxError } from '../../../src/ts/errors.js';
 import { Group } from '../../../src/ts/paxos/core/group.js';
+import { NO_ID } from '../../../src/ts/paxos/core/member_ids.js';
 import {
   type AcceptedEntry,
   type CoreOptions,
@@ -74,6 +75,11 @@ export class Script {
     return this.#node(id).group?.isMaster(this.#now_ms) === true;
   }
 
+  /** The core of `id`, or null while it is down. */
+  group(id: number): Group | null {
+    return this.#node(id).group;
+  }
+
   /** Drops all further messages that match `lost`. */
   lose(lost: (envelope: Envelope) => boolean): void {
     this.#lost = lost;
@@ -120,6 +126,20 @@ export class Script {
     this.#line(`${id} ${allowed ? 'may vote' : 'may not vote'}`);
     this.#node(id).voting = allowed;
     this.#step(id, { type: 'voting', allowed });
+  }
+
+  mayLead(id: number, allowed: boolean): void {
+    this.#step(id, { type: 'may_lead', allowed });
+  }
+
+  /** Gives a removed replica a new member id, without a restart. Messages to its old id are lost. */
+  rejoin(id: number, new_id: number): void {
+    this.voting(id, false);
+    this.#node(id).id = new_id;
+    this.#nodes.push(new ScriptNode(id));
+    this.#in_flight = this.#in_flight.filter(({ to }) => to !== id);
+    for (const self of [NO_ID, new_id]) this.#step(new_id, { type: 'set_member_id', self });
+    this.voting(new_id, true);
   }
 
   /** Omits no-ops from the rest of the trace. A membership change produces dozens of them. */

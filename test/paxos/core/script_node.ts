@@ -9,7 +9,7 @@ import { configurationOf, textsOf } from './probe.js';
 
 /** One replica of a `Script`: its Paxos core and its in-memory disk. */
 export class ScriptNode {
-  readonly id: number;
+  id: number;
   group: Group | null = null;
   /** Appends that are not durable yet. */
   pending: { readonly append: number; readonly writes: readonly LogWrite[] }[] = [];

@@ -3,8 +3,10 @@
  * run in the simulator, and across moves on virtual stores (moves.test.ts). This file has their senders,
  * workers and operators, and rules.ts judges what they see.
  */
+
 import type { Random } from '../../sim/random.js';
 import { unlessPassing } from '../clients.js';
+import { listDelayed } from '../pages.js';
 import { LEASE_MS, type Process } from '../workflows/handler.js';
 import type { Reporter } from '../workflows/rules.js';
 import { CHATS, END, ERRANDS, leaseOf, ONCE, SAID, type Surroundings, Turn, WAITS } from './handler.js';
@@ -181,7 +183,7 @@ export class Conversations implements Surroundings {
         if (ready + in_flight + delayed + dead > 0)
           left.push(`${queue} has ${JSON.stringify({ ready, in_flight, delayed, dead })}`);
         if (dead > 0 || (queue === FAILED_CHATS && ready > 0)) await this.#redrive(client);
-        const { messages = [] } = delayed > 0 ? await admin.listMessages(queue, { group, state: 'delayed' }) : {};
+        const messages = delayed > 0 ? await listDelayed(admin, queue, group) : [];
         for (const { id, details } of messages) {
           const conversation = this.#conversation(id);
           // A wall clock that has jumped would prolong a wait with a deadline.

@@ -26,7 +26,14 @@ export async function drain(world: World): Promise<void> {
   checkOrphans(observer);
   const since_ms = clock.wall_ms();
   for (const queue of QUEUES) {
-    for (const { name } of (await clock.finish(client.schedules.list(queue, { after: '', limit: 10 }))).schedules) {
+    const names: string[] = [];
+    let after = '';
+    do {
+      const page = await clock.finish(client.schedules.list(queue, { after, limit: 10 }));
+      names.push(...page.schedules.map(({ name }) => name));
+      after = page.next;
+    } while (after !== '');
+    for (const name of names) {
       const hasRun = (): boolean =>
         partitionsOf(world).some(({ schedules }) => (schedules?.get(name)?.last_ms ?? 0) > since_ms);
       observer.check(await workUntil(world, hasRun), 'a schedule goes on', name);

@@ -8,7 +8,7 @@ import type { QueueClient } from '../../../src/ts/store_client/queues/queue_clie
 import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sender.js';
 import { Random } from '../../sim/random.js';
 import { VirtualCluster, type VirtualStore } from '../../store/named/master/background/virtual_store.js';
-import { drawLimits, watchBounds } from '../../store/named/small_limits.js';
+import { drawLimits, FIRST_SMALL_SEED, watchBounds } from '../../store/named/small_limits.js';
 import { STATES } from './coverage.js';
 import { Observer, type Rule } from './observer.js';
 import type { Job } from './view.js';
@@ -18,8 +18,6 @@ export const QUEUES = ['jobs', 'parts'] as const;
 export const DEAD = 'dead';
 /** The longest time after which the second copy of a request arrives. */
 const LATE_MS_MAX = 1_500;
-/** Later seeds have tiny limits. The quick tier takes its seeds from the earlier ones, whose moves and forwarding end sooner. */
-const FIRST_SMALL_SEED = 21;
 
 /** Something that a client or an operator does. */
 export type Action = (world: World) => unknown;

@@ -1,5 +1,7 @@
 /** The handler of the simulated workflows. It repeats recorded steps and divides spawns at random, as a client may. */
+
 import type { ReceivedMessage } from '../../../src/ts/store_client/queues/receiver.js';
+import type { ChildPage } from '../../../src/ts/store_client/queues/workflow_client.js';
 import type { Random } from '../../sim/random.js';
 import type { Client } from '../clients.js';
 import type { Joined, Run, WorkflowRules } from './rules.js';
@@ -100,10 +102,16 @@ export class Attempt {
     if (suspended || step.kind !== 'children') return !suspended;
     const joined: Joined = JSON.parse(value);
     const selection = { group, finished: joined.acknowledged + joined.failed };
-    const page = await workflows.listChildren(queue, id, selection, client.options());
-    // If the lease still holds, the page has come from this journal.
+    const children: ChildPage['children'] = [];
+    let from = 0;
+    do {
+      const page = await workflows.listChildren(queue, id, { from, ...selection }, client.options());
+      children.push(...page.children);
+      from = page.next;
+    } while (from !== 0);
+    // If the lease still holds, the pages have come from this journal.
     rules.recorded(run, FIRST_STEP, await this.#record(FIRST_STEP));
-    rules.listed(run, joined, page);
+    rules.listed(run, joined, { children, next: 0 });
     return true;
   }
 

@@ -2,9 +2,11 @@
  * This folder runs trees of workflows, in the simulator (simulated.ts) and across restores (restores.ts). This file has
  * the senders, workers and operators of both, and rules.ts judges what they see.
  */
+
 import type { NewQueueSettings } from '../../../src/ts/store_client/queues/catalog_client.js';
 import type { Random } from '../../sim/random.js';
 import { unlessPassing } from '../clients.js';
+import { listDelayed } from '../pages.js';
 import { Attempt, LEASE_MS, type Process, type Workload } from './handler.js';
 import { type Reporter, WorkflowRules } from './rules.js';
 import { drawJob, FAILED, FLOWS, type Job, messageOf, PLACES, type Place, SCRATCH, SIGNAL, TASKS } from './trees.js';
@@ -113,7 +115,7 @@ export class WorkflowPrograms implements Workload {
         if (ready + in_flight + dead > 0) left.push(`${queue} has ${JSON.stringify({ ready, in_flight, dead })}`);
         if (dead > 0 || (queue === FAILED && ready > 0)) await this.#redrive(client, queue);
         if (delayed === 0) continue;
-        const { messages } = await admin.listMessages(queue, { group, state: 'delayed' });
+        const messages = await listDelayed(admin, queue, group);
         left.push(`${queue} waits for ${messages.map(({ id, details }) => `${details?.waiting_for} of ${id}`)}`);
         for (const { id, details: { waiting_for } = { waiting_for: '' } } of messages) {
           if (waiting_for === 'signal') await this.#signal(client, { queue, id });

@@ -9,6 +9,9 @@ const RECORD_BYTES = 40;
 /** A smaller command would make the move of a partition's state take thousands of steps. */
 const MOVE_BYTES = 1_500;
 
+/** Earlier seeds of the queue simulators keep the usual limits, because mutants and quick tests name them. */
+export const FIRST_SMALL_SEED = 41;
+
 /** Gives each limit the value that `count` returns. No limit rises above its usual value. */
 export function limitsOf(count: () => number): MasterLimits {
   const limits = { ...MASTER_LIMITS };
@@ -20,7 +23,8 @@ export function limitsOf(count: () => number): MasterLimits {
 /** Draws the limits of a run, from a generator of their own. */
 export function drawLimits(seed: number): MasterLimits {
   const random = new Random(~seed);
-  return limitsOf(() => random.pick([1, 2, 3, 7, Number.POSITIVE_INFINITY]));
+  const usual = Number.POSITIVE_INFINITY;
+  return limitsOf(() => (seed < FIRST_SMALL_SEED ? usual : random.pick([1, 2, 3, 7, usual])));
 }
 
 /** Calls `onExcess` whenever a replica exceeds a limit on its commands, its batches or the calls that it holds. */
@@ -67,6 +71,7 @@ export function watchBounds(queues: NamedQueues, onExcess: (problem: string) => 
       return reply;
     };
   const checkWatches = (): void => check('watches and subscriptions', watches.count, waits_max);
+  const { ListMessages } = handlers;
   const wrapped: Partial<typeof handlers> = {
     Watch: after(handlers.Watch, checkWatches),
     Subscribe: after(handlers.Subscribe, checkWatches),
@@ -78,6 +83,20 @@ export function watchBounds(queues: NamedQueues, onExcess: (problem: string) => 
       track('watches of leases', reply, waits_max);
       track('watched leases', reply, limits.watched_leases_max, ids.length);
     }),
+    async ListMessages(...call) {
+      const reply = await ListMessages(...call);
+      const [[, { state, reason }], { messages = [] }] = [call, reply];
+      const bytes = messages.reduce((sum, { message }) => sum + (message?.length ?? 0), 0);
+      if (messages.length > 1) check('bytes of a page', bytes, limits.page_bytes_max);
+      if (state === 'settled') check('finished messages of a page', messages.length, limits.examined_finished_max);
+      else if (state === 'dead')
+        check(
+          'dead letters of a page',
+          messages.length,
+          reason ? limits.searched_dead_max : limits.scanned_messages_max,
+        );
+      return reply;
+    },
     CheckChildren: after(handlers.CheckChildren, (_reply, _target, { numbers }) =>
       check('checked children', numbers.length, limits.checked_children_max),
     ),

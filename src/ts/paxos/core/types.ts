@@ -173,7 +173,7 @@ export type Input =
     }
   /**
    * Transfers the leadership to voter `to`, or to the most up-to-date voter if `to` is null. The result is a
-   * `transferred` or `transfer_refused` effect.
+   * `transferred` or `transfer_refused` effect, or `stepped_down` if the leader gives up for another reason first.
    */
   | { readonly type: 'transfer'; readonly to: number | null };
 

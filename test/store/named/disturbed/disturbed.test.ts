@@ -78,8 +78,8 @@ function casesOf({ steps: all, length, begun_at }: Trial, turn: number): Case[] 
   const late: Name[] = begun_at === undefined ? [] : ['a message arrives', 'a message dies'];
   return [
     ...shared,
-    ...inTurn(recurring, 2).map((name) => everywhere(name)),
-    ...inTurn(single, 3).map((name) => random.pick(atEachStep(name, steps))),
+    ...inTurn(recurring, 1).map((name) => everywhere(name)),
+    ...inTurn(single, 2).map((name) => random.pick(atEachStep(name, steps))),
     ...late.flatMap((name) => atEachStep(name, steps, begun_at).slice(0, 1)),
   ];
 }

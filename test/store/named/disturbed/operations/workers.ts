@@ -1,7 +1,7 @@
 /** The operations in which workers and waiting callers take part. */
 import { sleep } from '../../../../../src/ts/common/environment.js';
 import { hasReason } from '../../../../../src/ts/protocol/queues/errors.js';
-import type { ReceivedMessage } from '../../../../../src/ts/store_client/queues/receiver.js';
+import type { ReceivedMessage, ReceiveOptions } from '../../../../../src/ts/store_client/queues/receiver.js';
 import { receiptsOf } from '../../fixture.js';
 import type { Entry } from '../census.js';
 import { HOUR_MS, isTarget, kindOf, readyIn, type Scene } from '../scene.js';
@@ -39,6 +39,33 @@ async function spawnAndWait(scene: Scene, { receipt }: ReceivedMessage): Promise
     workflows.spawn('orders', { receipt, name: 'parts', queue: 'jobs', messages, shares_details: true }),
   );
   await scene.insist(() => workflows.suspend('orders', { receipt, name: 'all', for: 'children' }));
+}
+
+/** Three waiting workers get a message each, and then vanish. `expected` has the attempts that the messages use up. */
+function expiry(confirms: boolean, expected: string): Operation {
+  return async (scene) => {
+    const { client, clock } = scene;
+    await client.catalog.createQueue('mail', { stores: [2], lease_ms: 600 });
+    const messages = scene.messages('letter', [3]);
+    const onLeases: ReceiveOptions['onLeases'] = ({ confirm }) => confirms && confirm?.();
+    const receive = () => scene.insist(() => client.receive('mail', { wait_ms: 30_000, onLeases }));
+    let attempts: number[] = [];
+    return {
+      async run() {
+        await Promise.all([...messages.map(receive), sleep(clock, 10).then(() => scene.send('mail', messages))]);
+        await sleep(clock, 600);
+        await scene.until(() => scene.census().every(({ queue, state }) => queue !== 'mail' || state === 'ready'));
+        const statuses = await Promise.all(
+          messages.map(({ body }) => scene.insist(() => client.status.find('mail', scene.ids.get(String(body)) ?? ''))),
+        );
+        attempts = statuses.map(({ groups }) => groups[0]?.attempts ?? -1).sort();
+      },
+      adds: readyIn('mail', ['default'], messages),
+      is_background: true,
+      problems: ({ strikes }) => [strikes === 0 && String(attempts) !== expected && `the attempts are ${attempts}`],
+      waits_ms: 600,
+    };
+  };
 }
 
 export const WORKER_OPERATIONS = {
@@ -138,39 +165,9 @@ export const WORKER_OPERATIONS = {
       changes: (entry) => (isTarget(entry) && kindOf(entry) === 'ready' ? { ...entry, state: 'finished' } : undefined),
     };
   },
-  'the confirmation of leases': async (scene) => {
-    const { client, clock } = scene;
-    await client.catalog.createQueue('mail', { stores: [2], lease_ms: 600 });
-    const messages = scene.messages('letter', [1]);
-    let [needs_confirmation, attempt] = [false, 0];
-    const onLeases = ({ confirm }: { confirm: (() => void) | undefined }): void => {
-      needs_confirmation = confirm !== undefined;
-      confirm?.();
-    };
-    return {
-      async run() {
-        const receiving = scene.insist(() => client.receive('mail', { wait_ms: 30_000, onLeases }));
-        await sleep(clock, 10);
-        await Promise.all([receiving, scene.send('mail', messages)]);
-        await sleep(clock, 600);
-        await scene.until(() => scene.census().some(({ queue, state }) => queue === 'mail' && state === 'ready'));
-        attempt =
-          (await scene.insist(() => client.status.find('mail', scene.ids.get('letter 0 0') ?? ''))).groups[0]
-            ?.attempts ?? -1;
-      },
-      adds: readyIn('mail', ['default'], messages),
-      is_background: true,
-      problems({ steps, strikes }) {
-        const is_confirmed = steps.some(({ kind, method }) => kind === 'reply' && method === 'Confirm');
-        return [
-          strikes === 0 &&
-            !(needs_confirmation && is_confirmed && attempt === 1) &&
-            `the expiry has cost ${attempt} attempts`,
-        ];
-      },
-      waits_ms: 600,
-    };
-  },
+  'the expiry of confirmed leases': expiry(true, '1,1,1'),
+  // The master keeps track of two unconfirmed leases, and the third counts as confirmed.
+  'the expiry of leases whose confirmations are lost': expiry(false, '0,0,1'),
   'a spawn and its join': async (scene) => {
     const { client } = scene;
     const parent = await beginParent(scene);
