@@ -36,6 +36,7 @@ const PARTS = {
   mutants: /^sim(_core)?\//,
   'mutants-queues': /^sim_queues\//,
   'sim-moves': /^sim_moves\//,
+  disturbed: /\/disturbed$/,
   cluster: /^cluster\//,
   campaign: /^campaign\//,
   limits: /^serve\/(full_disk|isolation|many_queues|memory|memory_budget|paxos_first|workflow_memory)$/,
