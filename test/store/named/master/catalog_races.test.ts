@@ -1,6 +1,6 @@
 /** Changes of the catalog and moves that meet another change, a lost store or a full disk. */
 import test from 'ava';
-import { decode } from '../../../../src/ts/protocol/messages.js';
+import { decode, encode } from '../../../../src/ts/protocol/messages.js';
 import { toPatch } from '../../../../src/ts/protocol/queues/settings.js';
 import { balanceOnce } from '../../../../src/ts/store/named/master/shares/round.js';
 import { encodeCatalogCommand } from '../../../../src/ts/store/named/replicated/catalog/feature.js';
@@ -176,4 +176,17 @@ test('a frozen copy closes itself if the catalog has deleted its queue without r
   );
   await clock.advance(10_000);
   t.is(source.state.count, 0);
+});
+
+test('accepting a loss spares a partition that is found again during the planning', async (t) => {
+  const { cluster, first, source, run, send } = await startMoves(t);
+  await send('a');
+  const { call } = cluster.rpc;
+  cluster.rpc.call = async (...request) => {
+    if (request[0].port !== source.store_id || request[2] !== 'MoveStep') return call(...request);
+    cluster.rpc.call = call;
+    return { result: 0, body: encode('CopyStatus', { state: 'absent' }) };
+  };
+  const starting = callService(first, 'StartMoves', CATALOG, { ...MOVE, accept_loss: true });
+  t.deepEqual((await run(starting)).started_empty, []);
 });
