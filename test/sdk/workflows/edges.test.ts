@@ -150,7 +150,7 @@ test('an abort that has failed one call spares a pending child, although a later
   t.deepEqual(calls, ['steps a', 'steps slower', 'failure b', 'suspend']);
 });
 
-test('the time limit of a handler stands still while its message is released', async (t) => {
+test('the time limit of a handler is paused while its message is released', async (t) => {
   const released = gate();
   const answer: Script['answer'] = (call) => {
     if (call !== 'release') return call === 'spawn a' ? FULL : undefined;
@@ -231,7 +231,7 @@ test('an abort that a later reply still reports is not thrown again, but one aft
   });
 });
 
-test('a failure is recorded only after the values that are on their way', async (t) => {
+test('a failure is recorded only after the values that are in flight', async (t) => {
   const [arrived, caught] = [gate(), gate()];
   const handler: Handler = ({ step }) => {
     const undo = () => Promise.all([step.run('undo', slow), caught.open()]);

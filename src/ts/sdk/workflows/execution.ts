@@ -100,8 +100,8 @@ export class Execution {
   begin<Value>(call: Call, work: (action: Action) => Promise<Value>, feature?: string): Promise<Value> {
     const needed = feature ?? (this.source.worker?.throws_abort ? "onAbort: 'throw'" : undefined);
     const level_check = needed ? checkLevel(this.source, needed) : undefined;
-    const obstacle = level_check ?? this.#failures.recordingIn(call.parent) ?? this.#waits.wait;
-    if (obstacle !== undefined || this.#is_leaving) return this.#beginLater(call, work, level_check);
+    const awaited = level_check ?? this.#failures.recordingIn(call.parent) ?? this.#waits.wait;
+    if (awaited !== undefined || this.#is_leaving) return this.#beginLater(call, work, level_check);
     try {
       return work(this.#admit(call));
     } catch (error) {
