@@ -73,6 +73,12 @@ export function findRepeatedActions(events: readonly SeenEvent[]): string[] {
       if (has_timed_out || (!was_confirmed && (process.was_killed || has_lost_lease))) return false;
       return all.slice(at).some((each) => each.event === 'begin');
     };
-    return all.some(isRepeated) ? [step] : [];
+    const repeated = all.find(isRepeated);
+    if (repeated === undefined) return [];
+    const { process, id, run } = repeated;
+    const of_run = events.filter((each) => each.process === process && each.id === id && (each.run ?? run) === run);
+    return [
+      `${step}: ${of_run.map((each) => `${each.event} ${each.step ?? each.code} ${each.error?.[2] ?? ''}`.trim())}`,
+    ];
   });
 }

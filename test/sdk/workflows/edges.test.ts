@@ -162,6 +162,11 @@ test('the time limit of a handler is paused while its message is released', asyn
   t.deepEqual(errors, []);
 });
 
+check('a close does not give up a value whose reply is slow', 'steps a, ack', null, oneStep, {
+  options: { timeoutMs: 1_000 },
+  answer: (call) => (call === 'steps a' ? delay(1_500).then(ignore) : undefined),
+});
+
 test('a request whose outcome stays unknown is given up', async (t) => {
   const { calls } = await handle(t, oneStep, answering('steps a', problem(500, 'internal', { outcome_unknown: true })));
   t.deepEqual(calls, ['steps a', 'nack']);

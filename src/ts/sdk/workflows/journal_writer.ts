@@ -163,6 +163,7 @@ export class JournalWriter {
     const [lease, began_ms, backoff] = [this.#lease, now(), new Backoff(REPEAT_BACKOFF)];
     const is_outcome = route === 'steps' || route === 'step-failures';
     let stopWaiting: (() => void) | undefined;
+    this.#clock.repetitions += 1;
     try {
       for (let [attempts, error] = [1, first_error]; ; attempts += 1) {
         const may_repeat = isFull(error)
@@ -182,6 +183,7 @@ export class JournalWriter {
         }
       }
     } finally {
+      this.#clock.repetitions -= 1;
       stopWaiting?.();
     }
   }

@@ -29,6 +29,8 @@ export interface WorkerState {
 
 /** Tells a worker how long a handler has gone without progress. The messages of a batch share one. */
 export class StepClock {
+  /** The number of requests that have failed, and are being repeated. */
+  repetitions = 0;
   #stops = 0;
   #restarted_ms = Number.NEGATIVE_INFINITY;
 
@@ -44,8 +46,8 @@ export class StepClock {
     this.#restarted_ms = now();
   }
 
-  /** When the handler's time has last restarted, by `now()`. A worker that closes must not wait for ever. */
+  /** When the handler's time has last restarted, by `now()`. A worker that closes must not repeat a request for ever. */
   restartedMs(is_closing: boolean): number {
-    return this.#stops > 0 && !is_closing ? now() : this.#restarted_ms;
+    return this.#stops > 0 && !(is_closing && this.repetitions > 0) ? now() : this.#restarted_ms;
   }
 }
