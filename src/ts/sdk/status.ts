@@ -172,8 +172,8 @@ export interface AbortOptions {
 }
 
 /**
- * Names a message by the options with which it was sent. This works within the queue's `dedupWindowMs`, and with the
- * `dedupMode` `pending` or `replace` for as long as the message is unsettled.
+ * Names a message by the options with which it was sent. This works within the queue's `dedupWindowMs`. With
+ * `keepResults`, or the `dedupMode` `pending` or `replace`, it works for as long as the queue has the message.
  */
 export interface DedupSelector {
   readonly dedupId: string;
