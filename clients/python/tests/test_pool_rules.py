@@ -8,7 +8,7 @@ import functools
 import math
 import os
 import signal
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from support import TIMEOUT_MS, TIMEOUT_S, status
@@ -202,6 +202,19 @@ async def test_a_lone_call_is_the_culprit_only_if_it_is_overdue_and_none_timed_o
         if has_timed_out:
             child.timed_out.set_result(None)
         assert child._find_culprits(child._table.read()) == culprits
+
+
+@in_loop
+async def test_all_running_messages_become_suspects_if_the_culprit_is_unknown():
+    async with silent_child() as (child, table):
+        for number, id in enumerate("ab", 1):
+            table.add_call(number, now() - 1)
+            table.start_lease(table.add_lease(0, 1, "", id, id), number)
+        table.add_lease(0, 1, "", "unstarted", "")
+        child._is_overdue, child._rescue = True, AsyncMock()
+        child._rescue.name = Mock(return_value="")
+        await child._clean_up(on_suspects := Mock())
+        on_suspects.assert_called_once_with(["a", "b"])
 
 
 def letter_of(id):
