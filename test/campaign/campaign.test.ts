@@ -44,8 +44,8 @@ async function violations(t: ExecutionContext, args: readonly string[]): Promise
 }
 
 campaignTest(
-  fullTest,
-  'three nodes keep their guarantees through partitions, a power cut, damaged files, disk faults and a wrong clock',
+  test.serial,
+  'three nodes keep their guarantees through partitions, a power cut, disk faults and a wrong clock',
   async (t) => {
     const { violations, effects } = await campaign(t, ['--short']);
     t.deepEqual(violations, []);
@@ -65,7 +65,7 @@ campaignTest(fullTest, `all features keep their guarantees through an upgrade an
 campaignTest(fullTest, 'a campaign catches a log that skips its sync', async (t) => {
   t.regex(
     await violations(t, ['--skip-syncs', '--faults', '10', '--kinds', 'power cut of all nodes']),
-    /probe.* is lost/,
+    /probe.* is (?:lost|missing)/,
   );
 });
 

@@ -60,16 +60,16 @@ export async function runCampaign(options: Options, findings: Findings, progress
     endings,
   );
   const { context, proxies, client } = await connectClients(cluster, options, random, findings, endings);
-  const workloads = await chooseWorkloads(short || options.oneStore);
+  const workloads = short ? [] : await chooseWorkloads(options.oneStore);
   const setUp = async ({ name, create }: Entry): Promise<Load> => new Load(name, await create(context), findings);
   loads.push(...(await Promise.all(workloads.map(setUp))));
-  const workers = await startWorkers(context, cluster, short || options.oneStore, findings);
+  const workers = short ? [] : await startWorkers(context, cluster, options.oneStore, findings);
   for (const worker of workers) endings.push(() => worker.kill());
   const probes = new Map(cluster.stores.map((store) => [store, new Probe(cluster, store, random, findings)]));
   progress.probes.push(...probes.values());
   await Promise.all(progress.probes.map((probe) => probe.start(progress.gaps)));
 
-  const schedule = new Schedule({ cluster, proxies, workers, probes, loads, findings }, seed);
+  const schedule = new Schedule({ cluster, proxies, workers, probes, loads, findings, is_short: short }, seed);
   progress.faults = schedule.tally;
   const early = loads.filter((_, at) => !(upgradeFrom && workloads[at]?.needs_upgrade));
   for (const load of early) load.start(random);

@@ -23,7 +23,6 @@ export const CLIENT_FAULTS: readonly Fault[] = [
   {
     kind: 'cut connections',
     weight: 3,
-    is_short: true,
     async inject({ proxies, random }) {
       await Promise.all(proxies.map((proxy) => proxy.cut(random.between(200, 800))));
     },

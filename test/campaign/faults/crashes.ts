@@ -36,7 +36,6 @@ export const CRASHES: readonly Fault[] = [
   {
     kind: 'paused node',
     weight: 14,
-    is_short: true,
     async inject({ victim, hold }) {
       victim.impairments.add('paused');
       victim.process.signal('SIGSTOP');
@@ -48,11 +47,15 @@ export const CRASHES: readonly Fault[] = [
   { kind: 'killed node', weight: 4, inject: (scene) => restart(scene, [scene.victim], 'SIGKILL') },
   { kind: 'stopped node', weight: 2, inject: (scene) => restart(scene, [scene.victim], 'SIGTERM') },
   { kind: 'all nodes killed', weight: 1, inject: (scene) => restart(scene, scene.store.members, 'SIGKILL') },
-  { kind: 'power cut of a node', weight: 5, inject: (scene) => restartAfterPowerCut(scene, [scene.victim]) },
+  {
+    kind: 'power cut of a node',
+    weight: 5,
+    is_short: true,
+    inject: (scene) => restartAfterPowerCut(scene, [scene.victim]),
+  },
   {
     kind: 'power cut of all nodes',
     weight: 2,
-    is_short: true,
     inject: (scene) => restartAfterPowerCut(scene, scene.store.members),
   },
   {

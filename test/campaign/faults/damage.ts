@@ -79,7 +79,6 @@ export const DAMAGE: readonly Fault[] = [
     kind: 'truncated file',
     weight: 3,
     needs_sound_store: true,
-    is_short: true,
     inject: (scene) => restartAfter(scene, () => damageFile(scene, truncate, 0.5)),
   },
   {

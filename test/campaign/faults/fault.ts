@@ -13,6 +13,8 @@ export interface Scene {
   /** A random member of the store. */
   readonly victim: Node;
   readonly random: Random;
+  /** Whether this is the short campaign, which must end soon on any machine. */
+  readonly is_short: boolean;
   readonly proxies: readonly CuttingProxy[];
   readonly workers: readonly WorkerProcess[];
   /**

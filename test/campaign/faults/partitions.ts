@@ -68,7 +68,6 @@ export const PARTITIONS: readonly Fault[] = [
   {
     kind: 'flapping partition',
     weight: 2,
-    is_short: true,
     async inject(scene) {
       const { random } = scene;
       const wait = (): Promise<void> => delay(random.between(100, 700));

@@ -29,7 +29,7 @@ const WAITING_SHARE = 0.7;
 const CYCLE_AGE_MS_MAX = 90_000;
 
 /** What the faults act on. */
-export interface Targets extends Pick<Scene, 'cluster' | 'proxies' | 'workers'> {
+export interface Targets extends Pick<Scene, 'cluster' | 'proxies' | 'workers' | 'is_short'> {
   readonly probes: ReadonlyMap<Store, Probe>;
   readonly loads: readonly Load[];
   readonly findings: Findings;
@@ -109,7 +109,7 @@ export class Schedule {
   }
 
   async #inject({ kind, needs_sound_store, inject }: Fault, store: Store, random: Random): Promise<void> {
-    const { cluster, proxies, workers, probes, findings } = this.#targets;
+    const { cluster, proxies, workers, is_short, probes, findings } = this.#targets;
     const victim = random.pick(store.members);
     const note = (text: string): void => findings.note(`store ${store.id}: ${kind} (${victim.name}): ${text}`);
     const hold: Scene['hold'] = async (min_ms, max_ms) => {
@@ -120,7 +120,7 @@ export class Schedule {
     note('begins');
     store.faults.add(kind);
     if (needs_sound_store) store.has_suspect = true;
-    await inject({ cluster, proxies, workers, store, victim, random, hold, note });
+    await inject({ cluster, proxies, workers, is_short, store, victim, random, hold, note });
     if (needs_sound_store) store.has_suspect = false;
     note('has healed');
     this.tally[kind] = (this.tally[kind] ?? 0) + 1;

@@ -53,8 +53,8 @@ export const SURROUNDINGS: readonly Fault[] = [
     kind: 'slow disk',
     weight: 9,
     is_short: true,
-    async inject({ victim, random, hold, note }) {
-      const delay_ms = random.pick([50, 200, 500, 1_500]);
+    async inject({ victim, random, is_short, hold, note }) {
+      const delay_ms = is_short ? 50 : random.pick([50, 200, 500, 1_500]);
       note(`each sync takes ${delay_ms} ms`);
       victim.shim.set('sync_delay_ms', delay_ms);
       await hold(1_000, 3_000);

@@ -13,7 +13,7 @@ const PATH = `${process.env['PATH']}:/usr/sbin:/sbin`;
 const OUTSIDE = 'CAMPAIGN_OUTSIDE';
 /** Tries each facility of the kernel that a campaign uses. */
 const TRIAL = `
-  echo 1 > /proc/sys/net/ipv4/ip_forward; ip link add a type veth peer name b; nsenter --target 1 --net true
+  echo 1 > /proc/sys/net/ipv4/ip_forward; ip link add name one type veth peer name two; nsenter --target 1 --net true
   iptables -N LOSE; iptables -A FORWARD -p tcp --dport 1 -j LOSE
   mount -t tmpfs tmpfs /tmp; cd /tmp; truncate -s 16M image; mkfs.ext4 -q image; mkdir disk; mount -o loop image disk`;
 

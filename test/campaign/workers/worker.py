@@ -54,7 +54,7 @@ def errand(message: phxqueue.Message) -> object:
 
 client.queue("orders").work(record, group="python", concurrency=4, per_key=3)
 client.queue("purchases").work(purchase, concurrency=2)
-if sys.argv[3] == "long":
+if sys.argv[3] == "all":
     client.queue("sagas").work(saga, concurrency=2)
     client.queue("errands").work(errand)
 print("ready", flush=True)

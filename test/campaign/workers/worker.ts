@@ -83,7 +83,7 @@ for (const queue of ['receipts', 'parcels']) work(queue, echo);
 work('orders', bill, { group: 'billing', perKey: 3 });
 work('orders', echo, { group: 'audit' });
 work('purchases', purchase);
-if (form === 'long') {
+if (form === 'all') {
   for (const queue of ['dedup', 'discards', 'replays', 'limits', 'priorities', 'bookings', 'from-python'])
     work(queue, echo);
   work('sagas', saga);

@@ -22,14 +22,14 @@ export interface Entry {
   readonly needs_upgrade?: boolean;
 }
 
-/** Returns the workloads of a short or a long campaign. */
-export async function chooseWorkloads(is_short: boolean): Promise<Entry[]> {
+/** Returns the workloads of a campaign. A light one has only orders and workflows. */
+export async function chooseWorkloads(is_light: boolean): Promise<Entry[]> {
   const main: Entry[] = [
     { name: 'orders', create: orders },
     { name: 'workflows', create: workflows },
   ];
-  if (is_short) return main;
-  // The short campaign does not load the AWS SDK and the PostgreSQL driver.
+  if (is_light) return main;
+  // A light campaign does not load the AWS SDK and the PostgreSQL driver.
   const [{ sqs }, { payments }] = await Promise.all([import('./sqs.js'), import('./outbox.js')]);
   return [
     ...main,
