@@ -328,3 +328,25 @@ def test_until_idle_names_a_queue_without_a_worker_and_skip_waits_counts_in_asyn
         await until_idle(queue._client, ignore=[queue])
 
     run_async(flow.url, flow.queue, use)
+
+
+@both_forms
+def test_the_time_limit_spares_an_action_that_has_returned(flow, form):
+    calls = []
+
+    async def handler(message):
+        def end_time():
+            """Keeps the I/O thread busy until the value is on its way, and then lets the limit pass."""
+            until(lambda: message._workflow.scheduler._requests)
+            message._lease.timer.due = 0
+            message._lease.timer._check()
+
+        def charge():
+            calls.append("charge")
+            if len(calls) == 1:
+                message._session.io.post(end_time)
+
+        await done(message.step.run("charge", charge))
+
+    assert flow.run(handler, form)["outcome"] == "acknowledged"
+    assert (calls, flow.errors) == (["charge"], [])

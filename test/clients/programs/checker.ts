@@ -65,7 +65,7 @@ export function findRepeatedActions(events: readonly SeenEvent[]): string[] {
   const of_steps = events.filter(({ step }) => step !== undefined);
   return [...groupBy(of_steps, stepOf)].flatMap(([step, all]) => {
     const isRepeated = ({ event, run, process, id }: SeenEvent, at: number): boolean => {
-      if (event !== 'success') return false;
+      if (event !== 'success' || all.some((each) => each.event === 'stopped' && each.run === run)) return false;
       const was_confirmed = all.some((each) => each.event === 'value' && each.run === run);
       const has_lost_lease = losses.some((loss) => loss.process === process && loss.id === id);
       // A value that came just before the step's own time limit may be discarded.

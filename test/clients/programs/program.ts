@@ -33,7 +33,7 @@ export interface Program {
 
 /** A line that a worker prints. */
 export interface WorkerEvent {
-  readonly event: 'ready' | 'call' | 'value' | 'error' | 'begin' | 'success' | 'problem';
+  readonly event: 'ready' | 'call' | 'value' | 'error' | 'begin' | 'success' | 'stopped' | 'problem';
   readonly id: string;
   /** Identifies one call of the handler. */
   readonly run: string;

@@ -166,9 +166,16 @@ class Run:
                 raise phxqueue.NonRetryableError(text)
             if fails == "always" or (fails == "sometimes" and random.random() < 0.5):
                 raise PlainError(text)
-            if context.abort_reason is None or context.abort_reason.code == "abort_requested":
+            value = random.randrange(1000)
+            if not is_stopped(context):
                 self.write("success", name)
-            return random.randrange(1000)
+                # The I/O thread runs during the write, and may end the run before this action has returned.
+                if is_stopped(context):
+                    self.write("stopped", name)
+            return value
+
+        def is_stopped(context):
+            return context.abort_reason is not None and context.abort_reason.code != "abort_requested"
 
         def blocking(context):
             time.sleep(begin(context))

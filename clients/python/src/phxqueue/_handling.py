@@ -416,8 +416,7 @@ class Handling:
         limit_ms = self._job.timeout_s * 1000
         problem = f"the handler did not finish within {limit_ms:.0f} ms: raise the worker's timeout_ms"
         error = PhxQueueError("handler_timeout", problem)
-        if messages := [held.message for held in call if held.lease.abort_reason is None]:
-            self.report(error, *messages)
+        messages = [held.message for held in call if held.lease.abort_reason is None]
         self._session.has_timed_out = True
         if self._job.supervisor is not None:
             self._job.supervisor.time_out(timer)
@@ -425,6 +424,9 @@ class Handling:
             if held.message._workflow is not None and held.lease.choice is None and held.lease.abort_reason is None:
                 held.timed_out_step = held.message._workflow.scheduler.find_running_step()
         _give_up(call, "nack", error)
+        # A report may let other threads run, so it comes after the actions have been told to stop.
+        if messages:
+            self.report(error, *messages)
 
     async def _finish(self, held: Held, earlier: asyncio.Task[bool] | None) -> bool:
         """Settles a message after an earlier one of its key, and returns whether the later ones may follow."""

@@ -117,7 +117,7 @@ class CallTimer:
             return
         if not self.has_started:
             self._check_wait()
-        elif now() >= (due := self.due):
+        elif now() >= (due := max(self.due, *(lease.value_due for lease in self.leases))):
             self._on_timeout()
         elif any(lease.is_unstarted and lease.choice is None for lease in self.leases):
             # The codec is still running.

@@ -12,7 +12,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 
 from ._errors import PhxQueueError, StepLimitError, is_final, is_mistake, mistake
-from ._io import complete
+from ._io import complete, now
 from ._journal import encode_value
 from ._json import Json
 from ._runners import NOT_BLOCKING, NOT_CALLED, ThreadRunner, await_call, block_on_call
@@ -21,6 +21,8 @@ from ._step_errors import from_record, to_record
 from ._workflow import Workflow
 
 _JITTER_FACTOR = 1.5
+# How long the handler's time limit waits for the value of an action that has returned to be encoded and sent.
+_VALUE_S = 5
 # The shared generator is the application's, which may have seeded it.
 _jitter = random.SystemRandom()
 
@@ -106,18 +108,29 @@ class Action:
         try:
             with message._session.running_steps.track(message.queue, message._lease.json["receipt"], call.name):
                 if self.timeout_s == math.inf:
-                    return await await_call(start) if workflow.is_async else block_on_call(start)
+                    return await self._await(start) if workflow.is_async else self._block_on(start)
                 if workflow.is_async:
                     return await self._call_in_task(call.name, call.action, start)
-                return self._call_in_thread(call.name, call.action, start)
+                return self._call_in_thread(call.name, call.action, functools.partial(self._block_on, start))
         except TypeError as error:
             if error.args in ((NOT_BLOCKING,), (NOT_CALLED,)):
                 mistake(error)
             raise
 
+    async def _await(self, start: Callable[[], object]) -> object:
+        return self._note_success(await await_call(start))
+
+    def _block_on(self, start: Callable[[], object]) -> object:
+        return self._note_success(block_on_call(start))
+
+    def _note_success(self, value: object) -> object:
+        """The I/O thread learns of the value only later. A timeout meanwhile would repeat the action."""
+        self.workflow.message._lease.value_due = now() + _VALUE_S
+        return value
+
     async def _call_in_task(self, name: str, action: Scope, start: Callable[[], object]) -> object:
         """The step does not wait for a task that ignores its cancellation."""
-        task = asyncio.create_task(await_call(start))
+        task = asyncio.create_task(self._await(start))
         try:
             await asyncio.wait([task], timeout=self.timeout_s)
             if task.done():

@@ -72,6 +72,7 @@ class Writer:
     def pause_timer(self) -> None:
         """Lifts the handler's time limit until `resume_timer`. Both run on the I/O thread."""
         self._pauses += 1
+        self._lease.value_due = 0
         if self._pauses == 1 and self._lease.timer is not None:
             self._lease.timer.pause()
 
