@@ -322,3 +322,10 @@ test('a step that crosses the nack of its own handler reports no lost lease', as
   const { calls, errors } = await handle(t, handler, { answer });
   t.deepEqual([calls, errors], [['steps a', 'nack'], []]);
 });
+
+test('a lease that is lost after the handler has thrown is reported, because its running step will repeat', async (t) => {
+  const handler: Handler = ({ step }) => Promise.all([step.run('a', slow), step.run('b', fail)]);
+  const answer: Script['answer'] = (call) => (call === 'steps a' ? problem(409, 'lease_lost') : undefined);
+  const { errors } = await handle(t, handler, { answer });
+  t.is(errors.filter((error) => /lease_lost/.test(error)).length, 1);
+});
