@@ -62,10 +62,11 @@ campaignTest(fullTest, `all features keep their guarantees through an upgrade an
   t.deepEqual(report.logged_errors, []);
 });
 
+// The nodes either serve without confirmed messages, or find each other's folders stale and never become ready.
 campaignTest(fullTest, 'a campaign catches a log that skips its sync', async (t) => {
   t.regex(
     await violations(t, ['--skip-syncs', '--faults', '10', '--kinds', 'power cut of all nodes']),
-    /probe.* is (?:lost|missing)/,
+    /probe.* is (?:lost|missing)|gave up waiting until node-\d is ready/,
   );
 });
 
