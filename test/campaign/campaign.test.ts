@@ -44,7 +44,7 @@ async function violations(t: ExecutionContext, args: readonly string[]): Promise
 }
 
 campaignTest(
-  test.serial,
+  fullTest,
   'three nodes keep their guarantees through partitions, a power cut, disk faults and a wrong clock',
   async (t) => {
     const { violations, effects } = await campaign(t, ['--short']);

@@ -25,7 +25,7 @@ const nodeWorker = (checkout: string): string[] => [
 
 const CLIENTS = [
   { name: 'Node', command: nodeWorker(resolve('.')), has_branches: true, is_quick: true },
-  { name: 'Python asyncio', command: [PYTHON, PYTHON_WORKER, 'async'], has_branches: true, is_quick: true },
+  { name: 'Python asyncio', command: [PYTHON, PYTHON_WORKER, 'async'], has_branches: true, is_quick: false },
   { name: 'Python sync', command: [PYTHON, PYTHON_WORKER, 'sync'], has_branches: false, is_quick: false },
 ];
 
