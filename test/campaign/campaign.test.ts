@@ -7,13 +7,13 @@ import { releaseBuild } from '../compat/release_build.js';
 import { copyProject, type Mutant, mutatedFiles } from '../support/mutants.js';
 import { SEED } from '../support/seeded.js';
 import { fullTest } from '../support/tiers.js';
-import { obstacle } from './machines/namespace.js';
+import { skipReason } from './machines/namespace.js';
 import type { Report } from './run.js';
 
 const RUN = fileURLToPath(new URL('run.js', import.meta.url));
 const FAULTS = process.env['PHXQUEUE_TEST_FAULTS'] ?? '200';
 const TIMEOUT_MS = 120 * 60_000;
-const OBSTACLE = obstacle();
+const SKIP_REASON = skipReason();
 
 const IGNORED_LEASE: Mutant = {
   name: 'a master ignores the end of its lease',
@@ -25,8 +25,8 @@ const IGNORED_LEASE: Mutant = {
 
 /** Declares a test, or a skipped one whose title says what this machine lacks. */
 function campaignTest(declare: typeof fullTest, title: string, body: (t: ExecutionContext) => Promise<void>): void {
-  if (OBSTACLE === undefined) declare(title, body);
-  else test.skip(`${title}: ${OBSTACLE}`, body);
+  if (SKIP_REASON === undefined) declare(title, body);
+  else test.skip(`${title}: ${SKIP_REASON}`, body);
 }
 
 async function campaign(t: ExecutionContext, args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<Report> {

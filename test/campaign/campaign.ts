@@ -70,7 +70,7 @@ export async function runCampaign(options: Options, findings: Findings, progress
   await Promise.all(progress.probes.map((probe) => probe.start(progress.gaps)));
 
   const schedule = new Schedule({ cluster, proxies, workers, probes, loads, findings, is_short: short }, seed);
-  progress.faults = schedule.tally;
+  progress.faults = schedule.counts;
   const early = loads.filter((_, at) => !(upgradeFrom && workloads[at]?.needs_upgrade));
   for (const load of early) load.start(random);
   if (upgradeFrom) {

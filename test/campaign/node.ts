@@ -57,7 +57,7 @@ export class Node {
     return `${this.host}:${this.#peer_port}`;
   }
 
-  /** Whether its next start runs this checkout, and not an earlier release. */
+  /** Whether its next start runs this checkout, and not the old release. */
   get is_upgraded(): boolean {
     return this.process.program === PHXQUEUE;
   }

@@ -19,7 +19,7 @@ export function check(caller: string): number {
   if (caller === 'killed') {
     throw new Error(caller);
   }
-  if (caller === 'nobody') return 3;
+  if (caller === 'unknown') return 3;
   if (caller === 'no guard') caller = '';
   return 0;
 }

@@ -43,7 +43,7 @@ export class InboxConnection implements QueryTarget {
     return queryInTime(this.#pool, this.client, text, values, STATEMENT_MS_MAX).catch(this.explain);
   }
 
-  /** `pg` fails the queries that wait behind the end of the transaction with no more than "Connection terminated". */
+  /** Replaces `pg`'s "Connection terminated" with the reason for which the inbox has closed the connection. */
   readonly explain = (error: unknown): never => {
     throw codeOf(error) === undefined ? (this.#end ?? error) : error;
   };

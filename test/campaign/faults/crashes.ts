@@ -7,7 +7,7 @@ import { cutsFrom, isolation, partition } from './partitions.js';
 /** The longer pauses outlast a master's longest lease, which is 3 s. */
 const PAUSE_MS = [1_000, 4_000] as const;
 
-/** Ends the nodes at the same moment. They lose their unsynced writes, and nobody sees their connections close. */
+/** Ends the nodes at the same moment. They lose their unsynced writes, and no peer or client sees their connections close. */
 async function cutPower({ cluster, hold }: Scene, nodes: readonly Node[]): Promise<void> {
   for (const node of nodes) {
     node.expectExit();

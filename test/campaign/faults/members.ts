@@ -74,7 +74,7 @@ export const MEMBER_CHANGES: readonly Fault[] = [
   },
 ];
 
-/** Restarts a node of the earlier release on this one. */
+/** Restarts a node of the old release on this one. */
 export const UPGRADE: Fault = {
   kind: 'upgraded node',
   weight: 1,

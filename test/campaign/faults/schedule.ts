@@ -38,7 +38,7 @@ export interface Targets extends Pick<Scene, 'cluster' | 'proxies' | 'workers' |
 /** Injects faults, and counts them. */
 export class Schedule {
   /** The number of faults of each kind that have been injected and have healed. */
-  readonly tally: Record<string, number> = {};
+  readonly counts: Record<string, number> = {};
   readonly #targets: Targets;
   readonly #seeds: Random;
   #begun = 0;
@@ -48,13 +48,13 @@ export class Schedule {
     this.#seeds = new Random(seed);
   }
 
-  /** Upgrades one node of each store at a time, under the faults that the earlier release withstands. */
+  /** Upgrades one node of each store at a time, under the faults that the old release withstands. */
   async upgrade(): Promise<void> {
     const { stores } = this.#targets.cluster;
     const partitions = PARTITIONS.filter(({ strikes_old_release }) => strikes_old_release);
     const upgradeStore = (store: Store): Promise<unknown> => {
-      const goesOn = (): boolean => store.members.some(({ is_upgraded }) => !is_upgraded);
-      return Promise.all([[UPGRADE], partitions].map((list) => this.#runSequence([store], list, goesOn)));
+      const shouldContinue = (): boolean => store.members.some(({ is_upgraded }) => !is_upgraded);
+      return Promise.all([[UPGRADE], partitions].map((list) => this.#runSequence([store], list, shouldContinue)));
     };
     await Promise.all(stores.map(upgradeStore));
   }
@@ -91,7 +91,7 @@ export class Schedule {
   async #runSequence(
     stores: readonly Store[],
     list: readonly Fault[],
-    goesOn: (done: number) => boolean,
+    shouldContinue: (done: number) => boolean,
   ): Promise<void> {
     const { loads, probes, findings } = this.#targets;
     const random = new Random(this.#seeds.integer(0, 2 ** 31));
@@ -102,7 +102,7 @@ export class Schedule {
       await Promise.all(loads.map((load) => load.caughtUp(CYCLE_AGE_MS_MAX)));
       if (random.chance(WAITING_SHARE)) await probes.get(store)?.confirms();
       while (fault.needs_sound_store && store.has_suspect) await delay(POLL_MS);
-      if (!goesOn(done) || findings.violations.length > 0) return;
+      if (!shouldContinue(done) || findings.violations.length > 0) return;
       await this.#inject(fault, store, new Random(random.integer(0, 2 ** 31)));
       done += 1;
     }
@@ -123,7 +123,7 @@ export class Schedule {
     await inject({ cluster, proxies, workers, is_short, store, victim, random, hold, note });
     if (needs_sound_store) store.has_suspect = false;
     note('has healed');
-    this.tally[kind] = (this.tally[kind] ?? 0) + 1;
+    this.counts[kind] = (this.counts[kind] ?? 0) + 1;
     // A stall that the healing causes belongs to this fault too.
     await hold(0, 0);
     store.faults.delete(kind);

@@ -18,7 +18,7 @@ const TRIAL = `
   mount -t tmpfs tmpfs /tmp; cd /tmp; truncate -s 16M image; mkfs.ext4 -q image; mkdir disk; mount -o loop image disk`;
 
 /** Returns why this machine cannot run a campaign, or undefined if it can. */
-export function obstacle(): string | undefined {
+export function skipReason(): string | undefined {
   if (process.platform !== 'linux' || process.getuid?.() !== 0) return 'it needs root on Linux';
   const missing = PROGRAMS.filter((name) => findProgram(name) === undefined);
   if (missing.length > 0) return `it needs ${missing.join(', ')}`;

@@ -195,7 +195,7 @@ test('does not send a promise that a higher one superseded while it was being wr
   );
 });
 
-test('the only member asks nobody for values while it may not vote', (t) => {
+test('the only member asks no peer for values while it may not vote', (t) => {
   const probe = new Probe({}, emptyOf(1));
   probe.step({ type: 'voting', allowed: false });
   probe.pass(5_000);

@@ -84,7 +84,7 @@ class Lease:
         # Whether the worker is stopping, so that a workflow should begin no further step.
         self.is_winding_down = False
         self.timer: TimeLimit | None = None
-        # The time limit waits until then for the value of an action, which is on its way to the I/O thread.
+        # The handler cannot time out before this time, because the I/O thread has yet to get an action's value.
         self.value_due = 0.0
         self.keeper: Keeper | None = None
         self._settler = settler

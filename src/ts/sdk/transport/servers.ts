@@ -30,8 +30,9 @@ export class Servers {
   readonly headers: Readonly<Record<string, string>>;
   readonly leaders: Leaders;
   readonly closing = new AbortController();
-  /** The server that gets the next request, and the one that has answered last. */
+  /** The server that gets the next request. */
   current: Endpoint;
+  /** The server that has answered last. */
   answered: Endpoint | undefined;
   /** Applies `RequestOptions.failFast` to all requests. */
   fails_fast = false;

@@ -1,4 +1,4 @@
-/** Dead letters and waiting sends that are on their way to another queue. */
+/** Dead letters and waiting sends that are being forwarded to another queue. */
 import test, { type ExecutionContext } from 'ava';
 import { bodiesOf, message, receiptsOf, receiveAll } from '../fixture.js';
 import { assertRefused } from '../shared_store.js';
