@@ -101,18 +101,17 @@ test.serial('a store grows from three to five replicas and shrinks again, only o
   await setRole(store, 5, 'learner');
   await allHave(store, '123/5', [1, 2, 3, 5]);
   t.false(store.at(5).node.votes);
-  for (const replica of [4, 5]) {
-    await setRole(store, replica, 'voter');
-    await votes(store, replica);
-  }
-  await allHave(store, '12345/');
-  t.is(store.at(4).node.membership.config_drift, '');
+  await setRole(store, 4, 'voter');
+  await setRole(store, 5, 'voter');
 
+  // Five voters can spare two from the moment at which the request is done.
   await store.stop(1, 2);
   await store.propose('the other three');
   await store.start(1, 2);
   await votes(store, 1);
   await votes(store, 2);
+  await allHave(store, '12345/');
+  t.is(store.at(4).node.membership.config_drift, '');
 
   for (const replica of [5, 4]) {
     await setRole(store, replica, 'none');
@@ -234,7 +233,10 @@ test.serial('peers connect to a replica at its new configured address', async (t
 fullTest('a new voter learns of its promotion although the leader stops right afterwards', async (t) => {
   const store = await threeOfFive(t);
   await store.start(4);
-  await setRole(store, 4, 'voter');
+  await until('all groups have chosen the promotion', async () => {
+    await requestRole(store, 4, 'voter');
+    return [1, 2, 3].some((replica) => membersAt(store, replica).every((members) => members === '1234/'));
+  });
   const leader = await store.master();
   await store.stop(leader);
   await store.propose('with the new one');

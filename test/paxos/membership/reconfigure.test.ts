@@ -24,6 +24,7 @@ import { reportOf } from '../transport/sockets.js';
 const REPLICA = { id: 4, host: '127.0.0.1', paxos_port: 5_004 };
 const joiner: Joiner = { replica: REPLICA, incarnation: reportOf(7).incarnation };
 const other = reportOf(8).incarnation;
+const NO_JOINERS = { joiners: () => [] };
 
 /** Returns the initial configuration plus the `added` members. */
 function members(...added: readonly Member[]): Configuration {
@@ -85,7 +86,7 @@ test('adds or removes a voter only if the other reachable voters are a majority 
 });
 
 /** Creates a reconfigurer that leads all `groups`, where member 3 is unreachable. `proposed` collects its changes. */
-function setUp(groups: Configuration[], overrides: Partial<ReconfigurerOptions> = {}, has_lease = true) {
+function setUp(groups: Configuration[], overrides: Partial<ReconfigurerOptions> = {}, leader = {}) {
   const proposed: [number, MembersChange][] = [];
   const reconfigurer = new Reconfigurer({
     replica: 1,
@@ -94,7 +95,9 @@ function setUp(groups: Configuration[], overrides: Partial<ReconfigurerOptions> 
       configurations: [newest],
       appliedAt: () => 100,
       isResponsive: (id) => id !== 3,
-      isMaster: () => has_lease,
+      isMaster: () => true,
+      is_change_complete: true,
+      ...leader,
     })),
     joiners: () => [joiner],
     isConfigured: () => true,
@@ -164,10 +167,37 @@ test('does not count a disconnected voter that acknowledged a recent heartbeat',
 });
 
 test('does not report a group as done without a valid lease', async (t) => {
-  const deposed = setUp([members(voter)], {}, false);
+  const deposed = setUp([members(voter)], NO_JOINERS, { isMaster: () => false });
   t.like((await deposed.reconfigurer.reconfigure(4, 'voter')).get(0), { type: 'waits' });
-  const leading = setUp([members(voter)]);
+  const leading = setUp([members(voter)], NO_JOINERS);
   t.deepEqual((await leading.reconfigurer.reconfigure(4, 'voter')).get(0), { type: 'done' });
+});
+
+for (const [target, newest] of [
+  ['voter', members(voter)],
+  ['learner', members(learner)],
+  ['none', members()],
+] as const) {
+  test(`does not report the role "${target}" as done while the earlier voters are needed`, async (t) => {
+    const { reconfigurer } = setUp([newest], NO_JOINERS, { is_change_complete: false });
+    t.deepEqual((await reconfigurer.reconfigure(4, target)).get(0), {
+      type: 'waits',
+      reason: 'the last change of the members is not complete',
+    });
+  });
+}
+
+test('does not report a new voter as done while it is still joining', async (t) => {
+  const { reconfigurer } = setUp([members(voter)]);
+  t.deepEqual((await reconfigurer.reconfigure(4, 'voter')).get(0), {
+    type: 'waits',
+    reason: 'replica 4 has not started to vote',
+  });
+});
+
+test('reports a learner as done although it never stops joining', async (t) => {
+  const { reconfigurer } = setUp([members(learner)]);
+  t.deepEqual((await reconfigurer.reconfigure(4, 'learner')).get(0), { type: 'done' });
 });
 
 test('transfers its leadership instead of removing itself', async (t) => {

@@ -213,6 +213,12 @@ export class Group {
     return this.#state.members.list;
   }
 
+  /** Whether this replica leads, and knows that the group needs neither the votes nor the logs of former members. */
+  get is_change_complete(): boolean {
+    const { role } = this.#state;
+    return role.type === 'leader' && isChangeComplete(this.#state, role);
+  }
+
   /** Whether a leader has notified this replica of its removal. */
   get removed(): boolean {
     return this.#state.removed;

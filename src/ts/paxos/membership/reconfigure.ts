@@ -20,7 +20,7 @@ export interface ReconfigureOptions {
 
 /** The result of one reconfiguration request in one Paxos group. */
 export type ReconfigureOutcome =
-  /** The replica already has the target role. */
+  /** The replica has the target role, and the group does not need a majority of its earlier voters any more. */
   | { readonly type: 'done' }
   /** One change was chosen. More may be needed. */
   | { readonly type: 'changed'; readonly description: string }
@@ -29,11 +29,16 @@ export type ReconfigureOutcome =
   /** No change is possible until an operator fixes the cause. */
   | { readonly type: 'refused'; readonly reason: string };
 
+type ReconfiguredGroup = Pick<
+  Group,
+  'role' | 'configurations' | 'appliedAt' | 'isResponsive' | 'isMaster' | 'is_change_complete'
+>;
+
 /** The parts of a node that a `Reconfigurer` uses. */
 export interface ReconfigurerOptions {
   /** This replica's number. */
   readonly replica: number;
-  readonly groups: readonly Pick<Group, 'role' | 'configurations' | 'appliedAt' | 'isResponsive' | 'isMaster'>[];
+  readonly groups: readonly ReconfiguredGroup[];
   readonly joiners: () => readonly Joiner[];
   readonly isConfigured: (replica: number) => boolean;
   readonly isConnected: (peer: number) => boolean;
@@ -118,8 +123,13 @@ export class Reconfigurer {
     assert(core !== undefined && newest !== undefined, 'a group has members');
     const joiner = joiners().find((candidate) => candidate.replica.id === replica) ?? null;
     const step = nextStep(newest, replica, target, joiner);
-    // A leader without a lease may have been deposed, and may have missed a newer configuration.
-    if (step.type === 'done' && !core.isMaster(monotonic_ms())) return wait('the leader has no valid lease');
+    if (step.type === 'done') {
+      // A leader without a lease may have been deposed, and may have missed a newer configuration.
+      if (!core.isMaster(monotonic_ms())) return wait('the leader has no valid lease');
+      // After `done`, an operator may stop as many replicas as the new voters can spare.
+      if (!core.is_change_complete) return wait('the last change of the members is not complete');
+      if (target === 'voter' && joiner !== null) return wait(`replica ${replica} has not started to vote`);
+    }
     if (step.type !== 'change') return step;
     if (target !== 'none' && !isConfigured(replica)) {
       return { type: 'refused', reason: `replica ${replica} is not in the configuration of this store` };
