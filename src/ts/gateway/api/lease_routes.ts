@@ -176,7 +176,7 @@ const nack = route({
 const extend = route({
   url: '/v1/queues/:queue/extend',
   name: 'extend',
-  summary: 'Move the deadlines of leases',
+  summary: 'Move the deadlines of leases. The receipts stay the same',
   body: Type.Object({
     receipts,
     lease_ms: Type.Optional(leaseMs("The new duration, from now. The default is the group's setting.")),
@@ -189,7 +189,8 @@ const extend = route({
         maximum: Number.MAX_SAFE_INTEGER,
         description:
           'Shortens a lease only if it still has this `deadline` of an earlier reply, so that a late copy of the ' +
-          'request cannot undo a later extension. 0 shortens none.',
+          'request cannot undo a later extension. 0 shortens none. A result has a `deadline` only if this field has ' +
+          'kept its lease from being shortened. A worker that always asks for the same duration does not need it.',
       }),
     ),
   }),

@@ -67,7 +67,9 @@ const createQueue = route({
   method: 'PUT',
   url: '/v1/queues/:queue',
   name: 'createQueue',
-  summary: 'Create a queue, or confirm that it exists with the given settings. Only the right `admin` can create one',
+  summary:
+    'Create a queue, or confirm that it exists with the given settings. If one differs, the answer is `queue_exists`. ' +
+    'Only the right `admin` can create a queue',
   access: { right: 'any', on_queue: true },
   params: QueueParams,
   body: Type.Object(

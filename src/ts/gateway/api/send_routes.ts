@@ -72,7 +72,12 @@ const Producer = Type.Object(
     id: shortText('A random text that identifies the sender, such as a UUID.'),
     first_sequence: Type.Integer({ minimum: 1, maximum: 2 ** 52, description: 'The number of the first message.' }),
     settled_below: Type.Optional(
-      Type.Integer({ minimum: 0, description: 'The sender will not send a lower number to this queue again.' }),
+      Type.Integer({
+        minimum: 0,
+        description:
+          'The sender will not send a lower number to this queue again, so the cluster may forget those. ' +
+          'Use the `first_sequence` of the oldest unfinished request.',
+      }),
     ),
     repeated: Type.Optional(
       Type.Boolean({
