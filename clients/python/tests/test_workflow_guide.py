@@ -8,6 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from phxqueue import NonRetryableError
 from phxqueue.testing import until_idle
 
 PAGE = Path(__file__).parents[3] / "docs/guide/python-workflows.md"
@@ -44,6 +45,17 @@ def test_an_aborted_trip_cancels_both_bookings(flow, modules):
     trips.abort(sent.id)
     until_idle(flow.client)
     assert trips.get(sent.id)["groups"][0]["outcome"] == "aborted"
+    assert (airline.cancel.call_count, hotels.cancel.call_count) == (1, 1)
+
+
+def test_a_failed_trip_that_is_aborted_during_its_clean_up_cancels_both_bookings(flow, modules):
+    airline, hotels = modules.providers.airline, modules.providers.hotels
+    airline.book.return_value, airline.cancel.return_value = {"reference": "R", "price": 1}, None
+    hotels.book.side_effect = NonRetryableError("no room")
+    trips = modules.trips.start(flow.client)
+    hotels.cancel.side_effect = lambda trip_id: trips.abort(trip_id)["id"]
+    trips.send({"city": "Lisbon"})
+    until_idle(flow.client)
     assert (airline.cancel.call_count, hotels.cancel.call_count) == (1, 1)
 
 

@@ -215,6 +215,30 @@ test.serial('the saga cancels what it has begun after a final failure and after 
   t.deepEqual(outcomes, ['acknowledged', 'dead_lettered', 'aborted']);
 });
 
+test.serial('the saga finishes the cancellations of a failed trip that is aborted during them', async (t) => {
+  const { client, idle, skip } = await connect(t);
+  const cancelled: string[] = [];
+  let is_down = true;
+  const trips = await startTrips(client, {
+    async book(part) {
+      if (part === 'hotel') throw new NonRetryableError('no room');
+    },
+    async cancel(part) {
+      if (is_down) throw new Error('the agency is down');
+      cancelled.push(part);
+    },
+  });
+  const { id } = await trips.send({ reference: 'full' });
+  await idle();
+  await trips.abort(id);
+  await idle();
+  await trips.abort(id);
+  is_down = false;
+  await skip(trips);
+  t.deepEqual(cancelled, ['hotel', 'flight']);
+  t.like(await statusOf(trips, id), { outcome: 'dead_lettered', failedStep: 'book-hotel' });
+});
+
 test.serial(
   'the subscription bills each month under a key of its own, until a cancellation during a bill',
   async (t) => {
