@@ -178,6 +178,26 @@ def test_a_handler_that_hangs_frees_its_slot_after_its_time(queue):
     release.set()
 
 
+def test_a_handler_that_raises_the_error_of_its_time_limit_is_reported_once(queue, caplog):
+    threads = []
+
+    def stop_when_asked(message):
+        threads.append(threading.current_thread())
+        message.aborted.wait(TIMEOUT_S)
+        raise message.abort_reason
+
+    queue.update(max_attempts=1)
+    worker = queue.work(stop_when_asked, timeout_ms=200)
+    until_state(queue, queue.send(1), "dead")
+    worker.close()
+    until(lambda: threads)[0].join(TIMEOUT_S)
+    # The log keeps its order, so a second report would come before this failure.
+    queue.work(lambda _: 1 / 0)
+    queue.send(2)
+    until(lambda: "division by zero" in caplog.text)
+    assert caplog.text.count("handler_timeout") == 1
+
+
 def test_a_result_that_cannot_be_stored_does_not_repeat_the_job(queue, caplog):
     queue.work(lambda message: {"object": object(), "large": "x" * 70_000}[message.body])
     for body, why in [("object", "not_encodable"), ("large", "too_large")]:

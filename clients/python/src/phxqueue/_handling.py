@@ -406,7 +406,7 @@ class Handling:
             # The error of a batch does not say which message is at fault.
             fields = {"reason": to_reason(error), "dead": len(call) == 1 and _is_final(call[0], error)}
             call = _release_bystanders(call, members)
-            # A step raises the reason for which the worker has given up its message, which is no further failure.
+            # A handler may raise the reason for which the worker has given up its message, which is no further failure.
             if failed := [held.message for held in call if not all(_is_own_abort(held, each) for each in members)]:
                 self._session.io.post(self.report, error, *failed)
         for held in call:
@@ -532,9 +532,9 @@ def _is_final(held: Held, error: BaseException) -> bool:
 
 def _is_own_abort(held: Held, error: BaseException) -> bool:
     lease, workflow = held.lease, held.message._workflow
-    if error is lease.abort_request:
+    if error is lease.abort_request or error is lease.abort_reason:
         return True
-    return workflow is not None and (error is lease.abort_reason or workflow.is_abort(error))
+    return workflow is not None and workflow.is_abort(error)
 
 
 def _release_bystanders(call: list[Held], errors: list[BaseException]) -> list[Held]:
