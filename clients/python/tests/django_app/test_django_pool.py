@@ -136,6 +136,25 @@ def test_a_start_applies_the_declared_settings_and_keeps_the_others(configure, q
     assert (queue.info()["max_attempts"], queue.info()["keep_results"]) == (7, True)
 
 
+def test_a_command_creates_and_updates_the_queues_of_handlers_and_tasks(configure, client, queue):
+    configure(QUEUES={queue.name: {"max_attempts": 7}})
+    call_command("phxqueue_create_queues")
+    assert queue.info()["max_attempts"] == 7
+    assert client.queue(f"{configure.prefix}default").info()["keep_results"]
+
+
+def test_without_the_right_admin_the_command_fails_and_a_start_that_misses_a_queue_names_it(configure, monkeypatch):
+    def refuse(*_):
+        raise phxqueue.PhxQueueError("forbidden", "")
+
+    configure(QUEUES={})
+    monkeypatch.setattr(get_client(), "_create", refuse)
+    with pytest.raises(CommandError, match=r"cannot create the queue .*forbidden"):
+        call_command("phxqueue_create_queues")
+    with pytest.raises(phxqueue.PhxQueueError, match=r"lacks the right admin: .*phxqueue_create_queues"):
+        create_queues(get_client())
+
+
 def test_a_setting_that_the_server_refuses_fails_the_start(configure, queue):
     configure(QUEUES={queue.name: {"max_atempts": 7}})
     with pytest.raises(phxqueue.PhxQueueError, match=f"cannot create the queue {queue.name}: .*max_atempts"):

@@ -87,5 +87,11 @@ def _create_queue(queue: Queue[object], client: BaseClient, declared: Json) -> N
         if error.code != "forbidden":
             raise
         # A worker's key need not have the right `admin`, provided that somebody else has created the queue.
-        queue.info()
+        try:
+            queue.info()
+        except PhxQueueError as cause:
+            if cause.code != "queue_not_found":
+                raise
+            remedy = "run `manage.py phxqueue_create_queues` with a key that has it"
+            raise PhxQueueError("forbidden", f"the API key lacks the right admin: {remedy}") from cause
         logger.warning("the API key may not change the queue %s, so its settings are not checked", queue.name)
