@@ -10,6 +10,9 @@ import { appliedAt, type Leader, type PaxosState, type Role, stepDown } from './
 import type { AcceptedEntry, Proposal } from './types.js';
 import { batchValue, membersValue, noopValue } from './value.js';
 
+/** The most time that slow commits add to the deadline of a proposal. */
+const EXTRA_TIME_MS_MAX = 5_000;
+
 /**
  * Becomes leader with the promises of a majority. Each instance above the highest commit index among them is proposed
  * again, with the value accepted at the highest ballot or with a no-op ("Paxos Made Simple", sections 2.2 and 3).
@@ -58,6 +61,7 @@ export function becomeLeader(state: PaxosState, candidate: Role & { type: 'candi
     applied_through: state.applied_through,
     applied_at_ms: state.now_ms,
     announced_through: chosen_through,
+    extra_time: { length_ms: 0, until_ms: state.now_ms },
   };
   state.role = leader;
   state.leader = self;
@@ -247,7 +251,7 @@ function takeBatch(state: PaxosState): Proposal[] {
 /** Phase 2a. The leader writes to its own disk in parallel with its followers. */
 function proposeAt(state: PaxosState, leader: Leader, instance: number, value: Uint8Array): void {
   assert(!leader.in_flight.has(instance), 'a leader must propose only one value per instance');
-  leader.in_flight.set(instance, { acceptors: new Set(), sent_at_ms: state.now_ms });
+  leader.in_flight.set(instance, { acceptors: new Set(), proposed_at_ms: state.now_ms, sent_at_ms: state.now_ms });
   const { ballot } = leader;
   const { chosen_through } = state;
   state.broadcast({ type: 'accept', ballot, instance, chosen_through, value });
@@ -283,15 +287,32 @@ export function onAccepted(state: PaxosState, from: number, ballot: Ballot, inst
     const entry = state.entries.get(instance);
     assert(entry !== undefined, 'an instance in flight must have an entry');
     entry.chosen = true;
+    if (state.pending.get(instance)?.expired.size) allowSlowCommits(state, role, state.now_ms - flight.proposed_at_ms);
   }
   advanceChosen(state);
+}
+
+/**
+ * Gives proposals more time after a commit that outlasted a deadline. If every majority has a slow disk, all proposals
+ * would otherwise time out just before they are chosen, and so would their retries. A commit may have to wait for one
+ * sync before its own, so the next one can take twice as long. A fixed lease keeps the deadlines fixed too.
+ */
+function allowSlowCommits(state: PaxosState, leader: Leader, commit_ms: number): void {
+  const { lease_ms, lease_max_ms, lease_calm_ms } = state.config.options;
+  if (lease_max_ms <= lease_ms) return;
+  const length_ms = Math.min(Math.max(2 * commit_ms, extraTimeMs(state)), EXTRA_TIME_MS_MAX);
+  leader.extra_time = { length_ms, until_ms: state.now_ms + lease_calm_ms };
+}
+
+function extraTimeMs({ role, now_ms }: PaxosState): number {
+  return role.type === 'leader' && now_ms < role.extra_time.until_ms ? role.extra_time.length_ms : 0;
 }
 
 /** Times out the proposals whose deadline has passed. Those in flight may still be chosen. */
 export function expireProposals(state: PaxosState): void {
   if (state.waiting.length === 0 && state.change === null && state.pending.size === 0) return;
   // Deadlines are extended like the other timeouts while recent delays have lengthened the lease (lease_length.ts).
-  const now_ms = state.now_ms - state.extended(0);
+  const now_ms = state.now_ms - state.extended(extraTimeMs(state));
   const expired = state.waiting.findIndex((proposal) => proposal.deadline_ms > now_ms);
   const count = expired < 0 ? state.waiting.length : expired;
   for (const proposal of state.waiting.splice(0, count)) {

@@ -54,9 +54,10 @@ export interface LeaseRequest {
   readonly applied_through: number;
 }
 
-/** An instance in phase 2: the members that have accepted it, and when the leader last sent it. */
+/** An instance in phase 2: the members that have accepted it, and when the leader first and last sent it. */
 export interface InFlight {
   readonly acceptors: Set<number>;
+  readonly proposed_at_ms: number;
   sent_at_ms: number;
 }
 
@@ -141,6 +142,8 @@ export interface Leader {
   applied_at_ms: number;
   /** The commit index in the last heartbeat. */
   announced_through: number;
+  /** The time that proposals get beyond their deadlines after slow commits, and until when they get it. */
+  extra_time: { readonly length_ms: number; readonly until_ms: number };
 }
 
 /** Whether this replica leads and may have proposed a value, under its current ballot, at or below `instance`. */
