@@ -19,7 +19,7 @@ const lookups = new Map<string, Promise<LookupAddress[]>>();
  */
 export function dial(host: string, port: number, tls?: TlsSettings, protocol: Protocol = 'rpc'): Socket {
   const options = { autoSelectFamily: true, lookup: sharedLookup, ...socketOptions(host, port) };
-  if (tls === undefined || tls.mode === 'allow' || isSocketPath(host)) {
+  if (tls === undefined || !usesTls(host, tls)) {
     return connect({ noDelay: true, keepAlive: true, ...options });
   }
   const credentials = Credentials.mutual(tls);
@@ -40,6 +40,11 @@ export function dial(host: string, port: number, tls?: TlsSettings, protocol: Pr
       credentials.reportUnverified(formatAddress(host, port), dialProblem(error));
   });
   return socket.setNoDelay(true).setKeepAlive(true);
+}
+
+/** Whether `dial` connects to this host with TLS. */
+export function usesTls(host: string, tls: TlsSettings | undefined): boolean {
+  return tls !== undefined && tls.mode !== 'allow' && !isSocketPath(host);
 }
 
 /** The event after which a socket from `dial` is connected and its server is verified. */

@@ -22,6 +22,8 @@ export interface RpcCallSettings {
   readonly timeout_ms: number;
   /** The interval at which the call checks that its server answers anything at all, or Infinity. */
   readonly check_ms: number;
+  /** How long the connection stays open for a late reply after a timeout, which saves the handshake of a new one. */
+  readonly linger_ms: number;
   readonly liveness: Liveness;
   readonly reply_bytes_max: number;
   readonly signal: AbortSignal | undefined;
@@ -39,6 +41,7 @@ export class RpcCall implements Dispatcher.DispatchHandler {
   readonly #settings: RpcCallSettings;
   readonly #timer: NodeJS.Timeout | undefined;
   #check_timer: NodeJS.Timeout | undefined;
+  #linger_timer: NodeJS.Timeout | undefined;
   readonly #onAbort = (): void => this.#fail('ABORTED', 'was aborted');
   #controller: Dispatcher.DispatchController | null = null;
   #settled = false;
@@ -54,10 +57,22 @@ export class RpcCall implements Dispatcher.DispatchHandler {
     settings.signal?.addEventListener('abort', this.#onAbort);
   }
 
+  /** Whether the caller has its outcome. */
+  get is_settled(): boolean {
+    return this.#settled;
+  }
+
+  /** Releases the call. Unless it has an outcome, it fails as one that was not sent. */
+  drop(cause: Error): void {
+    this.#fail('RPC_CONNECT', `could not be sent: ${cause.message}`, cause);
+    this.#release();
+  }
+
   onRequestStart(controller: Dispatcher.DispatchController): void {
+    // The call timed out or was aborted while it waited for a connection, so it must not be sent. `abort` would also
+    // close the connection, and calls that are shorter than a handshake would then never get one.
+    if (this.#settled) throw new Error('the call was abandoned');
     this.#controller = controller;
-    // The call timed out or was aborted while it waited for a connection, so it must not be sent.
-    if (this.#settled) controller.abort(new Error('the call was abandoned'));
   }
 
   onResponseStart(controller: Dispatcher.DispatchController, status: number, headers: IncomingHttpHeaders): void {
@@ -89,13 +104,12 @@ export class RpcCall implements Dispatcher.DispatchHandler {
 
   onResponseEnd(): void {
     this.#succeed();
-    this.#settings.onReleased();
+    this.#release();
   }
 
   onResponseError(_controller: Dispatcher.DispatchController, cause: Error): void {
-    if (this.#controller === null) this.#fail('RPC_CONNECT', `could not be sent: ${cause.message}`, cause);
-    else this.#fail('RPC_IO', `lost its connection: ${cause.message}`, cause);
-    this.#settings.onReleased();
+    if (this.#controller !== null) this.#fail('RPC_IO', `lost its connection: ${cause.message}`, cause);
+    this.drop(cause);
   }
 
   #checkLater(): void {
@@ -129,8 +143,16 @@ export class RpcCall implements Dispatcher.DispatchHandler {
     if (!this.#settle()) return;
     const retryable = code !== 'ABORTED';
     this.#settings.reject(new PhxError(code, `${this.#settings.name} ${problem}`, { retryable, cause }));
-    // A late reply may still arrive on this connection, so it cannot be reused.
-    this.#controller?.abort(new Error('the call was abandoned'));
+    // The connection cannot be reused before a late reply has arrived on it.
+    const hangUp = (): void => this.#controller?.abort(new Error('the call was abandoned'));
+    const { linger_ms } = this.#settings;
+    if (code === 'RPC_TIMEOUT' && linger_ms > 0) this.#linger_timer = setTimeout(hangUp, linger_ms).unref();
+    else hangUp();
+  }
+
+  #release(): void {
+    clearTimeout(this.#linger_timer);
+    this.#settings.onReleased();
   }
 
   #settle(): boolean {

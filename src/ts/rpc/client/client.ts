@@ -1,17 +1,17 @@
 /**
  * The client side of the RPC layer: `RpcClient` calls one address, and `MasterClient` finds the master among several.
  */
-// Only the pool is imported. Importing undici's index would install a global dispatcher, which breaks the application's
-// own `fetch`.
-import Pool from 'undici/lib/dispatcher/pool.js';
 import { formatAddress, isSocketPath } from '../../common/net/address.js';
 import { Credentials } from '../../common/net/credentials.js';
+import { usesTls } from '../../common/net/dial.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
 import { PhxError } from '../../errors.js';
+import { METHOD_ENTRIES } from '../../protocol/queues/methods.js';
 import { type RpcService, rpcPath } from '../envelope.js';
 import { RpcCall, type RpcReply } from './call.js';
 import { Connector } from './connector.js';
 import { Liveness } from './liveness.js';
+import { PacedPool } from './paced_pool.js';
 
 /** The address at which a server accepts calls. */
 export interface RpcAddress {
@@ -78,9 +78,14 @@ const ADDRESSES_MAX = 1_024;
 const KEEP_ALIVE_MS = 4_000;
 const KEEP_ALIVE_MS_MAX = 600_000;
 
+/** How long a TLS connection waits for the reply to a call that has timed out and has no effect. */
+const LINGER_MS = 10_000;
+/** The methods with which nodes watch each other. */
+const WATCHING_METHODS: ReadonlySet<string> = new Set(['PHXEcho', 'Reach', 'MemberList']);
+
 /** The connection pool of one address, and the number of its calls that are in flight or waiting. */
 interface Peer {
-  readonly pool: Pool;
+  readonly pool: PacedPool;
   readonly connector: Connector;
   readonly liveness: Liveness;
   calls: number;
@@ -135,6 +140,7 @@ export class RpcClient {
         name: `${service}.${method} call to ${where}`,
         timeout_ms: options.timeout_ms ?? this.#options.socket_timeout_ms ?? SOCKET_TIMEOUT_MS,
         check_ms,
+        linger_ms: usesTls(address.ip, this.#options.tls) && hasNoEffect(method) ? LINGER_MS : 0,
         liveness: peer.liveness,
         reply_bytes_max: this.#options.reply_bytes_max ?? REPLY_BYTES_MAX,
         signal: options.signal,
@@ -179,18 +185,24 @@ export class RpcClient {
     const connector = new Connector(ip, port, this.#options.connect_timeout_ms, this.#options.tls);
     // The origin supplies only the Host header, which has no room for a path or for the zone of an IPv6 address.
     const host = isSocketPath(ip) ? 'localhost' : formatAddress(ip.replace(/%.*/, ''), port);
-    const pool = new Pool(`http://${host}`, {
+    const options = {
       connections: this.#options.connections_max ?? CONNECTIONS_MAX,
       pipelining: 1,
       keepAliveTimeout: KEEP_ALIVE_MS,
       keepAliveMaxTimeout: KEEP_ALIVE_MS_MAX,
       connect: connector.connect,
       allowH2: false,
-    });
+    };
+    const pool = new PacedPool(`http://${host}`, options, usesTls(ip, this.#options.tls));
     const liveness = new Liveness((timeout_ms) => {
       this.#echo_client ??= new RpcClient({ tls: this.#options.tls, connect_timeout_ms: timeout_ms });
       return this.#echo_client.call({ ip, port }, service, 'PHXEcho', new Uint8Array(), { timeout_ms });
     });
     return { pool, connector, liveness, calls: 0 };
   }
+}
+
+/** Whether a server may finish a call whose caller has given up. It learns of that only when the connection closes. */
+function hasNoEffect(method: string): boolean {
+  return WATCHING_METHODS.has(method) || METHOD_ENTRIES.get(method)?.kind === 'read';
 }

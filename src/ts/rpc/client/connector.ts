@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import type { buildConnector } from 'undici';
 import { dial, dialProblem, readyEvent } from '../../common/net/dial.js';
+import { HandshakeTimeout } from '../../common/net/handshake_timeout.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
 import { startTimer } from '../../common/timers.js';
 import { CONNECT_TIMEOUT_MS } from '../../protocol/limits.js';
@@ -23,6 +24,7 @@ export class Connector {
   readonly #tls: TlsSettings | undefined;
   readonly #is_adaptive: boolean;
   #timeout_ms: number;
+  readonly #handshake_timeout = new HandshakeTimeout(HANDSHAKE_TIMEOUT_MS);
   readonly #connecting = new Set<Socket>();
   #probe: Socket | null = null;
 
@@ -68,11 +70,7 @@ export class Connector {
       this.#adaptTimeout(performance.now() - began_ms);
       if (!this.#connecting.has(socket)) socket.destroy();
       else if (readyEvent(socket) === 'connect') onReady();
-      else {
-        const problem = `no TLS handshake within ${HANDSHAKE_TIMEOUT_MS} ms`;
-        timer = setTimeout(() => socket.destroy(new Error(problem)), HANDSHAKE_TIMEOUT_MS);
-        socket.once('secureConnect', onReady);
-      }
+      else timer = this.#awaitHandshake(socket, onReady);
     });
     // The removal of a certificate authority closes a socket without an error.
     socket.once('close', () => onError(new Error('the connection was closed before it was ready')));
@@ -82,6 +80,20 @@ export class Connector {
   close(): void {
     for (const socket of this.#connecting) socket.destroy(new Error('the client was closed'));
     this.#probe?.destroy();
+  }
+
+  /** Returns the timer that limits the handshake. */
+  #awaitHandshake(socket: Socket, onReady: () => void): NodeJS.Timeout {
+    const began_ms = performance.now();
+    const { length_ms } = this.#handshake_timeout;
+    socket.once('secureConnect', () => {
+      this.#handshake_timeout.observe(performance.now() - began_ms);
+      onReady();
+    });
+    return setTimeout(() => {
+      this.#handshake_timeout.observe(length_ms);
+      socket.destroy(new Error(`no TLS handshake within ${Math.round(length_ms)} ms`));
+    }, length_ms);
   }
 
   #adaptTimeout(connect_ms: number): void {
