@@ -1,7 +1,7 @@
 /** Runs one campaign: it starts the cluster and the load, injects the faults, and checks the end. */
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { POSTGRES, PostgresServer } from '../../harness/postgres.js';
+import { PostgresServer } from '../../harness/postgres.js';
 import { PHXQUEUE } from '../../harness/serve_cluster.js';
 import { type Client, connect } from '../../src/ts/client.js';
 import { FEATURE_LEVEL_MAX } from '../../src/ts/common/feature_levels.js';
@@ -31,6 +31,7 @@ export interface Options {
   readonly seconds: number | undefined;
   readonly short: boolean;
   readonly oneStore: boolean;
+  readonly workloads: readonly string[] | undefined;
   readonly kinds: readonly string[] | undefined;
   readonly upgradeFrom: string | undefined;
   readonly program: string | undefined;
@@ -53,17 +54,17 @@ export async function runCampaign(options: Options, findings: Findings, progress
   const { loads, endings } = progress;
   const deadline = options.seconds ? AbortSignal.timeout(1_000 * options.seconds) : new AbortController().signal;
   const random = new Random(seed + 1);
+  const workloads = short ? [] : chooseWorkloads(options.workloads, options.oneStore);
   const program = upgradeFrom ?? options.program ?? PHXQUEUE;
   const cluster = await startCluster(
     { stores: short || options.oneStore ? 1 : 2, has_spares: !short, program },
     findings,
     endings,
   );
-  const { context, proxies, client } = await connectClients(cluster, options, random, findings, endings);
-  const workloads = short ? [] : await chooseWorkloads(options.oneStore);
-  const setUp = async ({ name, create }: Entry): Promise<Load> => new Load(name, await create(context), findings);
-  loads.push(...(await Promise.all(workloads.map(setUp))));
-  const workers = short ? [] : await startWorkers(context, cluster, options.oneStore, findings);
+  const { context, proxies, client } = await connectClients(cluster, workloads, random, findings, endings);
+  for (const { name, create } of workloads) loads.push(new Load(name, await create(context), findings));
+  const queues = (await client.listQueues()).map(({ name }) => name);
+  const workers = short ? [] : await startWorkers(context, cluster, queues, findings);
   for (const worker of workers) endings.push(() => worker.kill());
   const probes = new Map(cluster.stores.map((store) => [store, new Probe(cluster, store, random, findings)]));
   progress.probes.push(...probes.values());
@@ -71,6 +72,7 @@ export async function runCampaign(options: Options, findings: Findings, progress
 
   const schedule = new Schedule({ cluster, proxies, workers, probes, loads, findings, is_short: short }, seed);
   progress.faults = schedule.counts;
+  findings.note('the load begins');
   const early = loads.filter((_, at) => !(upgradeFrom && workloads[at]?.needs_upgrade));
   for (const load of early) load.start(random);
   if (upgradeFrom) {
@@ -95,13 +97,13 @@ export async function runCampaign(options: Options, findings: Findings, progress
 
 async function connectClients(
   { nodes, credentials }: Cluster,
-  { short, oneStore }: Options,
+  workloads: readonly Entry[],
   random: Random,
   { folder }: Findings,
   endings: Progress['endings'],
 ) {
-  const postgres =
-    POSTGRES === undefined || short || oneStore ? undefined : await PostgresServer.start({ fsync: 'off' });
+  const needs_postgres = workloads.some(({ name }) => name === 'payments');
+  const postgres = needs_postgres ? await PostgresServer.start({ fsync: 'off' }) : undefined;
   const proxies = await Promise.all(nodes.map(({ url }) => startProxy(url)));
   const urls = proxies.map(({ url }) => url);
   const { apiKey, tls } = credentials;

@@ -33,7 +33,7 @@ async function exchange(scene: Scene, steps: (fresh: Node) => Promise<void>): Pr
   fresh.process.program = PHXQUEUE;
   store.has_first_members = false;
   store.transitions = [[...members, fresh], after];
-  await steps(fresh);
+  await fresh.disk.claimSpace(() => steps(fresh));
   await untilMembers(scene, after);
   await victim.end('SIGKILL');
   await victim.disk.use(async () => rmSync(victim.process.data, { recursive: true }));

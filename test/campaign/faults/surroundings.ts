@@ -10,7 +10,17 @@ const CLOCK_OFFSETS_S = [-3_000, -120, 120, 7_200, 5 * 86_400];
 /** Enough to use up a segment of 32 MiB. */
 const BALLAST = { body: 'x'.repeat(1_000_000), count: 36, time_ms: 20_000 };
 
-async function fillDisks({ hold }: Scene, nodes: readonly Node[], meanwhile?: () => Promise<unknown>): Promise<void> {
+function fillDisks(scene: Scene, nodes: readonly Node[], meanwhile?: () => Promise<unknown>): Promise<void> {
+  const claimFrom = (at: number): Promise<void> =>
+    nodes[at]?.disk.claimSpace(() => claimFrom(at + 1)) ?? fillClaimedDisks(scene, nodes, meanwhile);
+  return claimFrom(0);
+}
+
+async function fillClaimedDisks(
+  { hold }: Scene,
+  nodes: readonly Node[],
+  meanwhile?: () => Promise<unknown>,
+): Promise<void> {
   for (const node of nodes) node.impairments.add('full');
   await Promise.all(nodes.map(({ disk }) => disk.fill()));
   await meanwhile?.();

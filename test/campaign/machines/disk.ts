@@ -15,6 +15,8 @@ export class Disk {
   readonly path: string;
   /** Runs an action while no other one uses the file system, and no power cut has it unmounted. */
   readonly use = inTurns();
+  /** Runs an action that fills the disk or needs its free space, while no other such action runs. */
+  readonly claimSpace = inTurns();
 
   private constructor(path: string) {
     this.path = path;

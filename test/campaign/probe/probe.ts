@@ -53,6 +53,8 @@ export class Probe {
   readonly #api: NodeApi;
   readonly #history = new History();
   readonly #open_reads = new Map<Node, number>();
+  /** The node that has last failed to answer. Like the SDK, the probe then turns to another one. */
+  #silent_node: Node | undefined;
   #loops: Promise<void>[] = [];
   #rounds_begun = 0;
   #rounds_confirmed = 0;
@@ -161,13 +163,16 @@ export class Probe {
   async #callMajority<Body>(path: string, body: object, timeout_ms = 4 * FAILOVER_MS): Promise<Body | undefined> {
     const serving = this.#store.serving();
     if (serving.length === 0) return undefined;
-    const node = this.#random.pick(serving);
+    const others = serving.filter((each) => each !== this.#silent_node);
+    const node = this.#random.pick(others.length > 0 ? others : serving);
     const stop = new AbortController();
     const deadline_ms = performance.now() + timeout_ms;
     const watch = setInterval(() => {
       if (!this.#store.serving().includes(node) || performance.now() > deadline_ms) stop.abort();
     }, POLL_MS);
     const reply = await this.#api.call<Body>(node, path, stop.signal, body).finally(() => clearInterval(watch));
+    if (reply === undefined) this.#silent_node = node;
+    else if (path === 'messages' && reply.status === 200) this.#silent_node = undefined;
     if (reply?.status === 200) return reply.body;
     if (reply !== undefined) checkRefusal(node, reply);
     return undefined;

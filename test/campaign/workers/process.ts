@@ -54,16 +54,16 @@ export class WorkerProcess {
 export async function startWorkers(
   context: Context,
   { nodes }: Cluster,
-  is_light: boolean,
+  queues: readonly string[],
   findings: Findings,
 ): Promise<WorkerProcess[]> {
   const { credentials, deliveries, postgres_url } = context;
-  const shared = [deliveries.path, is_light ? 'light' : 'all'];
+  const shared = [deliveries.path, queues.join()];
   const urls = nodes.map(({ url }) => url);
   // A client begins with its first URL.
   const urlsFrom = (first: number): string => [...urls.slice(first), ...urls.slice(0, first)].join();
   const env = environmentOf(credentials);
-  const workers = (is_light ? ['stream'] : ['stream', 'http']).map((transport, at) => {
+  const workers = ['stream', 'http'].map((transport, at) => {
     const args = [NODE_WORKER, urlsFrom(at + 1), ...shared, transport, postgres_url];
     return new WorkerProcess(`worker-${transport}`, process.execPath, args, env, findings);
   });

@@ -1,4 +1,4 @@
-"""The Python worker program: `worker.py URLS DELIVERIES FORM`. It shares the workflows with worker.ts."""
+"""The Python worker program: `worker.py URLS DELIVERIES QUEUES`. It shares the workflows with worker.ts."""
 
 import json
 import os
@@ -52,10 +52,14 @@ def errand(message: phxqueue.Message) -> object:
     return {"is_duplicate": is_duplicate, "result": result, "outcome": queue.get(sent.id).groups[0].outcome}
 
 
-client.queue("orders").work(record, group="python", concurrency=4, per_key=3)
-client.queue("purchases").work(purchase, concurrency=2)
-if sys.argv[3] == "all":
+queues = sys.argv[3].split(",")
+if "orders" in queues:
+    client.queue("orders").work(record, group="python", concurrency=4, per_key=3)
+if "purchases" in queues:
+    client.queue("purchases").work(purchase, concurrency=2)
+if "sagas" in queues:
     client.queue("sagas").work(saga, concurrency=2)
+if "errands" in queues:
     client.queue("errands").work(errand)
 print("ready", flush=True)
 sys.stdin.read()

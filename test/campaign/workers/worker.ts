@@ -1,4 +1,4 @@
-/** The Node.js worker program: `worker.js URLS DELIVERIES FORM TRANSPORT POSTGRES_URL`. It serves the workloads' queues. */
+/** The Node.js worker program: `worker.js URLS DELIVERIES QUEUES TRANSPORT POSTGRES_URL`. It serves the listed queues. */
 
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
@@ -14,7 +14,7 @@ const WORK_MS = 100;
 const FAILOVER_MS = 2_500;
 
 process.stdin.resume().once('end', () => process.exit());
-const [urls = '', path = '', form, transport, postgres_url] = process.argv.slice(2);
+const [urls = '', path = '', queues = '', transport, postgres_url] = process.argv.slice(2);
 const client = await connect(urls.split(','), {
   transport: transport === 'http' ? 'http' : 'stream',
   apiKey: process.env['PHXQUEUE_API_KEY'],
@@ -28,6 +28,7 @@ function onError(error: unknown): void {
 }
 
 function work(queue: string, handler: MessageHandler<string>, options: WorkOptions<string> = {}): void {
+  if (!queues.split(',').includes(queue)) return;
   client.queue<string>(queue).work(handler, { concurrency: 4, onError, ...options });
 }
 
@@ -83,15 +84,13 @@ for (const queue of ['receipts', 'parcels']) work(queue, echo);
 work('orders', bill, { group: 'billing', perKey: 3 });
 work('orders', echo, { group: 'audit' });
 work('purchases', purchase);
-if (form === 'all') {
-  for (const queue of ['dedup', 'discards', 'replays', 'limits', 'priorities', 'bookings', 'from-python'])
-    work(queue, echo);
-  work('sagas', saga);
-  work('parents', awaitEndlessChild);
-  work('endless', runUntilAborted);
-  work('delays', () => Date.now());
-  work('ticks', (message) => record(message, message.headers['scheduled-for']));
-}
+for (const queue of ['dedup', 'discards', 'replays', 'limits', 'priorities', 'bookings', 'from-python'])
+  work(queue, echo);
+work('sagas', saga);
+work('parents', awaitEndlessChild);
+work('endless', runUntilAborted);
+work('delays', () => Date.now());
+work('ticks', (message) => record(message, message.headers['scheduled-for']));
 
 if (postgres_url) {
   const [{ default: pg }, { inbox, outbox }] = await Promise.all([import('pg'), import('../../../src/ts/postgres.js')]);

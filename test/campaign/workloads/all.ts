@@ -1,4 +1,5 @@
 /** The list of workloads. */
+import assert from 'node:assert/strict';
 import { POSTGRES } from '../../../harness/postgres.js';
 import { HAS_PYTHON } from '../../../harness/python.js';
 import type { Context, Workload } from '../workload.js';
@@ -20,35 +21,43 @@ export interface Entry {
   readonly create: (context: Context) => Promise<Workload>;
   /** Whether its rules hold only from feature level 5. */
   readonly needs_upgrade?: boolean;
+  readonly needs_two_stores?: boolean;
+  /** Whether this machine lacks a program that it needs. */
+  readonly is_unavailable?: boolean;
 }
 
-/** Returns the workloads of a campaign. A light one has only orders and workflows. */
-export async function chooseWorkloads(is_light: boolean): Promise<Entry[]> {
-  const main: Entry[] = [
-    { name: 'orders', create: orders },
-    { name: 'workflows', create: workflows },
-  ];
-  if (is_light) return main;
-  // A light campaign does not load the AWS SDK and the PostgreSQL driver.
-  const [{ sqs }, { payments }] = await Promise.all([import('./sqs.js'), import('./outbox.js')]);
-  return [
-    ...main,
-    { name: 'dedup', create: dedup },
-    { name: 'delays', create: delays },
-    { name: 'schedules', create: schedules },
-    { name: 'dead_letters', create: (context) => deadLetters(context, 'failing', null), needs_upgrade: true },
-    { name: 'dead_letter_queue', create: (context) => deadLetters(context, 'forwarding', 'dead'), needs_upgrade: true },
-    { name: 'replays', create: replays },
-    { name: 'discards', create: discards },
-    { name: 'limits', create: limits },
-    { name: 'priorities', create: priorities },
-    { name: 'sagas', create: sagas, needs_upgrade: true },
-    { name: 'aborts', create: aborts },
-    { name: 'bulk', create: bulk },
-    { name: 'sqs', create: sqs },
-    ...(HAS_PYTHON ? [{ name: 'python_sends', create: pythonSends }] : []),
-    ...(POSTGRES === undefined ? [] : [{ name: 'payments', create: payments }]),
-    { name: 'backups', create: backups },
-    { name: 'moves', create: moves },
-  ];
+const WORKLOADS: readonly Entry[] = [
+  { name: 'orders', create: orders },
+  { name: 'workflows', create: workflows },
+  { name: 'dedup', create: dedup },
+  { name: 'delays', create: delays },
+  { name: 'schedules', create: schedules },
+  { name: 'dead_letters', create: (context) => deadLetters(context, 'failing', null), needs_upgrade: true },
+  { name: 'dead_letter_queue', create: (context) => deadLetters(context, 'forwarding', 'dead'), needs_upgrade: true },
+  { name: 'replays', create: replays },
+  { name: 'discards', create: discards },
+  { name: 'limits', create: limits },
+  { name: 'priorities', create: priorities },
+  { name: 'sagas', create: sagas, needs_upgrade: true },
+  { name: 'aborts', create: aborts },
+  { name: 'bulk', create: bulk },
+  // A campaign without these workloads does not load the AWS SDK and the PostgreSQL driver.
+  { name: 'sqs', create: async (context) => (await import('./sqs.js')).sqs(context) },
+  {
+    name: 'payments',
+    create: async (context) => (await import('./outbox.js')).payments(context),
+    is_unavailable: POSTGRES === undefined,
+  },
+  { name: 'python_sends', create: pythonSends, is_unavailable: !HAS_PYTHON },
+  { name: 'backups', create: backups, needs_two_stores: true },
+  { name: 'moves', create: moves, needs_two_stores: true },
+];
+
+/** Returns the workloads with these names, or all that can run. Throws if a named one cannot. */
+export function chooseWorkloads(names: readonly string[] | undefined, has_one_store: boolean): Entry[] {
+  const possible = WORKLOADS.filter((entry) => !entry.is_unavailable && !(has_one_store && entry.needs_two_stores));
+  const find = (wanted: string): Entry =>
+    possible.find(({ name }) => name === wanted) ??
+    assert.fail(`${wanted} is not among the possible workloads: ${possible.map(({ name }) => name).join(' ')}`);
+  return names?.map(find) ?? possible;
 }

@@ -22,7 +22,11 @@ export async function sqs({
   const requestHandler = { httpsAgent: { keepAlive: true, ...tls }, socketTimeout: stretched(5_000) };
   const endpoints = urls.map((endpoint) => new SQS({ endpoint, credentials, requestHandler, region: 'us-east-1' }));
   const Attributes = { FifoQueue: 'true', VisibilityTimeout: String(stretched(3_000) / 1_000) };
-  const { QueueUrl } = await random.pick(endpoints.slice(0, 1)).createQueue({ QueueName: QUEUE, Attributes });
+  let QueueUrl: string | undefined;
+  await repeat(`${QUEUE} is created`, async (endpoint) => {
+    ({ QueueUrl } = await endpoint.createQueue({ QueueName: QUEUE, Attributes }));
+    return true;
+  });
   const queue = random.pick(clients).queue(QUEUE);
   const ledger = new Ledger(deliveries, [CONSUMER]);
 
