@@ -57,6 +57,11 @@ const PART_NAMES = [...Object.keys(PARTS), ...MORE_SEEDS];
 
 /** These tests use the stream, so the full tier runs them again over HTTP. */
 const SDK_TESTS = /^sdk\/client\/\w+$/;
+/**
+ * The Rust tests that only the full tier runs: the crash exploration of all workloads but `recover`, and the test that
+ * checks the exploration itself by planting bugs in the file layer.
+ */
+const FULL_RUST_TESTS = ['append', 'rotate', 'compact', 'snapshot', 'mistakes_of_the_file_layer_are_found'];
 const SLOWEST_FILES = 20;
 
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -88,6 +93,8 @@ if (!full && !unit) {
 }
 // Node.js parses these certificates at every start, for 0.2 s. The full tier needs them for the package registries.
 if (!full) delete test_env.NODE_EXTRA_CA_CERTS;
+// Many container images set this variable. Each Python process would then compile its packages again.
+delete test_env.PYTHONDONTWRITEBYTECODE;
 // The linters go first, because some tests write files into the checkout.
 const results = runs('rest') ? await lint() : [];
 const other_work = pythonAndRust();
@@ -169,8 +176,7 @@ async function cargo() {
   }
   // The Node.js binding is excluded: it has no Rust tests, and its dependencies compile more slowly than the engine.
   const args = ['test', '--locked', '--quiet', '--workspace', '--no-default-features'];
-  // This test checks the crash exploration itself, by planting bugs in the file layer.
-  if (!full) args.push('--', '--skip', 'mistakes_of_the_file_layer_are_found');
+  if (!full) args.push('--', '--exact', ...FULL_RUST_TESTS.flatMap((name) => ['--skip', name]));
   // Optimising pays off only for the long sweeps. The test profile keeps its assertions and overflow checks.
   // A failure names its line without debug information, which slows the compiler down.
   const profile = full ? { CARGO_PROFILE_TEST_OPT_LEVEL: '2' } : { CARGO_PROFILE_TEST_DEBUG: 'false' };
