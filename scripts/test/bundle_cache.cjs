@@ -60,4 +60,4 @@ function replace(path, data) {
   renameSync(draft, path);
 }
 
-module.exports = { bundleOf, isServer, run };
+module.exports = { bundleOf, run };

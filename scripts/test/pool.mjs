@@ -20,15 +20,19 @@ const RSS_BYTES_MAX = 600 * 2 ** 20;
 /** How long a process may take to exit before it is killed. */
 const EXIT_WITHIN_MS = 5_000;
 
+/** Code that measures the memory of its process or sets V8's options. That process starts with V8's defaults. */
+const NEEDS_V8_DEFAULTS = /\bprocess\.memoryUsage\b|\b(?:setFlagsFromString|getHeapStatistics)\(/;
+
 /** Code that changes or measures its whole process. A file with such code, or such a helper, gets a new process. */
 const NEEDS_OWN_PROCESS = new RegExp(
   [
+    NEEDS_V8_DEFAULTS,
     /\.prototype\.\w+ =[^=]/,
     /\b(?:performance|Date)\.now =[^=]|\bReflect\.set\(dns,/,
     /\bprocess\.env\[[^\]]+\] =[^=]/,
-    /\bprocess\.(?:chdir|umask|memoryUsage|getActiveResourcesInfo)\b/,
+    /\bprocess\.(?:chdir|umask|getActiveResourcesInfo)\b/,
     /\bmock\.(?:timers|method)\b/,
-    /\b(?:setFlagsFromString|getHeapStatistics|syncBuiltinESMExports|setGlobal\w+)\(/,
+    /\b(?:syncBuiltinESMExports|setGlobal\w+)\(/,
     // The SDK gives each of its warnings once per process.
     /\(\s*(?:process, )?['"]warning['"]|\bconsole\.warn\b/,
     /needs a process of its own/,
@@ -55,19 +59,21 @@ export async function runFiles(files, { env, silence_ms, other_work, print = con
     const sources = [...sourcesOf(file).values()];
     const is_alone = sources.some((text) => NEEDS_OWN_PROCESS.test(text));
     const is_slow = sources.some((text) => /node:child_process|\/harness\/\w+_cluster/.test(text));
-    return { file, is_alone, is_slow, is_exclusive: NEEDS_IDLE_MACHINE.test(sources[0]) };
+    const flags = is_alone ? ['--alone'] : [];
+    if (sources.some((text) => NEEDS_V8_DEFAULTS.test(text))) flags.push('--v8-defaults');
+    return { file, flags, is_alone, is_slow, is_exclusive: NEEDS_IDLE_MACHINE.test(sources[0]) };
   });
   // Files that start programs go first, so that short files fill the end of the run.
   jobs.sort((one, other) => other.is_slow - one.is_slow);
   const spare = [];
   const running = new Set();
 
-  async function run({ file, is_alone }) {
+  async function run({ file, flags, is_alone }) {
     const name = relative(TESTS, file).replace(/\.test\.js$/, '');
     const began_ms = performance.now();
     let worker = is_alone ? undefined : spare.pop();
     // A process can also end between two files, if the earlier one has left something behind.
-    if (worker === undefined || worker.has_failed) worker = new Worker(env, is_alone, report, print);
+    if (worker === undefined || worker.has_failed) worker = new Worker(env, flags, report, print);
     const rss_bytes = await worker.run(file, name, silence_ms);
     report.times.push({ name, time_ms: performance.now() - began_ms });
     if (is_alone || worker.has_failed || rss_bytes > RSS_BYTES_MAX) await worker.end();
@@ -103,10 +109,10 @@ class Worker {
   #onEvent = () => undefined;
   #is_ending = false;
 
-  constructor(env, is_alone, report, print) {
+  constructor(env, flags, report, print) {
     this.#report = report;
     this.#print = print;
-    this.#child = fork(new URL('worker.mjs', import.meta.url), is_alone ? ['--alone'] : [], {
+    this.#child = fork(new URL('worker.mjs', import.meta.url), flags, {
       cwd: root,
       env: { NODE_ENV: 'test', ...env },
       execArgv: [],

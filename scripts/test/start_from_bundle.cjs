@@ -2,13 +2,13 @@
 // bundles.mjs) then runs from it, with cached compiled code, instead of loading hundreds of modules.
 const Module = require('node:module');
 const { setFlagsFromString } = require('node:v8');
-const { bundleOf, isServer, run } = require('./bundle_cache.cjs');
+const { bundleOf, run } = require('./bundle_cache.cjs');
 const { preloadInTestServers } = require('./test_servers.cjs');
 
 const is_pool_worker = process.argv[1] === require.resolve('./worker.mjs');
-// A file that has a process of its own may measure it, so that process keeps V8's defaults.
-if (!(is_pool_worker && process.argv.includes('--alone'))) optimizeLate();
-if (is_pool_worker) preloadInTestServers(__filename);
+if (!(is_pool_worker && process.argv.includes('--v8-defaults'))) optimizeLate();
+// The guides' examples and the Python client call `startServer` in a program that they pass to `--eval`.
+if (is_pool_worker || process.execArgv.some((text) => text.includes('startServer'))) preloadInTestServers(__filename);
 
 const { runMain } = Module;
 Module.runMain = (program = process.argv[1]) => {
@@ -24,8 +24,8 @@ Module.runMain = (program = process.argv[1]) => {
 function optimizeLate() {
   // Optimizing undici's WebAssembly parser takes about as long as all the rest of a command.
   setFlagsFromString('--liftoff-only');
-  // A server must keep its leases on a busy machine. Other versions of V8 lack these options.
-  if (isServer() || !process.versions.v8.startsWith('11.')) return;
+  // Other versions of V8 lack these options.
+  if (!process.versions.v8.startsWith('11.')) return;
   // The default is 3 ticks.
   setFlagsFromString('--ticks-before-optimization=20 --max-bytecode-size-for-early-opt=0');
 }
