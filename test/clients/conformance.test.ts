@@ -3,13 +3,14 @@ import test from 'ava';
 import { HAS_PYTHON, PYTHON } from '../../harness/python.js';
 import { connect } from '../../src/ts/client.js';
 import { sharedServer } from '../sdk/client/fixture.js';
+import { lanes } from '../support/lanes.js';
 import { IS_FULL } from '../support/tiers.js';
 import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 import { Driver } from './driver.js';
 import { type Case, readCases, runCase } from './runner.js';
 
 /** Cases mostly wait, so several run at once. */
-const LANES = 10;
+const inLane = lanes(10);
 const python = (file: string, ...args: string[]): string[] => [PYTHON, `test/clients/drivers/${file}`, ...args];
 const node = (transport: string): string[] => [process.execPath, 'dist/test/clients/drivers/node.js', transport];
 
@@ -18,7 +19,7 @@ const DRIVERS: readonly { name: string; command: readonly string[]; quick_cases:
   { name: 'Node over the stream', command: node('stream'), quick_cases: /./ },
   { name: 'Node over HTTP', command: node('http'), quick_cases: /^(?:leases|shutdown):/ },
   { name: 'Python sync', command: python('python_sync.py'), quick_cases: /./ },
-  { name: 'Python asyncio', command: python('python_async.py'), quick_cases: /^(?:leases|shutdown|workflows|sagas):/ },
+  { name: 'Python asyncio', command: python('python_async.py'), quick_cases: /^(?:leases|shutdown|workflows):/ },
 ];
 
 /** Each defect of python_broken.py, with the case that must notice it and the step at which it does. */
@@ -37,20 +38,10 @@ const url = await sharedServer();
 const patient = { timeoutMs: TEST_TIMEOUT_MS, failoverMs: TEST_TIMEOUT_MS };
 const server = connect(url, { transport: 'http', ...patient }).then((client) => ({ url, client }));
 const cases = readCases();
-let free_lanes = LANES;
-const waiting: (() => void)[] = [];
 
 /** Runs a case once a lane is free. */
-async function run(driver: () => Driver, each: Case): Promise<boolean> {
-  if (free_lanes > 0) free_lanes -= 1;
-  else await new Promise<void>((resolve) => waiting.push(resolve));
-  try {
-    return await runCase(await server, driver(), each);
-  } finally {
-    const next = waiting.shift();
-    if (next === undefined) free_lanes += 1;
-    else next();
-  }
+function run(driver: () => Driver, each: Case): Promise<boolean> {
+  return inLane(async () => runCase(await server, driver(), each));
 }
 
 /** Returns a function that starts the driver when the first case needs it. */

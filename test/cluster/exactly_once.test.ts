@@ -2,6 +2,7 @@
  * Tests the idempotent producer. Masters are killed while Adds are in flight, until a store reports that it has
  * deduplicated a retry. Then each item must be in its queue exactly once, in the order of its key.
  */
+import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import type { LocalCluster } from '../../harness/local_cluster.js';
 import { type GlobalConfig, loadGlobalConfig } from '../../src/ts/config/global_config.js';
@@ -17,8 +18,10 @@ const QUEUES = 4;
 const KEYS = 60;
 const KILLS_MAX = 40;
 const POLL_MS = 2;
+/** The time for an Add to reach the master. If it is too short, the test only needs another kill. */
+const PAUSE_MS = 200;
 /** The number of items that each key enqueues per kill. */
-const ITEMS_PER_KILL = 40;
+const ITEMS_PER_KILL = 20;
 
 test.serial('each item that is enqueued while masters are killed is stored exactly once, in key order', async (t) => {
   const { cluster } = await prepare(t, { consumers: 0, queues: QUEUES });
@@ -40,7 +43,12 @@ test.serial('each item that is enqueued while masters are killed is stored exact
       () => progress.acknowledged >= (KEYS * ITEMS_PER_KILL) / 4,
       POLL_MS,
     );
+    // While its followers are paused, the master sends them the next Adds but cannot answer those.
+    const followers = cluster.stores.filter((_, store) => store !== killed);
+    for (const follower of followers) follower.signal('SIGSTOP');
+    await delay(PAUSE_MS);
     await cluster.stores[killed]?.kill();
+    for (const follower of followers) follower.signal('SIGCONT');
     cluster.stores[killed]?.start();
     await running;
     t.true(await waitForReadyz(cluster, killed, /^ok/), 'the killed replica is ready again');

@@ -3,6 +3,7 @@ import { encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID } from '../store/requests.js';
+import { until } from '../support/waiting.js';
 import { deploy, SETTLE_WITHIN_MS } from './fixture.js';
 import { assertReconciled } from './reconciliation.js';
 
@@ -33,14 +34,24 @@ test.serial('a paused master is replaced, and does not act as master when it res
   t.teardown(() => stop_load.abort());
   const running = load.run(Number.MAX_SAFE_INTEGER, stop_load.signal);
   t.true(await ledger.reached(300, SETTLE_WITHIN_MS));
-  const paused = await cluster.master();
-  t.is(await get(paused, 0), RetCode.OK, 'the master serves before the pause');
+  let paused = 0;
+  await until('the master serves', async () => {
+    paused = await cluster.master();
+    return (await get(paused, 0)) === RetCode.OK;
+  });
   cluster.stores[paused]?.signal('SIGSTOP');
   t.true(await ledger.reached(ledger.balance().consumed + 300, SETTLE_WITHIN_MS), 'the other replicas serve');
   const others = cluster.stores.map((_, store) => store).filter((store) => store !== paused);
   const waiting = Array.from({ length: WAITING_GETS }, (_, n) => get(paused, n));
-  const results = await Promise.all(others.map((store) => get(store, 0)));
-  t.is(results.filter((result) => result === RetCode.OK).length, 1, `one of the others leads: ${results}`);
+  const countMasters = async (): Promise<number> =>
+    (await Promise.all(others.map((store) => get(store, 0)))).filter((result) => result === RetCode.OK).length;
+  let masters = 0;
+  // A stall can end the new master's lease for a moment.
+  await until('one of the others leads', async () => {
+    masters = await countMasters();
+    return masters > 0;
+  });
+  t.is(masters, 1);
   cluster.stores[paused]?.signal('SIGCONT');
   for (const result of await Promise.all(waiting)) t.not(result, RetCode.OK, 'the former master serves no Get');
   stop_load.abort();

@@ -8,12 +8,14 @@ import { assert } from '../../src/ts/errors.js';
 import type { Client, Message, Queue } from '../../src/ts/index.js';
 import { outbox, type Relay, type RelayOptions } from '../../src/ts/postgres.js';
 import { readyBodies } from '../sdk/client/fixture.js';
+import { lanes } from '../support/lanes.js';
 import { fullTest } from '../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 type Run = (t: ExecutionContext) => Promise<void>;
 
 const PGBOUNCER = findProgram('pgbouncer');
+const inLane = lanes(12);
 
 let shared: Promise<PostgresServer> | undefined;
 let databases = 0;
@@ -29,7 +31,7 @@ function declareTest(title: string, run: Run, register: (title: string, run: Run
 
 /** Declares a test that needs PostgreSQL. */
 export function postgresTest(title: string, run: Run): void {
-  declareTest(title, run, test);
+  declareTest(title, (t) => inLane(() => run(t)), test);
 }
 
 /** Declares a serial test that needs PostgreSQL, and runs only under `npm run test:full`. `missing` skips it. */

@@ -40,6 +40,8 @@ export function followUpCases(url: string): void {
       await (number === 1 ? orders.cancel(message.id) : orders.group().purge());
       await forwardTo(pool, shipments)(message);
     }
+    // A handler waits only briefly for its follow-ups.
+    await until('all are sent', async () => (await countRows(pool, 'phxqueue.follow_ups where not is_sent')) === 0);
     await assertNumbers(t, shipments, 2);
   });
 

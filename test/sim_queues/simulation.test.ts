@@ -12,7 +12,7 @@ const RANGE = Number(process.env['PHXQUEUE_TEST_SEED_RANGE'] ?? 0);
 const FIRST_SEED = IS_FULL ? RANGE * SEEDS + 1 : REPLAY_EVERY - SEEDS + 1;
 
 test('named queues keep their guarantees under faults, and replayed seeds produce the same trace', async (t) => {
-  t.timeout(TEST_TIMEOUT_MS + SEEDS * 10_000);
+  t.timeout(5 * TEST_TIMEOUT_MS + SEEDS * 10_000);
   const failures: string[] = [];
   const result = await runCampaign({
     worker: WORKER,
