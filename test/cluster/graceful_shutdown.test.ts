@@ -1,12 +1,11 @@
-import test from 'ava';
-import { IS_FULL } from '../support/tiers.js';
+import { fullTest } from '../support/tiers.js';
 import { assertBalanced, deploy, LENIENT_PROPOSE_LIMITS, SETTLE_WITHIN_MS } from './fixture.js';
 
-const ITEMS = IS_FULL ? 6_000 : 1_200;
+const ITEMS = 6_000;
 /** Long enough that a lease expiry cannot be mistaken for a leadership transfer, even on a busy machine. */
 const LEASE_MS = 20_000;
 
-test.serial(
+fullTest(
   'a master transfers leadership on shutdown, so no enqueue fails or waits for the lease to expire',
   async (t) => {
     // `ledger` compares the items acknowledged to the producer with the items that consumers received.

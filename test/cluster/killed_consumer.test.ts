@@ -5,11 +5,11 @@ import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { IS_FULL } from '../support/tiers.js';
 import { assertBalanced, deploy, SETTLE_WITHIN_MS } from './fixture.js';
 
-const ITEMS = IS_FULL ? 3_000 : 1_000;
+const ITEMS = IS_FULL ? 3_000 : 600;
 
 test.serial('consumers that are all killed resume after their last acknowledgement', async (t) => {
   // `ledger` compares the items acknowledged to the producer with the items that consumers received.
-  const { cluster, ledger, load } = await deploy(t, { consumers: 2, nproc: 2 });
+  const { cluster, ledger, load } = await deploy(t, { consumers: 2, nproc: IS_FULL ? 2 : 1 });
   const running = load.run(ITEMS);
   t.true(await ledger.reached(ITEMS / 4, SETTLE_WITHIN_MS));
   await Promise.all(cluster.consumers.map((consumer) => consumer.kill()));

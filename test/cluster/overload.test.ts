@@ -4,16 +4,16 @@
  */
 import { readFile } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import type { LocalCluster } from '../../harness/local_cluster.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { addBody, testItem } from '../store/requests.js';
 import { RawConnection, request } from '../support/raw_connection.js';
-import { IS_FULL } from '../support/tiers.js';
+import { fullTest } from '../support/tiers.js';
 import { NO_LEADER_BALANCING, prepare, SETTLE_WITHIN_MS } from './fixture.js';
 import { Flood } from './flood.js';
 
-const FLOOD_MS = IS_FULL ? 60_000 : 4_000;
+const FLOOD_MS = 60_000;
 const MEASURE_MS = 1_000;
 const CALLERS = 64;
 const CONNECTIONS = 200;
@@ -24,7 +24,7 @@ const SAMPLE_MS = 250;
 /** The longest delay of a store's event loop since the previous scrape of its metrics. */
 const LAG_METRIC = 'nodejs_eventloop_lag_max_seconds';
 
-test('under a tenfold overload, the master keeps its lease, bounds its memory and loses no Add', async (t) => {
+fullTest('under a tenfold overload, the master keeps its lease, bounds its memory and loses no Add', async (t) => {
   const { cluster } = await prepare(t, {
     consumers: 0,
     queues: 1,

@@ -24,9 +24,9 @@ import { Journal } from './queue_journal.js';
 import type { Job, WorkerConf } from './queue_worker.js';
 
 const QUEUE = 'payments';
-const MESSAGES = IS_FULL ? 100_000 : 3_000;
+const MESSAGES = IS_FULL ? 100_000 : 1_600;
 const KEYS = IS_FULL ? 1_000 : 200;
-const WORKERS = IS_FULL ? 8 : 4;
+const WORKERS = IS_FULL ? 8 : 2;
 /** Each round sends its share of the messages, and kills a master and some workers meanwhile. */
 const ROUNDS = IS_FULL ? 20 : 1;
 const ROUND_MESSAGES = MESSAGES / ROUNDS;

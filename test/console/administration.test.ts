@@ -55,7 +55,7 @@ browserTest('a purge that arrives twice takes effect once, even from a browser w
   }
 });
 
-browserTest('a schedule is previewed, created, run, paused, changed and deleted', async (t) => {
+fullBrowserTest('a schedule is previewed, created, run, paused, changed and deleted', async (t) => {
   await api('PUT', 'queues/reports');
   const message = { body_base64: '/w==', key: 'k', headers: { note: ' two\nlines' }, priority: 7 };
   await api('PUT', 'queues/reports/schedules/exact', { every_ms: HOUR_MS, message });

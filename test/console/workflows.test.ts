@@ -86,7 +86,7 @@ browserTest('a workflow shows its steps and children, takes a signal, and is abo
   );
 });
 
-browserTest(
+fullBrowserTest(
   'a long journal unfolds, a useless signal is explained, and ending a wait needs a confirmation',
   async (t) => {
     const [id] = await fill('long', [{ body: '1' }], { keep_results: true });

@@ -2,7 +2,6 @@
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import test from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
 import type { TlsFiles } from '../../src/ts/common/net/tls_settings.js';
 import { newSecret } from '../../src/ts/protocol/queues/keys.js';
@@ -14,17 +13,17 @@ import { rpcAddressOf } from '../../src/ts/store_client/operator/member_list.js'
 import { PHXQUEUE, Run } from '../cli/phxqueue/fixture.js';
 import { startCluster } from '../serve/fixture.js';
 import { makeCertificates } from '../support/certificates.js';
-import { IS_FULL } from '../support/tiers.js';
+import { fullTest } from '../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
-const REVOCATIONS = IS_FULL ? 30 : 2;
+const REVOCATIONS = 30;
 const OPERATOR_METHODS = ['Backup', 'MemberList', 'Members', 'Status', 'HandOver', 'Peek', 'Upgrade'];
 
 function tlsFlags({ cert_file, key_file, ca_file }: TlsFiles): string[] {
   return ['--tls-cert', cert_file, '--tls-key', key_file, '--tls-ca', ca_file];
 }
 
-test.serial('three nodes and a gateway with TLS and keys serve the SDK and the command line', async (t) => {
+fullTest('three nodes and a gateway with TLS and keys serve the SDK and the command line', async (t) => {
   t.timeout(3 * TEST_TIMEOUT_MS);
   const admin_secret = newSecret();
   const env = { PHXQUEUE_ADMIN_KEY: admin_secret };

@@ -16,6 +16,7 @@ const MIB = 1024 * 1024;
 const BATCH = 1_000;
 const FILLER = Buffer.alloc(MIB);
 const CAN_MOUNT = spawnSync('unshare', ['-rm', 'mount', '-t', 'tmpfs', 'none', '/tmp']).status === 0;
+const diskTest = CAN_MOUNT ? fullTest : test.serial.skip;
 const SMALL = { messages: 40_000, disk_mib: 256, failing_ms: 1_000 };
 const LARGE = { messages: 2_000_000, disk_mib: 1_536, failing_ms: 60_000 };
 
@@ -116,16 +117,15 @@ async function startFull(t: ExecutionContext, { messages, disk_mib }: typeof SMA
 }
 
 for (const size of [SMALL, LARGE]) {
-  const declare = CAN_MOUNT ? (size === LARGE ? fullTest : test.serial) : test.serial.skip;
   const backlog = `a full disk with ${size.messages.toLocaleString('en')} small messages`;
 
-  (CAN_MOUNT ? fullTest : test.serial.skip)(`healthy workers drain ${backlog}`, async (t) => {
+  diskTest(`healthy workers drain ${backlog}`, async (t) => {
     const node = await startFull(t, size);
     await node.drain();
     await node.assertRecovered();
   });
 
-  declare(`${backlog} can be purged after workers have failed`, async (t) => {
+  diskTest(`${backlog} can be purged after workers have failed`, async (t) => {
     const node = await startFull(t, size);
     await node.fail(size.failing_ms);
     t.is((await node.call('POST /v1/queues/orders/groups/default/purge', {})).status, 200);
@@ -134,23 +134,20 @@ for (const size of [SMALL, LARGE]) {
   });
 }
 
-(CAN_MOUNT ? fullTest : test.serial.skip)(
-  'healthy workers drain a full disk on which failing workers were stopped',
-  async (t) => {
-    const node = await startFull(t, { ...LARGE, messages: 300_000, disk_mib: 512 });
-    let is_refused = false;
-    for (let round = 0; round < 5 && !is_refused; round += 1) {
-      await node.exhaustWork();
-      // Meanwhile the node carries records forward and writes a checkpoint, which may free no segment.
-      is_refused = await node.fail(5_000);
-    }
-    t.true(is_refused);
-    await node.drain();
-    await node.assertRecovered();
-  },
-);
+diskTest('healthy workers drain a full disk on which failing workers were stopped', async (t) => {
+  const node = await startFull(t, { ...LARGE, messages: 300_000, disk_mib: 512 });
+  let is_refused = false;
+  for (let round = 0; round < 5 && !is_refused; round += 1) {
+    await node.exhaustWork();
+    // Meanwhile the node carries records forward and writes a checkpoint, which may free no segment.
+    is_refused = await node.fail(5_000);
+  }
+  t.true(is_refused);
+  await node.drain();
+  await node.assertRecovered();
+});
 
-(CAN_MOUNT ? fullTest : test.serial.skip)('history does not keep a drained disk nearly full', async (t) => {
+diskTest('history does not keep a drained disk nearly full', async (t) => {
   const { url } = await startOnDisk(t, 300);
   const call = (line: string, json?: unknown) => send(url, line, {}, json);
   const health = async (): Promise<string> => (await call('GET /v1/cluster')).body.health.reason;

@@ -17,7 +17,7 @@ BURDENS = ["leak", "leak shared memory", "fork and exit", "fork and return", "fo
 # In the async queue, "hang" blocks the event loop.
 FAULTS = ["hold the GIL", "hang", "fail", "exit", "exit at once", "crash"]
 ASYNC_FAULTS = ["hang in a task", "await for ever"]
-SEEDS = [(1, 1), *(pytest.param(seed, 2, marks=full_tier) for seed in range(2, 7))]
+SEEDS = [(1, 1), *((seed, 2) for seed in range(2, 7))]
 
 
 def choose_messages(pools, generator, rounds):
@@ -32,6 +32,7 @@ def choose_messages(pools, generator, rounds):
     return messages
 
 
+@full_tier
 @pytest.mark.parametrize(
     ("seed", "rounds"), [(int(seed), 2)] if (seed := os.environ.get("PHXQUEUE_POOL_SEED")) else SEEDS
 )

@@ -7,7 +7,7 @@ import ssl
 
 import pytest
 from pools import is_running
-from support import TIMEOUT_MS, TIMEOUT_S, full_tier, status, until
+from support import TIMEOUT_MS, TIMEOUT_S, full_tier, status, until, until_state
 
 import phxqueue
 from phxqueue._command import add_flags
@@ -47,6 +47,9 @@ def test_one_process_serves_the_blocking_async_decorated_and_batch_handlers_of_t
     assert result(blocking, plain, group="shielded") == 1
     assert result(awaiting, first, group="batches") == ["a", "b"]
     assert result(blocking, blocking.send("fork and exit")) == 3
+    for body in ("fork and return", "fork and stay"):
+        assert result(blocking, blocking.send(body)) == result(blocking, plain)
+    until_state(blocking, blocking.send("exit"), "dead")
     assert probe(port) == 200
     assert probe(port, "/") == 404
     assert pools.stop() == 0

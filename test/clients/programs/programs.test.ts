@@ -12,7 +12,7 @@ import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { type Report, runCampaign } from './campaign.js';
 import { findDifferentPaths, findDifferentValues, findRepeatedActions, type SeenEvent } from './checker.js';
 
-const SIZE = IS_FULL ? { waves: 18, wave_size: 10 } : { waves: 3, wave_size: 4 };
+const SIZE = { waves: 18, wave_size: 10 };
 /** The reasons for which a program may become a dead letter: its own failures, its time limits and killed workers. */
 const EXPECTED_REASON = /planned failure|did not finish within|lease.*expired|abort/;
 const PYTHON_WORKER = 'test/clients/programs/worker.py';
@@ -24,12 +24,12 @@ const nodeWorker = (checkout: string): string[] => [
 ];
 
 const CLIENTS = [
-  { name: 'Node', command: nodeWorker(resolve('.')), has_branches: true, is_quick: true },
-  { name: 'Python asyncio', command: [PYTHON, PYTHON_WORKER, 'async'], has_branches: true, is_quick: false },
-  { name: 'Python sync', command: [PYTHON, PYTHON_WORKER, 'sync'], has_branches: false, is_quick: false },
+  { name: 'Node', command: nodeWorker(resolve('.')), has_branches: true },
+  { name: 'Python asyncio', command: [PYTHON, PYTHON_WORKER, 'async'], has_branches: true },
+  { name: 'Python sync', command: [PYTHON, PYTHON_WORKER, 'sync'], has_branches: false },
 ];
 
-const url = await sharedServer();
+const url = IS_FULL ? await sharedServer() : '';
 
 function assertCommonRules(t: ExecutionContext, { events, statuses }: Report): void {
   const count = (wanted: string): number => events.filter(({ event }) => event === wanted).length;
@@ -42,9 +42,9 @@ function assertCommonRules(t: ExecutionContext, { events, statuses }: Report): v
   t.deepEqual(unexpected, []);
 }
 
-for (const { name, command, has_branches, is_quick } of CLIENTS) {
+for (const { name, command, has_branches } of CLIENTS) {
   const can_run = command[0] !== PYTHON || HAS_PYTHON;
-  const declare = !can_run ? test.serial.skip : is_quick ? test.serial : fullTest;
+  const declare = can_run ? fullTest : test.serial.skip;
   declare(`${name}: every run takes the same path, and only a kill repeats an action that has succeeded`, async (t) => {
     t.timeout(5 * TEST_TIMEOUT_MS);
     const plan = { seed: SEED, commands: [command, command], has_branches, has_new_calls: true, ...SIZE } as const;

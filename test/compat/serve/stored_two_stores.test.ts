@@ -14,10 +14,9 @@ import { assertDelivers, assertLevel, assertRemembers, consume } from './check_s
 import { type Api, type Contents, filesOf, type Message, OPENED_AT_MS, PLACES } from './released_cluster.js';
 import { PREFIXES, PUSH_KEY, TwoStores } from './two_stores.js';
 
-/** `npm test` has no time for both fixtures of each release. */
 const RELEASES = [
-  { version: '0.3.0', level: 3, backupTest: test.serial },
-  { version: '0.4.0', level: 4, backupTest: fullTest },
+  { version: '0.3.0', level: 3 },
+  { version: '0.4.0', level: 4 },
 ];
 
 async function prepare(t: ExecutionContext): Promise<TwoStores> {
@@ -104,7 +103,7 @@ async function assertEffects(
   if (contents.ids !== undefined) await assertLevel4(t, stores.fixture, contents);
 }
 
-for (const { version, level, backupTest } of RELEASES) {
+for (const { version, level } of RELEASES) {
   const files = filesOf(version);
   const contents: Contents = JSON.parse(readFileSync(files.contents, 'utf8'));
   const openFolders = async (t: ExecutionContext): Promise<TwoStores> => {
@@ -127,7 +126,7 @@ for (const { version, level, backupTest } of RELEASES) {
     await assertEffects(t, await openFolders(t), contents, false);
   });
 
-  backupTest(`two stores that are restored from a backup of release ${version} have all its data`, async (t) => {
+  fullTest(`two stores that are restored from a backup of release ${version} have all its data`, async (t) => {
     const stores = await prepare(t);
     await stores.restore(files.backup);
     await stores.start();

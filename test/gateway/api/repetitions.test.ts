@@ -86,7 +86,8 @@ class Trial implements Subject {
         this.#t.like(reply.body, refusal, what);
       } else if (!refusals.includes(refusalOf(reply) ?? ''))
         this.#t.deepEqual(this.#answerOf(reply), this.#first_answer, what);
-      this.#t.deepEqual(await this.#readState(), before, what);
+      // Reading the state takes most of the time, so the quick tier checks the copy and the retry together.
+      if (is_retry || IS_FULL) this.#t.deepEqual(await this.#readState(), before, what);
     }
   }
 
