@@ -1,5 +1,7 @@
 /** The extension `records`, as a client in another language would use it, and the ends of its handles. */
 import { once } from 'node:events';
+import { mock } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import protobuf from 'protobufjs';
 import { WebSocket } from 'ws';
@@ -8,6 +10,7 @@ import { HANDLES_MAX } from '../../../src/ts/common/stream_records.js';
 import { Traffic } from '../../../src/ts/gateway/api/traffic.js';
 import { Handles } from '../../../src/ts/gateway/stream/handles.js';
 import { decode, encode } from '../../../src/ts/protocol/messages.js';
+import { CatalogClient } from '../../../src/ts/store_client/queues/catalog_client.js';
 import { open, readyBodies } from '../../sdk/client/fixture.js';
 import { message, sendAll } from '../../store/named/fixture.js';
 import { startMoves } from '../../store/named/moves/fixture.js';
@@ -39,6 +42,7 @@ async function connectPlainly(t: ExecutionContext, url: string, secret?: string)
   };
   return {
     socket,
+    call,
     send(
       to: object,
       messages: object[] = [message('a')],
@@ -113,6 +117,37 @@ test('an ack on a handle does not overtake a nack or an extension that the SDK h
   // The nack withdraws the later message of its key, which must be handled again after the retry.
   const [, acked] = await Promise.allSettled([a?.nack(), b?.ack()]);
   t.like(acked, { reason: { code: 'lease_lost' } });
+});
+
+for (const [name, result] of Object.entries({ 'on a handle': undefined, 'with a result': 1 })) {
+  test.serial(`an ack ${name} does not overtake a nack that waits for a lookup`, async (t) => {
+    const client = await open(t, api.url, { transport: 'stream' });
+    const queue = client.queue<string>(await api.newQueue({ keep_results: true }));
+    await queue.sendBatch(['a', 'b'].map((body) => ({ body, key: 'k' })));
+    const [a, b] = await queue.receive({ max: 2, perKey: 2 });
+    // Only the first lookup of this queue is slow.
+    const { withQueue } = CatalogClient.prototype;
+    let lookups = 0;
+    const slow: typeof withQueue = async function (this: CatalogClient, name, options, run) {
+      if (name === queue.name && ++lookups === 1) await delay(100);
+      return Reflect.apply(withQueue, this, [name, options, run]);
+    };
+    mock.method(CatalogClient.prototype, 'withQueue', slow);
+    t.teardown(() => mock.restoreAll());
+    const [, acked] = await Promise.allSettled([a?.nack(), b?.ack({ result })]);
+    t.like(acked, { reason: { code: 'lease_lost' } });
+  });
+}
+
+test('an ack does not wait for a nack that the gateway has refused', async (t) => {
+  const [queue, stream] = [await api.newQueue(), await connectPlainly(t, api.url)];
+  await stream.send({ queue });
+  const received = await stream.receive(queue);
+  const [nacked, acked] = await Promise.all([
+    stream.call(FrameKind.NACK, { queue }, Buffer.of(10, 5), 'Outcomes'),
+    stream.ack({ handle: received.handle }, numbersOf(received)),
+  ]);
+  t.deepEqual([nacked.status, acked.status], [400, 200]);
 });
 
 test('a reply on a handle names the leader, also after the gateway has forgotten the entry of its queue', async (t) => {

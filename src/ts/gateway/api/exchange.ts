@@ -31,6 +31,10 @@ export interface DecodedBody {
  * written or lost.
  */
 export abstract class Exchange {
+  /** For an ack on a stream: the earlier calls that must leave for their stores first. */
+  earlier_settlements: Promise<unknown> | undefined;
+  /** For such an earlier call: lets the acks behind it continue. */
+  onSettling: (() => void) | undefined;
   /** The queue against whose share the exchange counts, or '' for none. Set it before the body is read. */
   queue = '';
   /** Whether the body may hold messages. Other bodies need no share, so senders cannot hold up acknowledgements. */

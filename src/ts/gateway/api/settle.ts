@@ -28,8 +28,12 @@ export function settle<Action extends 'ack' | 'nack' | 'extend' | 'release'>(
   options: Parameters<Settler[Action]>[2],
 ): Promise<SettleResults> {
   const { leases } = call.client;
-  if (call.caller.may('receive', queue)) return leases[action](queue, receipts, options);
-  return requireReceipts(call, queue, receipts).then(() => leases[action](queue, receipts, options));
+  const { earlier_settlements, onSettling } = call.exchange;
+  const start = (): Promise<SettleResults> =>
+    leases[action](queue, receipts, onSettling === undefined ? options : { onSettling, ...options });
+  const admitted = (): Promise<SettleResults> =>
+    call.caller.may('receive', queue) ? start() : requireReceipts(call, queue, receipts).then(start);
+  return earlier_settlements?.then(admitted) ?? admitted();
 }
 
 /** Acknowledges messages. Rejects if a message to send is invalid, or if the caller may not send to its queue. */

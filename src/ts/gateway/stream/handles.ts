@@ -70,6 +70,11 @@ export class Handles {
     return handle;
   }
 
+  /** The name of a handle's queue, unless the handle is closed. */
+  queueOf(number: number): string | undefined {
+    return this.#by_number.get(number)?.queue.name;
+  }
+
   /** Closes a handle, unless it is closed already. */
   close(handle: Handle | undefined): void {
     if (handle === undefined || !this.#by_number.delete(handle.number)) return;

@@ -94,14 +94,14 @@ export function ackOnHandle(
   number: number,
 ): Promise<HandleReply> {
   const handle = exchange.useHandle(number, false);
-  const { queue, group_id } = handle;
   const { ids, leases, partitions } = decode<Record<'ids' | 'leases' | 'partitions', number[]>>(ACK_RECORDS, exchange);
   checkCount(ids, 'ids');
   exchange.countBody(VALUE_BYTES * ids.length);
   if (leases.length !== ids.length || (partitions.length > 0 && partitions.length !== ids.length)) {
     throw invalidPayload('each id needs a lease, and a partition if any has one');
   }
-  if (partitions.some((index) => index >= queue.partitions.length)) throw invalidPayload('a partition does not exist');
+  if (partitions.some((index) => index >= handle.queue.partitions.length))
+    throw invalidPayload('a partition does not exist');
   const toReply = (results: SettleResults): HandleReply => {
     const failures = results.flatMap((error, position) =>
       error === null ? [] : { position, error: problemOf(error) },
@@ -109,9 +109,20 @@ export function ackOnHandle(
     if (failures.length > 0 && results.some(mayBeStale)) exchange.handles.close(handle);
     return new HandleReply(OUTCOMES.encode({ failures }), handle, true);
   };
+  const start = (): Promise<SettleResults> => ackInPartitions(client, handle, ids, leases, partitions);
+  return (exchange.earlier_settlements?.then(start) ?? start()).then(toReply);
+}
+
+function ackInPartitions(
+  client: GatewayContext['client'],
+  { queue, group_id }: Handle,
+  ids: number[],
+  leases: number[],
+  partitions: readonly number[],
+): Promise<SettleResults> {
   const [first = 0] = partitions;
   if (partitions.every((index) => index === first)) {
-    return client.leases.ackNumbers({ queue, group_id, index: first }, ids, leases).then(toReply);
+    return client.leases.ackNumbers({ queue, group_id, index: first }, ids, leases);
   }
   const results: SettleResults = ids.map(() => null);
   const ackIn = async (index: number): Promise<void> => {
@@ -123,7 +134,7 @@ export function ackOnHandle(
     );
     for (const [at, position] of [...ids.keys()].filter(inPartition).entries()) results[position] = own[at] ?? null;
   };
-  return Promise.all([...new Set(partitions)].map(ackIn)).then(() => toReply(results));
+  return Promise.all([...new Set(partitions)].map(ackIn)).then(() => results);
 }
 
 /**

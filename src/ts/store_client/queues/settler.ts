@@ -18,8 +18,14 @@ import { type AckSend, bindSends, noRoomError, outOfOrderError } from './ack_sen
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, PartitionTarget, QueueConnection } from './connection.js';
 
+/** Options of all four actions. */
+export interface ActionOptions extends CallOptions {
+  /** Is called once an action without sends has done its lookups, and has begun its calls to the stores. */
+  readonly onSettling?: () => void;
+}
+
 /** Options of an ack, a nack and an extension. */
-export interface SettleOptions extends CallOptions {
+export interface SettleOptions extends ActionOptions {
   /**
    * Lets the receipt of an earlier delivery act on the current one, if the message has no key.
    * @default false
@@ -88,7 +94,7 @@ export interface ExtendOptions extends SettleOptions {
 }
 
 /** Options of a release. */
-export interface ReleaseOptions extends CallOptions {
+export interface ReleaseOptions extends ActionOptions {
   /**
    * Postpones the messages, and with them the later messages of their keys.
    * @default 0
@@ -187,7 +193,8 @@ export class Settler {
     checkInteger('delay_ms', delay_ms, 0, DELAY_MS_MAX);
     if (unstarted && !(await this.#hasFeature(queue, 'refunded_expiries', options))) {
       // Such a store releases only a lease that is in flight, so an expired one is put in flight again first.
-      await this.#settle(queue, receipts, { action: SettleAction.EXTEND, revives: true }, options);
+      const { onSettling: _is_for_the_release, ...rest } = options;
+      await this.#settle(queue, receipts, { action: SettleAction.EXTEND, revives: true }, rest);
     }
     const action = { action: SettleAction.RELEASE, duration_ms: delay_ms || undefined, unless_repeated, unstarted };
     return this.#settle(queue, receipts, action, options);
@@ -261,6 +268,7 @@ export class Settler {
       const outcomes = await this.#call(queue, own, own_action, own_options ?? options, own_sends, refused_by_client);
       for (const [at, [position]] of part.entries()) results[position] = outcomes[at] ?? null;
     });
+    options?.onSettling?.();
     await Promise.all(calls);
     return results;
   }
