@@ -2,6 +2,7 @@
  * Masks the payloads of WebSocket frames four bytes at a time. The bundle of ws calls these functions in place of its
  * optional addon, without which it would loop over single bytes.
  */
+import { viewOf } from './data_view.js';
 
 /** For fewer bytes, making the views costs more than it saves. */
 const VIEWED_BYTES_MIN = 256;
@@ -19,8 +20,4 @@ export function mask(source: Uint8Array, key: Uint8Array, output: Uint8Array, of
 /** Unmasks a payload in place. */
 export function unmask(payload: Uint8Array, key: Uint8Array): void {
   mask(payload, key, payload, 0, payload.length);
-}
-
-function viewOf({ buffer, byteOffset, byteLength }: Uint8Array): DataView {
-  return new DataView(buffer, byteOffset, byteLength);
 }

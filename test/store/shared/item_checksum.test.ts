@@ -3,12 +3,13 @@
  * `WalkedItems` compute from the bytes of a Get reply.
  */
 import test from 'ava';
+import { viewOf } from '../../../src/ts/common/data_view.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { walkFrame } from '../../../src/ts/store/numbered/reconciliation/frame_walk.js';
 import { WalkedItems } from '../../../src/ts/store/numbered/reconciliation/walked_items.js';
 import { frameItems } from '../../../src/ts/store/numbered/reply.js';
 import { RunningDigest } from '../../../src/ts/store/shared/digest.js';
-import { itemChecksum, viewOf } from '../../../src/ts/store/shared/item_checksum.js';
+import { itemChecksum } from '../../../src/ts/store/shared/item_checksum.js';
 import { fc } from '../../support/seeded.js';
 import { windowOf } from '../numbered/queue/item_window.js';
 import { testItem } from '../requests.js';

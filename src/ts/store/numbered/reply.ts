@@ -8,6 +8,7 @@
  * As in the C++ original, every reply has a redirect_addr, which is empty unless the client is redirected.
  */
 
+import { viewOf } from '../../common/data_view.js';
 import { varintBytes, writeVarint } from '../../common/varint.js';
 import { PhxError } from '../../errors.js';
 import { type CursorRun, encode, type Init, type PartAnswer, type Session } from '../../protocol/messages.js';
@@ -15,7 +16,6 @@ import { RetCode, TransportResult } from '../../protocol/ret_code.js';
 import type { RpcAnswer } from '../../rpc/server/server.js';
 import type { StoreAddress } from '../config/store_view.js';
 import { CURSOR_NONE, cursorToWire } from '../shared/cursor.js';
-import { viewOf } from '../shared/item_checksum.js';
 import { copyBytes } from './queue/copy_bytes.js';
 import type { CursorPair } from './queue/cursors.js';
 import { CurrentValue, type ReadWindow, type Values } from './queue/read_window.js';

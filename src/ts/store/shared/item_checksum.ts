@@ -12,11 +12,6 @@ const PRIME_B = 0x85eb_ca6b;
 const PRIME_C = 0xc2b2_ae35;
 const PRIME_D = 0x27d4_eb2f;
 
-/** Wraps bytes in a DataView. Create one view for a buffer and use it for all items in that buffer. */
-export function viewOf(bytes: Uint8Array): DataView {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-}
-
 /** The checksum of the bytes [start, end), as a signed 32-bit integer. */
 export function itemChecksum(view: DataView, start: number, end: number): number {
   let a = end - start;

@@ -1,8 +1,9 @@
+import { viewOf } from '../../common/data_view.js';
 import { PhxError } from '../../errors.js';
 import type { Command } from '../../paxos/replicated_log.js';
 import { scanAddRequest } from '../../protocol/add_request.js';
 import { RunningDigest } from '../shared/digest.js';
-import { itemChecksum, viewOf } from '../shared/item_checksum.js';
+import { itemChecksum } from '../shared/item_checksum.js';
 import { CommandKind, decodeCommand } from './command.js';
 import { skipGaps } from './cursor_gaps.js';
 import { GroupState } from './group_state.js';

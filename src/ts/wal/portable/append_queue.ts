@@ -3,6 +3,7 @@
  * header) are assigned at append time, before the earlier records are on disk. That is safe because batches are written
  * in order, and after a failed batch the log writes nothing more.
  */
+import { viewOf } from '../../common/data_view.js';
 import { assert, PhxError } from '../../errors.js';
 import type { LogRecord } from '../engine.js';
 import { crc32cOfView } from '../format/crc32c.js';
@@ -271,10 +272,6 @@ function bodyBytes(body: readonly Uint8Array[]): number {
   let bytes = 0;
   for (const part of body) bytes += part.length;
   return bytes;
-}
-
-function viewOf(buffer: Buffer): DataView {
-  return new DataView(buffer.buffer, buffer.byteOffset, buffer.length);
 }
 
 function grow(buffer: Buffer, used: number, needed: number): Buffer {

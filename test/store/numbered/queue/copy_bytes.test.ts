@@ -1,6 +1,6 @@
 import test from 'ava';
+import { viewOf } from '../../../../src/ts/common/data_view.js';
 import { copyBytes } from '../../../../src/ts/store/numbered/queue/copy_bytes.js';
-import { viewOf } from '../../../../src/ts/store/shared/item_checksum.js';
 
 test('copies ranges of every length without touching the neighbouring bytes', (t) => {
   for (let length = 0; length <= 600; length += 1) {

@@ -1,9 +1,11 @@
 /** Applies the ADD command. Every replica runs this code, so it may not depend on a clock or on configuration. */
+
+import { viewOf } from '../../../common/data_view.js';
 import { assert } from '../../../errors.js';
 import { type ItemRanges, scanAddRequest } from '../../../protocol/add_request.js';
 import { type AddSequences, scanAddSequences } from '../../../protocol/add_sequences.js';
 import { CURSOR_NONE } from '../../shared/cursor.js';
-import { itemChecksum, viewOf } from '../../shared/item_checksum.js';
+import { itemChecksum } from '../../shared/item_checksum.js';
 import type { AddCommand } from '../../state/command.js';
 import type { GroupState } from '../../state/group_state.js';
 import type { QueueState, StoreStateMachine } from '../../state/state_machine.js';

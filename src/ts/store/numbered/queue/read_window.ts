@@ -1,5 +1,5 @@
+import { viewOf } from '../../../common/data_view.js';
 import { assert } from '../../../errors.js';
-import { viewOf } from '../../shared/item_checksum.js';
 
 /** Maximum number of items that a Get reads before it yields to the event loop, so that leases can be renewed. */
 export const ENTRIES_MAX = 1_024;

@@ -4,10 +4,11 @@
  * append time, unless the item was damaged between the log and the reply.
  */
 
+import { viewOf } from '../../../common/data_view.js';
 import { WireReader } from '../../../common/wire_reader.js';
 import { PhxError } from '../../../errors.js';
 import { QItemTag } from '../../../protocol/generated/types.js';
-import { itemChecksum, viewOf } from '../../shared/item_checksum.js';
+import { itemChecksum } from '../../shared/item_checksum.js';
 import { copyBytes } from '../queue/copy_bytes.js';
 import { CurrentValue, type ReadWindow, type Values } from '../queue/read_window.js';
 import type { WalkedItems } from './walked_items.js';

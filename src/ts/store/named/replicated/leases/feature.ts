@@ -4,6 +4,7 @@
  * ../../master/methods/ serves requests and proposes the commands. This file applies them.
  */
 
+import { viewOf } from '../../../../common/data_view.js';
 import { hasFeature, levelOf } from '../../../../common/feature_levels.js';
 import { assert } from '../../../../errors.js';
 import {
@@ -16,7 +17,7 @@ import {
 } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { isWait } from '../../../../protocol/queues/workflows.js';
-import { itemChecksum, viewOf } from '../../../shared/item_checksum.js';
+import { itemChecksum } from '../../../shared/item_checksum.js';
 import type { Feature } from '../../../state/feature.js';
 import type { GroupState } from '../../../state/group_state.js';
 import type { StoreStateMachine } from '../../../state/state_machine.js';

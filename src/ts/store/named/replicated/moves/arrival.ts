@@ -1,7 +1,8 @@
+import { viewOf } from '../../../../common/data_view.js';
 import { PhxError } from '../../../../errors.js';
 import { decode, encode, type Move, type MoveCommand } from '../../../../protocol/messages.js';
 import { checkArgument, QueueError } from '../../../../protocol/queues/errors.js';
-import { itemChecksum, viewOf } from '../../../shared/item_checksum.js';
+import { itemChecksum } from '../../../shared/item_checksum.js';
 import { SectionReader, type SectionWriter } from '../../../shared/sections.js';
 import type { CommandContext } from '../leases/command.js';
 import { decodeMovedState, encodeMovedState, type MovedState } from './moved_state.js';
