@@ -48,6 +48,14 @@ test('a message that two workers have not started is not isolated, and has all i
   t.like(queue.receive(), [{ attempt: 1, isolate: false }]);
 });
 
+test('an unstarted message stays a dead letter if its only attempt has expired, until a redrive', (t) => {
+  const { queue, expired } = withExpiredLease({ max_attempts: 1 });
+  t.deepEqual(queue.settle(expired, UNSTARTED), [false]);
+  t.like(queue.counts(), { dead: 1 });
+  queue.redrive();
+  t.like(queue.receive(), [{ attempt: 1 }]);
+});
+
 test('the last attempt of another worker stays the last', (t) => {
   const { queue, expired } = withExpiredLease({ max_attempts: 2 });
   const other = queue.receive();
