@@ -1,8 +1,9 @@
 /** The outbox: messages that an application stores in its own PostgreSQL transaction, and a relay sends on. */
-import { randomUUID } from 'node:crypto';
+
 import { NameCheck } from '../common/option_check.js';
 import { BodyFormat } from '../sdk/body.js';
 import type { Client } from '../sdk/client.js';
+import { newId } from '../sdk/ids.js';
 import { optionsObject } from '../sdk/options.js';
 import { Queue } from '../sdk/queue.js';
 import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing } from '../sdk/sending/outgoing.js';
@@ -85,7 +86,7 @@ async function send<Input, Body>(
   const is_object = target instanceof Queue;
   const queue = is_object ? target.name : target;
   checkQueueName(queue);
-  const outboxId = randomUUID();
+  const outboxId = newId();
   const insert = async ({ json }: Outgoing) => {
     const values = [queue, JSON.stringify(json)];
     await tx.query(INSERT, values).catch(rethrowWithRemedy);

@@ -1,11 +1,12 @@
 /** The relay: holds the lease of the active relay, finds the queues that have rows, and schedules their steps. */
-import { randomUUID } from 'node:crypto';
+
 import type { Pool } from 'pg';
 import { Backoff, type BackoffLimits } from '../common/backoff.js';
 import { describeError, describeValue } from '../common/describe.js';
 import { Client } from '../sdk/client.js';
 import { now, startTimer, stopTimer } from '../sdk/clock.js';
 import { argumentError } from '../sdk/errors.js';
+import { newId } from '../sdk/ids.js';
 import { CLOSE_GRACE_MS, checkRange } from '../sdk/limits.js';
 import { OptionReader } from '../sdk/options.js';
 import { pause } from '../sdk/waiting.js';
@@ -119,7 +120,7 @@ export class OutboxRelay implements Relay {
     this.#poll_ms = pollMs;
     this.#connection = new RelayConnection(pool, listen ? (queue) => this.#onNotification(queue) : undefined);
     this.#context = {
-      id: randomUUID(),
+      id: newId(),
       database: this.#connection,
       session,
       keep_ms: keepMs,
@@ -133,6 +134,11 @@ export class OutboxRelay implements Relay {
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
+  }
+
+  /** The client calls this when it closes. */
+  stop(): Promise<void> {
+    return this.close();
   }
 
   /** A step may be cut off anywhere, because the next relay repeats it. */

@@ -33,7 +33,7 @@ export interface ConnectOptions {
    */
   readonly timeoutMs?: number | undefined;
   /**
-   * How long a server may stay silent before the client tries the next URL.
+   * How long a server may stay silent before the client tries the next URL. With a short `timeoutMs`, it tries sooner.
    * @default 5000
    */
   readonly failoverMs?: number | undefined;
@@ -81,7 +81,8 @@ export async function connect(
   const failoverMs = readTimeout('failoverMs', read.failoverMs, FAILOVER_MS);
   const transport = new Transport(urls, { apiKey, tls, logger, timeoutMs, failoverMs, transport: name });
   try {
-    const reply = await transport.requestFirst<{ queues?: unknown } | undefined>('/v1/queues?limit=1&counts=false');
+    const path = '/v1/queues?limit=1&counts=false';
+    const reply = await transport.request<{ queues?: unknown } | undefined>('GET', path, { failFast: true });
     if (!Array.isArray(reply?.queues)) throw new PhxQueueError('bad_reply', `${urls} is not a PhxQueue server`);
   } catch (error) {
     transport.close();
@@ -153,8 +154,8 @@ export class Client {
 
   /**
    * Closes the workers and waits for their handlers, which may still send. Then it releases the received messages that
-   * are not settled, waits for the calls in progress, and closes the connections. A handler must not await this.
-   * Calls that are still in progress 3 s after `timeoutMs` fail with `closed`.
+   * are not settled, waits for the calls in progress, and closes the connections. Calls that are still in
+   * progress 3 s after `timeoutMs` fail with `closed`. If a handler awaits this, it starts closing and does not wait.
    */
   async close(options?: CloseOptions): Promise<void> {
     return this.#session.close(options);

@@ -12,7 +12,8 @@ import type { Transport } from './transport/transport.js';
 import { ConditionVariable, onAbort } from './waiting.js';
 import { Isolation } from './working/isolation.js';
 import type { Lease } from './working/lease.js';
-import { type CloseOptions, closeTimeoutOf, type Worker } from './working/worker_options.js';
+import { type OwnCalls, untilClosed } from './working/own_calls.js';
+import { type CloseOptions, closeTimeoutOf } from './working/worker_options.js';
 
 /** The number of links from which the idle ones are forgotten. */
 const LINKS_CLEANUP_MIN = 256;
@@ -26,6 +27,14 @@ interface Received {
   readonly leases: readonly Lease[];
 }
 
+/** A worker or a relay, which its client stops before it closes. */
+export interface SessionWorker {
+  /** Absent if `stop` waits for no function of the application. */
+  readonly own_calls?: OwnCalls;
+  /** Like `Worker.close`, but it always waits. */
+  stop(options: CloseOptions): Promise<void>;
+}
+
 /** Returns a name under which a receiver counts among its group's `workers`, and by which an operator can find it. */
 export function newWorkerName(): string {
   return `${hostname().slice(0, HOST_LENGTH_MAX)}:${process.pid}:${randomUUID().slice(0, 8)}`;
@@ -35,7 +44,7 @@ export function newWorkerName(): string {
 export class Session {
   readonly logger: Logger;
   readonly isolation = new Isolation();
-  readonly workers = new Set<Worker>();
+  readonly workers = new Set<SessionWorker>();
   readonly #transport: Transport;
   readonly #links = new Map<string, QueueLink>();
   /** The queues whose links are forgotten once their settlements have ended, unless `link` is called first. */
@@ -152,10 +161,13 @@ export class Session {
   /** See `Client.close`. A later call can set a shorter `timeoutMs`. */
   close(options?: CloseOptions): Promise<void> {
     const timeoutMs = closeTimeoutOf(options);
-    const stopped = Promise.all([...this.workers].map((worker) => worker.close({ timeoutMs })));
+    const stopped = Promise.all([...this.workers].map((worker) => worker.stop({ timeoutMs })));
     this.#closing ??= this.#close(stopped);
     void this.#endAfter(timeoutMs);
-    return this.#closing;
+    return untilClosed(
+      this.#closing,
+      [...this.workers].flatMap(({ own_calls }) => own_calls ?? []),
+    );
   }
 
   async #close(workers_stopped: Promise<unknown>): Promise<void> {

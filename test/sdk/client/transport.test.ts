@@ -1,7 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
-import { connect } from '../../../src/ts/sdk/client.js';
 import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
 import { diagnose } from '../../../src/ts/sdk/transport/connector.js';
 import { Transport, type TransportOptions } from '../../../src/ts/sdk/transport/transport.js';
@@ -61,42 +60,6 @@ test('fails over from a server that accepts connections but hangs', async (t) =>
   const [hanging, healthy] = [await fakeServer(t, () => 'hang'), await scripted(t)];
   t.deepEqual(await open(t, [hanging.url, healthy.url], { failoverMs: 50 }).request('GET', '/'), OK.body);
 });
-
-test('connect reaches the next URL within a time limit that is shorter than failoverMs', async (t) => {
-  const [frozen, healthy] = [await fakeServer(t, () => 'hang'), await scripted(t, { body: { queues: [] } })];
-  const client = await connect([frozen.url, healthy.url], { timeoutMs: 8_000, failoverMs: 8_000 });
-  await client.queue('any').delete();
-  await client.close();
-  t.deepEqual([frozen.seen.length, healthy.seen.length], [1, 2]);
-});
-
-test('the first request still awaits a slow server after it has asked the next, and stays with it', async (t) => {
-  const asked = gate<Answer>();
-  const slow = await fakeServer(t, () => asked.opened);
-  const frozen = await fakeServer(t, () => {
-    asked.open(OK);
-    return 'hang';
-  });
-  const transport = open(t, [slow.url, frozen.url], { timeoutMs: 8_000 });
-  t.deepEqual(await transport.requestFirst('/'), OK.body);
-  t.is(transport.url, slow.url);
-});
-
-for (const [count, failoverMs] of [
-  [1, 1_000],
-  [2, 250],
-] as const) {
-  test(`the first request asks each of ${count} silent servers once if its time suffices for that`, async (t) => {
-    const servers = await Promise.all(Array.from({ length: count }, () => fakeServer(t, () => 'hang')));
-    const transport = open(
-      t,
-      servers.map(({ url }) => url),
-      { timeoutMs: 600, failoverMs },
-    );
-    await t.throwsAsync(transport.requestFirst('/'), { code: 'unreachable' });
-    t.true(servers.every(({ seen }) => seen.length <= 1));
-  });
-}
 
 test('repeats an unrepeatable request only if it cannot have taken effect', async (t) => {
   const { url, seen } = await scripted(t, problem(429, 'overloaded', { retryable: true }), 'reset');

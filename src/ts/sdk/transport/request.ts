@@ -1,9 +1,10 @@
 /** The attempts of one request: which server gets each, how long it may take, and when to give up. */
-import { randomUUID } from 'node:crypto';
+
 import { Backoff, type BackoffLimits } from '../../common/backoff.js';
 import { TIMER_MS_MAX } from '../../common/timers.js';
-import { now, STALL_MS_MIN } from '../clock.js';
+import { now, STALL_MS_MIN, startTimer, stopTimer } from '../clock.js';
 import { abortError, closedError, isTransient, PhxQueueError, withOutcome } from '../errors.js';
+import { newId } from '../ids.js';
 import { pause } from '../waiting.js';
 import { diagnose, isTlsFailure } from './connector.js';
 import type { Attempt, Endpoint, Receiving, Target } from './endpoint.js';
@@ -47,6 +48,8 @@ interface Sent {
   /** Whether the attempt went to the queue's leader instead of the usual server. */
   readonly is_moved: boolean;
   readonly timeout_ms: number;
+  /** If set, the request also asks the next server after this long. */
+  readonly overdue_ms: number | undefined;
 }
 
 /** One request. It prepares nothing for retries until its first attempt has failed. */
@@ -67,6 +70,8 @@ export class Request {
   #attempts = 0;
   #failures: Map<Endpoint, PhxQueueError> | undefined;
   #backoff: Backoff | undefined;
+  /** Set once one of several concurrent attempts has decided the outcome. */
+  #is_decided = false;
 
   constructor(servers: Servers, target: Target, body: unknown, options: RequestOptions) {
     this.#servers = servers;
@@ -80,7 +85,7 @@ export class Request {
 
   /** Identifies the request in all its attempts. */
   get id(): string {
-    this.#id ??= randomUUID();
+    this.#id ??= newId();
     return this.#id;
   }
 
@@ -98,6 +103,7 @@ export class Request {
     const refusal = this.#refusal();
     if (refusal !== undefined) return Promise.reject(refusal);
     const sent = this.#chooseServer();
+    if (sent.overdue_ms !== undefined) return this.#sendWithOverlap(sent, sent.overdue_ms);
     return this.#send(sent).then(
       (reply) => {
         this.#servers.noteAnswer(sent.endpoint);
@@ -109,14 +115,16 @@ export class Request {
 
   async #retry(first: Sent, first_error: unknown): Promise<unknown> {
     const { signal, receiving, onRepeat } = this.#options;
-    for (let [sent, error] = [first, first_error]; ; ) {
+    for (let [sent, error] = [first, first_error]; !this.#is_decided; ) {
       await pause(this.#pauseAfter(sent, error), signal, this.#servers.closing.signal);
+      if (this.#is_decided) break;
       const refusal = this.#refusal();
       if (refusal !== undefined) throw refusal;
       if (this.#is_unknown || receiving?.subscription !== undefined) {
         this.#body = onRepeat?.(Math.max(0, Math.round(this.#began_ms + this.#wait_ms - now()))) ?? this.#body;
       }
       sent = this.#chooseServer();
+      if (sent.overdue_ms !== undefined) return this.#sendWithOverlap(sent, sent.overdue_ms);
       try {
         const reply = await this.#send(sent);
         this.#servers.noteAnswer(sent.endpoint);
@@ -125,6 +133,47 @@ export class Request {
         error = caught;
       }
     }
+    return undefined;
+  }
+
+  /** Makes an attempt, and continues at the next server once it is overdue. It still awaits the first, which may only be slow. */
+  #sendWithOverlap(sent: Sent, overdue_ms: number): Promise<unknown> {
+    const [servers, target] = [this.#servers, this.#target];
+    return new Promise((resolve, reject) => {
+      let rest: Promise<unknown> | undefined;
+      const succeed = (reply: unknown): void => {
+        this.#is_decided = true;
+        resolve(reply);
+      };
+      const fail = (error: PhxQueueError): void => {
+        this.#is_decided = true;
+        reject(error);
+      };
+      const timer = startTimer(() => {
+        if (this.#is_decided || !this.#hasUntried(sent.is_moved)) return;
+        const problem = `${sent.endpoint.url} (no reply within ${Math.round(overdue_ms)} ms)`;
+        const outcomeUnknown = !('method' in target && target.method === 'GET');
+        rest = this.#retry(sent, new PhxQueueError('timeout', problem, { retryable: true, outcomeUnknown }));
+        // A server may refuse a change only because it is a repetition.
+        rest.then(succeed, (error: unknown) => isFinal(error) && !outcomeUnknown && fail(error));
+      }, overdue_ms);
+      const onReply = (reply: unknown): void => {
+        stopTimer(timer);
+        servers.noteAnswer(sent.endpoint);
+        if (rest !== undefined && !this.#is_decided && !sent.is_moved) servers.current = sent.endpoint;
+        succeed(reply);
+      };
+      this.#send(sent).then(onReply, (error: unknown) => {
+        stopTimer(timer);
+        if (rest !== undefined && isFinal(error)) fail(withOutcome(error, this.#is_unknown));
+        else resolve(rest ?? this.#retry(sent, error));
+      });
+    });
+  }
+
+  /** Whether the request has yet to try a server, besides the one that gets the present attempt. */
+  #hasUntried(is_moved: boolean): boolean {
+    return is_moved || this.#attempts + 1 < this.#servers.round_length;
   }
 
   #refusal(): PhxQueueError | undefined {
@@ -141,9 +190,23 @@ export class Request {
     let left_ms = this.#until_ms - now();
     // The time has passed while the process was stalled, so the request gets one more attempt.
     if (left_ms < -STALL_MS_MIN && !this.#is_unknown) left_ms = Math.min(this.#servers.timeout_ms, failover_ms);
+    const share_ms = this.#shareOf(left_ms, is_moved);
+    // Two attempts of a receive could lease different messages, and two long polls would each wait in full.
+    const may_overlap = this.#wait_ms === 0 && this.#options.receiving === undefined;
+    if (!may_overlap && share_ms < left_ms && this.#hasUntried(is_moved)) left_ms = share_ms;
     if (is_moved) left_ms = Math.min(left_ms, this.#wait_ms + LEADER_PATIENCE_MS);
     const timeout_ms = Math.max(1, Math.min(this.#wait_ms + this.#patience_ms, left_ms, TIMER_MS_MAX));
-    return { endpoint, address_changes: endpoint.address_changes, is_moved, timeout_ms };
+    const overdue_ms = may_overlap && share_ms < timeout_ms ? share_ms : undefined;
+    return { endpoint, address_changes: endpoint.address_changes, is_moved, timeout_ms, overdue_ms };
+  }
+
+  /** The part of `left_ms` after which the next server must be asked, so that a silent one cannot use up all of it. */
+  #shareOf(left_ms: number, is_moved: boolean): number {
+    const { is_hurried, has_answered } = this.#servers;
+    if (!is_hurried || !this.#is_repeatable || (has_answered && !this.#hasUntried(is_moved)))
+      return Number.POSITIVE_INFINITY;
+    const wait_ms = Math.max(0, this.#began_ms + this.#wait_ms - now());
+    return (left_ms + wait_ms) / 2;
   }
 
   #send({ endpoint, timeout_ms }: Sent): Promise<unknown> {
@@ -205,6 +268,11 @@ export class Request {
     if (!keeps_before) this.#failures.set(endpoint, error);
     return [...this.#failures.values()];
   }
+}
+
+/** Whether no other server would change the outcome. */
+function isFinal(error: unknown): error is PhxQueueError {
+  return error instanceof PhxQueueError && !isTransient(error) && error.code !== 'bad_reply';
 }
 
 function isSilence({ status }: PhxQueueError): boolean {

@@ -27,13 +27,15 @@ export interface TransportOptions {
 export class Servers {
   readonly timeout_ms: number;
   readonly failover_ms: number;
+  /** Whether `failover_ms` at one silent server would take half of a call's time or more. */
+  readonly is_hurried: boolean;
   readonly headers: Readonly<Record<string, string>>;
   readonly leaders: Leaders;
   readonly closing = new AbortController();
   /** The server that gets the next request. */
   current: Endpoint;
-  /** The server that has answered last. */
-  answered: Endpoint | undefined;
+  /** Whether any server has answered. Until then, the addresses of a host name may be unknown. */
+  has_answered = false;
   /** Applies `RequestOptions.failFast` to all requests. */
   fails_fast = false;
   readonly #endpoints: readonly Endpoint[];
@@ -57,6 +59,7 @@ export class Servers {
     this.#logger = logger;
     this.timeout_ms = timeoutMs;
     this.failover_ms = failoverMs;
+    this.is_hurried = Number.isFinite(timeoutMs) && timeoutMs <= 2 * failoverMs;
   }
 
   /** The number of attempts in which a request reaches every address of every server. */
@@ -79,7 +82,7 @@ export class Servers {
 
   /** Records an answer, and logs the first one after a logged failure. */
   noteAnswer(endpoint: Endpoint): void {
-    this.answered = endpoint;
+    this.has_answered = true;
     if (this.#down.delete(endpoint)) this.#logger.info({ url: endpoint.url }, 'server answers again');
   }
 

@@ -26,9 +26,9 @@ export class BatchWorker<Body> extends QueueWorker<Body> {
     this.#batcher.endFilling();
   }
 
-  override close(options?: CloseOptions): Promise<void> {
+  override stop(options?: CloseOptions): Promise<void> {
     this.#batcher.giveBack();
-    return super.close(options);
+    return super.stop(options);
   }
 }
 
@@ -133,7 +133,8 @@ class Batcher<Body> {
 
   async #run(runner: HandlerRunner<Body>, batch: readonly KeyRun<Body>[]): Promise<void> {
     this.#running += 1;
-    await runBatch(runner, this.#handler, batch);
+    const handler = this.#handler;
+    await runBatch(runner, (messages) => runner.keeper.own_calls.mark(handler(messages)), batch);
     this.#running -= 1;
     this.#schedule();
   }

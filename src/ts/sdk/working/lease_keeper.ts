@@ -3,6 +3,7 @@ import { now, startTimer, stopTimer } from '../clock.js';
 import { PhxQueueError } from '../errors.js';
 import type { WorkerState } from '../workflows/source.js';
 import { expiryError, type Lease } from './lease.js';
+import { OwnCalls } from './own_calls.js';
 
 /** A lease is extended when this share of it is left, which leaves time for a failover. */
 const DUE_SHARE = 2 / 3;
@@ -22,11 +23,14 @@ export interface Held {
   extend_after_ms: number;
   /** Stops every wait for the handler, including a tracer's, or for the extension before it. The first wait sets it. */
   interrupt: ((reason: PhxQueueError) => void) | undefined;
+  /** Follows the promise of a handler that `OwnCalls` has not marked. */
+  unmarked: Promise<unknown> | undefined;
 }
 
 /** Keeps leases alive from their receipt until their handlers end. */
 export class LeaseKeeper {
   readonly workflows: WorkerState;
+  readonly own_calls = new OwnCalls(() => this.#takeUnmarked());
   readonly #timeout_ms: number;
   readonly #held = new Set<Held>();
   /** The held messages that take no slot, with their sizes. */
@@ -84,7 +88,13 @@ export class LeaseKeeper {
 
   /** Starts to extend a lease. */
   hold(lease: Lease): Held {
-    const held = { lease, timeout_at_ms: Number.POSITIVE_INFINITY, extend_after_ms: 0, interrupt: undefined };
+    const held = {
+      lease,
+      timeout_at_ms: Number.POSITIVE_INFINITY,
+      extend_after_ms: 0,
+      interrupt: undefined,
+      unmarked: undefined,
+    };
     lease.is_kept = true;
     this.#held.add(held);
     this.#watch(held);
@@ -111,6 +121,13 @@ export class LeaseKeeper {
       this.#watch_timer = undefined;
       for (const { lease } of this.#held) lease.watch();
     }, WATCH_AFTER_MS);
+  }
+
+  *#takeUnmarked(): Iterable<Promise<unknown>> {
+    for (const held of this.#held) {
+      if (held.unmarked !== undefined) yield held.unmarked;
+      held.unmarked = undefined;
+    }
   }
 
   /** Stops the timers. */

@@ -116,6 +116,9 @@ export function closeTimeoutOf(options: CloseOptions | undefined): number {
 
 /** A running `Queue.work` or `Queue.workBatch`. It keeps the process alive until it is closed. */
 export interface Worker {
-  /** Stops receiving, releases the messages that no handler has started, and waits for the others to be settled. */
+  /**
+   * Stops receiving, releases the messages that no handler has started, and waits for the others to be settled. If one
+   * of the worker's handlers awaits this, it starts closing and does not wait.
+   */
   close(options?: CloseOptions): Promise<void>;
 }
