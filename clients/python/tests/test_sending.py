@@ -7,14 +7,16 @@ import inspect
 import json
 import pickle
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
+from types import SimpleNamespace
 
 import pytest
 from support import PATIENT, TIMEOUT_MS, full_tier, run_async, status, stored, until
 
 import phxqueue
-from phxqueue import PhxQueueError, _io, _transport
+from phxqueue import PhxQueueError, _io, _producer_id, _transport
 
 
 @pytest.fixture
@@ -233,3 +235,18 @@ def test_a_member_of_an_enum_names_the_same_thing_in_a_url_as_in_a_send(client, 
     assert [each["id"] for each in queue.peek(key=name, tenant=name)] == [sent.id]
     client.create_queue(queue.name, groups=[name], max_attempts=2, if_exists="update")
     assert {group["name"] for group in queue.info()["groups"]} == {"default", "acme"}
+
+
+@pytest.mark.parametrize(("wall_s", "monotonic_s"), [(5, 0), (0, 5), (601, 601)])
+def test_a_copy_of_a_process_loses_no_send_to_another_copy(client, queue, sends, monkeypatch, wall_s, monotonic_s):
+    sends.gate.set()
+    queue.send("before the snapshot")
+    # The other copy continues with the same id and the next number.
+    producer = {**sends[0]["producer"], "first_sequence": 2}
+    client.request("POST", f"/v1/queues/{queue.name}/messages", {"producer": producer, "messages": [{"body": "1"}]})
+    monkeypatch.setattr(_producer_id, "time", SimpleNamespace(time=lambda: time.time() + wall_s))
+    monkeypatch.setattr(_producer_id, "now", lambda: _io.now() + monotonic_s)
+    queue.send(2)
+    queue.send(3)
+    assert stored(client, queue)[1:] == ["1", "2", "3"]
+    assert sends[-1]["producer"]["id"] == sends[-2]["producer"]["id"]

@@ -120,7 +120,7 @@ class BaseClient:
 
         async def check() -> None:
             try:
-                if "queues" not in await transport.request_first("/v1/queues?limit=1&counts=false"):
+                if "queues" not in await transport.request("GET", "/v1/queues?limit=1&counts=false", fail_fast=True):
                     raise PhxQueueError("bad_reply", f"{self._settings.urls[0]} is not a PhxQueue server")
             except PhxQueueError:
                 await transport.close()

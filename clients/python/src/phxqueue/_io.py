@@ -39,7 +39,7 @@ now: Callable[[], float] = (
     else functools.partial(time.monotonic)
 )
 # The shared generator is the application's, which may have seeded it. `SystemRandom` makes a system call each time.
-_jitter = random.Random()
+jitter = random.Random()
 
 
 class Channel(Generic[Item]):
@@ -218,7 +218,7 @@ def io_thread() -> IoThread:
 if hasattr(os, "register_at_fork"):
     # A child may get the id of an ancestor that has ended.
     os.register_at_fork(after_in_child=_threads.clear)
-    os.register_at_fork(after_in_child=_jitter.seed)
+    os.register_at_fork(after_in_child=jitter.seed)
 
 
 def spawn(coroutine: Coroutine[Any, Any, Result]) -> "asyncio.Task[Result]":
@@ -248,16 +248,13 @@ async def any_done(limit_s: float, *futures: "asyncio.Future[Any]") -> bool:
     """Waits at most `limit_s` for one of the futures, and returns whether one is done. It cancels none of them."""
     due = now() + limit_s
     is_done = await _wait(limit_s, futures)
-    if not is_done and limit_s > 0 and now() - due > _STALL_S_MIN:
-        # A process that was frozen runs its timers before it has read the replies that wait in its sockets.
-        return await _wait(min(limit_s, _STALL_GRACE_S), futures)
-    return is_done
+    return is_done or await outlast_stall(due, limit_s, *futures)
 
 
-async def outlast_stall(due: float, limit_s: float) -> None:
-    """Prolongs a time limit of `limit_s` that was to end at `due`, if the process has stalled, as `any_done` does."""
-    if now() - due > _STALL_S_MIN:
-        await asyncio.sleep(min(limit_s, _STALL_GRACE_S))
+async def outlast_stall(due: float, limit_s: float, *futures: "asyncio.Future[Any]") -> bool:
+    """Prolongs a limit of `limit_s` that was to end at `due`, if the process has stalled. See `any_done`."""
+    # A process that was frozen runs its timers before it has read the replies that wait in its sockets.
+    return limit_s > 0 and now() - due > _STALL_S_MIN and await _wait(min(limit_s, _STALL_GRACE_S), futures)
 
 
 async def _wait(limit_s: float, futures: "tuple[asyncio.Future[Any], ...]") -> bool:
@@ -312,5 +309,5 @@ class Changes:
 def backoff(first_s: float = 0.05, longest_s: float = 1.0) -> Iterator[float]:
     """Yields pauses that double, each with up to 50 % of jitter, so that clients do not retry together."""
     while True:
-        yield first_s * _jitter.uniform(1, 1.5)
+        yield first_s * jitter.uniform(1, 1.5)
         first_s = min(2 * first_s, longest_s)

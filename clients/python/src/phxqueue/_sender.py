@@ -2,7 +2,6 @@
 
 import functools
 import math
-import uuid
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -13,6 +12,7 @@ from ._errors import PhxQueueError, from_problem, is_transient, with_outcome
 from ._io import backoff, complete, now
 from ._json import Json, to_json
 from ._limits import BATCH_MESSAGES_MAX
+from ._producer_id import ProducerId
 from ._transport import Transport
 
 # The size of the JSON of a request that has more than one message.
@@ -103,7 +103,9 @@ class Sender:
         self.is_running = False
         self._transport = transport
         self._path = path
-        self._producer_id = str(uuid.uuid4())
+        self._producer_ids = ProducerId()
+        # The id of the request in progress.
+        self._producer_id = ""
         self._settled_below = 1
         self._backlog: deque[_Send] = deque()
         self._buffered_bytes = 0
@@ -129,6 +131,7 @@ class Sender:
     async def run(self) -> None:
         """Sends the backlog until it is empty."""
         while sends := self._take():
+            self._producer_id = self._producer_ids.use()
             await self._store(sends, self._settled_below, now())
             self._settled_below += len(sends)
             for send in sends:

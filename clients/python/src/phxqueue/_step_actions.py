@@ -6,13 +6,12 @@ import contextvars
 import functools
 import inspect
 import math
-import random
 from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass
 
 from ._errors import PhxQueueError, StepLimitError, is_final, is_mistake, mistake
-from ._io import complete, now
+from ._io import complete, jitter, now
 from ._journal import encode_value
 from ._json import Json
 from ._runners import NOT_BLOCKING, NOT_CALLED, ThreadRunner, await_call, block_on_call
@@ -23,8 +22,6 @@ from ._workflow import Workflow
 _JITTER_FACTOR = 1.5
 # How long the handler's time limit waits for the value of an action that has returned to be encoded and sent.
 _VALUE_S = 5
-# The shared generator is the application's, which may have seeded it.
-_jitter = random.SystemRandom()
 
 
 @dataclass(frozen=True)
@@ -39,7 +36,7 @@ class Retry:
         """Computes a backoff as the server does for a message."""
         longest_ms = min(self.backoff_max_ms, self.backoff_min_ms * 2 ** min(failed_attempts - 1, 52) * _JITTER_FACTOR)
         shortest_ms = min(longest_ms, max(self.backoff_min_ms, longest_ms / _JITTER_FACTOR))
-        return round(_jitter.uniform(shortest_ms, longest_ms))
+        return round(jitter.uniform(shortest_ms, longest_ms))
 
 
 @dataclass(frozen=True)

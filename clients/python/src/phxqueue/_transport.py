@@ -11,7 +11,7 @@ import ssl
 import time
 import uuid
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from ._addresses import Addresses
@@ -52,6 +52,25 @@ def parse_urls(urls: str | Sequence[str]) -> list[Url]:
     return parsed
 
 
+@dataclass(slots=True)
+class _Request:
+    """The arguments of `Transport.request`, and what its attempts have found so far."""
+
+    method: str
+    path: str
+    body: bytes | Callable[[bool], bytes] | None
+    began: float
+    until: float
+    wait_s: float
+    repeatable: bool
+    fail_fast: bool
+    earlier: float | None
+    id: uuid.UUID = field(default_factory=uuid.uuid4)
+    is_unknown: bool = False
+    attempts: int = 0
+    failures: "dict[_Server, PhxQueueError]" = field(default_factory=dict)
+
+
 class _Attempt:
     """One request to one server."""
 
@@ -83,8 +102,6 @@ class _Server:
         self.is_down = False
         self.is_closed = False
         self.addresses = Addresses()
-        # The IP address of the latest connection.
-        self.address: str | None = None
         self.clock_offset_ms = time.time() * 1000 - now() * 1000
         self._tls = tls
         self._url = url
@@ -161,7 +178,6 @@ class _Server:
     async def _open(self, attempt: _Attempt) -> Connection:
         wanted, attempt.address = attempt.address, None
         connected, attempt.address = await open_socket(self.addresses.arrange(await look_up(self._url), wanted))
-        self.address = attempt.address
         return await open_connection(connected, attempt.address, self._url, self._tls)
 
     def _read(self, attempt: _Attempt, reply: Reply) -> Any:
@@ -208,8 +224,10 @@ class Transport:
         self.ended_at = -math.inf
         self._settings = settings
         self._servers = [_Server(url, settings.tls) for url in settings.urls]
-        # The server that gets the next request, and the one that has answered last.
-        self._current = self._answered = 0
+        # The server that gets the next request.
+        self._current = 0
+        # Whether `failover_s` at one silent server would take half of a call's time or more.
+        self._is_hurried = math.isfinite(settings.timeout_s) and settings.timeout_s <= 2 * settings.failover_s
         self._loop = loop
         self._attempts: set[_Attempt] = set()
         self._closed: asyncio.Future[None] = loop.create_future()
@@ -241,86 +259,139 @@ class Transport:
         may hold a long poll. With `fail_fast`, the request gives up as soon as every connection has failed.
         `earlier` is when an earlier request began that this one repeats, and that may have been applied.
         """
-        began, change_id, pauses = now(), uuid.uuid4(), backoff()
+        began = now()
         until = began + wait_s + self.timeout_s if until is None else until
-        patience_s = self._settings.failover_s if repeatable else math.inf
-        failures: dict[_Server, PhxQueueError] = {}
-        is_unknown = False
-        attempts = 0
+        return await self._repeat(_Request(method, path, body, began, until, wait_s, repeatable, fail_fast, earlier))
+
+    async def _repeat(self, request: _Request) -> Json:
+        """Makes the remaining attempts of a request."""
+        method, path, until, wait_s, failures = (
+            request.method,
+            request.path,
+            request.until,
+            request.wait_s,
+            request.failures,
+        )
+        patience_s, pauses = self._settings.failover_s if request.repeatable else math.inf, backoff()
         while not self._closed.done():
             server = self._servers[index := self._current]
             limit_s = max(0.001, min(wait_s + patience_s, until - now(), _ATTEMPT_S_MAX))
-            headers = self._settings.headers
-            if method != "GET":
-                # With this header, a server applies a change at most once, and only while the client awaits it.
-                sent = f"sent={round(now() * 1000 + server.clock_offset_ms)}, timeout={math.ceil(limit_s * 1000)}"
-                age_ms = math.ceil((now() - (earlier or began)) * 1000) if is_unknown or earlier else 0
-                headers = {**headers, "phxqueue-change": f"id={change_id}, {sent}, age={age_ms}"}
-            attempt = _Attempt(method, path, headers, body(is_unknown) if callable(body) else body)
-            outcome = await self._send(server, attempt, limit_s, probes=wait_s > 0)
+            share_s = self._share_of(request) if self._is_hurried else math.inf
+            # Two attempts of a receive could lease different messages, and two long polls would each wait in full.
+            if share_s < limit_s and (wait_s > 0 or path.endswith("/receive")):
+                limit_s, share_s = share_s if self._has_untried(request) else limit_s, math.inf
+            attempt, rest = self._new_attempt(request, server, limit_s), None
+            if share_s < limit_s:
+                outcome, rest = await self._send_with_overlap(request, index, attempt, limit_s, share_s)
+            else:
+                outcome = await self._send(server, attempt, limit_s, probes=wait_s > 0)
             if method == "DELETE" or path.endswith(("/abort", "/purge")):
                 self.ended_at = now()
+            if rest is not None:
+                return await rest
             if not isinstance(outcome, PhxQueueError):
-                server.is_down, self._answered = False, index
+                server.is_down = False
                 return outcome
-            is_unknown |= outcome.outcome_unknown
+            request.is_unknown |= outcome.outcome_unknown
             # A broken proxy or another program may answer at one address only. A sender splits its request after 413.
-            tries_next = outcome.code == "bad_reply" and outcome.status != 413 and attempts + 1 < self._address_count
+            tries_next = outcome.code == "bad_reply" and outcome.status != 413 and self._has_untried(request)
             if not is_transient(outcome) and not tries_next:
-                raise with_outcome(outcome, is_unknown)
+                raise with_outcome(outcome, request.is_unknown)
             # An attempt that the deadline has cut short explains less than the failure before it.
             if server not in failures or outcome.code != "timeout" or now() < until:
                 failures[server] = outcome
             # Status 429 asks the client to slow down, which another server would not change.
             is_throttled = outcome.status == 429
-            if not is_throttled and self._current == index:
-                self._current = (index + 1) % len(self._servers)
             if not is_throttled:
-                server.leave(attempt.address)
-            attempts += 1
-            has_tried_all = attempts % len(self._servers) == 0
+                self._leave(index, attempt)
+            request.attempts += 1
+            has_tried_all = request.attempts % len(self._servers) == 0
             pause_s = max(next(pauses), attempt.retry_after_s) if is_throttled or has_tried_all else 0
             answers = [failure for failure in failures.values() if failure.status is not None]
             are_all_down = has_tried_all and all(failure.code == "unreachable" for failure in failures.values())
             # A connection that cannot be opened has already tried every address of its name.
-            are_all_down &= attempt.address is None or attempts >= self._address_count
-            is_hopeless = (fail_fast or self.fails_fast) and are_all_down
-            if is_hopeless or (is_unknown and not repeatable) or now() + pause_s >= until:
-                raise with_outcome(answers[-1] if answers else _unreachable(list(failures.values())), is_unknown)
+            are_all_down &= attempt.address is None or request.attempts >= self._address_count
+            is_hopeless = (request.fail_fast or self.fails_fast) and are_all_down
+            if is_hopeless or (request.is_unknown and not request.repeatable) or now() + pause_s >= until:
+                error = answers[-1] if answers else _unreachable(list(failures.values()))
+                raise with_outcome(error, request.is_unknown)
             if outcome.status is None and not server.is_down:
                 server.is_down = True
                 logger.warning("server does not answer, retrying: %s", outcome.detail)
             # The servers may be slow and not stuck, so each round gives them more time.
-            if attempts % self._address_count == 0 and any(each.code == "timeout" for each in failures.values()):
+            ends_round = request.attempts % self._address_count == 0
+            if ends_round and any(each.code == "timeout" for each in failures.values()):
                 patience_s *= 2
             await self.pause(pause_s)
-        raise closed_error(is_unknown)
+        raise closed_error(request.is_unknown)
 
-    async def request_first(self, path: str) -> Json:
-        """Like `request` with `fail_fast`, for a GET that looks for a server that answers.
+    def _new_attempt(self, request: _Request, server: _Server, limit_s: float) -> _Attempt:
+        headers, body, earlier = self._settings.headers, request.body, request.earlier
+        if request.method != "GET":
+            # With this header, a server applies a change at most once, and only while the client awaits it.
+            sent = f"sent={round(now() * 1000 + server.clock_offset_ms)}, timeout={math.ceil(limit_s * 1000)}"
+            age_ms = math.ceil((now() - (earlier or request.began)) * 1000) if request.is_unknown or earlier else 0
+            headers = {**headers, "phxqueue-change": f"id={request.id}, {sent}, age={age_ms}"}
+        return _Attempt(request.method, request.path, headers, body(request.is_unknown) if callable(body) else body)
 
-        If the time limit is too short to wait `failover_s` for each server, it also asks the next one whenever half of
-        the remaining time has passed. It still awaits the earlier ones, because they may only be slow.
+    def _has_untried(self, request: _Request) -> bool:
+        """Whether a request has yet to try an address, besides the one that gets its present attempt."""
+        return request.attempts + 1 < self._address_count
+
+    def _leave(self, index: int, attempt: _Attempt) -> None:
+        """Moves on to the next server and address, unless a concurrent request has done that already."""
+        if self._current == index:
+            self._current = (index + 1) % len(self._servers)
+        self._servers[index].leave(attempt.address)
+
+    def _share_of(self, request: _Request) -> float:
+        """The time after which the next server must be asked, so that a silent one cannot use up all that is left."""
+        # The addresses of a host name are known only after its first look-up.
+        if not request.repeatable or (self._servers[self._current].addresses.known and not self._has_untried(request)):
+            return math.inf
+        time = now()
+        return max(0.001, (request.until - time + max(0, request.began + request.wait_s - time)) / 2)
+
+    async def _send_with_overlap(
+        self, request: _Request, index: int, attempt: _Attempt, limit_s: float, overdue_s: float
+    ) -> "tuple[Json | PhxQueueError, asyncio.Task[Json] | None]":
+        """Like `_send`, but continues at the next server once the attempt is overdue, although it may only be slow.
+
+        Returns the attempt's outcome, and the task of the later attempts if they decide the request instead.
         """
-        until = now() + self.timeout_s
-        asking = [spawn(self.request("GET", path, until=until, fail_fast=True))]
+        server = self._servers[index]
+        overdue = server.silence(attempt, "timeout", f"no reply within {round(overdue_s * 1000)} ms")
+        rest: asyncio.Task[Json] | None = None
+
+        def ask_next() -> None:
+            nonlocal rest
+            if not self._has_untried(request):
+                return
+            request.is_unknown |= request.method != "GET"
+            request.failures[server] = overdue
+            request.attempts += 1
+            self._leave(index, attempt)
+            rest = spawn(self._repeat(request))
+            rest.add_done_callback(end_attempt)
+
+        def end_attempt(ended: "asyncio.Task[Json]") -> None:
+            error = None if ended.cancelled() else ended.exception()
+            # A server may refuse a change only because it is a repetition.
+            if error is None or (_is_final(error) and request.method == "GET"):
+                attempt.give_up(overdue)
+
+        timer, decides = self._loop.call_later(overdue_s, ask_next), None
         try:
-            while not await any_done(min((until - now()) / 2, _ATTEMPT_S_MAX), *asking):
-                count = self._address_count
-                if len(asking) >= count or count * self._settings.failover_s <= self.timeout_s:
-                    break
-                server = self._servers[self._current]
-                server.leave(server.address)
-                self._current = (self._current + 1) % len(self._servers)
-                asking.append(spawn(self.request("GET", path, until=until, fail_fast=True)))
-            await asyncio.wait(asking, return_when=asyncio.FIRST_COMPLETED)
-            # Reading each exception keeps asyncio from logging it.
-            ended = sorted((task for task in asking if task.done()), key=lambda task: task.exception() is not None)
-            self._current = self._answered
-            return ended[0].result()
+            outcome = await self._send(server, attempt, limit_s, probes=False)
+            if isinstance(outcome, PhxQueueError) and not _is_final(outcome):
+                decides = rest
+            elif rest is not None:
+                self._current = index
+            return outcome, decides
         finally:
-            for task in asking:
-                task.cancel()
+            timer.cancel()
+            if rest is not decides and rest is not None:
+                rest.cancel()
 
     async def results(
         self, path: str, body: bytes | Callable[[bool], bytes], count: int, until: float, earlier: float | None = None
@@ -400,6 +471,11 @@ def _retry_after_s(headers: dict[str, str]) -> float:
         return min(int(text), _ATTEMPT_S_MAX)
     sent = email.utils.parsedate_tz(headers.get("date"))
     return email.utils.mktime_tz(due) - (email.utils.mktime_tz(sent) if sent else time.time())
+
+
+def _is_final(error: BaseException | None) -> bool:
+    """Whether no other server would change the outcome."""
+    return isinstance(error, PhxQueueError) and not is_transient(error) and error.code != "bad_reply"
 
 
 def _is_result(result: object) -> bool:
