@@ -107,7 +107,8 @@ test('the counts of many groups come in several pages, with each partition once'
   const { cluster, store, names, run } = await startWithLargeQueues(t, 3, { groups, partitions: 40 });
   let calls = 0;
   const call: typeof cluster.rpc.call = (...request) => {
-    calls += 1;
+    // A call that takes more than a second also sends probes.
+    if (request[2] === 'GetTotals') calls += 1;
     return cluster.rpc.call(...request);
   };
   const target = { client: { call }, ids: { topic_id: TOPIC_ID, store_id: 1 }, addresses: store.addrs };
