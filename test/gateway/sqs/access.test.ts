@@ -119,7 +119,8 @@ for (const right of RIGHTS) {
   });
 }
 
-test('every action refuses an unknown key and a missing signature', async (t) => {
+// An unknown key needs an answer of the master within three seconds, which the other tests could delay.
+test.serial('every action refuses an unknown key and a missing signature', async (t) => {
   const stranger = clientOf(newSecret());
   for (const operation of ACTIONS.keys()) {
     t.is(await perform(stranger, operation, 'any'), 'InvalidClientTokenId', operation);

@@ -98,12 +98,14 @@ test('a worker extends its leases together, and fires the signal of a lost one',
   await until('the handlers run', () => signals.length === 3);
   await queue.cancel(lost?.id ?? '');
   const extensions = () => watched.seen.filter(({ path }) => path.endsWith('/extend'));
-  await until('the first duration has passed', () => extensions().length >= 4);
+  await until('an extension has found the loss', () => signals.some(({ aborted }) => aborted));
+  const earlier = extensions().length;
+  await until('the first duration has passed', () => extensions().length >= earlier + 3);
   t.deepEqual(
     signals.map(({ reason }) => reason?.code),
     ['lease_lost', undefined, undefined],
   );
-  t.deepEqual([extensions()[0]?.body.receipts.length, extensions()[3]?.body.receipts.length], [3, 2]);
+  t.deepEqual([extensions()[0]?.body.receipts.length, extensions().at(-1)?.body.receipts.length], [3, 2]);
 });
 
 test('the signal fires when a lease expires because no extension gets through', async (t) => {
