@@ -3,9 +3,12 @@ import { existsSync } from 'node:fs';
 import { chmod, mkdir, readdir, readFile, rename, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test from 'ava';
+import { lineLogger } from '../../../src/ts/common/logger.js';
+import { type FirstKeyContext, type KeyOptions, offerFirstKey } from '../../../src/ts/gateway/auth/first_key.js';
 import { protectApi } from '../../../src/ts/gateway/auth/protect_api.js';
 import { newSecret } from '../../../src/ts/protocol/queues/keys.js';
 import { REQUEST_FILE, requestAdminKey } from '../../../src/ts/store/keys/key_recovery.js';
+import { temporaryFolder } from '../../config/files.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { ADMIN, addKeyedGateway, startStore } from './fixture.js';
 
@@ -81,4 +84,30 @@ test.serial('access to a data folder gives a new admin key, but only by a privat
   const { id, secret } = await requestAdminKey(folder, TEST_TIMEOUT_MS);
   t.like((await api.call(secret, 'GET /v1/keys')).body.keys, [{ state: 'revoked' }, { id, state: 'active' }]);
   t.true(store.lines.some((line) => line.includes(`audit action=recoverKey subject=${id}`)));
+});
+
+/** Makes one attempt against a catalog that must get no offer. `key` is what it has under every id. Returns the log. */
+async function attemptWithoutOffer(options: KeyOptions, is_enabled: boolean, key?: object): Promise<string[]> {
+  const lines: string[] = [];
+  const context = {
+    cache: { refresh: async () => undefined, is_enabled, get: () => key },
+    connection: { callCatalog: () => Promise.reject(new Error('a key was offered')) },
+    logger: lineLogger((_level, line) => lines.push(line)),
+  };
+  await offerFirstKey(context as unknown as FirstKeyContext, options);
+  return lines;
+}
+
+test('a gateway that requires keys, but has none to offer, does not start without them', async (t) => {
+  await t.throwsAsync(attemptWithoutOffer({}, false), { code: 'CONFIG', message: /^keys are off/ });
+});
+
+test('an existing key file is never replaced, and is reported if the cluster lacks its key', async (t) => {
+  const options = { admin_key_file: join(temporaryFolder(t), 'admin.key') };
+  t.deepEqual(await attemptWithoutOffer(options, true), []);
+  await writeFile(options.admin_key_file, ADMIN);
+  await t.throwsAsync(attemptWithoutOffer(options, false), { message: /may hold the key of another cluster/ });
+  t.deepEqual(await attemptWithoutOffer(options, true, {}), []);
+  t.regex(String(await attemptWithoutOffer(options, true)), /holds no key of this cluster/);
+  t.is(await readFile(options.admin_key_file, 'utf8'), ADMIN);
 });

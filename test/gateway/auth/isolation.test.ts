@@ -101,4 +101,6 @@ test.serial('the grants for the name of a pub also apply under the name pub-N', 
   t.is((await api.call(by_number.secret, 'POST /v1/queues/pub-1/send', 'x')).status, 403);
   t.deepEqual((await api.call(by_number.secret, 'GET /v1/queues')).body.queues, []);
   t.is((await api.call(by_name.secret, 'GET /v1/queues/payments')).status, 200);
+  const by_both = await api.newKey({ monitor: 'p*' });
+  t.is((await api.call(by_both.secret, 'GET /v1/queues/pub-1')).status, 200);
 });

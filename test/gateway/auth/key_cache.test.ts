@@ -2,7 +2,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { PROCESS_ENVIRONMENT, sleep } from '../../../src/ts/common/environment.js';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { KEYS_STALE_MS, KeyCache } from '../../../src/ts/gateway/auth/key_cache.js';
 import type { QueueConnection } from '../../../src/ts/store_client/queues/connection.js';
 import { VirtualClock } from '../../store/named/master/background/virtual_clock.js';
@@ -135,4 +135,26 @@ test('the keys arrive and stay fresh while a busy master needs four seconds for 
     await clock.finish(sleep(clock, 1_000));
     t.true(cache.is_fresh, `after ${waited_ms} ms`);
   }
+});
+
+test('a watch that fails is an error only once the master has answered before', async (t) => {
+  const [clock, errors, master] = [new VirtualClock(), [] as string[], { is_up: false }];
+  const connection = {
+    environment: clock,
+    async callCatalog() {
+      await sleep(clock, 1_000);
+      if (!master.is_up) throw new Error('no master');
+      return { revision: 0, version: 0, keys: [] };
+    },
+  };
+  const logger = lineLogger((level, line) => level === 'error' && errors.push(line));
+  const cache = new KeyCache(connection as unknown as QueueConnection, logger);
+  t.teardown(() => cache.close());
+  await clock.advance(2 * KEYS_STALE_MS);
+  t.deepEqual(errors, []);
+  master.is_up = true;
+  await clock.until('the master has answered', () => cache.was_confirmed);
+  master.is_up = false;
+  await clock.advance(2 * KEYS_STALE_MS);
+  t.is(errors.length, 1);
 });

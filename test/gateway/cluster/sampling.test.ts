@@ -119,6 +119,10 @@ test('the most serious problem of a member decides the health verdict', (t) => {
   t.regex(verdict([1], full, full), /^unavailable: Too many disks are full/);
   t.is(verdict([1, null], down), 'unavailable: No master has been elected for 1 of 2 Paxos groups.');
   t.is(verdict([null], down, down), 'unavailable: There is no majority: 2 of 3 nodes cannot be reached (a, b).');
+  t.is(verdict([null], down, gone), 'unavailable: There is no majority: 1 of 2 nodes cannot be reached (a).');
+  t.is(verdict([]), 'unavailable: The nodes are still reading their logs.');
+  const crowded = { memory: { full_queues: ['jobs'] } } as Partial<NodeJson>;
+  t.regex(verdict([1], crowded), /^degraded: Queue "jobs" has used up its share of the memory/);
   t.is(verdict([], down, down, down), 'unavailable: No node answers.');
 });
 

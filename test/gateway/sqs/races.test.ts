@@ -1,4 +1,5 @@
 /** Each test makes something happen between two steps of a gateway, by wrapping one of its calls to the stores. */
+import { EventEmitter, once } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
 import type { GatewayContext } from '../../../src/ts/gateway/api/route.js';
 import { QueueError } from '../../../src/ts/protocol/queues/errors.js';
@@ -100,6 +101,34 @@ test.serial('a cancellation that arrives after the end of its task leaves the ta
   await sqs.cancelMessageMoveTask({ TaskHandle });
   t.like(await tasks(), [{ Status: 'COMPLETED' }]);
   t.is(await codeOf(other.startMessageMoveTask(task)), 'ok');
+});
+
+test.serial('a cancellation that arrives after the start of the next task leaves that task running', async (t) => {
+  const { client, sqs, dead, task, tasks, ended } = await setUpMove(t, 'a');
+  const resumptions = new EventEmitter();
+  const [first, second] = [once(resumptions, 'first'), once(resumptions, 'second')];
+  wrapOnce(client, 'receive', (run) => first.then(run));
+  const { TaskHandle } = await sqs.startMessageMoveTask(task);
+  wrapOnce(client.catalog, 'updateQueue', async (run) => {
+    resumptions.emit('first');
+    await ended();
+    await dead.send('b');
+    wrapOnce(client, 'receive', (run) => second.then(run));
+    await sqs.startMessageMoveTask(task);
+    return run();
+  });
+  await sqs.cancelMessageMoveTask({ TaskHandle });
+  const statuses = (await tasks()).map(({ Status }) => Status);
+  resumptions.emit('second');
+  t.deepEqual(statuses, ['RUNNING', 'COMPLETED']);
+  await ended();
+});
+
+test.serial('a change of a queue is not repeated after a failure other than a conflict', async (t) => {
+  const { client, sqs, other } = await setUp(t);
+  const { QueueUrl } = await newQueue(other);
+  wrapOnce(client.catalog, 'updateQueue', () => Promise.reject(new QueueError('unavailable', 'there is no master')));
+  await t.throwsAsync(sqs.tagQueue({ QueueUrl, Tags: { ours: '1' } }), { message: /there is no master/ });
 });
 
 test.serial('a task that was taken for lost does not overwrite its failure', async (t) => {

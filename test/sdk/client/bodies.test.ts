@@ -62,7 +62,17 @@ test('textCodec refuses bytes that it could not decode', async (t) => {
   await t.throwsAsync(encode(Buffer.of(0xff), { codec: textCodec }), { code: 'invalid_body', message: /UTF-8/ });
 });
 
-test.serial('warns of a number that becomes null, and of a deliverAt in seconds', async (t) => {
+test('refuses bytes without a codec, and a codec that returns no bytes', async (t) => {
+  await t.throwsAsync(encode(Buffer.of(1)), { code: 'invalid_body', message: /bytesCodec/ });
+  await t.throwsAsync(encode(1, { codec: { encode: String } }), { code: 'invalid_body', message: /Uint8Array/ });
+});
+
+test('a header that is null or undefined is left out', (t) => {
+  const headers = { kept: 'a', unset: undefined, empty: null } as never;
+  t.deepEqual(Object(toOutgoing({ bytes: 0 }, { headers }).json).headers, { kept: 'a' });
+});
+
+test.serial('warns of content that JSON drops, and of a deliverAt in seconds', async (t) => {
   const warningOf = async (mistake: () => unknown): Promise<string> => {
     const warning = once(process, 'warning');
     mistake();
@@ -72,6 +82,8 @@ test.serial('warns of a number that becomes null, and of a deliverAt in seconds'
   };
   process.removeAllListeners('warning');
   t.regex(await warningOf(() => encode({ id: 1, error: new Error('lost') })), /body\.error has the type Error/);
+  t.regex(await warningOf(() => encode(new (class {})())), /body is an instance of a class without own properties/);
+  t.is(await warningOf(() => encode({ note: null })), 'none');
   t.regex(await warningOf(() => encode({ cents: Number.NaN })), /body\.cents is NaN/);
   t.is(await warningOf(() => toOutgoing({ bytes: 0 }, { deliverAt: Date.now() })), 'none');
   t.regex(await warningOf(() => toOutgoing({ bytes: 0 }, { deliverAt: Date.now() / 1000 })), /deliverAt.*not seconds/);

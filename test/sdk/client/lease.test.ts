@@ -121,3 +121,42 @@ test("a notice that crosses the message's ack fires no signal", (t) => {
   lease.notify('revoked');
   t.false(lease.signal.aborted);
 });
+
+/** Returns a lease whose releases and extensions fail with `codes`, and the fields of those requests. */
+function leaseThatGets(...codes: string[]) {
+  const requests: unknown[] = [];
+  const add = (_message: object, fields: unknown, onEnd: OnEnd): void => {
+    const code = codes.shift();
+    requests.push(fields);
+    queueMicrotask(() => onEnd(code === undefined ? undefined : new PhxQueueError(code, code)));
+  };
+  const settlers = { extend: { add }, release: { add } };
+  return { requests, lease: new Lease(settlers as never, {} as never, LEASE_MS, performance.now()) };
+}
+
+test('only a lease that may have expired is released as unstarted', async (t) => {
+  const revoked = leaseThatGets('lease_lost');
+  await t.throwsAsync(revoked.lease.releaseUnstarted(), { code: 'lease_lost' });
+  t.deepEqual(revoked.requests, [undefined]);
+  const expired = leaseThatGets('lease_lost');
+  const released = expired.lease.releaseUnstarted();
+  expired.lease.certain_until_ms = 0;
+  await released;
+  t.deepEqual(expired.requests, [undefined, { unstarted: true }]);
+});
+
+test('a release drops the field unstarted only for a server that does not know it', async (t) => {
+  const [old, down] = [leaseThatGets('invalid_argument'), leaseThatGets('unreachable')];
+  for (const { lease } of [old, down]) lease.certain_until_ms = 0;
+  await old.lease.releaseUnstarted();
+  t.deepEqual(old.requests, [{ unstarted: true }, undefined]);
+  await t.throwsAsync(down.lease.releaseUnstarted(), { code: 'unreachable' });
+});
+
+test('a report of progress fails with its extension, and is dropped after a settlement', async (t) => {
+  const { requests, lease } = leaseThatGets('unreachable');
+  await t.throwsAsync(lease.report('first'), { code: 'unreachable' });
+  await Promise.all([lease.report('second'), lease.settle('release')]);
+  t.like(requests, [{ progress: 'first' }, undefined, undefined]);
+  t.is(requests.length, 2);
+});

@@ -3,11 +3,13 @@ import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { JOURNAL_ENTRIES_MAX, PENDING_STEPS_MAX } from '../../../src/ts/common/api_limits.js';
+import { assert } from '../../../src/ts/errors.js';
 import { NonRetryableError, type StepContext, StepFailedError } from '../../../src/ts/index.js';
 import { summarize } from '../../../src/ts/sdk/workflows/errors.js';
 import { Journal } from '../../../src/ts/sdk/workflows/journal.js';
-import { type Answer, problem } from '../client/fake_server.js';
-import { gate, range } from '../client/fixture.js';
+import { Message } from '../../../src/ts/sdk/working/message.js';
+import { type Answer, fakeServer, problem } from '../client/fake_server.js';
+import { gate, open, range, SETTINGS } from '../client/fixture.js';
 import { check, FULL, fail, type Handler, handle, never, ONE, type Script, slow, start } from './scripted.js';
 
 const RETRY = { retry: { maxAttempts: 2, backoffMinMs: 60_000 } };
@@ -270,4 +272,49 @@ test('the record of an error fits the limits of the server', (t) => {
   const long = 'x'.repeat(300);
   const { name, message, code } = summarize({ name: long, message: '\ud800', code: long });
   t.deepEqual([name.length, message, String(code).length], [256, '\ufffd', 256]);
+});
+
+const ENDS_OF_A_RUN: Readonly<Record<string, Handler>> = {
+  'a wait': ({ step }) => step.sleep('nap', 1),
+  continueAsNew: ({ step }) => step.continueAsNew(1),
+};
+for (const [name, end] of Object.entries(ENDS_OF_A_RUN)) {
+  test(`${name} that follows a suspension fails in a caller of receive`, async (t) => {
+    const messages = [{ id: 'id', receipt: 'r', body: '1', headers: {}, attempt: 1 }];
+    const reply = { queues: [], messages, lease_ms: SETTINGS.leaseMs, suspended: true };
+    const { url, seen } = await fakeServer(t, () => ({ body: reply }));
+    const queue = (await open(t, url)).queue('any');
+    const [message] = await queue.receive();
+    assert(message !== undefined, 'the server has a message');
+    await t.throwsAsync(message.step.waitFor('first'), { code: 'suspended' });
+    await t.throwsAsync(async () => end(message, queue), { code: 'suspended', message: /waits at step "first"/ });
+    t.is(seen.filter(({ path }) => /\/(suspend|continue)$/.test(path)).length, 1);
+  });
+}
+
+test('a handler whose lease is lost does not suspend its message', async (t) => {
+  const handler: Handler = (message) => {
+    Message.leaseOf(message).notify('revoked');
+    return message.step.sleep('nap', 1);
+  };
+  t.deepEqual((await handle(t, handler)).bodies('suspend'), []);
+});
+
+test('a failure is recorded as the abort only by a worker that gets aborts as failures', async (t) => {
+  const stop = () => Promise.reject(Object.assign(new NonRetryableError('stopped'), { code: 'abort_requested' }));
+  const { bodies } = await handle(t, ({ step }) => step.run('a', stop).catch(() => step.run('undo', slow)));
+  t.like(bodies('step-failures'), [{ name: 'a', aborted: undefined }]);
+});
+
+test('a handler gets new values in the order of the journal, although their replies come in another', async (t) => {
+  const [order, answered] = [[] as string[], gate()];
+  const answer: Script['answer'] = async (call) => {
+    if (call === 'steps a') await answered.opened.then(slow);
+    if (call === 'steps b') answered.open();
+    return call.startsWith('steps') ? { body: { index: call === 'steps a' ? 0 : 1 } } : undefined;
+  };
+  const handler: Handler = ({ step }) =>
+    Promise.all(['a', 'b'].map((name) => step.run(name, () => 1).then(() => order.push(name))));
+  await handle(t, handler, { answer });
+  t.deepEqual(order, ['a', 'b']);
 });

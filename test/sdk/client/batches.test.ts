@@ -1,0 +1,35 @@
+/** A batch worker with several messages of one key, against a scripted server. */
+import test from 'ava';
+import { scripted } from './scripted_worker.js';
+
+const OF_ONE_KEY = ['a', 'b', 'c'].map((id) => ({ id, key: 'k' }));
+const OPTIONS = { size: 3, perKey: 3 };
+
+test('a batch that returns acknowledges no message of a key after one that it has nacked', async (t) => {
+  const { client, offer, actions, sees } = await scripted(t);
+  offer('q', ...OF_ONE_KEY);
+  client.queue('q').workBatch(([, second]) => second?.nack(), OPTIONS);
+  await sees('release c');
+  await sees('ack a');
+  t.deepEqual(actions.toSorted(), ['ack a', 'nack b', 'release c']);
+});
+
+for (const [refused, expected] of [
+  ['a', []],
+  ['b', [['a']]],
+] as const) {
+  test(`a batch ends before the message "${refused}" of a key, which cannot be decoded`, async (t) => {
+    const { client, offer, sees, onError } = await scripted(t);
+    const decode = (bytes: Uint8Array): string => {
+      const id = JSON.parse(Buffer.from(bytes).toString());
+      if (id === refused) throw new Error('malformed');
+      return id;
+    };
+    const batches: unknown[] = [];
+    offer('q', ...OF_ONE_KEY);
+    const queue = client.queue('q', { codec: { encode: (text: string) => Buffer.from(text), decode } });
+    queue.workBatch((messages) => void batches.push(messages.map(({ body }) => body)), { ...OPTIONS, onError });
+    await sees('release c');
+    t.deepEqual(batches, [...expected]);
+  });
+}

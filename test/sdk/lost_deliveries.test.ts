@@ -1,0 +1,46 @@
+import test from 'ava';
+import { PhxQueueError } from '../../src/ts/sdk/errors.js';
+import { LostDeliveries, type LostReceive } from '../../src/ts/sdk/lost_deliveries.js';
+import type { Lease } from '../../src/ts/sdk/working/lease.js';
+import { until } from '../support/waiting.js';
+
+const OUTAGE = new PhxQueueError('unreachable', 'no server answers', { retryable: true });
+
+/** A receive that has lost one message. Its first searches, and then its first releases, fail with these errors. */
+function lostReceive(search_errors: Error[], release_errors: Error[] = []) {
+  const counts = { searches: 0, released: 0 };
+  const settle = async (): Promise<void> => {
+    if (release_errors.length > 0) throw release_errors.shift();
+    counts.released += 1;
+  };
+  const repeat = async (): Promise<Lease[]> => {
+    counts.searches += 1;
+    if (search_errors.length > 0) throw search_errors.shift();
+    return [{ json: { id: 'm' }, settle } as unknown as Lease];
+  };
+  const receive: LostReceive = { request_id: 'request', messages_max: 1, repeat };
+  return { receive, counts };
+}
+
+test('the search for a lost delivery continues through an outage', async (t) => {
+  const { receive, counts } = lostReceive([OUTAGE, OUTAGE]);
+  await new LostDeliveries().release(receive);
+  await until('the message is released', () => counts.released > 0);
+  t.deepEqual(counts, { searches: 3, released: 1 });
+});
+
+test('a search is repeated if an outage has prevented its release', async (t) => {
+  const { receive, counts } = lostReceive([], [OUTAGE]);
+  await new LostDeliveries().release(receive);
+  await until('the message is released', () => counts.released > 0);
+  t.is(counts.searches, 2);
+});
+
+test('the last search before a close stops at the first outage', async (t) => {
+  const [lost, first, second] = [new LostDeliveries(), lostReceive([OUTAGE]), lostReceive([])];
+  lost.releaseLater(first.receive);
+  lost.releaseLater(second.receive);
+  await lost.releaseWaiting();
+  t.deepEqual([first.counts.searches, second.counts.searches], [1, 0]);
+  await until('the background has released both', () => second.counts.released > 0);
+});
