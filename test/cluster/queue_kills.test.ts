@@ -2,12 +2,12 @@
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import type { LocalCluster } from '../../harness/local_cluster.js';
 import { ServerProcess } from '../../harness/server_process.js';
 import { assert } from '../../src/ts/errors.js';
 import type { QueueClient } from '../../src/ts/store_client/queues/queue_client.js';
-import { IS_FULL } from '../support/tiers.js';
+import { fullTest } from '../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import {
   assertDrained,
@@ -24,21 +24,21 @@ import { Journal } from './queue_journal.js';
 import type { Job, WorkerConf } from './queue_worker.js';
 
 const QUEUE = 'payments';
-const MESSAGES = IS_FULL ? 100_000 : 1_600;
-const KEYS = IS_FULL ? 1_000 : 200;
-const WORKERS = IS_FULL ? 8 : 2;
+const MESSAGES = 100_000;
+const KEYS = 1_000;
+const WORKERS = 8;
 /** Each round sends its share of the messages, and kills a master and some workers meanwhile. */
-const ROUNDS = IS_FULL ? 20 : 1;
+const ROUNDS = 20;
 const ROUND_MESSAGES = MESSAGES / ROUNDS;
 const BATCH_MESSAGES = 100;
 /** This many consecutive messages share a key, so that a reply can hold several messages of one key. */
 const RUN_MESSAGES = 4;
-/** Without history the log is truncated early, so in the full tier replicas restart from checkpoints. */
+/** Without history the log is truncated early, so replicas restart from checkpoints. */
 const SETTINGS = { partitions: 3, lease_ms: 5_000, max_attempts: 0, backoff_min_ms: 50, history_ms: 0 };
 const FREQUENT_CHECKPOINTS = { store_make_cp_interval_s: 1, store_paxos_hold_log_count: 50 };
 const POLL_MS = 100;
 
-test('loses, reorders and repeats no acknowledged message while masters and workers are killed', async (t) => {
+fullTest('loses, reorders and repeats no acknowledged message while masters and workers are killed', async (t) => {
   t.timeout(ROUNDS * 2 * TEST_TIMEOUT_MS);
   const cluster = await startStores(t, FREQUENT_CHECKPOINTS);
   const client = connect(t, cluster);

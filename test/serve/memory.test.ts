@@ -6,7 +6,7 @@ import test, { type ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../harness/serve_cluster.js';
 import { STREAM_JSON_BYTES_MAX } from '../../src/ts/common/stream_frames.js';
 import { openStream, openStream2 } from '../gateway/stream/fixture.js';
-import { fullTest, IS_FULL } from '../support/tiers.js';
+import { fullTest } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
 import { request, startCluster } from './fixture.js';
 import {
@@ -28,7 +28,6 @@ import { RECORD_BATCHES, sendOnHandle } from './large_records.js';
 
 const CAP_BYTES = 1024 * MIB;
 const HAS_PRLIMIT = spawnSync('prlimit', ['--version']).status === 0;
-const quick = HAS_PRLIMIT ? test.serial : test.serial.skip;
 const slow = HAS_PRLIMIT ? fullTest : test.serial.skip;
 
 /** Starts capped nodes with the queues `large` and `other`. */
@@ -73,9 +72,9 @@ async function countsOf(nodes: ServeProcess[]) {
   return request<{ sent: number; groups: [{ in_flight: number }] }>(nodes, 'GET', '/v1/queues/large');
 }
 
-quick('40 senders of the largest batches get confirmations or 429, and a refused batch is not stored', async (t) => {
+slow('40 senders of the largest batches get confirmations or 429, and a refused batch is not stored', async (t) => {
   const nodes = await startNodes(t);
-  const confirmed = await flood(t, nodes, [largestBatch()], 40, IS_FULL ? 2 : 1);
+  const confirmed = await flood(t, nodes, [largestBatch()], 40);
   t.is((await countsOf(nodes)).sent, 8 * confirmed);
 });
 

@@ -17,6 +17,11 @@ export interface CampaignOptions {
   readonly count: number;
   readonly faults_ms: number;
   readonly processes: number;
+  /**
+   * Whether some seeds run twice, as `REPLAY_EVERY` says.
+   * @default true
+   */
+  readonly replays?: boolean;
   /** Stops after the first failure. */
   readonly bail: boolean;
   readonly onFailure: (seed: number, message: string) => void;
@@ -56,10 +61,10 @@ class Campaign {
 
   constructor(options: CampaignOptions) {
     this.#options = options;
-    const { from, count, faults_ms } = options;
+    const { from, count, faults_ms, replays = true } = options;
     for (let seed = from; seed < from + count; seed += 1) {
       this.#jobs.push({ seed, faults_ms });
-      if (seed % REPLAY_EVERY === 0) this.#jobs.push({ seed, faults_ms });
+      if (replays && seed % REPLAY_EVERY === 0) this.#jobs.push({ seed, faults_ms });
     }
   }
 

@@ -11,10 +11,11 @@ import { nativeAvailable } from '../../../src/ts/wal/open.js';
 import { ADMIN, addKeyedGateway, KEYS_ON, startStore } from '../../gateway/auth/fixture.js';
 import { type Creations, countCreations, MESSAGES } from './creations.js';
 
-/** A worker makes a few when it starts, and so does the node's periodic work. One for each message would give 1. */
+/** A worker makes a few when it starts. One for each message would give 1. */
 const ABORT_CONTROLLERS_MAX = 0.1;
 /** The periodic work of the store and the gateway. On a slow machine, it adds up during a phase. */
 const PERIODIC_PROMISES_PER_S = 200;
+const PERIODIC_ABORT_CONTROLLERS_PER_S = 0.5;
 
 // The portable log makes promises of its own for each commit.
 const nativeTest = nativeAvailable().available ? test : test.skip;
@@ -33,9 +34,11 @@ nativeTest('a message stays within its counts of promises, commits and frames', 
       [client] = await once(child, 'message');
     });
     t.log(`${phase}: master ${JSON.stringify(master)}, client ${JSON.stringify(client)}`);
-    t.true(master.abort_controllers <= ABORT_CONTROLLERS_MAX, `${phase}: AbortControllers on the master`);
+    const seconds_per_message = (performance.now() - began_ms) / 1_000 / MESSAGES;
+    const controllers = master.abort_controllers - PERIODIC_ABORT_CONTROLLERS_PER_S * seconds_per_message;
+    t.true(controllers <= ABORT_CONTROLLERS_MAX, `${phase}: AbortControllers on the master`);
     t.true(Number(client?.abort_controllers) <= ABORT_CONTROLLERS_MAX, `${phase}: AbortControllers in the client`);
-    const periodic = (PERIODIC_PROMISES_PER_S * (performance.now() - began_ms)) / 1_000 / MESSAGES;
+    const periodic = PERIODIC_PROMISES_PER_S * seconds_per_message;
     return { master: master.promises - periodic, client: Number(client?.promises) };
   };
 
