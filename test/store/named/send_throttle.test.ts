@@ -42,7 +42,7 @@ test('a large send does not wait for the small sends of other queues', (t) => {
 
 test('a queue with too many waiting sends is refused, and others are not', (t) => {
   const throttle = new SendThrottle();
-  for (let count = 0; count <= 10; count += 1) void throttle.begin(1, SEND_WORK_MAX);
+  for (let count = 0; count <= 40; count += 1) void throttle.begin(1, SEND_WORK_MAX);
   t.true(
     hasReason(
       t.throws(() => throttle.begin(1, 1)),

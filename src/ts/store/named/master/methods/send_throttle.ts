@@ -10,12 +10,15 @@ import { DEFAULT_PRIORITY } from '../../../../protocol/queues/limits.js';
 /** Work is counted in units of what one group does for a message without a tenant or a priority. */
 const MESSAGE_WORK = 4;
 const LANE_WORK = 8;
-/** The limit for all queues together. One large send may exceed it. */
-export const SEND_WORK_MAX = 200_000;
+/**
+ * The limit for all queues together. One large send may exceed it. A replica may apply all of this work in one turn of
+ * the event loop, so it must take far less than the shortest Paxos lease.
+ */
+export const SEND_WORK_MAX = 50_000;
 /** A queue with no more work than this never waits for other queues. */
 const GUARANTEED_WORK = 2_000;
 /** A queue refuses further sends while this much of its work waits. */
-const WAITING_WORK_MAX = 10 * SEND_WORK_MAX;
+const WAITING_WORK_MAX = 40 * SEND_WORK_MAX;
 
 interface WaitingSend {
   readonly work: number;
