@@ -1,9 +1,11 @@
 /** The checks and budgets of the calls and deliveries that pass through no route. A stub stands for the stores. */
+import { mock } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
 import { FrameKind } from '../../../src/ts/common/stream_frames.js';
 import { ACK_RECORDS, SEND_RECORDS } from '../../../src/ts/common/stream_records.js';
 import { versionOf } from '../../../src/ts/common/stream_versions.js';
+import { LONG_TASKS } from '../../../src/ts/common/turn_budget.js';
 import { VALUE_BYTES } from '../../../src/ts/gateway/api/json_body.js';
 import { ApiError, RateLimitError } from '../../../src/ts/gateway/api/problem.js';
 import { Traffic } from '../../../src/ts/gateway/api/traffic.js';
@@ -13,6 +15,7 @@ import { recordsReply } from '../../../src/ts/gateway/stream/records.js';
 import { StreamSubscription } from '../../../src/ts/gateway/stream/subscription.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { QueueError, type QueueErrorReason } from '../../../src/ts/protocol/queues/errors.js';
+import { AT_ONCE_HEADERS_MAX } from '../../../src/ts/protocol/queues/many_headers.js';
 import type { SubscriptionOptions } from '../../../src/ts/store_client/queues/subscription.js';
 
 const BYTES_MAX = 2 ** 30;
@@ -83,6 +86,36 @@ for (const [title, disturb, status, reached] of [
     t.deepEqual(gateway.reached, [...reached]);
   });
 }
+
+const MANY_HEADERS = encode('QueueMessage', {
+  headers: Array.from({ length: AT_ONCE_HEADERS_MAX / 2 }, (_, at) => ({ name: at.toString(36) })),
+});
+const sendRecords = ({ start }: Gateway, records: Uint8Array[]) =>
+  start(FrameKind.SEND_RECORDS, 0, SEND_RECORDS.encode({ records, producer: { id: 'p', first_sequence: 1 } }));
+
+for (const [title, disturb, status, reached] of [
+  ['is stored', () => undefined, 200, ['send']],
+  ['is not stored if its key is revoked meanwhile', revoke, 401, []],
+] as const) {
+  test.serial(`a send with many headers is checked over several turns, and ${title}`, async (t) => {
+    const hasTimeLeft = mock.method(LONG_TASKS, 'hasTimeLeft', () => false);
+    t.teardown(() => hasTimeLeft.mock.restore());
+    const [gateway, { deferrals }] = [startGateway(), LONG_TASKS];
+    const sending = sendRecords(gateway, Array(3).fill(MANY_HEADERS));
+    disturb(gateway);
+    t.is(await sending.status, status);
+    t.true(LONG_TASKS.deferrals - deferrals >= 3);
+    t.deepEqual(gateway.reached, [...reached]);
+  });
+}
+
+test('a large send with a malformed record is refused', async (t) => {
+  const gateway = startGateway();
+  const malformed = Buffer.of(10, 5);
+  t.is(await sendRecords(gateway, [malformed, ...Array(3).fill(MANY_HEADERS)]).status, 400);
+  t.is(await sendRecords(gateway, [...Array(3).fill(MANY_HEADERS), malformed]).status, 400);
+  t.deepEqual(gateway.reached, []);
+});
 
 test("an ack on a handle counts its bytes and its decoded numbers in its queue's share", (t) => {
   const { traffic, ack } = startGateway();

@@ -3,11 +3,13 @@ import { checkText } from '../../common/message_check.js';
 import { ACK_RECORDS, OUTCOMES, type Outcomes, SEND_RECORDS } from '../../common/stream_records.js';
 import type { FramePart } from '../../common/stream_versions.js';
 import type { Table } from '../../common/table_codec.js';
+import { mapInTurns } from '../../common/turn_budget.js';
 import { PhxError } from '../../errors.js';
 import { encode } from '../../protocol/messages.js';
 import { CheckedRecord, hasOnlyClientFields } from '../../protocol/queues/checked_record.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY, QUEUE_ERRORS } from '../../protocol/queues/limits.js';
+import { encodesManyHeaders } from '../../protocol/queues/many_headers.js';
 import { fieldsOf } from '../../protocol/queues/message_fields.js';
 import { mayBeStale } from '../../store_client/queues/catalog_client.js';
 import type { Leases } from '../../store_client/queues/receiver.js';
@@ -56,9 +58,9 @@ interface Batch {
 }
 
 /** Runs a SEND_RECORDS that names its queue, and opens a handle for the next one. */
-export function sendByName(call: Call<{ queue: string }>, exchange: StreamExchange): Promise<unknown> {
+export async function sendByName(call: Call<{ queue: string }>, exchange: StreamExchange): Promise<unknown> {
   const { client, caller, params } = call;
-  const batch = readBatch(call, exchange);
+  const batch = await readBatch(call, exchange);
   return client.catalog.withQueue(params.queue, undefined, async (queue) => {
     if (queue.pub_id === 0) return store(call, exchange, exchange.handles.open(caller, queue, 0), batch);
     return sentReply(
@@ -70,21 +72,27 @@ export function sendByName(call: Call<{ queue: string }>, exchange: StreamExchan
 /** Runs a SEND_RECORDS that names a handle. It may throw instead of rejecting. */
 export function sendOnHandle(context: GatewayContext, exchange: StreamExchange, number: number): Promise<HandleReply> {
   const handle = exchange.useHandle(number, true);
-  const batch = readBatch(context, exchange);
   const onFailure = (error: unknown): never => {
     if (!mayBeStale(error)) throw error;
     exchange.handles.close(handle);
     // The repetition states its age, so a new queue of this name refuses it.
     throw error.outcome_unknown ? new QueueError('unavailable', error.message, true) : closedHandle();
   };
-  const start = (): Promise<HandleReply> => store(context, exchange, handle, batch, onFailure);
-  const startLate = (): Promise<HandleReply> => {
+  const checkAfterWait = (): void => {
     if (exchange.is_closed) throw new ApiError('invalid_request', 'the connection has ended');
     handle.caller.checkKey();
-    return start();
   };
-  const waiting = exchange.waitToSend(exchange.payload.length + RECORD_BYTES * batch.records.length);
-  return waiting?.then(startLate) ?? start();
+  const admit = (batch: Batch): Promise<HandleReply> => {
+    const start = (): Promise<HandleReply> => store(context, exchange, handle, batch, onFailure);
+    const waiting = exchange.waitToSend(exchange.payload.length + RECORD_BYTES * batch.records.length);
+    return waiting?.then(checkAfterWait).then(start) ?? start();
+  };
+  const reading = readBatch(context, exchange);
+  if (!(reading instanceof Promise)) return admit(reading);
+  return reading.then((batch) => {
+    checkAfterWait();
+    return admit(batch);
+  });
 }
 
 /** Runs an ACK_RECORDS. It may throw instead of rejecting. */
@@ -161,7 +169,8 @@ export function recordsReply(
   return new HandleReply(payload, handle, handle.number === known, index);
 }
 
-function readBatch({ clock }: GatewayContext, exchange: StreamExchange): Batch {
+/** Checks the records of a send. Only a batch with many headers gives a promise. */
+function readBatch({ clock }: GatewayContext, exchange: StreamExchange): Batch | Promise<Batch> {
   const { records: encoded, producer } = decode<{ records: Buffer[]; producer?: Partial<Producer> }>(
     SEND_RECORDS,
     exchange,
@@ -171,18 +180,30 @@ function readBatch({ clock }: GatewayContext, exchange: StreamExchange): Batch {
   const { id = '', first_sequence = 0, ...rest } = producer;
   checkText('producer.id', id, QUEUE_ERRORS);
   exchange.countBody(RECORD_BYTES * encoded.length);
-  const records: CheckedRecord[] = [];
-  try {
-    for (const bytes of encoded) {
+  const check = (bytes: Buffer, position: number): CheckedRecord => {
+    try {
       const record = new CheckedRecord(bytes);
-      if (record.deliver_at_ms > 0) checkDeliveryTime(record.deliver_at_ms, pathInBatch(records.length), clock);
-      records.push(record);
+      if (record.deliver_at_ms > 0) checkDeliveryTime(record.deliver_at_ms, pathInBatch(position), clock);
+      return record;
+    } catch (error) {
+      throw isMalformed(error) ? invalidPayload('a record is not protobuf') : atPath(error, pathInBatch(position));
     }
+  };
+  const toBatch = (records: CheckedRecord[]): Batch => ({ records, producer: { id, first_sequence, ...rest } });
+  return needsTurns(encoded) ? mapInTurns(encoded, check).then(toBatch) : toBatch(encoded.map(check));
+}
+
+/** Work in turns also lengthens the leases of this node's masters, before its garbage collections can cost them one. */
+function needsTurns(encoded: readonly Buffer[]): boolean {
+  try {
+    return encodesManyHeaders(encoded);
   } catch (error) {
-    const is_malformed = error instanceof PhxError && error.code === 'PROTOBUF_PARSE';
-    throw is_malformed ? invalidPayload('a record is not protobuf') : atPath(error, pathInBatch(records.length));
+    throw isMalformed(error) ? invalidPayload('a record is not protobuf') : error;
   }
-  return { records, producer: { id, first_sequence, ...rest } };
+}
+
+function isMalformed(error: unknown): boolean {
+  return error instanceof PhxError && error.code === 'PROTOBUF_PARSE';
 }
 
 function store(

@@ -34,22 +34,28 @@ export function countHeaders(message: Init<QueueMessage>): number {
   return message instanceof CheckedRecord ? message.header_count : (message.headers?.length ?? 0);
 }
 
+/** Like `hasManyHeaders`, for encoded messages. Throws PhxError PROTOBUF_PARSE. */
+export function encodesManyHeaders(records: readonly Uint8Array[]): boolean {
+  if (records.reduce((sum, { length }) => sum + length, 0) <= HEADER_BYTES_MIN * AT_ONCE_HEADERS_MAX) return false;
+  let count = 0;
+  for (const record of records) {
+    count += measureFields(record, HEADER_TAG)[0];
+    if (count > AT_ONCE_HEADERS_MAX) return true;
+  }
+  return false;
+}
+
 /** Like `list.map(convert)`, where `convert` decodes the record in `message`. Only many headers give a promise. */
 export function mapRecords<Each extends { readonly message: Uint8Array }, Result>(
   list: readonly Each[],
   convert: (each: Each) => Result,
 ): Result[] | Promise<Result[]> {
-  const bytes = list.reduce((sum, { message }) => sum + message.length, 0);
-  if (bytes <= HEADER_BYTES_MIN * AT_ONCE_HEADERS_MAX || DECODINGS.length >= DECODINGS_MAX) return list.map(convert);
-  let count = 0;
-  for (const { message } of list) {
-    count += measureFields(message, HEADER_TAG)[0];
-    if (count <= AT_ONCE_HEADERS_MAX) continue;
-    const decoding = Promise.allSettled(DECODINGS.slice(-1)).then(() => mapInTurns(list, convert));
-    DECODINGS.push(decoding);
-    return decoding.finally(() => void DECODINGS.shift());
+  if (DECODINGS.length >= DECODINGS_MAX || !encodesManyHeaders(list.map(({ message }) => message))) {
+    return list.map(convert);
   }
-  return list.map(convert);
+  const decoding = Promise.allSettled(DECODINGS.slice(-1)).then(() => mapInTurns(list, convert));
+  DECODINGS.push(decoding);
+  return decoding.finally(() => void DECODINGS.shift());
 }
 
 /** Decodes the records of messages. */
