@@ -332,3 +332,13 @@ test('a replica that only joins says what it waits for, before and after its fir
   machine.step({ type: 'durable', record: 1 });
   t.is(machine.not_ready_reason, 'waiting for a replica of the existing cluster');
 });
+
+test('a replica that only joins reports its progress as a learner, and asks no operator to add it', (t) => {
+  const config = { replica: 4, replicas: 4, boot_id: 'f'.repeat(16), nameOf: String, joins_only: true };
+  const initial_members = [1, 2, 3].map((seed) => reportOf(seed).incarnation);
+  const machine = new BootstrapMachine(config, ownOf(4, { initial_members }), []);
+  machine.step({ type: 'start' });
+  machine.step({ type: 'durable', record: 1 });
+  machine.step({ type: 'join_progress', progress: { ids: [null, null], learner_groups: 1, has_predecessor: false } });
+  t.is(machine.not_ready_reason, 'this replica is a learner in 1 of 2 Paxos groups');
+});

@@ -328,3 +328,15 @@ test('a leader holds proposals back while its unapplied values take half of thei
   probe.step({ type: 'flush' });
   t.deepEqual(proposed(), [2]);
 });
+
+test('the only voter keeps leading while its disk hangs', (t) => {
+  const probe = new Probe({}, emptyOf(1));
+  for (let ticks = 0; ticks < 100; ticks += 1) {
+    probe.pass(20);
+    probe.sync();
+  }
+  probe.receive(2, { type: 'learn', entries: [entryAt(1, ballotOf(1, 1), 'a')] });
+  t.deepEqual([probe.group.chosen_through, probe.applied], [1, []]);
+  probe.pass(5_000);
+  t.is(probe.group.role, 'leader');
+});

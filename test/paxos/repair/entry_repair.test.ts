@@ -182,3 +182,21 @@ test('fails on damage that cannot be attributed to an unreadable entry', async (
   const reported: LogEngine = Object.create(intact, { recovery: { value: { ...intact.recovery, corrupt } } });
   await t.throwsAsync(gapIn(reported), { code: 'LOG_CORRUPT', message: /may have held a vote/ });
 });
+
+test('a damaged group serves the chosen entries before its next damaged one', async (t) => {
+  const log = await damagedLog(t, 40, [20, 30]);
+  const entries = new DamagedEntries(log, new CheckpointStore(log), REPLICAS);
+  await entries.gap(GROUP);
+  const ends = await Promise.all([1, 20, 21, 31].map((from) => entries.servableThrough(GROUP, from)));
+  t.deepEqual(ends, [19, 19, 29, 39]);
+});
+
+test('corrects only the entries of the gap that no peer has supplied', async (t) => {
+  const log = await damagedLog(t, 40, [10, 20, 21, 30]);
+  const corrected: unknown[] = [];
+  const repair = { correctBody: async (record: object) => corrected.push(record) > 0 };
+  const entries = new DamagedEntries(log, new CheckpointStore(log), REPLICAS, repair);
+  t.false(await entries.correct(GROUP + 1, { from: 20, through: 21 }));
+  t.true(await entries.correct(GROUP, { from: 20, through: 21 }));
+  t.deepEqual(corrected, log.recovery.corrupt.slice(1, 3));
+});

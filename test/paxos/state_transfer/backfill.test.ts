@@ -191,3 +191,12 @@ test('neither fetches nor reports after close', async (t) => {
   backfill.tick(10_000);
   t.deepEqual([replica.done, replica.requests], [0, []]);
 });
+
+test('ignores a reply that arrives after it was closed', async (t) => {
+  const replica = await Replica.start(t);
+  const backfill = await replica.backfill();
+  backfill.tick(0);
+  backfill.close();
+  backfill.onLearn(chosenFrom(4, 3), 1);
+  t.is(backfill.next, 4);
+});

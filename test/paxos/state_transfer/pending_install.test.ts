@@ -250,3 +250,11 @@ test('is cancelled when the group catches up by itself, and by close', async (t)
   other.install.close();
   t.false(await closed);
 });
+
+test('fetches nothing if it is closed while it reads the log', async (t) => {
+  const replica = await Replica.start(t);
+  const complete = replica.install.fetchMissing();
+  replica.install.close();
+  t.false(await complete);
+  t.deepEqual(replica.gaps, []);
+});

@@ -2,6 +2,7 @@
  * Tests the transfer of a checkpoint between replicas. The sender offers it, and the receiver requests it part by part.
  * While it serves those requests (a stream), the sender pins the checkpoint, so that its chunks stay in the log.
  */
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
@@ -517,4 +518,17 @@ test('drops a newer checkpoint if the install of an older one cannot be cancelle
     if (instance === 101) await pair.next();
   }
   t.is(pair.receiver.progress(GROUP)?.instance, 101);
+});
+
+test('a sender does not report a read that fails after its stream has ended', async (t) => {
+  const pair = await Pair.start(t);
+  pair.sender.offer(RECEIVER, GROUP, 0);
+  pair.deliver(await pair.next());
+  const fetch = await pair.next();
+  // Once the stream has unpinned its checkpoint, the log may truncate it.
+  pair.store.readAt = () => Promise.reject(new PhxError('LOG_CORRUPT', 'a chunk is missing'));
+  pair.deliver(fetch);
+  pair.sender.close();
+  await nextTurn();
+  t.deepEqual(pair.failures, []);
 });

@@ -457,3 +457,7 @@ test('reconnect makes peers repeat the handshake and see the new incarnation', a
   await until('the peer has seen the incarnation', () => seen.includes(now.incarnation));
   t.is(seen.at(-1), now.incarnation);
 });
+
+test('fails with CONFIG if the configuration lacks this replica', async (t) => {
+  await t.throwsAsync(start(t, await replicasOf(2), 3), { code: 'CONFIG', message: /replica 3 is not in the/ });
+});

@@ -214,3 +214,11 @@ test('a plan hands out exactly the limit, and no partition has a surplus while a
     }),
   );
 });
+
+test('the shares still move after a reply of the catalog has lacked the queue', async (t) => {
+  const { store, fill, take } = await start(t, { concurrency: 8 });
+  const misses = store.missLookups(1);
+  await fill(2, 30);
+  t.is((await take()).length, 8);
+  t.true(misses.left <= 0);
+});

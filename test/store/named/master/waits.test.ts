@@ -52,3 +52,11 @@ test('a watch of a lease reports the abort of its message', async (t) => {
   await call('AbortMessage', { id: 1 });
   t.deepEqual((await run(watching)).aborted, [0]);
 });
+
+test('a wait for a delayed message outlasts the first command of a purge that takes several', async (t) => {
+  const { client, run, send, begin } = await startMaster(t);
+  for (let batch = 0; batch < 3; batch += 1) await send(...Array(1_000).fill(message('', { delay_ms: 50_000 })));
+  const waiting = begin('AwaitMessage', { id: 3_000, wait_ms: 60_000 });
+  await run(client.admin.purge('jobs', 'default'));
+  t.like((await run(waiting)).messages, [{ details: { outcome: 'purged' } }]);
+});

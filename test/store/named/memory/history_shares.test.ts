@@ -1,5 +1,5 @@
 import test from 'ava';
-import { fairShare } from '../../../../src/ts/store/named/memory/history_shares.js';
+import { fairShare, historyShares } from '../../../../src/ts/store/named/memory/history_shares.js';
 import { HISTORY_SHARE } from '../../../../src/ts/store/named/memory/memory_budget.js';
 import { historyBytes, historySum } from '../../../../src/ts/store/named/replicated/leases/history.js';
 import { SEND_STATE_BYTES_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
@@ -77,4 +77,18 @@ test('a nearly full disk shrinks the history to 8 MiB, at the cost of the larges
   await clock.advance(2_000);
   t.true(historyBytes(store.partition('large')) < 7.5 * MIB);
   t.is(await run(client.admin.replay('small', 'default', 0)), 8);
+});
+
+test('a partition without history gets no limit when the memory for the history of its queue runs out', async (t) => {
+  const { cluster, store, client, run } = startVirtual(t);
+  cluster.history_bytes_max = 2 ** 40;
+  await run(client.catalog.createQueue('jobs', { partitions: 2 }));
+  await run(sendMany(client, 'jobs', 1_000, () => ({ key: 'k' })));
+  await run(client.admin.purge('jobs', 'default'));
+  store.memory_limits.state_bytes_max = 10_000;
+  const limited = [...historyShares(store.queues.context).keys()];
+  t.deepEqual(
+    limited.map((partition) => historySum(partition).count),
+    [1_000],
+  );
 });

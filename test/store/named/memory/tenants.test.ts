@@ -103,3 +103,12 @@ test('a small JavaScript heap limits a history of many tenants', async (t) => {
   const { count } = historySum(store.partition('jobs'));
   t.true(count > 0 && count < TENANTS / 4, `${count} messages`);
 });
+
+test('a replay at feature level 2, which has no tenants, needs no memory for them', async (t) => {
+  const { store, client, run } = start(t);
+  store.log.level = 2;
+  await run(client.catalog.createQueue('jobs'));
+  await run(sendMany(client, 'jobs', BATCH));
+  await run(settleAll(client, 'jobs'));
+  t.is(await run(client.admin.replay('jobs', 'default', 0)), BATCH);
+});

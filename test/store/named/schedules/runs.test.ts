@@ -361,3 +361,32 @@ test('a run that still waits for its partition does not show the outcome of the 
   await clock.advance(1_000);
   t.like(await get('tick'), { last_ms: first_ms + 1_000, last_outcome: '' });
 });
+
+test('a run for another partition is sent although a reply of the catalog lacks the queue', async (t) => {
+  const { clock, store, put, drain, foreignKey } = await start(t, { partitions: 4 });
+  const first_ms = await put('tick', { message: { key: foreignKey('tick') } });
+  const misses = store.missLookups(1);
+  await clock.advance(first_ms + 900 - clock.wall_ms());
+  t.deepEqual(await drain(), [first_ms]);
+  t.true(misses.left <= 0);
+});
+
+test('runs that are slow to plan start in several turns of the event loop', async (t) => {
+  const { clock, store, put, drain } = await start(t);
+  const names = [...'abcdef'];
+  for (const name of names) await put(name, { cron: '0 0 1 1 *' });
+  const { schedules } = store.partition('jobs');
+  if (schedules === null) throw new Error('the partition has no schedules');
+  const [now, postpone] = [clock.monotonic_ms.bind(clock), schedules.postpone.bind(schedules)];
+  const turns: number[] = [];
+  // Each start of a run takes 6 ms, in which no timer runs.
+  clock.monotonic_ms = () => now() + 6 * turns.length;
+  schedules.postpone = (schedule, until_ms) => {
+    if (until_ms === Number.POSITIVE_INFINITY) turns.push(now());
+    postpone(schedule, until_ms);
+  };
+  clock.wall_offset_ms += schedules.wake_ms - clock.wall_ms();
+  await clock.advance(2_000);
+  t.is(new Set(turns).size, names.length / 2);
+  t.is((await drain()).length, names.length);
+});

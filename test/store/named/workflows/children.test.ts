@@ -1,6 +1,7 @@
 /** Spawns and joins, together with everything that can happen to a parent or a child. */
 import test from 'ava';
 import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
+import { decode } from '../../../../src/ts/protocol/messages.js';
 import { CHILD_DETAILS_BYTES_MAX, CHILDREN_MAX } from '../../../../src/ts/protocol/queues/limits.js';
 import { ResultNote } from '../../../../src/ts/protocol/queues/methods.js';
 import { AfterGapMachine } from '../../../../src/ts/store/backup/after_gap.js';
@@ -410,3 +411,23 @@ for (const reason of ['queue_not_found', 'group_not_found'] as const) {
     t.like(await details(id), { children: { total: 4 } });
   });
 }
+
+test('a check of children asks a store that is down for only one of its partitions', async (t) => {
+  const world = await startWorkflows(t, {}, { partitions: 4 });
+  const { cluster, clock, client, run, child_store } = world;
+  const id = await waitingParent(
+    world,
+    Array.from('abcdefghijkl', (key) => message('', { key })),
+  );
+  await clock.advance(500);
+  child_store.is_reachable = false;
+  const { call } = cluster.rpc;
+  const asked = new Set<number | undefined>();
+  cluster.rpc.call = (...request) => {
+    if (request[2] === 'CheckChildren') asked.add(decode('CheckChildrenRequest', request[3]).target?.queue_id);
+    return call(...request);
+  };
+  await run(client.status.abort('orders', id, {}));
+  await clock.advance(30_000);
+  t.is(asked.size, 1);
+});

@@ -108,15 +108,7 @@ export async function startWorkflows(
       cluster.stores
         .flatMap(({ state }) => [...state.values()])
         .reduce((sum, { control }) => sum + (control?.workflows?.state_bytes ?? 0), 0),
-    /** Makes the catalog lack the queue of its next few lookups, as it does after a restore. */
-    missLookups(count: number) {
-      const { handlers } = store.queues;
-      const { GetQueue } = handlers;
-      const misses = { left: count };
-      const lookUp: typeof GetQueue = (...call) => (misses.left-- > 0 ? {} : GetQueue(...call));
-      Object.assign(handlers, { GetQueue: lookUp });
-      return misses;
-    },
+    missLookups: (count: number) => store.missLookups(count),
     /** Restarts both stores from new checkpoints. */
     restart() {
       for (const each of cluster.stores) {

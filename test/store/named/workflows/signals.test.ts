@@ -1,6 +1,7 @@
 /** The signals of feature level 5: queues of values, late signals, and groups that have no room. */
 import test from 'ava';
 import { SIGNAL_IDS_KEPT, UNREAD_SIGNALS_MAX } from '../../../../src/ts/protocol/queues/limits.js';
+import { ENTRY_PLACES } from '../../../../src/ts/store/named/replicated/workflows/journal_rows.js';
 import { assertRefused } from '../shared_store.js';
 import { describe, HOUR_MS, startWorkflows } from './fixture.js';
 
@@ -165,4 +166,20 @@ test('a signal is late if each group has either ended its wait or missed it', as
   t.deepEqual(await cancel(), { duplicate: false, late: true });
   t.deepEqual(await cancel(), { duplicate: true, late: true });
   t.like(await details(order.id), { journal: { missed_signals: 1 } });
+});
+
+test('a late signal is not stored in a place that the journal needs for its entries', async (t) => {
+  const { begin, say, store } = await startWorkflows(t);
+  const order = await begin();
+  await order.wait('approved', 'signal', 0);
+  await say(order.id, 'approved', 1);
+  const group = store.partition('orders').group(1);
+  const journals = group.workflows?.journals;
+  const journal = journals?.get(group, 1);
+  const [late] = (journal && journals?.entries.signalsOf(journal)) ?? [];
+  if (journals === undefined || journal === undefined || late === undefined) throw new Error('no signal is stored');
+  // This stands for the places that many redrives have used up.
+  journals.entries.putSignal({ ...late, position: journals.entries.keyOf(journal, ENTRY_PLACES - 2) });
+  await say(order.id, 'approved', 2);
+  t.is(journals.entries.signalsOf(journal).length, 2);
 });

@@ -2,7 +2,7 @@ import test, { type ExecutionContext } from 'ava';
 import { SEND_STATE_BYTES_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../../fixture.js';
-import { countSends, startVirtual } from './virtual_store.js';
+import { countSends, holdSends, startVirtual } from './virtual_store.js';
 
 const BODIES = Array.from({ length: 20 }, (_, index) => String(index).padEnd(100, '.'));
 
@@ -197,4 +197,22 @@ test('a redrive that has failed continues in a bounded number of batches, and re
   t.true(calls.running_max <= 16, `${calls.running_max} calls ran at once`);
   t.is(new Set((await run(receiveAll(client, 'jobs', 64))).map(({ id }) => id)).size, 64);
   t.deepEqual(await run(client.receive('jobs')), []);
+});
+
+test('the forwarder skips the dead letters of a queue that is deleted while they wait for memory', async (t) => {
+  const { cluster, clock, client, run, store: target } = startVirtual(t);
+  cluster.addStore(2);
+  await run(client.catalog.createQueue('failed'));
+  await run(client.catalog.createQueue('jobs', { partitions: 24, stores: [2], dead_letter_queue: 'failed' }));
+  await run(sendAll(client, 'jobs', ...Array.from({ length: 200 }, (_, at) => message('', { key: `k${at}` }))));
+  const receipts = receiptsOf(await run(receiveAll(client, 'jobs', 200)));
+  const [held, calls] = [holdSends(target), countSends(cluster)];
+  await run(client.leases.nack('jobs', receipts, { dead: true }));
+  await clock.advance(1_500);
+  t.is(calls.running, 16, 'the other partitions wait');
+  await run(client.catalog.deleteQueue('jobs'));
+  held.release();
+  await clock.advance(1_000);
+  t.is(calls.count, 16);
+  t.deepEqual(cluster.fatal, []);
 });

@@ -151,6 +151,16 @@ export class VirtualStore {
     return clock.finish(this.log.propose(0, encodeAdd(clock.wall_ms(), addBody(queue_id, items))));
   }
 
+  /** Makes the catalog lack the queue of its next few lookups, as it does after a restore. */
+  missLookups(count: number) {
+    const { handlers } = this.queues;
+    const { GetQueue } = handlers;
+    const misses = { left: count };
+    const lookUp: typeof GetQueue = (...call) => (misses.left-- > 0 ? {} : GetQueue(...call));
+    Object.assign(handlers, { GetQueue: lookUp });
+    return misses;
+  }
+
   /** Writes a checkpoint, and makes the log that it does not need unreadable. */
   checkpoint() {
     this.#checkpoint = this.#capture(this.log.appliedThrough(0));

@@ -2,8 +2,14 @@
 import test from 'ava';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { LeaseNumbers, LOST } from '../../../../../src/ts/store/named/replicated/leases/lease_numbers.js';
-import { ENDED_LEASES_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
-import { bodies, keyed, LEASE_MS, TestQueue } from './fixture.js';
+import {
+  ENDED_LEASES_MAX,
+  INSTANCE_STEPS_MAX,
+  RECONCILED_READS_MAX,
+} from '../../../../../src/ts/store/named/replicated/leases/limits.js';
+import { bodies, keyed, LEASE_MS, START_MS, TestQueue } from './fixture.js';
+
+const HOUR_MS = 3_600_000;
 
 test('a forgotten lease stays lost when the ending of an older lease is forgotten after it', (t) => {
   const leases = new LeaseNumbers();
@@ -52,4 +58,36 @@ test('a repeated receive does not shorten a lease that was extended in between',
   queue.receive({ request_id: 'r' });
   queue.tick(2 * LEASE_MS - 1);
   t.deepEqual(queue.receive(), []);
+});
+
+/** A queue with this many messages in flight, which must be a multiple of 1,000. */
+function withLeases(count: number) {
+  const queue = new TestQueue();
+  queue.replica.twin = null;
+  for (let sent = 0; sent < count; sent += 1_000) {
+    queue.send(Array(1_000).fill('m'));
+    queue.receive({ lease_ms: HOUR_MS });
+  }
+  return queue;
+}
+
+test('an extension revives no lease while a replay has yet to count the leases of each tenant', (t) => {
+  const queue = withLeases(4 * INSTANCE_STEPS_MAX);
+  queue.send(['expiring']);
+  const expiring = queue.receive({ lease_ms: 5 });
+  queue.advance(1);
+  queue.send(['replayed']);
+  queue.ack(queue.receive());
+  queue.tick(5);
+  const revive = () => queue.settle(expiring, { action: SettleAction.EXTEND, revives: true });
+  t.is(queue.apply('replay', { since_ms: START_MS + 1 }), 1);
+  t.deepEqual(revive(), [false]);
+  for (let ticks = 0; ticks < 10; ticks += 1) queue.tick();
+  t.deepEqual(revive(), [true]);
+});
+
+test('a group accounts for more unsettled messages than reconciliation reads', (t) => {
+  const group = withLeases(RECONCILED_READS_MAX + 1_000).group();
+  group.unsettled.values = () => t.fail('every message is read');
+  t.deepEqual(group.accountedFor(), group.ledger.entered);
 });
