@@ -461,3 +461,20 @@ test('reconnect makes peers repeat the handshake and see the new incarnation', a
 test('fails with CONFIG if the configuration lacks this replica', async (t) => {
   await t.throwsAsync(start(t, await replicasOf(2), 3), { code: 'CONFIG', message: /replica 3 is not in the/ });
 });
+
+test('delivers nothing from a connection that was closed before its hello was accepted', (t) => {
+  const replies: ((reply: HelloReply) => void)[] = [];
+  const incoming = new Incoming({
+    validate: () => null,
+    onHello: (_hello, reply) => replies.push(reply),
+    onStatus: () => null,
+    receive: () => t.fail('a message is delivered'),
+    logger: SILENT_LOGGER,
+  });
+  const hello = encodeHello({ cluster: CLUSTER, from: 2, to: 1, groups: 4, replicas: 2, report: reportOf(2) });
+  const parts = encodeMessage(envelope(0, prepareOf(2)));
+  incoming.accept(new Socket(), Buffer.concat([hello, frameHead(parts), ...parts]));
+  incoming.disconnectAll();
+  for (const reply of replies) reply({ type: 'accepted', report: reportOf(1) });
+  t.is(replies.length, 1);
+});

@@ -53,10 +53,13 @@ test('a watch of a lease reports the abort of its message', async (t) => {
   t.deepEqual((await run(watching)).aborted, [0]);
 });
 
-test('a wait for a delayed message outlasts the first command of a purge that takes several', async (t) => {
-  const { client, run, send, begin } = await startMaster(t);
-  for (let batch = 0; batch < 3; batch += 1) await send(...Array(1_000).fill(message('', { delay_ms: 50_000 })));
-  const waiting = begin('AwaitMessage', { id: 3_000, wait_ms: 60_000 });
-  await run(client.admin.purge('jobs', 'default'));
-  t.like((await run(waiting)).messages, [{ details: { outcome: 'purged' } }]);
+test('a wait for a message that was both replayed and redriven ends only with its second copy', async (t) => {
+  const { client, run, send, receive, begin } = await startMaster(t);
+  await send('a');
+  await run(client.leases.nack('jobs', receiptsOf(await receive()), { dead: true }));
+  await run(client.admin.replay('jobs', 'default', 0));
+  await run(client.admin.redrive('jobs', 'default', { all: true }));
+  const waiting = begin('AwaitMessage', { id: 1, wait_ms: 60_000 });
+  for (const _copy of [1, 2]) await run(client.leases.ack('jobs', receiptsOf(await receive({ max: 1 }))));
+  t.like((await run(waiting)).messages, [{ details: { outcome: 'acknowledged' } }]);
 });

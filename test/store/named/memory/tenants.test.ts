@@ -1,5 +1,6 @@
 /** A tenant takes far more memory than a message, and takes it only once a group schedules one of its messages. */
 import test, { type ExecutionContext } from 'ava';
+import { tenantsOfCommand } from '../../../../src/ts/store/named/memory/new_tenants.js';
 import { historySum } from '../../../../src/ts/store/named/replicated/leases/history.js';
 import { KIB, MIB, startVirtual } from '../master/background/virtual_store.js';
 import { BATCH, sendMany, sendUntilFull, settleAll } from './fixture.js';
@@ -104,11 +105,9 @@ test('a small JavaScript heap limits a history of many tenants', async (t) => {
   t.true(count > 0 && count < TENANTS / 4, `${count} messages`);
 });
 
-test('a replay at feature level 2, which has no tenants, needs no memory for them', async (t) => {
+test('a replay adds no tenants to a partition that its new group has not reached yet', async (t) => {
   const { store, client, run } = start(t);
-  store.log.level = 2;
   await run(client.catalog.createQueue('jobs'));
-  await run(sendMany(client, 'jobs', BATCH));
-  await run(settleAll(client, 'jobs'));
-  t.is(await run(client.admin.replay('jobs', 'default', 0)), BATCH);
+  await run(sendMany(client, 'jobs', BATCH, ownTenant));
+  t.is(tenantsOfCommand(store.partition('jobs'), { group_id: 2, replay: { since_ms: 0 } }), 0);
 });
