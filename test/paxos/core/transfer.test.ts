@@ -172,3 +172,16 @@ test('a replica that may not lead starts no election at a take_over', (t) => {
   probe.sync();
   t.deepEqual(probe.take('prepare'), []);
 });
+
+test('a late request of an earlier leader to take over starts no election', (t) => {
+  const probe = new Probe();
+  probe.receive(3, { type: 'prepare', chosen_through: 0, ballot: ballotFrom(ballotOf(2, 3)) });
+  probe.sync();
+  probe.receive(2, { type: 'take_over', ballot: ballotFrom(ballotOf(1, 2)) });
+  t.is(probe.group.role, 'follower');
+});
+
+test('an idle leader needs no tick before its next heartbeat', (t) => {
+  const { probe } = master();
+  t.true(probe.group.quiet_until_ms > probe.now_ms);
+});

@@ -1,11 +1,8 @@
 /** Sends the store requests that QueueClient would never build. */
 import test from 'ava';
-import { SCHEMAS } from '../../../src/ts/protocol/generated/schemas.js';
-import { decode, encode, type MessageName } from '../../../src/ts/protocol/messages.js';
-import { ADMIN_GRANTS, digestOf, keyIdOf } from '../../../src/ts/protocol/queues/keys.js';
+import { decode, encode } from '../../../src/ts/protocol/messages.js';
 import { FIRST_PARTITION_NUMBER } from '../../../src/ts/protocol/queues/limits.js';
 import { QUEUE_METHODS, type QueueMethod } from '../../../src/ts/protocol/queues/methods.js';
-import { toPatch } from '../../../src/ts/protocol/queues/settings.js';
 import { RetCode, retCodeName, TransportResult } from '../../../src/ts/protocol/ret_code.js';
 import type { RpcReply } from '../../../src/ts/rpc/client/call.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
@@ -13,10 +10,10 @@ import { SEND_BODY_BYTES_MAX } from '../../../src/ts/store/named/service.js';
 import { fc } from '../../support/seeded.js';
 import { IS_FULL } from '../../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
-import { addBody, TOPIC_ID, testItem } from '../requests.js';
-import { bodiesOf, message, receiptsOf, sendAll } from './fixture.js';
-import { definitionOf } from './schedules/fixture.js';
-import { numbered, shareStore } from './shared_store.js';
+import { addBody, testItem } from '../requests.js';
+import { bodiesOf, message, sendAll } from './fixture.js';
+import { changesOf, prepareRequests } from './raw_requests.js';
+import { shareStore } from './shared_store.js';
 
 const store = shareStore();
 const rpc = new RpcClient({ connect_timeout_ms: TEST_TIMEOUT_MS, socket_timeout_ms: TEST_TIMEOUT_MS });
@@ -41,174 +38,7 @@ async function outcomeOf(method: QueueMethod, request: object): Promise<string> 
   return result === RetCode.OK ? 'OK' : retCodeName(result);
 }
 
-/** Creates a queue with a dead letter, a lease and a backlog, and returns a valid request for every method. */
-async function validRequests() {
-  const { client } = store;
-  const name = await store.newQueue();
-  await sendAll(client, name, ...numbered(4).map((key) => message(key, { key })));
-  await client.leases.nack(name, receiptsOf(await client.receive(name, { max: 2 })).slice(0, 1), { dead: true });
-  const queue = await client.catalog.getQueue(name);
-  const { queue_uid, cluster_id, partitions } = queue;
-  const target = { topic_id: TOPIC_ID, ...partitions[0], queue_uid, cluster_id, group_id: 1 };
-  const settings = toPatch({
-    lease_ms: 5,
-    max_attempts: 2,
-    rate_per_s: 5,
-    tenant_concurrency: 1,
-    tenant_rate_per_s: 5,
-    tags: [{ name: 'a', value: 'b' }],
-  });
-  const group = { name: 'default', paused: true, overrides: toPatch({ max_attempts: 1 }) };
-  const headers = [{ name: 'h', value: Uint8Array.of(1), type: 't' }];
-  const admin = { name: 'admin', digest: new Uint8Array(32), grants: ADMIN_GRANTS };
-  const key = { ...admin, name, digest: digestOf(name), expires_at_ms: 2 ** 45, rate_per_s: 1 };
-  await call('CreateKey', encode('CreateKeyRequest', { target, key: admin, is_first: true }));
-  await client.schedules.put(name, 'yearly', definitionOf('yearly', { cron: '0 0 1 1 *' }));
-  const requests: Record<QueueMethod, object> = {
-    Send: {
-      target,
-      messages: [message('a', { key: 'k', headers, priority: 5, tenant: 't' })],
-      producer_id: 1n,
-      sequences: [1],
-    },
-    Lease: { target, max: 1, per_key: 1, lease_ms: 1, request_id: 'r' },
-    Subscribe: { target, max: 1, per_key: 1, lease_ms: 1, request_id: 'r', wait_ms: 1, subscription_id: 's' },
-    Unsubscribe: { target, request_id: 'r', subscription_id: 's' },
-    Confirm: { target, leases: [1] },
-    Watch: { target, queue_ids: [target.queue_id], wait_ms: 1 },
-    Settle: { target, settlement: { action: 2, ids: [2], leases: [2], duration_ms: 1 } },
-    ReplayGroup: { target, since_ms: 1 },
-    PurgeGroup: { target },
-    PurgeMatching: { target, tenant: 't', key: 'k', from: 1, before: 9 },
-    ListTenants: { target, after: { ready: 9, hash: 1 }, limit: 2 },
-    RedriveMessages: { target, ids: [1] },
-    DropMessages: { target, all: true },
-    CancelMessage: { target, id: 3 },
-    FindMessage: { target, id: 1 },
-    AwaitMessage: { target, id: 1, wait_ms: 1 },
-    WatchLeases: { target, ids: [2], leases: [2], wait_ms: 1 },
-    RescheduleMessage: { target, id: 4, delay_ms: 1 },
-    AbortMessage: { target, id: 4, reason: 'r' },
-    RecordStep: { target, id: 2, lease: 2, kind: 2, name: 's', timeout_ms: 1, first_index: 1, child_group_id: 1 },
-    FailStep: { target, id: 2, lease: 2, name: 'f', value: '{}', after: 1, attempt: 1, delay_ms: 1, before: 's' },
-    ContinueAsNew: { target, id: 2, lease: 2, value: '1', generation: 1 },
-    SignalMessage: { target, id: 4, name: 's', value: '1', signal_id: 'i' },
-    ListChildren: { target, id: 4, from: 1, limit: 2, finished: 1 },
-    ReportChildren: { target, queue_uid, partition: 1, outcomes: [{ number: 1, child: { outcome: 'purged' } }] },
-    CheckChildren: { target, queue_uid, partition: 1, numbers: [1], abort: [1] },
-    GetOldestTime: { target },
-    ReportSteps: { target, steps: [{ id: 2, lease: 2, name: 's' }] },
-    GetActivity: { target },
-    ListWaits: { target, from: 1 },
-    SkipWaits: { target, waits: [{ group_id: 1, id: 4, due_ms: 1 }], step: 1, is_last: true },
-    RecordRemoval: { target, redrive: true, removal: { dead_letter_queue: 'd', last_group_id: 1, count: 1 } },
-    RemoveMatchingDead: { target, reason: 'r', ids: [1], progress: { from: 1, before: 9, step: 1 } },
-    ReturnMessages: {
-      target,
-      origin: queue,
-      groups: ['default'],
-      reason: 'r',
-      progress: { from: 1, before: 9, step: 1 },
-    },
-    ListWorkers: { target },
-    ListMessages: { target, state: 'ready', limit: 2 },
-    ListSources: { target, id: 's' },
-    DeleteSource: { target, id: 's' },
-    ListWaitingSends: { target, queue: name, after: 1, limit: 2 },
-    DropWaitingSends: { target, queue: name, numbers: [1] },
-    PutSchedule: { target, name: 'other', definition: definitionOf('other', { cron: '0 0 1 1 *' }) },
-    GetSchedule: { target, name: 'yearly' },
-    ListSchedules: { target, after: 'a', limit: 2 },
-    PauseSchedule: { target, name: 'yearly', paused: true },
-    RunSchedule: { target, name: 'yearly' },
-    DeleteSchedule: { target, name: 'yearly' },
-    CheckRun: { target, name: 'yearly', message: message('a', { key: 'k' }) },
-    ReportWorkers: { target, workers: ['w'] },
-    GetStats: { target },
-    GetTotals: { target },
-    ResetTime: { target },
-    CheckQueues: { target, copies: [{ store_id: 1, queue_id: target.queue_id, cause: 'frozen' }], failed_stores: [1] },
-    GetShare: { target },
-    SetShare: { target, command: { round: 1, limit: 1, share: 1 } },
-    TakeRate: { target, wanted: 1 },
-    InstallPartition: { target, config: { queue: { ...queue, version: queue.version + 1 }, index: 0 } },
-    ClosePartition: { target },
-    ListPartitions: { target },
-    StartMoves: { target, queue: name, stores: [1] },
-    CancelMove: { target, id: 1 },
-    CancelMoves: { target, ids: [1] },
-    ListMoves: { target },
-    ConfirmStores: { target },
-    LocatePartition: { target, queue: name },
-    MoveStep: { target, command: { step: 'thaw', epoch: 1 } },
-    CopyPartition: { target, move: { queue_uid: queue.queue_uid, epoch: 1, bytes_per_s: 1_024 } },
-    CreateQueue: { target, name: `${name}-new`, settings, groups: ['g'], has_groups: true },
-    GetQueue: { target, name },
-    UpdateQueue: { target, name, settings },
-    DeleteQueue: { target, name },
-    ListQueues: { target, limit: 2 },
-    PutGroup: { target, queue: name, group },
-    PauseGroup: { target, queue: name, group },
-    DeleteGroup: { target, queue: name, group },
-    SetPush: {
-      target,
-      queue: name,
-      group: 'default',
-      push: { url: 'http://127.0.0.1:1/', concurrency: 1, timeout_ms: 1, credentials: { headers: [{ name: 'a' }] } },
-      random_secret: `whsec_${'A'.repeat(32)}`,
-    },
-    GetPush: { target, queue: name, group },
-    ClaimPushes: { target, gateway: 'g', ports: [1], reports: [{ queue_uid: queue.queue_uid, group_id: 1 }] },
-    CreateKey: { target, key },
-    RevokeKey: { target, id: keyIdOf(key.digest), revoked_by: keyIdOf(admin.digest) },
-    WatchKeys: { target, revision: 1, wait_ms: 1 },
-  };
-  return { name, target, requests };
-}
-
-const NUMBERS = [
-  0,
-  1,
-  2,
-  -1,
-  -2,
-  1_001,
-  2 ** 30,
-  2 ** 31 - 1,
-  -(2 ** 31),
-  2 ** 32 - 1,
-  2 ** 53,
-  2 ** 63,
-  -(2 ** 63),
-  Number.NaN,
-];
-const TEXTS = ['', 'default', 'dead', 'pub-1', 'pub-0', 'group-1', 'tags', '__proto__', '\ud800', 'x'.repeat(300)];
-
-function oddValues(example: unknown): unknown[] {
-  if (typeof example === 'number') return NUMBERS;
-  if (typeof example === 'string') return TEXTS;
-  if (typeof example === 'boolean') return [true, false];
-  if (typeof example === 'bigint') return [0n, 2n ** 64n - 1n];
-  return [new Uint8Array(0), new Uint8Array(2_000).fill(0xff)];
-}
-
-/** Every way to give one field of a message, at any depth, an odd value or to leave it out. */
-function changesOf(name: MessageName, valid: object): ((message: object) => object)[] {
-  const defaults: Record<string, unknown> = { ...decode(name, encode(name, valid)) };
-  return SCHEMAS[name].fields.flatMap(([field, kind]) => {
-    const example = defaults[field];
-    const set = (value: unknown) => (message: object) => ({ ...message, [field]: value });
-    const within = (wrap: (inner: object) => unknown, type: MessageName, inner: object = {}) =>
-      changesOf(type, inner).map((change) => set(wrap(change(inner))));
-    if (typeof kind === 'object' && 'one' in kind) {
-      return [set(undefined), ...within((inner) => inner, kind.one, example as object | undefined)];
-    }
-    if (!Array.isArray(example)) return [undefined, ...oddValues(example)].map(set);
-    const lengths = [set([]), set([...example, ...example])];
-    if (typeof kind === 'object') return [...lengths, ...within((inner) => [inner], kind.list, example[0])];
-    return [...lengths, ...oddValues(example[0] ?? (kind === 'i64' ? 0 : '')).map((value) => set([value]))];
-  });
-}
+const validRequests = async () => prepareRequests(store.client, await store.newQueue(), call);
 
 const METHODS = Object.keys(QUEUE_METHODS) as QueueMethod[];
 const RUNS = IS_FULL ? 1_000 : 12;
@@ -317,7 +147,7 @@ test.serial(
     for (const { method, valid } of prepared) {
       const changes = fc.constantFrom(...changesOf(QUEUE_METHODS[method].request, valid));
       const property = fc.asyncProperty(fc.array(changes, { minLength: 1, maxLength: 2 }), async (chosen) => {
-        const request = chosen.reduce((changed, change) => change(changed), valid);
+        const request = chosen.reduce((changed, change) => change.apply(changed), valid);
         // A valid watch of a minute, or a valid close of the bystander, would only hinder the test.
         const { wait_ms = 0, target } = request as { wait_ms?: number; target?: { queue_uid?: number } };
         fc.pre(wait_ms !== 1_001 && (method !== 'ClosePartition' || ![1, 2].includes(target?.queue_uid ?? 0)));

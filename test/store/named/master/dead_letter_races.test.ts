@@ -94,3 +94,8 @@ test('a repeated drop of waiting sends gets the first count without a command', 
   t.is((await call('DropWaitingSends', drop)).count, 2);
   t.is(store.log.count('other'), before);
 });
+
+test('a redrive whose search matches nothing succeeds while other dead letters are moving', async (t) => {
+  const { call } = await withStuckLetter(t);
+  t.is((await call('RemoveMatchingDead', { redrive: true, reason: 'other' })).count, 0);
+});

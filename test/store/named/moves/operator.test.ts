@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import type { Move } from '../../../../src/ts/protocol/messages.js';
 import { nextMoves } from '../../../../src/ts/store/named/master/moves/turns.js';
-import { KIB, MIB } from '../master/background/virtual_store.js';
+import { KIB, MIB, startVirtual } from '../master/background/virtual_store.js';
 import { assertRefused } from '../shared_store.js';
 import { startMoves } from './fixture.js';
 
@@ -129,4 +129,20 @@ test('a move passes two stuck moves between its own stores, but not three', (t) 
   const move = moveOf(1, 2);
   t.deepEqual(nextMoves([stuck(move), stuck(move)], [move]), [move]);
   t.deepEqual(nextMoves([stuck(move), stuck(move), stuck(move)], [move]), []);
+});
+
+test('a move that waits for its throttle keeps its turn', async (t) => {
+  const { run, admin, client, clock, send, start } = await startMoves(t);
+  await send(...Array(3).fill('x'.repeat(20 * KIB)));
+  await run(client.catalog.createQueue('others', { stores: [2] }));
+  await start([3], { bytes_per_s: KIB });
+  await start([3], { queue: 'others' });
+  await clock.advance(10_000);
+  t.like((await run(admin.moves.list())).moves, [{ phase: 'copying' }, { phase: 'waiting' }]);
+});
+
+test('the only store with a weight cannot be drained', async (t) => {
+  const { client, run } = startVirtual(t);
+  await run(client.catalog.createQueue('jobs'));
+  await assertRefused(t, run(client.moves.start({ drained_store: 1 })), 'invalid_argument', /raise a weight/);
 });

@@ -2,8 +2,10 @@
 import test from 'ava';
 import { sleep } from '../../../../src/ts/common/environment.js';
 import { decode, encode } from '../../../../src/ts/protocol/messages.js';
+import { destinationOf } from '../../../../src/ts/protocol/queues/placement.js';
 import { targetOf } from '../../../../src/ts/store/named/context.js';
 import { MASTER_LIMITS } from '../../../../src/ts/store/named/master/limits.js';
+import { callCopy } from '../../../../src/ts/store/named/master/moves/copies.js';
 import { NamedQueues } from '../../../../src/ts/store/named/named_queues.js';
 import { bodiesOf, message, sendAll } from '../fixture.js';
 import { CATALOG, callService, startMaster } from '../master/fixture.js';
@@ -145,4 +147,17 @@ test('the only store of a cluster reports no problem while it compares itself wi
   store.backUp()();
   t.false(store.queues.reconciler.is_done);
   t.is(store.queues.reconciler.problem(), '');
+});
+
+test('a cluster that has never been restored reports no problem of reconciliation', async (t) => {
+  t.is((await startMoves(t)).first.queues.reconciler.problem(), '');
+});
+
+test('a target ignores the activation of a copy that is not complete', async (t) => {
+  const { run, first, catalog, stopAt } = await startMoves(t);
+  const move = catalog().moves.by_id.get(await stopAt('complete'));
+  if (move === undefined) throw new Error('the move has ended');
+  const copy = { ...move, ...destinationOf(move), cluster_id: catalog().cluster_id };
+  const status = await run(callCopy(first.queues.connection, copy, { step: 'activate', epoch: move.epoch }));
+  t.is(status.state, 'arriving');
 });

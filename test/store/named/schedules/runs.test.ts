@@ -390,3 +390,13 @@ test('runs that are slow to plan start in several turns of the event loop', asyn
   t.is(new Set(turns).size, names.length / 2);
   t.is((await drain()).length, names.length);
 });
+
+test('a schedule shows no outcome until every group has finished its last message', async (t) => {
+  const { cluster, clock, put, get, drain } = await start(t, { groups: ['one', 'other'] });
+  cluster.history_bytes_max = 2 ** 20;
+  await clock.advance((await put('tick', { every_ms: 10_000 })) + 500 - clock.wall_ms());
+  await drain('one');
+  t.is((await get('tick')).last_outcome, '');
+  await drain('other');
+  t.is((await get('tick')).last_outcome, 'acknowledged');
+});

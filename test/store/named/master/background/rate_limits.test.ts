@@ -2,6 +2,7 @@ import test, { type ExecutionContext } from 'ava';
 import { sleep } from '../../../../../src/ts/common/environment.js';
 import { partitionOfKey } from '../../../../../src/ts/store_client/queues/partitioning.js';
 import { message, receiveAll, sendAll } from '../../fixture.js';
+import { callService } from '../fixture.js';
 import { startVirtual } from './virtual_store.js';
 
 /** A queue with a backlog of 400 messages and a full token bucket. */
@@ -104,4 +105,14 @@ test('a retried receive gets its leases if the slow first attempt has taken all 
   const second = await run(client.receive('jobs', { request_id: 'same' }));
   t.is(second.length, 1);
   t.deepEqual(second, await run(first));
+});
+
+test('a retried receive gets a message if its first attempt has failed', async (t) => {
+  const { store, queue, run } = await withBacklog(t, 10);
+  const target = store.queues.connection.targetOf({ queue, index: 0, group_id: 1 });
+  const lease = () => run(callService(store, 'Lease', target, { max: 1, per_key: 1, request_id: 'same' }));
+  store.log.refuse('lease');
+  await t.throwsAsync(lease());
+  store.log.refuse(null);
+  t.is((await lease()).messages.length, 1);
 });

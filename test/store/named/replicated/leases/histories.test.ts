@@ -4,6 +4,7 @@
  */
 import { deepStrictEqual as equal, ok } from 'node:assert';
 import test from 'ava';
+import { FEATURE_LEVEL_MAX } from '../../../../../src/ts/common/feature_levels.js';
 import type { Init, PurgeMatchingCommand } from '../../../../../src/ts/protocol/messages.js';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { DeliveryState } from '../../../../../src/ts/store/named/replicated/leases/delivery.js';
@@ -100,7 +101,9 @@ class History {
 
 const WORKER_ACTIONS: Record<string, Action> = {
   upgrade: ({ queue }, pick) =>
-    Object.assign(queue.replica, { level: Math.max(queue.replica.level, [2, 2, 3, 4][pick(4)] ?? 2) }),
+    Object.assign(queue.replica, {
+      level: Math.max(queue.replica.level, [2, 2, 3, 4, FEATURE_LEVEL_MAX][pick(5)] ?? 2),
+    }),
   ack: (history, pick) => history.ack(pick),
   nack: (history, pick) => history.queue.nack(history.someLeases(pick), { dead: pick(4) === 0, jitter_seed: pick(99) }),
   extend: (history, pick) => history.queue.extend(history.someLeases(pick), 1 + pick(200)),

@@ -70,6 +70,13 @@ for (const [name, run] of Object.entries(PURGES)) {
     queue.add('a', DELAYED);
     t.is(run(queue), 0);
   });
+
+  test(`at level 4, a purge of ${name} in the only group keeps no status of a delayed message`, (t) => {
+    const queue = new Jobs({ history_ms: DAY_MS }, undefined, level4Replica());
+    const id = queue.add('a', DELAYED);
+    t.is(run(queue), 1);
+    t.is(queue.status(id), undefined);
+  });
 }
 
 const LATER_CHANGES: Record<string, (queue: Jobs, id: number) => unknown> = {

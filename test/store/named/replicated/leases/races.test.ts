@@ -8,6 +8,7 @@ import {
   RECONCILED_READS_MAX,
 } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import { bodies, keyed, LEASE_MS, START_MS, TestQueue } from './fixture.js';
+import { Jobs } from './jobs.js';
 
 const HOUR_MS = 3_600_000;
 
@@ -90,4 +91,25 @@ test('a group accounts for more unsettled messages than reconciliation reads', (
   const group = withLeases(RECONCILED_READS_MAX + 1_000).group();
   group.unsettled.values = () => t.fail('every message is read');
   t.deepEqual(group.accountedFor(), group.ledger.entered);
+});
+
+test('a second abort of a running message keeps the first reason, and is not counted', (t) => {
+  const queue = new Jobs();
+  const id = queue.add('a');
+  queue.receive();
+  for (const reason of ['first', 'second']) queue.abort(id, 0, reason);
+  const reason = queue.status(id)?.reason;
+  t.is(reason && queue.replica.read(reason), 'first');
+  t.is(queue.group().control?.abort_count, 1);
+});
+
+test('tenants with equal shares take turns, although one has only older messages', (t) => {
+  const queue = new TestQueue();
+  for (const tenant of 'ab') queue.send(Array(3).fill({ body: tenant, tenant }));
+  const takeOne = () => {
+    const leased = queue.receive({ max: 1 });
+    queue.ack(leased);
+    return bodies(leased);
+  };
+  t.is(Array.from({ length: 6 }, takeOne).join(''), 'ababab');
 });
