@@ -62,6 +62,7 @@ test('a worker postpones a message once a thousand others wait for room', async 
   for (let count = 1; count < 1_000; count += 1) keeper.setAside(hold());
   await ack(hold());
   t.deepEqual(requests.splice(0), [ACK, ['release', { delay_ms: 30_000 }]]);
+  t.false(keeper.workflows.freeSlot(hold().lease), 'a step that waits for space keeps its slot');
   await ack(first);
   t.deepEqual(requests, [ACK, ACK], 'a message that waits already keeps its place');
 });

@@ -1,8 +1,10 @@
 /** What a node confirms without the catalog. test/serve/stores_faults.test.ts stops the catalog's store for real. */
 import test, { type ExecutionContext } from 'ava';
+import { problemOf } from '../../../src/ts/gateway/api/problem.js';
 import type { Call } from '../../../src/ts/gateway/api/route.js';
 import { ROUTES } from '../../../src/ts/gateway/api/routes.js';
 import { QueueError } from '../../../src/ts/protocol/queues/errors.js';
+import { StoreDownError } from '../../../src/ts/store_client/queues/store_outages.js';
 import { startVirtual } from '../../store/named/master/background/virtual_store.js';
 
 const UNAVAILABLE = { reason: 'unavailable' };
@@ -57,4 +59,8 @@ test("a client's test of its connection succeeds, and any other listing fails", 
     partial: true,
   });
   t.like(await t.throwsAsync(call('listQueues', { query: { limit: 2, counts: false } })), UNAVAILABLE);
+});
+
+test('the problem of a store that is down names the store, so that a client does not wait for it', (t) => {
+  t.like(problemOf(new StoreDownError(2, false)), { code: 'unavailable', down_store: 2 });
 });

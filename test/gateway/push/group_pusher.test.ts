@@ -1,5 +1,6 @@
 /** The worker of a group that pushes, between a scripted store and a receiver on loopback. */
 import { once } from 'node:events';
+import type { ServerResponse } from 'node:http';
 import test, { type ExecutionContext } from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { AddressFilter } from '../../../src/ts/gateway/push/address_filter.js';
@@ -43,19 +44,13 @@ function startPusher(t: ExecutionContext, url: string, count: number, setPaused?
   return { countOf };
 }
 
-test('messages that are leased ahead wait for a free request', async (t) => {
-  let [open, open_max] = [0, 0];
-  const { url } = await startReceiver(t, (_request, response) => {
-    open += 1;
-    open_max = Math.max(open_max, open);
-    setTimeout(() => {
-      open -= 1;
-      response.end();
-    }, 100);
-  });
+test('messages that are leased ahead get no request beyond the concurrency, and are given back', async (t) => {
+  const open: ServerResponse[] = [];
+  const { url } = await startReceiver(t, (_request, response) => void open.push(response));
   const { countOf } = startPusher(t, url, 6);
-  await until('all messages are settled', () => countOf('settle') === 6);
-  t.true(open_max <= 2, `${open_max} requests were open at once`);
+  await until('each message is posted or given back', () => open.length + countOf('settle') === 6);
+  t.true(open.length <= 2, `${open.length} requests are open at once`);
+  for (const response of open) response.end();
 });
 
 test('nothing is leased while a group is being paused after a 410', async (t) => {

@@ -1,5 +1,9 @@
 /** Replies that are malformed, or that resemble the one error which a call expects. */
+import { randomUUID } from 'node:crypto';
 import test, { type ExecutionContext } from 'ava';
+import { Client } from '../../../src/ts/sdk/client.js';
+import { outbox_lookups } from '../../../src/ts/sdk/outbox_ids.js';
+import { untilIdle } from '../../../src/ts/testing.js';
 import { type Answer, fakeServer, problem, type Seen } from './fake_server.js';
 import { open } from './fixture.js';
 
@@ -84,4 +88,18 @@ test('an update of an existing queue creates only the missing groups, and stops 
 test("a proxy's page for a request that is too large gets a remedy", async (t) => {
   const { queue } = await queueWith(t, { status: 413, body: '<html>Too large</html>' });
   await t.throwsAsync(queue.send(1), { code: 'bad_reply', message: /client_max_body_size/ });
+});
+
+test('a wait for the result of an outbox row ends at its time limit if the relay never sends the row', async (t) => {
+  const { client, queue } = await queueWith(t, FORBIDDEN);
+  await t.throwsAsync(queue.result(randomUUID()), { code: 'message_not_found', message: /outbox\.attach/ });
+  outbox_lookups.set(Client.sessionOf(client), new Map([[{}, async () => undefined]]));
+  await t.throwsAsync(queue.result(randomUUID(), { timeoutMs: 10 }), { code: 'timeout' });
+});
+
+test('untilIdle asks again after a poll that has ended before its time limit', async (t) => {
+  const replies = [{ idle: false, queue: 'any', reason: 'a message is ready' }, { idle: true }];
+  const { client, requests } = await queueWith(t, () => ({ body: replies.shift() }));
+  await untilIdle(client, { timeoutMs: 0 });
+  t.is(requests.length, 2);
 });

@@ -1,6 +1,7 @@
 /** The calls that the SDK refuses by itself. None of them may reach the server. */
 import test from 'ava';
 import type { Client, Queue } from '../../../src/ts/index.js';
+import { untilIdle } from '../../../src/ts/testing.js';
 import { fakeServer } from './fake_server.js';
 import { open } from './fixture.js';
 
@@ -19,6 +20,7 @@ const CASES: [mistake: string, message: RegExp, call: (queue: Queue, client: Cli
     /must implement Standard Schema/,
     (_, client) => client.queue('any', { schema: { parse: String } as never }).workBatch(handler),
   ],
+  ['a worker without a handler', /must be the handler/, (queue) => queue.work({} as never)],
   ['a batch worker without a handler', /must be the handler/, (queue) => queue.workBatch({} as never)],
   ['an unknown onAbort', /onAbort must be/, (queue) => queue.work(handler, { onAbort: 'raise' as never })],
   ['an unknown ifExists', /ifExists must be/, (_, client) => client.createQueue('any', { ifExists: 'skip' as never })],
@@ -51,4 +53,15 @@ test('a client that is closing starts no worker', async (t) => {
   const closed = client.close();
   t.throws(() => client.queue('any').work(handler), { code: 'closed' });
   await closed;
+});
+
+test('a wait whose signal has fired makes no request', async (t) => {
+  const { url, seen } = await fakeServer(t, () => ({ body: { queues: [] } }));
+  const client = await open(t, url);
+  const [queue, signal] = [client.queue('any'), AbortSignal.abort()];
+  seen.length = 0;
+  await t.throwsAsync(queue.receive({ signal }), { code: 'aborted' });
+  await t.throwsAsync(queue.result('m', { signal }), { code: 'aborted' });
+  await t.throwsAsync(untilIdle(client, { signal }), { code: 'aborted' });
+  t.deepEqual(seen, []);
 });

@@ -318,3 +318,19 @@ test('a handler gets new values in the order of the journal, although their repl
   await handle(t, handler, { answer });
   t.deepEqual(order, ['a', 'b']);
 });
+
+test('a caller of receive repeats a value that has found no space', async (t) => {
+  const messages = [{ id: 'id', receipt: 'r', body: '1', headers: {}, attempt: 1 }];
+  const refusals = [FULL];
+  const usual = { body: { queues: [], messages, lease_ms: SETTINGS.leaseMs, value: '1' } };
+  const { url } = await fakeServer(t, ({ path }) => (path.endsWith('/steps') && refusals.shift()) || usual);
+  const [message] = await (await open(t, url)).queue('any').receive();
+  t.is(await message?.step.run('a', () => 1), 1);
+});
+
+test('onDeadLetter is called neither before the last attempt nor for an abort', async (t) => {
+  const script = { ...answering('messages', { body: { groups: [] } }), options: { onDeadLetter: () => t.fail() } };
+  t.deepEqual((await handle(t, fail, script)).calls, ['nack']);
+  const message = { last_attempt: true, steps: [{ name: '', kind: 'start', abort_requested: true }] };
+  t.deepEqual((await handle(t, oneStep, { ...script, message })).calls, ['nack']);
+});
