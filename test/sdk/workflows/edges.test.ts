@@ -334,3 +334,23 @@ test('onDeadLetter is called neither before the last attempt nor for an abort', 
   const message = { last_attempt: true, steps: [{ name: '', kind: 'start', abort_requested: true }] };
   t.deepEqual((await handle(t, oneStep, { ...script, message })).calls, ['nack']);
 });
+
+test('steps that wait for the feature level share one request, and start in the order of their calls', async (t) => {
+  const [started, delays_ms] = [[] as string[], [100]];
+  const handler: Handler = ({ step }) =>
+    Promise.all(['a', 'b'].map((name) => step.run(name, () => started.push(name), RETRY)));
+  const answer: Script['answer'] = (call) =>
+    call === 'workflow-support' ? delay(delays_ms.shift() ?? 0).then(ignore) : undefined;
+  const { bodies } = await handle(t, handler, { answer });
+  t.deepEqual(started, ['a', 'b']);
+  t.is(bodies('workflow-support').length, 1);
+});
+
+test('a check of the feature level that has failed is made again', async (t) => {
+  const refusals = [problem(409, 'upgrade_required')];
+  const handler: Handler = async ({ step }) => {
+    await t.throwsAsync(step.run('a', slow, RETRY), { code: 'upgrade_required' });
+    await t.notThrowsAsync(step.run('b', slow, RETRY));
+  };
+  await handle(t, handler, { answer: (call) => (call === 'workflow-support' ? refusals.shift() : undefined) });
+});

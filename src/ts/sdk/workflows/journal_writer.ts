@@ -28,8 +28,8 @@ const FRAME_KINDS: Readonly<Partial<Record<Route, number>>> = {
   suspend: FrameKind.SUSPEND,
   spawn: FrameKind.SPAWN,
 };
-/** By client: the queues whose servers have feature level 5. */
-const upgraded_queues = new WeakMap<Session, Set<string>>();
+/** By client and queue: the question whether the servers have feature level 5, while it is open or once they have. */
+const level_checks = new WeakMap<Session, Map<string, Promise<void> | 'upgraded'>>();
 
 /** A route that changes a journal. */
 export type Route = 'steps' | 'step-failures' | 'spawn' | 'suspend' | 'continue';
@@ -65,18 +65,26 @@ export function checkNotSettled({ settlement, abort_reason, may_ack }: Lease): v
   throw abort_reason ?? new PhxQueueError('lease_lost', `${settlement}() has already ended the lease`);
 }
 
-/** Rejects with `upgrade_required` below feature level 5. It returns no promise once the level is known. */
+/**
+ * Rejects with `upgrade_required` below feature level 5. It returns no promise once the level is known. Concurrent
+ * calls share one request, so their steps start in the order of the calls.
+ */
 export function checkLevel({ session, queue }: StepSource, feature: string): Promise<void> | undefined {
-  const queues = upgraded_queues.get(session) ?? new Set();
-  if (queues.has(queue)) return undefined;
-  upgraded_queues.set(session, queues);
-  return session.request('GET', pathOf(queue, 'workflow-support')).then(
-    () => void queues.add(queue),
-    (error: PhxQueueError) => {
-      // Any other failure shows in the write, which is repeated.
-      if (isTooOld(error)) throw toUpgradeError(error, feature);
+  const checks = level_checks.get(session) ?? new Map<string, Promise<void> | 'upgraded'>();
+  let check = checks.get(queue);
+  if (check === 'upgraded') return undefined;
+  check ??= session.request('GET', pathOf(queue, 'workflow-support')).then(
+    () => void checks.set(queue, 'upgraded'),
+    (error: unknown) => {
+      checks.delete(queue);
+      throw error;
     },
   );
+  level_checks.set(session, checks.set(queue, check));
+  return check.catch((error: PhxQueueError) => {
+    // Any other failure shows in the write, which is repeated.
+    if (isTooOld(error)) throw toUpgradeError(error, feature);
+  });
 }
 
 /** Writes to the journal of one leased message. */
