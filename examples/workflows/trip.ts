@@ -26,13 +26,8 @@ export async function startTrips(client: Client, agency: Agency): Promise<Queue<
         await step.waitFor('paid');
       } catch (error) {
         for (const part of begun) {
-          const cancel = (name: string) =>
-            step.run(name, () => agency.cancel(part, trip), { retry: { maxAttempts: 20 } });
-          // An abort that arrives during the clean-up fails one cancellation, which must still happen.
-          await cancel(`cancel-${part}`).catch((failure) => {
-            if (failure.code !== 'abort_requested') throw failure;
-            return cancel(`cancel-${part}-again`);
-          });
+          const options = { retry: { maxAttempts: 20 }, abortable: false };
+          await step.run(`cancel-${part}`, () => agency.cancel(part, trip), options);
         }
         throw error;
       }

@@ -349,6 +349,77 @@ def test_a_clean_up_that_finally_fails_makes_a_dead_letter_and_calls_its_hook(fl
     assert list(map(str, flow.dead_letters)) == ["no refund"]
 
 
+SLOW_RETRY = {"backoff_min_ms": DAY_MS, "backoff_max_ms": DAY_MS}
+
+
+@both_forms
+@pytest.mark.parametrize("moment", ["booking", "cancellation", "backoff"])
+def test_an_abort_leaves_a_clean_up_that_is_not_abortable_and_its_dead_letter(flow, form, moment):
+    runs, signals = [], []
+
+    async def handler(message):
+        def abort_in(now):
+            if now == moment:
+                flow.queue.abort(message.id)
+
+        def cancel(context):
+            abort_in("cancellation")
+            signals.append(context.signal.is_set())
+            if context.attempt == 1:
+                raise OSError("down")
+
+        runs.append(message.attempt)
+        await done(message.step.run("flight", int))
+        try:
+            await done(message.step.run("hotel", lambda: abort_in("booking") or fail(NonRetryableError("no room"))))
+        except NonRetryableError:
+            await done(message.step.run("cancel", cancel, retry=SLOW_RETRY, abortable=False))
+            await done(message.step.run("refund", int, abortable=False))
+            raise
+
+    flow.run(handler, form, on_abort="throw")
+    flow.queue.abort(flow.sent.id)
+    assert (flow.settle()["waiting_step"], signals, runs) == ("cancel", [False], [1, 1])
+    found = flow.skip()
+    assert (found["outcome"], found["failed_step"], entries(found)[-1]) == ("dead_lettered", "hotel", "run refund")
+    assert (signals, len(runs)) == ([False, False], 3)
+
+
+def test_a_pending_abort_sets_no_signal_inside_a_step_that_is_not_abortable_and_hides_no_dead_letter(flow):
+    signals = []
+
+    def handler(message):
+        def undo(context):
+            flow.queue.abort(message.id)
+            message.extend()
+            inner = message.step.run("inner", lambda context: context.signal.is_set())
+            signals.extend([message.aborted.is_set(), context.signal.is_set(), inner])
+
+        message.step.run("undo", undo, abortable=False)
+        raise NonRetryableError("no room")
+
+    assert flow.run(handler, "blocking", on_abort="throw")["state"] == "dead"
+    flow.close()
+    assert signals == [True, False, False]
+    assert list(map(str, flow.dead_letters)) == ["no room"]
+
+
+def test_an_abort_fails_a_wait_only_after_the_step_beside_it_that_is_not_abortable(flow):
+    async def handler(message):
+        def bill(context):
+            return context.attempt > 1 or fail(OSError("down"))
+
+        step = message.step
+        await asyncio.gather(step.wait_for("paid"), step.run("bill", bill, retry=SLOW_RETRY, abortable=False))
+
+    flow.run(handler, on_abort="throw")
+    flow.queue.abort(flow.sent.id)
+    assert flow.settle()["waiting_step"] == "bill"
+    found = flow.skip()
+    assert (found["outcome"], found["failed_step"]) == ("aborted", "paid")
+    assert "run bill" in entries(found)
+
+
 def test_a_batch_worker_refuses_to_throw_aborts(queue):
     with pytest.raises(PhxQueueError, match="needs work"):
         queue.work_batch(print, on_abort="throw")

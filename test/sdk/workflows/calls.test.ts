@@ -5,7 +5,7 @@ import test, { type ExecutionContext } from 'ava';
 import { startApprovals } from '../../../examples/workflows/approval.js';
 import { startChats } from '../../../examples/workflows/conversation.js';
 import { startSubscriptions } from '../../../examples/workflows/subscription.js';
-import { startTrips } from '../../../examples/workflows/trip.js';
+import { startTrips, type Trip } from '../../../examples/workflows/trip.js';
 import { STEP_VALUE_BYTES_MAX } from '../../../src/ts/common/api_limits.js';
 import { NonRetryableError, type Queue, StepFailedError } from '../../../src/ts/index.js';
 import { skipWaits, untilIdle } from '../../../src/ts/testing.js';
@@ -215,29 +215,35 @@ test.serial('the saga cancels what it has begun after a final failure and after 
   t.deepEqual(outcomes, ['acknowledged', 'dead_lettered', 'aborted']);
 });
 
-test.serial('the saga finishes the cancellations of a failed trip that is aborted during them', async (t) => {
-  const { client, idle, skip } = await connect(t);
-  const cancelled: string[] = [];
-  let is_down = true;
-  const trips = await startTrips(client, {
-    async book(part) {
-      if (part === 'hotel') throw new NonRetryableError('no room');
-    },
-    async cancel(part) {
-      if (is_down) throw new Error('the agency is down');
-      cancelled.push(part);
-    },
+for (const moment of ['booking', 'cancellation', 'backoff']) {
+  test.serial(`the saga finishes the cancellations of a failed trip that is aborted during a ${moment}`, async (t) => {
+    const { client, idle, skip } = await connect(t);
+    const cancelled: string[] = [];
+    const abortIn = async (now: string) => now === moment && (await trips.abort({ dedupId: 'trip' }));
+    let is_down = true;
+    const trips: Queue<Trip> = await startTrips(client, {
+      async book(part) {
+        if (part !== 'hotel') return;
+        await abortIn('booking');
+        throw new NonRetryableError('no room');
+      },
+      async cancel(part) {
+        await abortIn('cancellation');
+        if (is_down) throw new Error('the agency is down');
+        cancelled.push(part);
+      },
+    });
+    const { id } = await trips.send({ reference: 'full' }, { dedupId: 'trip' });
+    await idle();
+    await abortIn('backoff');
+    await idle();
+    t.like(await statusOf(trips, id), { abortRequested: true, outcome: undefined });
+    is_down = false;
+    await skip(trips);
+    t.deepEqual(cancelled, ['hotel', 'flight']);
+    t.like(await statusOf(trips, id), { outcome: 'dead_lettered', failedStep: 'book-hotel' });
   });
-  const { id } = await trips.send({ reference: 'full' });
-  await idle();
-  await trips.abort(id);
-  await idle();
-  await trips.abort(id);
-  is_down = false;
-  await skip(trips);
-  t.deepEqual(cancelled, ['hotel', 'flight']);
-  t.like(await statusOf(trips, id), { outcome: 'dead_lettered', failedStep: 'book-hotel' });
-});
+}
 
 test.serial(
   'the subscription bills each month under a key of its own, until a cancellation during a bill',

@@ -420,6 +420,86 @@ check(
   { message: ABORTED },
 );
 
+const UNABORTABLE = { abortable: false, ...RETRY };
+const THROWING = { options: { onAbort: 'throw' } } as const;
+/** A delivery with a pending abort, whose step "undo" is in backoff. */
+const BACKING_OFF = {
+  ...THROWING,
+  message: { steps: [...ABORTED.steps, { name: 'undo', kind: 'retry', attempts: 1 }] },
+};
+const undo: Handler = ({ step }) => step.run('undo', slow, UNABORTABLE);
+
+check(
+  'an abort passes over a step that is not abortable, and fails the next one',
+  'steps undo, failure next, steps last, ack',
+  null,
+  async (message, queue) => {
+    await undo(message, queue);
+    await message.step.run('next', slow).catch(() => message.step.run('last', slow));
+  },
+  { message: ABORTED },
+);
+check('a handler that returns while an abort is pending is acknowledged', 'steps undo, ack', null, undo, {
+  message: ABORTED,
+});
+check(
+  'a handler that ends with an earlier failure while an abort is pending makes a dead letter',
+  'steps undo, dead',
+  /no room/,
+  ({ step }) => step.run('hotel', fail).finally(() => step.run('undo', slow, UNABORTABLE)),
+  { message: { steps: [...ABORTED.steps, failure('hotel', { name: 'Error', message: 'no room' })] } },
+);
+check('abortable must be a boolean', 'dead', /abortable must be true or false/, ({ step }) =>
+  step.run('undo', slow, { abortable: 'never' as never }),
+);
+check(
+  'an abort leaves a wait beside the backoff of a step that is not abortable, and the message waits for that step alone',
+  'suspend',
+  null,
+  (message, queue) => Promise.all([message.step.waitFor('paid'), undo(message, queue)]),
+  BACKING_OFF,
+);
+check(
+  'a backoff that is not abortable gets a new lease if the server refuses it because of an abort',
+  'retry undo, suspend, release',
+  null,
+  ({ step }) => step.run('undo', fail, UNABORTABLE),
+  { ...THROWING, answer: (call) => (call === 'suspend' ? { body: { abort_requested: true } } : undefined) },
+);
+check('a step that is not abortable continues when its backoff is over', 'suspend, steps undo, ack', null, undo, {
+  ...BACKING_OFF,
+  answer: (call) => (call === 'suspend' ? { body: { abort_requested: true, due: ['undo'] } } : undefined),
+});
+
+test('an abort fires no signal inside a step that is not abortable, but a lost lease does', async (t) => {
+  const fired: boolean[] = [];
+  const handler: Handler = (message) => {
+    const { step } = message;
+    const action = async ({ signal }: StepContext) => {
+      await step.run('aborts', () => 1);
+      fired.push(message.signal.aborted, signal.aborted);
+      await step.run('inner', (inner) => fired.push(inner.signal.aborted)).catch(ignore);
+      fired.push(signal.aborted);
+    };
+    return step.run('undo', action, { abortable: false });
+  };
+  const answers = { 'steps aborts': { body: { abort_requested: true } }, 'steps inner': problem(409, 'lease_lost') };
+  await handle(t, handler, { ...THROWING, answer: (call) => answers[call as keyof typeof answers] });
+  await until('the action has ended', () => fired.length === 4);
+  t.deepEqual(fired, [true, false, false, true]);
+});
+
+test('a pending abort hides no dead letter from a worker that may not read the status', async (t) => {
+  const dead: string[] = [];
+  const handler: Handler = (message, queue) => Promise.resolve(undo(message, queue)).then(refuse);
+  const answers = { 'steps undo': { body: { abort_requested: true } }, messages: problem(403, 'forbidden') };
+  await handle(t, handler, {
+    options: { onAbort: 'throw', onDeadLetter: (_, { id }) => void dead.push(id) },
+    answer: (call) => answers[call as keyof typeof answers],
+  });
+  t.deepEqual(dead, ['id']);
+});
+
 const LEFT_BEHIND: Readonly<Record<string, Handler>> = {
   'the loser of a race': async ({ step }, queue) => {
     await Promise.race([step.invoke('slow', queue, 1), step.run('fast', slow)]);

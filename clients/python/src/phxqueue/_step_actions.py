@@ -99,7 +99,7 @@ class Action:
             message_attempt = 1 if workflow.scheduler.has_recorded else message.attempt
             attempt = message_attempt if self.retry is None else call.failed_attempts + 1
             call.action.context = StepContext(workflow.journal.idempotency_key(call.name), attempt)
-            if reason := workflow.scheduler.find_stop_reason():
+            if reason := workflow.scheduler.find_stop_reason(call):
                 call.action.context._abort(reason)
             start = functools.partial(start, call.action.context)
         try:

@@ -92,6 +92,8 @@ class StepCall:
     # With `retry`, the backoff in milliseconds after a number of failed attempts.
     backoff_ms: Callable[[int], int] | None = None
     needs_level_5: bool = False
+    # False for a step with `abortable=False`, and for the steps inside it.
+    is_abortable: bool = True
 
     # Counts the calls of the run, and the failures that came before this one.
     number: int = 0

@@ -78,6 +78,7 @@ class Scheduler:
         self.has_thrown_abort = self.throws_on_abort and journal.has_caught_abort()
         self._is_abort_pending = journal.has_pending_abort
         self._has_no_room = False
+        self._needs_new_lease = False
         self._grace = Grace(self._io, self.writer)
         self._timer_at = math.inf
         # Whether a single wait has suspended the message, with no backoff or child beside it.
@@ -240,14 +241,15 @@ class Scheduler:
             return PhxQueueError("lease_lost", problem)
         return call.scope.find_timeout()
 
-    def find_stop_reason(self) -> PhxQueueError | None:
-        """Returns the reason for which actions should stop. Those that clean up after an abort should not."""
-        return self._lease.abort_reason or (None if self.has_thrown_abort else self._lease.abort_request)
+    def find_stop_reason(self, call: StepCall) -> PhxQueueError | None:
+        """Returns the reason for which an action should stop. One that cleans up after an abort should not."""
+        takes_abort = call.is_abortable and not self.has_thrown_abort
+        return self._lease.abort_reason or (self._lease.abort_request if takes_abort else None)
 
     def _on_signal(self) -> None:
         with self.lock:
-            if reason := self.find_stop_reason():
-                for call in self._running:
+            for call in self._running:
+                if reason := self.find_stop_reason(call):
                     _tell_to_stop(call, reason)
         self._wake()
 
@@ -337,8 +339,7 @@ class Scheduler:
                 if call.perform is not None and self._must_stop_before(call):
                     continue
                 return self._record_failure(failure, [call])
-            is_left_behind = call.is_wait and call.is_optional
-            if self._is_abort_due and not call.is_nested and call.kind != "continue" and not is_left_behind:
+            if self._is_abort_due and self._takes_abort(call):
                 return self._throw_abort(call)
             if call.is_spawn and is_spawning:
                 # Spawns run one after another, so that every run gives their children the same indexes.
@@ -359,6 +360,12 @@ class Scheduler:
     def _is_abort_due(self) -> bool:
         is_noticed = self.throws_on_abort and self._lease.abort_request is not None and not self.has_thrown_abort
         return self._is_abort_pending or is_noticed
+
+    def _takes_abort(self, call: StepCall) -> bool:
+        """Whether an abort fails an admitted call. A wait that has been left behind would hide it."""
+        if call.is_wait:
+            return not call.is_optional and all(each.is_abortable for each in self._open)
+        return call.is_abortable and not call.is_nested and call.kind != "continue"
 
     def _throw_abort(self, call: StepCall) -> bool:
         self._is_abort_pending, self.has_thrown_abort = False, True
@@ -394,7 +401,7 @@ class Scheduler:
             if call.kind == "continue":
                 error = self._failures.find_beside(call) or self._failures.find_unseen()
                 return self._refuse([call], error) if error else self._continue(call)
-        must_release = bool(self._admitted or (self._pending and self._has_no_room))
+        must_release = bool(self._admitted or (self._pending and (self._has_no_room or self._needs_new_lease)))
         if self._has_returned and not must_release:
             self._drop_pending()
         if not self._pending and not must_release:
@@ -409,9 +416,12 @@ class Scheduler:
             return self._record_failure(failure, [*self._admitted, *self._pending])
         if must_release:
             return self._release()
-        if self._is_abort_due:
-            return self._throw_abort(max(self._pending, key=self._rank_for_abort))
-        return self._suspend(wait)
+        if not self._is_abort_due:
+            return self._suspend(wait, [call for call in self._pending if not call.is_wait])
+        # Failing another call could end the handler, and so the retries of a step that the abort must not fail.
+        if unabortable := [call for call in self._pending if not call.is_abortable]:
+            return self._suspend(None, unabortable)
+        return self._throw_abort(max(self._pending, key=self._rank_for_abort))
 
     def _rank_for_abort(self, call: StepCall) -> tuple[bool, bool, int]:
         """The handler would miss an abort in a call that it has left behind, such as the loser of an earlier race."""
@@ -425,9 +435,8 @@ class Scheduler:
         for call in waits if has_backoffs and self.skipped_wait is None else list(self._pending):
             self._reject(call, Suspended())
 
-    def _suspend(self, wait: StepCall | None) -> bool:
-        others = sorted((call for call in self._pending if not call.is_wait), key=lambda call: call.due)
-        others = others[: limits.PENDING_STEPS_MAX]
+    def _suspend(self, wait: StepCall | None, others: list[StepCall]) -> bool:
+        others = sorted(others, key=lambda call: call.due)[: limits.PENDING_STEPS_MAX]
         calls = {call.name: call for call in ([wait] if wait else []) + others}
         fields: Json = {} if wait is None else {"name": wait.name, "for": _WAITS_FOR[wait.kind], **wait.fields}
         if others:
@@ -452,6 +461,9 @@ class Scheduler:
                 call.due = 0
             if not (entries or due or is_aborted):
                 self._refuse(list(calls.values()), PhxQueueError("bad_reply", "the server has ended none of the waits"))
+            elif not (entries or due or any(call.is_abortable for call in calls.values())):
+                # The server lets a backoff outlast an abort only under a lease that began after that abort.
+                self._needs_new_lease = True
 
         async def suspend() -> Json:
             try:

@@ -15,7 +15,7 @@ from ._delivery import QueueRef
 from ._errors import argument_error, checking_arguments, mistake
 from ._journal import decode_value, encode_value
 from ._json import Json
-from ._options import as_number, as_text, read_integer, to_instant, to_seconds
+from ._options import as_number, as_text, read_flag, read_integer, to_instant, to_seconds
 from ._step_actions import Action, Retry
 from ._step_calls import StepCall, StepContext
 from ._step_children import AsyncJoined, BaseJoined, Joined, invoke_child, read_invoke, spawn_children
@@ -39,6 +39,9 @@ class RunOptions(TypedDict, total=False):
     timeout_ms: Duration | None
     """Fails an attempt with `step_timeout` after this long, and discards its later value. An async function is
     cancelled. A blocking one runs in another thread, which should check the `signal` of its context."""
+    abortable: bool | None
+    """Set this to False for a step that must happen, such as a refund, in a worker with `on_abort="throw"`. An abort
+    then neither fails the step, nor sets its signal, nor ends its backoff. It stays pending for the next other call."""
 
 
 @dataclass(frozen=True)
@@ -67,13 +70,16 @@ class BaseStep:
             if not callable(function):
                 raise TypeError(f'step "{name}" needs a function, such as lambda: charge(order), not {function!r}')
             if unknown := options.keys() - RunOptions.__optional_keys__:
-                raise TypeError(f"{min(unknown)!r} is not an option of a step: use retry, timeout_ms or schema")
+                known = "retry, timeout_ms, abortable or schema"
+                raise TypeError(f"{min(unknown)!r} is not an option of a step: use {known}")
             retry = None if (given := options.get("retry")) is None else Retry(**encode_retry(given))
             timeout_s = to_seconds("timeout_ms", options.get("timeout_ms"))
+            is_abortable = options.get("abortable") is None or read_flag("abortable", options["abortable"])
             read = decode_value if schema is None else functools.partial(_validate, name, load_schema(schema))
         action = Action(self._workflow, function, retry, timeout_s, None if schema is None else to_jsonable)
         backoff_ms = None if retry is None else retry.backoff_ms
         call = StepCall(name, "run", read, action.perform, backoff_ms=backoff_ms, needs_level_5=retry is not None)
+        call.is_abortable = is_abortable
         return self._workflow.step(call)
 
     def _sleep(self, name: str, duration_ms: Duration) -> Coroutine[Any, Any, None]:

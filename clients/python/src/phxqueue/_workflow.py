@@ -83,7 +83,9 @@ class Workflow:
     @property
     def is_aborted(self) -> bool:
         """Whether a nack gives the outcome `aborted`."""
-        return self.ends_aborted or (self._lease.abort_request is not None and not self.scheduler.has_thrown_abort)
+        # The journal of a handler that catches aborts keeps one pending, and the nack then counts as usual.
+        is_catching = self.scheduler.has_thrown_abort or (self.scheduler.throws_on_abort and self.journal.finished)
+        return self.ends_aborted or (self._lease.abort_request is not None and not is_catching)
 
     def step(self, call: StepCall) -> Coroutine[Any, Any, Any]:
         """Returns the coroutine of a call."""
@@ -189,6 +191,7 @@ class Workflow:
     async def _step(self, call: StepCall) -> Any:
         self._awaits.start(call)
         call.scope = self._find_scope()
+        call.is_abortable &= call.scope.call is None or call.scope.call.is_abortable
         call.task = asyncio.current_task() if self.is_async else None
         entry: Json | None = None
         try:

@@ -31,7 +31,9 @@ export class Action {
 
   /** Fires like `message.signal`, and when the action's time is over. It is created on demand, because it is expensive. */
   get signal(): AbortSignal {
-    this.#signal ??= this.#withTimeout(this.#lease.signal);
+    // Reading the message's signal also makes the server report a revoked lease at once.
+    const { signal } = this.#lease;
+    this.#signal ??= this.call.is_abortable ? this.#withTimeout(signal) : this.loss_signal;
     return this.#signal;
   }
 

@@ -25,6 +25,8 @@ export interface Call {
   readonly parent: Action | undefined;
   /** The number of failures that the run had seen before the call. */
   readonly earlier_failures: number;
+  /** False for a step with `abortable: false`, and for the steps inside it. */
+  is_abortable: boolean;
   readonly promise: { readonly is_awaited: boolean };
   /** Without `may_end_process`, the rejection is harmless even if nothing awaits the promise. */
   reject(error: unknown, may_end_process: boolean): void;
@@ -36,6 +38,7 @@ export class StepCall<Value> implements Call {
   readonly kind: CallKind;
   readonly parent: Action | undefined;
   readonly earlier_failures: number;
+  is_abortable: boolean;
   readonly promise: StepPromise<Value>;
   resolve!: (value: Value) => void;
   #reject!: (error: unknown) => void;
@@ -45,6 +48,7 @@ export class StepCall<Value> implements Call {
     this.kind = kind;
     this.parent = parent;
     this.earlier_failures = earlier_failures;
+    this.is_abortable = parent?.call.is_abortable ?? true;
     this.promise = new StepPromise<Value>((resolve, reject) => {
       this.resolve = resolve;
       this.#reject = reject;

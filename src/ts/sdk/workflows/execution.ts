@@ -73,6 +73,11 @@ export class Execution {
     return this.#rules.has_names;
   }
 
+  /** Whether the journal keeps an abort until a call takes it. A nack then counts as usual. */
+  get keeps_abort_pending(): boolean {
+    return this.#abort.is_enabled && this.journal.size > 0;
+  }
+
   /** The message's attempt, which a new entry resets. */
   get attempt(): number {
     return this.journal.size > this.#delivered_entries ? 1 : this.#lease.json.attempt;
@@ -327,15 +332,22 @@ export class Execution {
     if (this.#reaction.is_running && this.#stop.error !== undefined) return;
     const endLease = has_failed ? undefined : this.#stop.takeEndOfLease();
     if (endLease !== undefined) return void this.#leave(endLease);
-    const asked = this.#waits.select(ending !== undefined);
+    const asked = this.#selectPending();
     const [first] = asked;
     const has_finished = has_failed || (ending !== undefined && first === undefined);
     if (has_finished || this.#stop.error !== undefined) return void this.#abandonCalls();
     if (first === undefined) return;
-    if (this.#abort.is_due) return void this.#throwAbort(asked, first);
+    if (this.#abort.is_due && first.call.is_abortable) return void this.#throwAbort(asked, first);
     const hidden = first.wait && this.#rules.findFailureBeside(first.call);
     if (hidden !== undefined) this.#waits.fail(first, hidden.error);
     else if (!this.#reaction.is_running) void this.#leave(() => this.#suspend(asked, first));
+  }
+
+  /** An abort waits for a step that it must not fail. Failing another call could end the handler, and so that step's retries. */
+  #selectPending(): Pending[] {
+    const all = this.#waits.select(this.#ending !== undefined);
+    const unabortable = this.#abort.is_due ? all.filter(({ call }) => !call.is_abortable) : [];
+    return unabortable.length > 0 ? unabortable : all;
   }
 
   /** The handler would miss an abort in a call that it has left behind, such as the loser of an earlier race. */
@@ -369,7 +381,13 @@ export class Execution {
       this.#rules.checkAwaits();
       await this.#recordFailures();
       const reply = await this.#writer.write('suspend', toSuspension(asked));
-      if (!reply.suspended) return this.#waits.apply(asked, reply);
+      if (!reply.suspended) {
+        this.#waits.apply(asked, reply);
+        const is_refused = !reply.steps?.length && !reply.due?.length;
+        // The server lets a backoff outlast an abort only under a lease that began after that abort.
+        if (is_refused && asked.every(({ call }) => !call.is_abortable)) this.#stop.handOver();
+        return;
+      }
       this.#lease.noteSuspended();
       this.#stop.begin(`the message waits at step "${first.call.name}", and will be delivered again`);
       if (was_running) this.#rules.noteSuspension(first.call);
@@ -410,7 +428,7 @@ export class Execution {
     if (stop.error !== undefined && !precedes_restart) throw stop.error;
     if (this.#ending?.has_thrown) throw stop.begin('the handler has failed, so no further step starts');
     this.checkLease();
-    if (this.#abort.is_due) throw this.#abort.takeFor(call.name);
+    if (this.#abort.is_due && call.is_abortable) throw this.#abort.takeFor(call.name);
     if (precedes_restart || worker === undefined || this.#lease.cannot_wait_in !== undefined) return;
     if (worker.writes_without_space > 0) throw stop.postpone();
     if (worker.is_handing_over || this.#writer.has_lost_slot) throw stop.handOver();

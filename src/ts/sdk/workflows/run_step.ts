@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import { describeValue } from '../../common/describe.js';
 import { RETRY_FIELDS } from '../../common/message_fields.js';
 import { errorMessage } from '../../errors.js';
-import { isNonRetryable, NonRetryableError } from '../errors.js';
+import { argumentError, isNonRetryable, NonRetryableError } from '../errors.js';
 import { checkRange, DELAY_MS_MAX } from '../limits.js';
 import { OptionReader, readTimeout } from '../options.js';
 import { isAbortError } from './abort.js';
@@ -17,7 +17,11 @@ import { encodeValue } from './values.js';
 
 type Retry = Readonly<Record<keyof StepRetry, number>>;
 
-const RUN_OPTIONS = new OptionReader<RunOptions>('step.run', { retry: 'record', timeoutMs: 'number' });
+const RUN_OPTIONS = new OptionReader<RunOptions>('step.run', {
+  retry: 'record',
+  timeoutMs: 'number',
+  abortable: 'boolean',
+});
 const RETRY_OPTIONS = new OptionReader<StepRetry>(
   'retry',
   { maxAttempts: 'number', backoffMinMs: 'number', backoffMaxMs: 'number' },
@@ -25,7 +29,7 @@ const RETRY_OPTIONS = new OptionReader<StepRetry>(
 );
 /** These are also the defaults of a queue. */
 const RETRY_DEFAULTS: Retry = { maxAttempts: 5, backoffMinMs: 1_000, backoffMaxMs: 300_000 };
-const NO_OPTIONS = { retry: undefined, timeout_ms: Number.POSITIVE_INFINITY };
+const NO_OPTIONS = { retry: undefined, timeout_ms: Number.POSITIVE_INFINITY, abortable: true };
 
 /** Calls the function of a step until it succeeds or fails for the handler, and records its value. */
 export async function runStep(
@@ -36,7 +40,9 @@ export async function runStep(
 ): Promise<EntryJson> {
   const { name } = call;
   if (typeof work !== 'function') throw mistake(`step.run needs a function, not ${describeValue(work)}`);
-  const { retry, timeout_ms } = options === undefined ? NO_OPTIONS : checkingArguments(() => readOptions(options));
+  const { retry, timeout_ms, abortable } =
+    options === undefined ? NO_OPTIONS : checkingArguments(() => readOptions(options));
+  call.is_abortable &&= abortable;
   const attempt = (action: Action, number: number): Promise<unknown> =>
     execution.actions.run(action, () => work(newContext(execution, action, number)), timeout_ms);
   const returned = await (retry === undefined
@@ -86,15 +92,18 @@ async function withRetries(
   }
 }
 
-function readOptions(options: RunOptions): { retry: Retry | undefined; timeout_ms: number } {
+function readOptions(options: RunOptions): { retry: Retry | undefined; timeout_ms: number; abortable: boolean } {
   const read = RUN_OPTIONS.read(options);
   const timeout_ms = readTimeout('timeoutMs', read.timeoutMs, Number.POSITIVE_INFINITY);
-  if (read.retry === undefined) return { retry: undefined, timeout_ms };
+  const { abortable = true } = read;
+  if (typeof abortable !== 'boolean')
+    throw argumentError(`abortable must be true or false, not ${describeValue(abortable)}`);
+  if (read.retry === undefined) return { retry: undefined, timeout_ms, abortable };
   const retry = { ...RETRY_DEFAULTS, ...RETRY_OPTIONS.read(read.retry) } as Retry;
   checkRange('retry.maxAttempts', retry.maxAttempts, 1, RETRY_FIELDS.max_attempts.maximum);
   checkRange('retry.backoffMinMs', retry.backoffMinMs, 0, DELAY_MS_MAX);
   checkRange('retry.backoffMaxMs', retry.backoffMaxMs, 0, DELAY_MS_MAX);
-  return { retry, timeout_ms };
+  return { retry, timeout_ms, abortable };
 }
 
 function backoffMs({ backoffMinMs, backoffMaxMs }: Retry, failures: number): number {

@@ -67,6 +67,7 @@ export class DeadLetters<Body> {
     const { groups } = await reading.catch(() => ({ groups: [] }));
     const status = groups.find(({ group }) => group === message.group);
     if (status !== undefined && status.outcome !== 'unknown') return status.outcome === 'dead_lettered';
-    return (is_final || message.lastAttempt) && lease.abort_request === undefined;
+    const is_aborted = lease.abort_request !== undefined && !lease.execution?.keeps_abort_pending;
+    return (is_final || message.lastAttempt) && !is_aborted;
   }
 }

@@ -74,6 +74,49 @@ test('an abort ends the backoff of a workflow that catches it', async (t) => {
   t.like((await abort()).groups, [{ state: 'ready' }]);
 });
 
+const BACKOFF = { pending: [{ name: 'undo', attempt: 1 }] };
+
+/** Starts with a handler that is aborted while it runs, and whose step has begun a backoff. */
+async function startBackingOff(t: ExecutionContext) {
+  const world = await startCatching(t);
+  await world.order.invoke('child');
+  await world.order.fail('undo', { after: 'retry', attempt: 1, delay_ms: 10_000 });
+  await world.abort();
+  const redeliver = () => world.order.nack().then(world.next);
+  return { ...world, redeliver };
+}
+
+test('a lease from before an abort cannot suspend the message for a backoff', async (t) => {
+  const { order } = await startBackingOff(t);
+  t.like(await order.suspend(BACKOFF), { suspended: false, abort_requested: true });
+});
+
+test('a later lease can, and the abort stays pending without waking the message', async (t) => {
+  const { redeliver, abort, restart, poll, clock, next, status } = await startBackingOff(t);
+  t.true((await (await redeliver()).suspend(BACKOFF)).suspended);
+  await abort();
+  restart();
+  t.deepEqual(await poll('orders', { wait_ms: 5_000 }), []);
+  t.like(await status(), { state: 'delayed', details: { abort_requested: true } });
+  await clock.advance(5_000);
+  const woken = await next();
+  t.true(woken.start?.abort_requested);
+  t.like(await woken.suspend(BACKOFF), { due: [0], abort_requested: true });
+});
+
+test('a later lease cannot suspend an aborted message for a wait or a child', async (t) => {
+  const order = await (await startBackingOff(t)).redeliver();
+  t.false((await order.suspend({ ...PAID, ...BACKOFF })).suspended);
+  t.false((await order.suspend({ pending: [...BACKOFF.pending, { name: 'child' }] })).suspended);
+});
+
+test('a forced abort ends a backoff that has outlasted an abort', async (t) => {
+  const { redeliver, abort, status } = await startBackingOff(t);
+  await (await redeliver()).suspend(BACKOFF);
+  await abort(true);
+  t.is((await status())?.details?.outcome, 'aborted');
+});
+
 test('the clean-up may wait and fail as usual, and a second abort does not disturb it', async (t) => {
   const { order, abort, next, status } = await startCleaningUp(t);
   t.true((await order.wait('refund', 'time', 1_000)).suspended);

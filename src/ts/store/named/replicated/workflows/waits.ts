@@ -109,7 +109,7 @@ export function applyWait(
   const { delivery, wait, pending, due, ended } = admitted;
   const writer = new JournalWriter(partition, group, admitted, command);
   const { workflows, journal } = writer;
-  if (workflows.aborts.isPendingIn(journal)) return writer.save();
+  if (workflows.aborts.isPendingIn(journal) && !defersAbort(group, admitted)) return writer.save();
   const open = wait && !ended.includes(wait) ? keepOpen(writer, command, wait, now) : undefined;
   if (ended.length > 0 || (wait !== undefined && wait.entry === undefined)) writer.resetAttempts();
   if (ended.length > 0 || due.length > 0) {
@@ -168,6 +168,14 @@ export function rescheduleWait(
   if (deadline_ms <= now.wall_ms) group.workflows?.wake(group, delivery.id);
   else suspendUntil(group, delivery, deadline_ms, now);
   return true;
+}
+
+/**
+ * Whether a worker asks only for backoffs although its delivery has told it of the abort. It does so for the steps that an
+ * abort must not fail. A worker with an earlier lease may not know of the abort yet.
+ */
+function defersAbort(group: LeaseGroup, { delivery, wait, pending }: AdmittedWait): boolean {
+  return wait === undefined && pending.every(({ kind }) => kind === StepKind.run) && !group.isAbortPending(delivery.id);
 }
 
 /** Below feature level 5, a wait is a backoff on the monotonic clock, which stops while the cluster is down. */
