@@ -1,9 +1,11 @@
 /** Tests which folders a node accepts as its data folder. */
-import { mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { open } from 'node:fs/promises';
 import { join } from 'node:path';
-import test from 'ava';
+import { mock } from 'node:test';
+import test, { type ExecutionContext } from 'ava';
 import { initialList } from '../../src/ts/serve/changes.js';
-import { DataFolder } from '../../src/ts/serve/data_folder.js';
+import { DataFolder, RECORD_FILES } from '../../src/ts/serve/data_folder.js';
 import { startNode } from '../../src/ts/serve/node.js';
 import { scratchFolder } from '../cli/phxqueue/fixture.js';
 
@@ -38,4 +40,34 @@ test.serial('creates private files under any umask', async (t) => {
   const folder = await DataFolder.open(data);
   await folder.write(RECORD).finally(() => folder.close());
   t.is(statSync(join(data, 'cluster.json')).mode & 0o777, 0o600);
+});
+
+/** Lets the contents of every new file fail to be written, as on a full disk. */
+async function fillDisk(t: ExecutionContext, folder: string): Promise<void> {
+  const handle = await open(folder);
+  await handle.close();
+  const error = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });
+  mock.method(Object.getPrototypeOf(handle), 'writeFile', () => Promise.reject(error));
+  t.teardown(() => mock.restoreAll());
+}
+
+test.serial('saves a longer and a shorter member list on a full disk', async (t) => {
+  const data = scratchFolder(t);
+  const folder = await DataFolder.open(data);
+  t.teardown(() => folder.close());
+  await folder.write(RECORD);
+  await fillDisk(t, data);
+  for (const addresses of [['db1:7401', 'db2:7401', 'db3:7401'], ['db1:7401']]) {
+    const list = initialList(addresses);
+    await folder.write({ id: 1, list });
+    for (const name of RECORD_FILES) t.deepEqual(JSON.parse(readFileSync(join(data, name), 'utf8')).list, list);
+  }
+});
+
+test.serial('names the full disk if it has no record to overwrite', async (t) => {
+  const data = scratchFolder(t);
+  const folder = await DataFolder.open(data);
+  t.teardown(() => folder.close());
+  await fillDisk(t, data);
+  await t.throwsAsync(folder.write(RECORD), { code: 'LOG_IO', message: /cannot be written: no space left/ });
 });

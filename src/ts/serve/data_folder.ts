@@ -1,9 +1,9 @@
 /** The files that a node keeps beside its store's log. */
-import { chmod, mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
+import { chmod, mkdir, mkdtemp, open, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { decodeChecked, encodeChecked } from '../common/checked_json.js';
-import { fileProblem, systemCode } from '../common/disk.js';
+import { fileProblem, isDiskFull, systemCode } from '../common/disk.js';
 import { type Logger, SILENT_LOGGER } from '../common/logger.js';
 import { SOCKET_PATH_BYTES_MAX } from '../common/net/address.js';
 import { writePrivateFile } from '../common/private_file.js';
@@ -124,7 +124,7 @@ export class DataFolder {
   write(record: NodeRecord): Promise<void> {
     const written = this.#written.then(async () => {
       for (const path of RECORD_FILES.map((name) => join(this.path, name))) {
-        await writePrivateFile(path, encodeRecord(record)).catch((cause: unknown) => {
+        await replaceFile(path, encodeRecord(record)).catch((cause: unknown) => {
           throw new PhxError('LOG_IO', `${path} cannot be written: ${fileProblem(cause)}`, { cause });
         });
       }
@@ -195,6 +195,28 @@ export async function readServeIdentity(data: string): Promise<{ cluster: string
   const identity = await readIdentity(join(data, 'identity.json')).catch(() => null);
   const [, cluster] = /^serve\/([^/]+)$/.exec(identity?.cluster ?? '') ?? [];
   return identity === null || cluster === undefined ? null : { cluster, replica: identity.replica };
+}
+
+/**
+ * Replaces one of a record's files. A full disk has no room for a new file, but a node must follow a change of members
+ * then too, so the old file is overwritten. If a crash tears that write, the other file has a sound record.
+ */
+async function replaceFile(path: string, text: string): Promise<void> {
+  try {
+    await writePrivateFile(path, text);
+  } catch (error) {
+    if (!isDiskFull(error)) throw error;
+    const bytes = Buffer.from(text);
+    const file = await open(path, 'r+').catch(() => Promise.reject(error));
+    try {
+      const { bytesWritten } = await file.write(bytes);
+      if (bytesWritten < bytes.length) throw error;
+      await file.truncate(bytes.length);
+      await file.sync();
+    } finally {
+      await file.close();
+    }
+  }
 }
 
 function encodeRecord({ id, list, map }: NodeRecord): string {
