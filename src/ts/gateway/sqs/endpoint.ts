@@ -80,10 +80,10 @@ export async function sqsEndpoint(app: FastifyInstance, context: GatewayContext,
           if (failure.name === 'InternalFailure')
             logger.error({ error: errorStack(error) }, 'cannot handle an SQS request');
           if (error instanceof RateLimitError) reply.header('retry-after', error.retry_after_s);
-          // The AWS SDKs correct their clocks by this header, which Node.js would fill from the local clock.
-          reply.header('date', new Date(clock.now_ms()).toUTCString());
           return Buffer.from(errorText(reply, failure));
         });
+      // The AWS SDKs correct their clocks by this header, which Node.js would fill from the local clock.
+      reply.header('date', new Date(clock.now_ms()).toUTCString());
       if (traffic.is_closing) reply.header('connection', 'close');
       if (!reply.hasHeader('content-type')) reply.header('content-type', JSON_TYPE);
       reply.header('x-amzn-requestid', randomUUID()).send(bytes);
