@@ -1,7 +1,7 @@
-/** Tests when the dialling side of a peer connection skips its reconnect backoff. */
+/** Tests when the dialling side of a peer connection skips its reconnect backoff, and how long it waits for a handshake. */
 
 import { once } from 'node:events';
-import { createServer, type Socket } from 'node:net';
+import { createServer, Socket } from 'node:net';
 import { mock } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
@@ -61,4 +61,22 @@ test.serial('redialNow keeps the backoff if the peer answered, so that mutual re
     await turn();
   }
   t.is(peer.calls, 1);
+});
+
+test.serial('a peer that accepts connections but answers too late gets more time for each handshake', async (t) => {
+  const setTimeout = mock.method(Socket.prototype, 'setTimeout');
+  t.teardown(() => mock.restoreAll());
+  const limits_ms: unknown[] = [];
+  const { outgoing } = await dial(t, (socket) => {
+    socket.once('data', () => {
+      const call = setTimeout.mock.calls.at(-1);
+      limits_ms.push(call?.arguments[0]);
+      if (call?.this instanceof Socket) call.this.emit('timeout');
+    });
+  });
+  while (limits_ms.length < 5) {
+    outgoing.redialNow();
+    await turn();
+  }
+  t.deepEqual(limits_ms, [3_000, 6_000, 12_000, 20_000, 20_000]);
 });

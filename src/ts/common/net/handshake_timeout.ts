@@ -1,5 +1,4 @@
-/** A timeout grows to at most this many times its first length. */
-const GROWTH_MAX = 4;
+const LONGEST_MS = 20_000;
 
 /**
  * The time limit of the handshakes with one server. A server that is short of CPU time accepts connections late. If its
@@ -16,6 +15,6 @@ export class HandshakeTimeout {
 
   /** Takes the time after which a handshake has succeeded or timed out, and gives the next one twice as long. */
   observe(elapsed_ms: number): void {
-    this.length_ms = Math.min(Math.max(2 * elapsed_ms, this.#shortest_ms), GROWTH_MAX * this.#shortest_ms);
+    this.length_ms = Math.min(Math.max(2 * elapsed_ms, this.#shortest_ms), LONGEST_MS);
   }
 }
