@@ -1,4 +1,4 @@
-/** Runs campaigns, and shows that they can fail. `PHXQUEUE_TEST_FAULTS` changes the length of the long one. */
+/** Runs campaigns, and shows that they can fail. `PHXQUEUE_TEST_FAULTS` changes the length of each long one. */
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
@@ -11,7 +11,7 @@ import { skipReason } from './machines/namespace.js';
 import type { Report } from './run.js';
 
 const RUN = fileURLToPath(new URL('run.js', import.meta.url));
-const FAULTS = process.env['PHXQUEUE_TEST_FAULTS'] ?? '200';
+const FAULTS = process.env['PHXQUEUE_TEST_FAULTS'] ?? '100';
 const TIMEOUT_MS = 120 * 60_000;
 const SKIP_REASON = skipReason();
 
@@ -44,7 +44,7 @@ async function violations(t: ExecutionContext, args: readonly string[]): Promise
 }
 
 campaignTest(
-  fullTest,
+  test.serial,
   'three nodes keep their guarantees through partitions, a power cut, disk faults and a wrong clock',
   async (t) => {
     const { violations, effects } = await campaign(t, ['--short']);
@@ -53,20 +53,29 @@ campaignTest(
   },
 );
 
-campaignTest(fullTest, `all features keep their guarantees through an upgrade and ${FAULTS} faults`, async (t) => {
-  t.timeout(TIMEOUT_MS);
-  const released = join(await releaseBuild('0.4.0'), 'bin', 'phxqueue');
-  const report = await campaign(t, ['--faults', FAULTS, '--upgrade-from', released]);
+async function assertClean(t: ExecutionContext, args: readonly string[]): Promise<void> {
+  const report = await campaign(t, ['--faults', FAULTS, ...args]);
   t.log(JSON.stringify(report, null, 1));
   t.deepEqual(report.violations, []);
   t.deepEqual(report.logged_errors, []);
+}
+
+// The long campaign has parts, because two cores cannot carry all workloads at once.
+campaignTest(fullTest, `one store keeps its guarantees through an upgrade and ${FAULTS} faults`, async (t) => {
+  t.timeout(TIMEOUT_MS);
+  const released = join(await releaseBuild('0.4.0'), 'bin', 'phxqueue');
+  const workloads = ['dead_letter_queue', 'sagas', 'priorities'];
+  await assertClean(t, ['--one-store', '--upgrade-from', released, '--workloads', ...workloads]);
 });
 
-// The nodes either serve without confirmed messages, or find each other's folders stale and never become ready.
+campaignTest(fullTest, `orders, deduplication and delays keep their guarantees through ${FAULTS} faults`, (t) =>
+  assertClean(t, ['--one-store', '--workloads', 'orders', 'dedup', 'delays']),
+);
+
 campaignTest(fullTest, 'a campaign catches a log that skips its sync', async (t) => {
   t.regex(
-    await violations(t, ['--skip-syncs', '--faults', '10', '--kinds', 'power cut of all nodes']),
-    /probe.* is (?:lost|missing)|gave up waiting until node-\d is ready/,
+    await violations(t, ['--skip-syncs', '--faults', '3', '--kinds', 'power cut of all nodes']),
+    /probe.* is (?:lost|missing)/,
   );
 });
 

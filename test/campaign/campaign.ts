@@ -31,6 +31,7 @@ export interface Options {
   readonly seconds: number | undefined;
   readonly short: boolean;
   readonly oneStore: boolean;
+  readonly smallSecondStore: boolean;
   readonly workloads: readonly string[] | undefined;
   readonly kinds: readonly string[] | undefined;
   readonly upgradeFrom: string | undefined;
@@ -57,7 +58,12 @@ export async function runCampaign(options: Options, findings: Findings, progress
   const workloads = short ? [] : chooseWorkloads(options.workloads, options.oneStore);
   const program = upgradeFrom ?? options.program ?? PHXQUEUE;
   const cluster = await startCluster(
-    { stores: short || options.oneStore ? 1 : 2, has_spares: !short, program },
+    {
+      stores: short || options.oneStore ? 1 : 2,
+      has_spares: !short,
+      is_second_small: options.smallSecondStore,
+      program,
+    },
     findings,
     endings,
   );
@@ -80,7 +86,10 @@ export async function runCampaign(options: Options, findings: Findings, progress
     await raiseLevel(cluster);
     for (const load of loads) if (!early.includes(load)) load.start(random);
   }
-  if (options.skipSyncs) for (const { shim } of cluster.nodes) shim.set('skips_syncs', 1);
+  if (options.skipSyncs) {
+    for (const { shim } of cluster.nodes) shim.set('skips_syncs', 1);
+    await Promise.all(progress.probes.map((probe) => probe.confirms()));
+  }
   const chosen = FAULTS.filter(({ kind, is_short }) => kinds?.includes(kind) ?? (is_short || !short)).filter(
     ({ kind }) => cluster.stores.length > 1 || kind !== 'stores separated',
   );

@@ -20,6 +20,8 @@ export interface ClusterOptions {
   readonly stores: 1 | 2;
   /** Whether each store has a spare machine, which a change of members needs. */
   readonly has_spares: boolean;
+  /** Whether the second store has one node and no spare machine. */
+  readonly is_second_small: boolean;
   /** The `phxqueue` program with which the nodes begin. */
   readonly program: string;
 }
@@ -37,7 +39,7 @@ export interface Cluster {
 
 /** Resolves once all nodes are ready. It adds a function that kills them to `endings`. */
 export async function startCluster(
-  { stores, has_spares, program }: ClusterOptions,
+  { stores, has_spares, is_second_small, program }: ClusterOptions,
   findings: Findings,
   endings: (() => Promise<unknown>)[],
 ): Promise<Cluster> {
@@ -45,7 +47,9 @@ export async function startCluster(
   const folder = join(findings.folder, 'machines');
   await shell('mkdir "$1"; mount -t tmpfs tmpfs "$1"', folder);
   const library = join(folder, 'shim.so');
-  const indexes = Array.from({ length: stores * (STORE_NODES + Number(has_spares)) }, (_, index) => index);
+  const store_machines = STORE_NODES + Number(has_spares);
+  const length = store_machines + (stores - 1) * (is_second_small ? 1 : store_machines);
+  const indexes = Array.from({ length }, (_, index) => index);
   const [network, certificates] = await Promise.all([Network.create(), makeCertificates(folder), compileShim(library)]);
   const hosts = ['127.0.0.1', ...indexes.map(hostOf)];
   const { ca_file } = certificates;
@@ -73,7 +77,8 @@ export async function startCluster(
   const first = new Store(nodes.slice(0, STORE_NODES), nodes[STORE_NODES], network);
   await first.start(first.members);
   if (stores === 1) return { network, stores: [first], nodes, credentials, request };
-  const second = new Store(nodes.slice(STORE_NODES + 1, -1), nodes.at(-1), network, first);
+  const rest = nodes.slice(store_machines);
+  const second = new Store(rest.slice(0, STORE_NODES), rest[STORE_NODES], network, first);
   await request('POST', 'cluster/stores', { addresses: second.members.map(({ address }) => address) });
   await second.start(second.members);
   return { network, stores: [first, second], nodes, credentials, request };

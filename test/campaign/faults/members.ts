@@ -32,7 +32,7 @@ async function exchange(scene: Scene, steps: (fresh: Node) => Promise<void>): Pr
   const after = members.map((node) => (node === victim ? fresh : node));
   fresh.process.program = PHXQUEUE;
   store.has_first_members = false;
-  store.transitions = [[...members, fresh], after];
+  store.transitions = [after];
   await fresh.disk.claimSpace(() => steps(fresh));
   await untilMembers(scene, after);
   await victim.end('SIGKILL');
@@ -52,6 +52,7 @@ export const MEMBER_CHANGES: readonly Fault[] = [
     inject: (scene) =>
       exchange(scene, async (fresh) => {
         const { store, victim } = scene;
+        store.transitions = [...store.transitions, [...store.members, fresh]];
         await change(scene, 'POST', '', { address: fresh.address, store: store.id });
         await store.start([fresh]);
         await untilMembers(scene, [...store.members, fresh]);

@@ -78,7 +78,8 @@ export class Schedule {
     chosen: readonly Fault[],
     run: (stores: readonly Store[], list: readonly Fault[]) => Promise<void>,
   ): Promise<void> {
-    const { stores } = this.#targets.cluster;
+    // A store of one node has no minority that could fail.
+    const stores = this.#targets.cluster.stores.filter(({ members }) => members.length > 1);
     const start = (targets: readonly Store[], list: readonly Fault[]): Promise<void> | undefined => {
       const faults = list.filter((fault) => chosen.includes(fault));
       return faults.length === 0 ? undefined : run(targets, faults);

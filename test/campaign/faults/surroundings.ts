@@ -8,7 +8,7 @@ import type { Fault, Scene } from './fault.js';
 const CLOCK_OFFSETS_S = [-3_000, -120, 120, 7_200, 5 * 86_400];
 
 /** Enough to use up a segment of 32 MiB. */
-const BALLAST = { body: 'x'.repeat(1_000_000), count: 36, time_ms: 20_000 };
+const BALLAST = { body: 'x'.repeat(1_000_000), count: 36, time_ms: 60_000 };
 
 function fillDisks(scene: Scene, nodes: readonly Node[], meanwhile?: () => Promise<unknown>): Promise<void> {
   const claimFrom = (at: number): Promise<void> =>

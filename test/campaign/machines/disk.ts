@@ -8,7 +8,8 @@ import { inTurns, shell } from './namespace.js';
 const SIZE = '1G';
 /** EXT4_IOC_SHUTDOWN with NOLOGFLUSH: the file system stops, and writes neither its data nor its journal. */
 const SHUT_DOWN = `perl -e 'open(my $d, "<", shift) or die $!; ioctl($d, 0x8004587d, my $f = pack("L", 2)) or die $!' "$1"`;
-const MOUNT = 'mount -o loop "$1.img" "$1"';
+/** By default, ext4 commits its journal every 5 s, which would hide a missing sync. */
+const MOUNT = 'mount -o loop,commit=600 "$1.img" "$1"';
 
 /** A mounted file system. */
 export class Disk {

@@ -49,6 +49,7 @@ time_t time(time_t *copy) {
 }
 
 static int sync_slowly(long call, int file) {
+  if (settings->skips_syncs) return 0;
   int32_t delay_ms = settings->sync_delay_ms;
   if (delay_ms > 0) usleep(1000 * delay_ms);
   return syscall(call, file);
@@ -56,4 +57,4 @@ static int sync_slowly(long call, int file) {
 
 int fsync(int file) { return sync_slowly(SYS_fsync, file); }
 
-int fdatasync(int file) { return settings->skips_syncs ? 0 : sync_slowly(SYS_fdatasync, file); }
+int fdatasync(int file) { return sync_slowly(SYS_fdatasync, file); }

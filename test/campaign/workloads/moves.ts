@@ -13,7 +13,9 @@ export async function moves(context: Context): Promise<Workload> {
     const before = await placementOf(name);
     const spreads = before.length > 1 && new Set(before).size === 1;
     const body = { stores: spreads ? [1, 2] : [before[0] === 1 ? 2 : 1] };
-    const started = await request<MovesJson>(context, 'POST', `queues/${name}/move`, body);
+    const started = await request<MovesJson>(context, 'POST', `queues/${name}/move`, body).catch(tolerate('no_room'));
+    // A store with full disks takes no partitions.
+    if (started === undefined) return;
     const cancelled = random.chance(0.2) ? started.moves[0] : undefined;
     if (cancelled !== undefined) {
       // The move may have ended or switched by now.
