@@ -1,9 +1,13 @@
-/** How the relay and the inbox read the cluster's replies. These tests need no database. */
+/** How the relay and the inbox treat odd replies and wrong calls. These tests need no database. */
 import test from 'ava';
+import type { Pool, PoolClient } from 'pg';
 import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
 import { isAboutRows, postBatch } from '../../src/ts/postgres/batch.js';
 import { clusterNumber, clusterOfQueue } from '../../src/ts/postgres/clusters.js';
 import type { Queryable } from '../../src/ts/postgres/database.js';
+import { FollowUps } from '../../src/ts/postgres/follow_ups.js';
+import { InboxConnection } from '../../src/ts/postgres/inbox_connection.js';
+import { attach } from '../../src/ts/postgres/message_ids.js';
 import { PhxQueueError } from '../../src/ts/sdk/errors.js';
 import type { Session } from '../../src/ts/sdk/session.js';
 
@@ -48,4 +52,59 @@ test('a cluster does not take over the follow-ups of release 0.4.0 while it cann
   const session = sessionWith(refusal('unavailable', { retryable: true }));
   await t.throwsAsync(clusterNumber({ query } as Queryable, session, 'cluster'), { code: 'unavailable' });
   t.notRegex(statements.join(), /insert/);
+});
+
+/** A sender whose selects find these rows, one list for each. `reported` gets the errors that it only logs. */
+function followUpsWith(outcome: unknown, ...found: object[][]) {
+  const [statements, reported] = [[] as string[], [] as unknown[]];
+  const query = async (text: string) => {
+    statements.push(text);
+    return { rows: [{ json: JSON.stringify(found.shift() ?? []) }] };
+  };
+  const report = (error: unknown): void => void reported.push(error);
+  const sender = new FollowUps({ query } as unknown as Pool, sessionWith(outcome), undefined, report);
+  return { sender, statements, reported };
+}
+
+test('a follow-up fails its handler if its queue refuses it, but not during an outage', async (t) => {
+  const found = [{ batch: { id: 'source', previous: 0, first: 1, messages: [{}] } }];
+  await t.throwsAsync(followUpsWith(refusal('forbidden', {}), found).sender.send(['next']), { code: 'forbidden' });
+  const { sender, reported } = followUpsWith(refusal('unavailable', {}), found);
+  await sender.send(['next']);
+  t.like(reported, [{ code: 'unavailable' }]);
+});
+
+test('the first follow-ups are not sent through a client that reaches another cluster by then', async (t) => {
+  const { sender, statements } = followUpsWith({}, [], [{ queue: 'next', from_queue: 'orders' }]);
+  await sender.sweep(['orders'], async () => false);
+  t.is(statements.length, 2, 'only the searches for sent and unsent rows have run');
+});
+
+/** Resolves to a connection whose handler has returned, and to the `tx` that it had. */
+async function afterHandler() {
+  const client = { on: () => client, query: async () => ({ command: 'COMMIT', rows: [] }) };
+  const connection = new InboxConnection({ options: {} } as Pool, client as unknown as PoolClient);
+  const { tx } = await connection.lend(
+    (tx) => ({ tx }),
+    () => undefined,
+  );
+  return { connection, tx };
+}
+
+test('a query between the last check of a handler and the commit prevents the commit', async (t) => {
+  const { connection, tx } = await afterHandler();
+  await connection.checkHandler();
+  await t.throwsAsync(tx.query('select'), { message: /after its end/ });
+  await t.throwsAsync(connection.commit(), { message: /after its end/ });
+});
+
+test('tx refuses wrong arguments as pg does', async (t) => {
+  const { tx } = await afterHandler();
+  t.throws(() => tx.query(null as never), { message: 'Client was passed a null or undefined query' });
+  t.throws(() => tx.query('select', [], 'done' as never), { message: 'callback is not a function' });
+});
+
+test('outbox.attach refuses a client that was not awaited', (t) => {
+  const database = { query: async () => ({ rows: [] }) };
+  t.throws(() => attach(database, Promise.resolve() as never), { message: /awaited connect/ });
 });
