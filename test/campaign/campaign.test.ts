@@ -2,6 +2,8 @@
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
+import { POSTGRES } from '../../harness/postgres.js';
+import { HAS_PYTHON } from '../../harness/python.js';
 import { Run, scratchFolder } from '../cli/phxqueue/fixture.js';
 import { releaseBuild } from '../compat/release_build.js';
 import { copyProject, type Mutant, mutatedFiles } from '../support/mutants.js';
@@ -71,6 +73,11 @@ campaignTest(fullTest, `one store keeps its guarantees through an upgrade and ${
 campaignTest(fullTest, `orders, deduplication and delays keep their guarantees through ${FAULTS} faults`, (t) =>
   assertClean(t, ['--one-store', '--workloads', 'orders', 'dedup', 'delays']),
 );
+
+campaignTest(fullTest, `moves, backups, the outbox and Python keep their guarantees through ${FAULTS} faults`, (t) => {
+  const optional = [...(POSTGRES === undefined ? [] : ['payments']), ...(HAS_PYTHON ? ['python_sends'] : [])];
+  return assertClean(t, ['--small-second-store', '--workloads', 'backups', 'moves', ...optional]);
+});
 
 campaignTest(fullTest, 'a campaign catches a log that skips its sync', async (t) => {
   t.regex(

@@ -49,7 +49,7 @@ def errand(message: phxqueue.Message) -> object:
     result = queue.result(sent.id)
     message.send_on_ack(queue, f"{message.body}/follow-up")
     is_duplicate = again.duplicate and again.id == sent.id
-    return {"is_duplicate": is_duplicate, "result": result, "outcome": queue.get(sent.id).groups[0].outcome}
+    return {"is_duplicate": is_duplicate, "result": result, "outcome": queue.get(sent.id)["groups"][0]["outcome"]}
 
 
 queues = sys.argv[3].split(",")
