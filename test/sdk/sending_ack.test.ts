@@ -1,6 +1,7 @@
 /** An ack whose messages find no room, against settlers that the test scripts. */
 import test, { type ExecutionContext } from 'ava';
 import { PhxQueueError } from '../../src/ts/sdk/errors.js';
+import { KeyRun, type RunHost } from '../../src/ts/sdk/working/key_run.js';
 import { Lease } from '../../src/ts/sdk/working/lease.js';
 import { type Held, LeaseKeeper } from '../../src/ts/sdk/working/lease_keeper.js';
 import { ackWithSends } from '../../src/ts/sdk/working/sending_ack.js';
@@ -77,4 +78,20 @@ test('the messages of a key wait together, and one that the worker has dropped t
     [first, second, other, dropped].map((held) => keeper.isAside(held)),
     [true, true, false, false],
   );
+});
+
+test('an ack that has failed while a later one of its batch was waiting is repeated, and reported', async (t) => {
+  const { keeper, requests, hold } = setUp(t, 'forbidden', 'forbidden');
+  const [held, errors] = [hold('k'), [] as unknown[]];
+  held.lease.sends = undefined;
+  await t.throwsAsync(held.lease.settle('ack'));
+  const runner = { keeper, report: (error: unknown) => errors.push(error) };
+  const host = { runner, onSettling: () => undefined, onSettled: () => undefined } as unknown as RunHost<unknown>;
+  await new Promise<void>((resolve) => {
+    const run = new KeyRun(host, [held], resolve);
+    Object.assign(runner, { run: () => run.onHandled(held, { held } as never) });
+    run.continue();
+  });
+  t.deepEqual(requests, [ACK, ACK]);
+  t.like(errors, [{ code: 'forbidden' }]);
 });
