@@ -37,7 +37,7 @@ function startStream(t: ExecutionContext) {
   const served: { call: StreamExchange; answer: () => void }[] = [];
   const calls = {
     version: VERSION,
-    begin: (part: FramePart) => new StreamExchange(traffic, part, VERSION, {} as never),
+    begin: (part: FramePart) => new StreamExchange(traffic, part, VERSION, { queueOf: ignore } as never),
     serve: (call: StreamExchange, onAnswer: (answer: Answer) => void) =>
       served.push({ call, answer: () => onAnswer({ status: 200, payload: Buffer.of() }) }),
   };
