@@ -7,7 +7,8 @@ const INTRODUCTION = `# HTTP routes
 
 This page lists every route of the [HTTP API](http-api.md) with its fields. A field is optional unless it is marked as
 required. In the outline of a reply, \`?\` marks a field that may be missing. \`GET /v1/openapi.json\` has the same in
-machine-readable form, and also describes each field of the replies. The rights apply if the server uses [API keys](../operations/security.md).
+machine-readable form, and also describes each field of the replies. The rights apply if the server uses
+[API keys](../operations/security.md).
 `;
 
 const nameOf = ({ $ref }) => $ref.split('/').at(-1);
