@@ -7,7 +7,6 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from './build.mjs';
 import { missingToolchain } from './build_native.mjs';
-import { install } from './install.mjs';
 import { installPython, PYTHON } from './python.mjs';
 import { runFiles } from './test/pool.mjs';
 
@@ -80,10 +79,10 @@ const test_env = { ...process.env, ...(full ? { PHXQUEUE_TEST_FULL: '1' } : {}) 
 const pip = unit
   ? null
   : once(spawn(process.execPath, [join(root, 'scripts', 'python.mjs')], { stdio: 'ignore' }), 'exit');
-install(root);
 // The compiler leaves the output of renamed and deleted tests behind.
 rmSync(tests, { recursive: true, force: true });
-await build();
+// The build installs the packages, so that cargo runs beside npm.
+await build({ installs: true });
 await pip;
 const python_missing = unit ? null : installPython();
 // The full tier starts the programs as they are shipped.
