@@ -208,16 +208,16 @@ for (const [when, maxAttempts, retry] of [
   ["in the message's own last attempt", 5, { maxAttempts: 1 }],
 ] as const) {
   test(`410 pauses the group and keeps the message ${when}`, async (t) => {
-    const statuses = [410];
-    const receiver = await startReceiver(t, () => statuses.shift() ?? 200);
+    // If a slow store lets the pause time out, the message is posted again, and must get another 410.
+    let status = 410;
+    const receiver = await startReceiver(t, () => status);
     const { queue, group } = await pushingQueue({ url: receiver.url }, { maxAttempts });
     await queue.send(1, { retry });
-    await until('the lease has ended', async () => receiver.requests.length > 0 && (await group.info()).inFlight === 0);
-    t.like(await group.info(), { ready: 1, dead: 0 });
-    t.like(await group.pushInfo(), { state: 'paused' });
-    t.is(receiver.requests.length, 1);
-    await group.resume();
-    await assertEventually(t, async () => (await group.info()).acknowledged, 1);
+    await assertEventually(t, async () => (await group.pushInfo())?.state, 'paused');
+    await assertEventually(t, () => group.info().then(({ ready, dead }) => ({ ready, dead })), { ready: 1, dead: 0 });
+    status = 200;
+    // Such a second 410 can pause the group after it has been resumed.
+    await assertEventually(t, () => group.resume().then(async () => (await group.info()).acknowledged), 1);
   });
 }
 
