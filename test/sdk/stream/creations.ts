@@ -2,7 +2,7 @@
 import { promiseHooks } from 'node:v8';
 
 /** The number of messages over which the counts are averaged. */
-export const MESSAGES = 400;
+export const MESSAGES = 1_000;
 
 /** What a process has created for each message. */
 export interface Creations {
