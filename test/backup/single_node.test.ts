@@ -13,6 +13,7 @@ import type { RpcReply } from '../../src/ts/rpc/client/call.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { rpcAddressOf } from '../../src/ts/store_client/operator/member_list.js';
 import { startCluster } from '../serve/fixture.js';
+import { fullTest } from '../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { Api, bodiesOf, Operator, runbook } from './fixture.js';
 
@@ -61,7 +62,7 @@ test.serial('the runbook backs up a node and restores it with its keys, and fail
   await t.throwsAsync(new Api([restored]).drain('orders'), { code: 'unauthorized' });
 });
 
-test.serial('loses nothing that moves between Paxos groups, and follows the catalog, between the cuts', async (t) => {
+fullTest('loses nothing that moves between Paxos groups, and follows the catalog, between the cuts', async (t) => {
   const cluster = await startCluster(t, { nodes: 0 });
   const old = await cluster.newNode();
   await old.start(['--self', old.address]).ready();

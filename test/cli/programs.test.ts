@@ -125,7 +125,7 @@ test('the echo program reports a failed enqueue, and has a default configuration
   t.is(await with_default.exitCode(), 0, 'etc/globalconfig.conf of the working directory is the default');
 });
 
-test('a missing configuration or an invalid argument produces a one-line error', async (t) => {
+fullTest('a missing configuration or an invalid argument produces a one-line error', async (t) => {
   const { folder } = await deploy(t);
   for (const [name, args, pattern] of [
     ['test_producer_echo_main', ['-f', 'nowhere.conf'], /^test_producer_echo_main: .*nowhere\.conf.*\n$/],

@@ -19,7 +19,7 @@ const DRIVERS: readonly { name: string; command: readonly string[]; quick_cases:
   { name: 'Node over the stream', command: node('stream'), quick_cases: /./ },
   { name: 'Node over HTTP', command: node('http'), quick_cases: /^(?:leases|shutdown):/ },
   { name: 'Python sync', command: python('python_sync.py'), quick_cases: /./ },
-  { name: 'Python asyncio', command: python('python_async.py'), quick_cases: /^(?:leases|shutdown|workflows):/ },
+  { name: 'Python asyncio', command: python('python_async.py'), quick_cases: /^(?:leases|shutdown):/ },
 ];
 
 /** Each defect of python_broken.py, with the case that must notice it and the step at which it does. */

@@ -1,13 +1,12 @@
-import test from 'ava';
 import { reconcile } from '../../src/ts/cli/store_tool/reconcile.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
-import { IS_FULL } from '../support/tiers.js';
+import { fullTest, IS_FULL } from '../support/tiers.js';
 import { assertBalanced, deploy, SETTLE_WITHIN_MS } from './fixture.js';
 
 const ITEMS = IS_FULL ? 3_000 : 600;
 
-test.serial('consumers that are all killed resume after their last acknowledgement', async (t) => {
+fullTest('consumers that are all killed resume after their last acknowledgement', async (t) => {
   // `ledger` compares the items acknowledged to the producer with the items that consumers received.
   const { cluster, ledger, load } = await deploy(t, { consumers: 2, nproc: IS_FULL ? 2 : 1 });
   const running = load.run(ITEMS);

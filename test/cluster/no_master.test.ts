@@ -1,11 +1,11 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import test from 'ava';
 import { LocalCluster } from '../../harness/local_cluster.js';
+import { fullTest } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
 
-test('the log line about a lost majority counts replicas that were configured after start-up', async (t) => {
+fullTest('the log line about a lost majority counts replicas that were configured after start-up', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-no-master-'));
   const cluster = await LocalCluster.prepare({ folder, stores: 3, consumers: 1 });
   t.teardown(async () => {

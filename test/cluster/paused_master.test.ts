@@ -1,8 +1,8 @@
-import test from 'ava';
 import { encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID } from '../store/requests.js';
+import { fullTest } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
 import { deploy, SETTLE_WITHIN_MS } from './fixture.js';
 import { assertReconciled } from './reconciliation.js';
@@ -15,7 +15,7 @@ const QUEUES = 10;
 /** No consumer uses this consumer group, so the test's own Gets do not disturb the load. */
 const OTHER_CONSUMER_GROUP = 2;
 
-test.serial('a paused master is replaced, and does not act as master when it resumes', async (t) => {
+fullTest('a paused master is replaced, and does not act as master when it resumes', async (t) => {
   // Prevents leadership from returning to the paused replica during the test.
   const topic = { store_adjust_master_rate_time_interval_s: 600 };
   const deployment = await deploy(t, { lease_ms: LEASE_MS, topic }, { pause_ms: 100 });

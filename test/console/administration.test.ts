@@ -4,7 +4,7 @@ import { createServer, type IncomingHttpHeaders } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { refusingUrl } from '../sdk/client/fake_server.js';
 import { assertEventually, until } from '../support/waiting.js';
-import { browserTest, fullBrowserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
+import { fullBrowserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
 
 const { url, api, fill } = sharedNode({ args: ['--push-allow', '127.0.0.1'] });
 
@@ -36,7 +36,7 @@ fullBrowserTest('a message is sent with a tenant and a priority, and one tenant 
   t.deepEqual(tab.problems, []);
 });
 
-browserTest('a purge that arrives twice takes effect once, even from a browser whose clock is wrong', async (t) => {
+fullBrowserTest('a purge that arrives twice takes effect once, even from a browser whose clock is wrong', async (t) => {
   const tab = await Tab.open(t, url(), 'nowhere');
   await tab.page.route('**/purge', async (route) => {
     const response = await route.fetch();

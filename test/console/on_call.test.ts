@@ -5,7 +5,7 @@ import { connect } from '../../src/ts/client.js';
 import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
 import { newSecret } from '../../src/ts/protocol/queues/keys.js';
 import { assertEventually, until } from '../support/waiting.js';
-import { browserTest, fullBrowserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
+import { fullBrowserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
 
 const ADMIN_SECRET = newSecret();
 const SLOW_RETRIES = { backoff_min_ms: HOUR_MS, backoff_max_ms: HOUR_MS };
@@ -135,7 +135,7 @@ fullBrowserTest('a running job is aborted, and finished jobs are listed with the
   t.deepEqual(tab.problems, []);
 });
 
-browserTest('dead letters are grouped by error, and an action leaves a longer error alone', async (t) => {
+fullBrowserTest('dead letters are grouped by error, and an action leaves a longer error alone', async (t) => {
   for (const [reason, length] of [
     ['timeout', 3],
     ['gateway timeout', 2],
@@ -194,7 +194,7 @@ fullBrowserTest('a message in a dead-letter queue is found after its deduplicati
   await assertEventually(t, async () => (await api('GET', 'queues/failed-refunds')).groups[0].ready, 0);
 });
 
-browserTest('a key that may read one group sees only that group, and is offered no action', async (t) => {
+fullBrowserTest('a key that may read one group sees only that group, and is offered no action', async (t) => {
   const [id] = await fill('shared', [{ body: 'for both' }], { groups: ['audit', 'default'] });
   for (const group of ['audit', 'default'])
     await handle('shared', 'nack', { dead: true, reason: `${group} failed` }, group);

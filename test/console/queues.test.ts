@@ -12,7 +12,7 @@ const { url, api, fill, handle } = sharedNode();
 
 const numbered = (length: number) => Array.from({ length }, (_, at) => ({ key: `order-${at}.`, body: `body ${at}` }));
 
-browserTest('an empty server shows commands that send the first message', async (t) => {
+fullBrowserTest('an empty server shows commands that send the first message', async (t) => {
   const tab = await Tab.open(t, url());
   await tab.sees('The node is ready.');
   await tab.sees('Send your first message');
@@ -129,40 +129,47 @@ fullBrowserTest(
   },
 );
 
-browserTest('a queue is paused, purged, replayed, changed and deleted, and destruction needs its name', async (t) => {
-  await fill('emails', numbered(3));
-  const group = () => api('GET', 'queues/emails/groups/default');
-  const tab = await Tab.open(t, url(), 'queues/emails');
-  await tab.press('Pause');
-  await tab.row('Groups', 'Paused').waitFor();
-  t.like(await group(), { paused: true });
-  await tab.press('Resume');
-  await tab.confirms('Resumed the group default.');
+fullBrowserTest(
+  'a queue is paused, purged, replayed, changed and deleted, and destruction needs its name',
+  async (t) => {
+    await fill('emails', numbered(3));
+    const group = () => api('GET', 'queues/emails/groups/default');
+    const tab = await Tab.open(t, url(), 'queues/emails');
+    await tab.press('Pause');
+    await tab.row('Groups', 'Paused').waitFor();
+    t.like(await group(), { paused: true });
+    await tab.press('Resume');
+    await tab.confirms('Resumed the group default.');
 
-  await tab.press('Purge');
-  await tab.page.getByLabel('to confirm').fill('email');
-  await tab.page.keyboard.press('Enter');
-  t.true(await tab.page.getByRole('dialog').getByRole('button', { name: 'Purge' }).isDisabled());
-  t.like(await group(), { paused: false, ready: 3 });
-  await tab.submit('Purge', { 'to confirm': 'emails' });
-  await tab.confirms('Purged 3 messages.');
-  await tab.press('Replay');
-  await tab.submit('Replay', { 'to confirm': 'emails' });
-  await tab.confirms('Replayed 3 messages.');
-  t.like(await group(), { ready: 3 });
+    await tab.press('Purge');
+    await tab.page.getByLabel('to confirm').fill('email');
+    await tab.page.keyboard.press('Enter');
+    t.true(await tab.page.getByRole('dialog').getByRole('button', { name: 'Purge' }).isDisabled());
+    t.like(await group(), { paused: false, ready: 3 });
+    await tab.submit('Purge', { 'to confirm': 'emails' });
+    await tab.confirms('Purged 3 messages.');
+    await tab.press('Replay');
+    await tab.submit('Replay', { 'to confirm': 'emails' });
+    await tab.confirms('Replayed 3 messages.');
+    t.like(await group(), { ready: 3 });
 
-  await tab.follow('Settings');
-  await tab.press('Edit');
-  await tab.submit('Save', { 'First backoff': '1.5s', Retention: '7d' });
-  await tab.sees('1500ms');
-  t.like(await api('GET', 'queues/emails'), { backoff_min_ms: 1_500, retention_ms: 168 * HOUR_MS, lease_ms: HOUR_MS });
-  await tab.press('Delete the queue');
-  await tab.submit('Delete', { 'to confirm': 'emails' });
-  await tab.confirms('Deleted the queue emails.');
-  await t.throwsAsync(group, { message: /queue_not_found/ });
-  await tab.visit('queues/emails');
-  await tab.sees('Not found');
-});
+    await tab.follow('Settings');
+    await tab.press('Edit');
+    await tab.submit('Save', { 'First backoff': '1.5s', Retention: '7d' });
+    await tab.sees('1500ms');
+    t.like(await api('GET', 'queues/emails'), {
+      backoff_min_ms: 1_500,
+      retention_ms: 168 * HOUR_MS,
+      lease_ms: HOUR_MS,
+    });
+    await tab.press('Delete the queue');
+    await tab.submit('Delete', { 'to confirm': 'emails' });
+    await tab.confirms('Deleted the queue emails.');
+    await t.throwsAsync(group, { message: /queue_not_found/ });
+    await tab.visit('queues/emails');
+    await tab.sees('Not found');
+  },
+);
 
 fullBrowserTest('the keyboard alone sends a message, and the focus returns from the dialog', async (t) => {
   await api('PUT', 'queues/typed');

@@ -2,11 +2,11 @@
 import { connect } from '../../src/ts/client.js';
 import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
 import { untilIdle } from '../../src/ts/testing.js';
-import { browserTest, fullBrowserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
+import { fullBrowserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
 
 const { url, api, fill } = sharedNode();
 
-browserTest('a workflow shows its steps and children, takes a signal, and is aborted with its tree', async (t) => {
+fullBrowserTest('a workflow shows its steps and children, takes a signal, and is aborted with its tree', async (t) => {
   const [id] = await fill('orders', [{ body: '{"items":23}' }], {
     backoff_min_ms: 5,
     backoff_max_ms: 5,

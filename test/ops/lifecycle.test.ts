@@ -55,7 +55,7 @@ function isAlive(pid: number): boolean {
   }
 }
 
-test('help and version are printed, and nothing starts', async (t) => {
+fullTest('help and version are printed, and nothing starts', async (t) => {
   for (const option of ['--help', '-h', '-v']) {
     const { code, stdout } = await run(tmpdir(), option);
     t.is(code, 0);
@@ -118,7 +118,7 @@ fullTest('a new store reports that it is not ready until its peers have started'
   await until('the store serves', () => log().includes('store_main serves store 1'));
 });
 
-test('-d prints the reason if the server fails to start', async (t) => {
+fullTest('-d prints the reason if the server fails to start', async (t) => {
   const cwd = await folder(t);
   t.is((await run(cwd, ...CONF, '-d')).code, 0);
   const pid = pidOf(cwd);
@@ -133,7 +133,7 @@ test('-d prints the reason if the server fails to start', async (t) => {
   await until('the process is gone', () => !isAlive(pid));
 });
 
-test('SIGINT stops a foreground server with exit code 0', async (t) => {
+fullTest('SIGINT stops a foreground server with exit code 0', async (t) => {
   const cwd = await folder(t);
   const ended = run(cwd, ...CONF);
   await until('there is a pid file', () => existsSync(join(cwd, 'log/store.0/store_main.pid')));

@@ -110,7 +110,7 @@ async function withOlderGroup(t: ExecutionContext, older_group: number): Promise
   return mixed;
 }
 
-test.serial('does not call a queue complete if a Paxos group is older than one of its partitions', async (t) => {
+fullTest('does not call a queue complete if a Paxos group is older than one of its partitions', async (t) => {
   const isComplete = async (older_group: number) => {
     const { queues } = await recoverInto('unused', [await withOlderGroup(t, older_group)], { dry_run: true });
     return queues.filter(({ complete_until }) => complete_until !== null).map(({ name }) => name);
@@ -120,7 +120,7 @@ test.serial('does not call a queue complete if a Paxos group is older than one o
   t.true((await isComplete(6)).includes('late'));
 });
 
-test.serial('keeps the queues and consumer groups that are newer than the catalog', async (t) => {
+fullTest('keeps the queues and consumer groups that are newer than the catalog', async (t) => {
   const mixed = await withOlderGroup(t, 0);
   const { node, report } = await recovered(t, [mixed]);
   t.regex(
@@ -136,7 +136,7 @@ test.serial('keeps the queues and consumer groups that are newer than the catalo
   t.like(await send(node, 'doomed', 'again'), { results: [{ duplicate: false }] });
 });
 
-test.serial('the acknowledgement of a lost message does not delete the next one', async (t) => {
+fullTest('the acknowledgement of a lost message does not delete the next one', async (t) => {
   const damaged = await copyFolder(newer, join(scratchFolder(t), 'copy'));
   damage(damaged, 'order 1');
   const { node, report } = await recovered(t, [damaged]);
@@ -146,7 +146,7 @@ test.serial('the acknowledgement of a lost message does not delete the next one'
   t.deepEqual(await bodiesIn(node, 'orders'), ['order 2', 'order 3']);
 });
 
-test.serial('gives up a Paxos group without a usable checkpoint only on request', async (t) => {
+fullTest('gives up a Paxos group without a usable checkpoint only on request', async (t) => {
   // A recovered folder has checkpoints, and no log from instance 1.
   const damaged = join(scratchFolder(t), 'damaged');
   await recoverInto(damaged, [newer]);

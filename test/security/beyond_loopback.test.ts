@@ -5,11 +5,14 @@ import type { ExecutionContext } from 'ava';
 import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
 import { testWith } from '../deploy/fixture.js';
 import { makeCertificates } from '../support/certificates.js';
+import { fullTest, IS_FULL } from '../support/tiers.js';
 import { assertEventually } from '../support/waiting.js';
 
 const PROBE = 'unshare -rn sh -c "ip link set lo up && ss -V && curl -V && nsenter -V"';
 /** Addresses that are reserved for documentation. */
 const HOSTS = ['192.0.2.1', '192.0.2.2', '192.0.2.3'] as const;
+
+const fullTestWith: typeof testWith = IS_FULL ? testWith : (_probe, title, run) => fullTest(title, run);
 
 /** Makes a namespace with the addresses of `HOSTS`, and returns functions that run programs in it. */
 async function makeNamespace(t: ExecutionContext) {
@@ -54,37 +57,41 @@ testWith(PROBE, 'a single node beyond loopback needs a key, and listens on no ot
   }
 });
 
-testWith(PROBE, 'three nodes beyond loopback need certificates, and exactly one writes the admin key', async (t) => {
-  const { cwd, run, curl } = await makeNamespace(t);
-  const peers = HOSTS.map((host) => `${host}:7401`).join();
-  const serve = (host: string, ...flags: string[]): Run =>
-    run(PHXQUEUE, 'serve', '--data', host, '--peers', peers, '--self', `${host}:7401`, ...flags);
-  t.regex((await serve(HOSTS[0]).ended()).stderr, /anyone who can reach 192\.0\.2\.1.*--insecure/);
+fullTestWith(
+  PROBE,
+  'three nodes beyond loopback need certificates, and exactly one writes the admin key',
+  async (t) => {
+    const { cwd, run, curl } = await makeNamespace(t);
+    const peers = HOSTS.map((host) => `${host}:7401`).join();
+    const serve = (host: string, ...flags: string[]): Run =>
+      run(PHXQUEUE, 'serve', '--data', host, '--peers', peers, '--self', `${host}:7401`, ...flags);
+    t.regex((await serve(HOSTS[0]).ended()).stderr, /anyone who can reach 192\.0\.2\.1.*--insecure/);
 
-  const { issue, ca_file } = await makeCertificates(cwd);
-  const nodes: Run[] = [];
-  for (const host of HOSTS) {
-    const { cert_file, key_file } = await issue(host, 'node', { hosts: [host] });
-    nodes.push(
-      serve(host, '--listen', `${host}:7400`, '--tls-cert', cert_file, '--tls-key', key_file, '--tls-ca', ca_file),
-    );
-  }
-  await Promise.all(nodes.map((node) => node.prints('"msg":"ready"')));
-  const files = HOSTS.flatMap((host) => ['admin.key', 'admin.key.pending'].map((name) => join(cwd, host, name)));
-  const [file = '', ...others] = files.filter((path) => existsSync(path));
-  t.deepEqual(others, []);
-  t.regex(file, /admin\.key$/);
-  t.is(statSync(file).mode & 0o777, 0o600);
-  for (const host of HOSTS) {
-    const url = `https://${host}:7400/v1/queues`;
-    t.is(await curl(url, '--cacert', ca_file), 401);
-    t.is(await curl(url, '--cacert', ca_file, ...bearer(file)), 200);
-    t.is(await curl(url.replace('https', 'http'), ...bearer(file)), 400);
-  }
+    const { issue, ca_file } = await makeCertificates(cwd);
+    const nodes: Run[] = [];
+    for (const host of HOSTS) {
+      const { cert_file, key_file } = await issue(host, 'node', { hosts: [host] });
+      nodes.push(
+        serve(host, '--listen', `${host}:7400`, '--tls-cert', cert_file, '--tls-key', key_file, '--tls-ca', ca_file),
+      );
+    }
+    await Promise.all(nodes.map((node) => node.prints('"msg":"ready"')));
+    const files = HOSTS.flatMap((host) => ['admin.key', 'admin.key.pending'].map((name) => join(cwd, host, name)));
+    const [file = '', ...others] = files.filter((path) => existsSync(path));
+    t.deepEqual(others, []);
+    t.regex(file, /admin\.key$/);
+    t.is(statSync(file).mode & 0o777, 0o600);
+    for (const host of HOSTS) {
+      const url = `https://${host}:7400/v1/queues`;
+      t.is(await curl(url, '--cacert', ca_file), 401);
+      t.is(await curl(url, '--cacert', ca_file, ...bearer(file)), 200);
+      t.is(await curl(url.replace('https', 'http'), ...bearer(file)), 400);
+    }
 
-  const access = ['--url', `https://${HOSTS[1]}:7400`, '--ca-file', ca_file, '--api-key-file', file];
-  const [{ keys }] = (await run(PHXQUEUE, 'key', 'list', '--json', ...access).succeeded()).json;
-  t.is(keys.length, 1);
-  const secret = readFileSync(file, 'utf8').trim();
-  for (const { stdout, stderr } of nodes) t.false(`${stdout}${stderr}`.includes(secret));
-});
+    const access = ['--url', `https://${HOSTS[1]}:7400`, '--ca-file', ca_file, '--api-key-file', file];
+    const [{ keys }] = (await run(PHXQUEUE, 'key', 'list', '--json', ...access).succeeded()).json;
+    t.is(keys.length, 1);
+    const secret = readFileSync(file, 'utf8').trim();
+    for (const { stdout, stderr } of nodes) t.false(`${stdout}${stderr}`.includes(secret));
+  },
+);

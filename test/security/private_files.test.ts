@@ -1,10 +1,10 @@
 import { chmodSync, mkdirSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import test from 'ava';
 import { shell } from '../deploy/fixture.js';
 import { request, startCluster } from '../serve/fixture.js';
+import { fullTest } from '../support/tiers.js';
 
-test.serial('restore and recover write private files into a volume that other users can read', async (t) => {
+fullTest('restore and recover write private files into a volume that other users can read', async (t) => {
   const cluster = await startCluster(t);
   const options = { cwd: cluster.folder, env: { PHXQUEUE_URL: cluster.url } };
   await request(cluster.nodes, 'PUT', '/v1/queues/orders', { partitions: 1 });

@@ -12,6 +12,7 @@ import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
 import { LENIENT_PROPOSE_LIMITS } from '../cluster/fixture.js';
 import { startCluster } from '../serve/fixture.js';
 import { makeCertificates } from '../support/certificates.js';
+import { fullTest } from '../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 const WARNING = /API keys are on, but the stores may accept callers without a certificate/;
@@ -69,7 +70,7 @@ test.serial('a store does not turn keys on beside a protobuf port in plain text 
   t.is(status, 1);
 });
 
-test.serial('a node warns that its peer port is open whenever keys are on, also without the flag', async (t) => {
+fullTest('a node warns that its peer port is open whenever keys are on, also without the flag', async (t) => {
   const cluster = await startCluster(t, { nodes: 0 });
   const node = await cluster.newNode();
   await node.start(['--self', node.address, '--require-keys', '--insecure']).ready();

@@ -1,7 +1,6 @@
 // Forms and changes clusters of real `phxqueue serve` processes.
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import test from 'ava';
 import type { ServeCluster, ServeProcess } from '../../harness/serve_cluster.js';
 import type { Members } from '../../src/ts/gateway/api/member_routes.js';
 import { hasIpv6 } from '../support/resolver.js';
@@ -58,7 +57,7 @@ fullTest('--peers in any order forms a cluster by host name, and empty folders n
   t.deepEqual(await orders.drain(), orders.sent);
 });
 
-test.serial('a node with an empty folder does not choose between two clusters', async (t) => {
+fullTest('a node with an empty folder does not choose between two clusters', async (t) => {
   const cluster = await startCluster(t, { nodes: 0 });
   const [a, b, c] = await threeNodes(cluster);
   await Promise.all([a, b].map((node) => node.start(['--self', node.address]).ready()));

@@ -7,6 +7,7 @@ import test from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
 import { startServer } from '../../src/ts/testing.js';
 import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
+import { fullTest } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
 import { Orders, request, startCluster } from './fixture.js';
 
@@ -130,7 +131,7 @@ test.serial('startServer runs independent servers, and reports a port that is ta
   await t.throwsAsync(fetch(one.url));
 });
 
-test.serial('the server of startServer lets its caller exit, and then deletes its data', async (t) => {
+fullTest('the server of startServer lets its caller exit, and then deletes its data', async (t) => {
   const TMPDIR = scratchFolder(t);
   const program = `import { readdirSync } from 'node:fs';
     import { startServer } from 'phxqueue/testing';

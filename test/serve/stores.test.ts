@@ -10,6 +10,7 @@ import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { connect } from '../../src/ts/sdk/client.js';
 import { askMember } from '../../src/ts/store_client/operator/member_list.js';
 import { startReceiver } from '../gateway/push/fixture.js';
+import { fullTest } from '../support/tiers.js';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { Orders, type Received, request } from './fixture.js';
 import { cli, keyOfIndex, place, untilStores } from './stores_fixture.js';
@@ -138,7 +139,7 @@ test.serial('a change of members goes to the store that has the address', async 
   await t.throwsAsync(request([first], 'GET', '/v1/cluster/members?store=3'), { code: 'not_found' });
 });
 
-test.serial('a failed store stops only its own partitions, and an empty folder does not replace it', async (t) => {
+fullTest('a failed store stops only its own partitions, and an empty folder does not replace it', async (t) => {
   const orders = await Orders.create({ nodes: [first] }, 'kept', { stores: [1, 2] });
   await place(first, 'split', { partitions: 2, stores: [1, 2] });
   // A node that is listed but has never started holds no copy of the store.
@@ -181,7 +182,7 @@ test.serial('a failed store stops only its own partitions, and an empty folder d
   t.deepEqual(await split.receive(), [], 'no failed message was rerouted');
 });
 
-test.serial('a store is removed only without partitions, and its node then stops for good', async (t) => {
+fullTest('a store is removed only without partitions, and its node then stops for good', async (t) => {
   await t.throwsAsync(request([second], 'DELETE', `${STORES}/2`), {
     code: 'conflict',
     message: /partitions of failing, kept, named, orders, split, weighted:/,

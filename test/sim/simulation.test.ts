@@ -1,5 +1,5 @@
 import test from 'ava';
-import { IS_FULL } from '../support/tiers.js';
+import { fullTest, IS_FULL } from '../support/tiers.js';
 import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 import { type CampaignResult, REPLAY_EVERY, runCampaign } from './campaign.js';
 import type { Plan } from './faults.js';
@@ -47,16 +47,19 @@ test.serial('all invariants hold while followers get and apply values in batches
   }
 });
 
-test('a seed produces the same trace in another process, and different seeds produce different traces', async (t) => {
-  const few = { from: 1, count: 2, faults_ms: 1_000, processes: 1, bail: false };
-  const { hashes } = await runCampaign({
-    ...few,
-    onFailure: (_seed, message) => t.fail(message),
-    onProgress: () => undefined,
-  });
-  for (const seed of [2, 1]) {
-    const { trace_hash } = await new Simulation({ seed, faults_ms: 1_000 }).run();
-    t.true(hashes.get(seed) === trace_hash);
-  }
-  t.not(hashes.get(1), hashes.get(2));
-});
+fullTest(
+  'a seed produces the same trace in another process, and different seeds produce different traces',
+  async (t) => {
+    const few = { from: 1, count: 2, faults_ms: 1_000, processes: 1, bail: false };
+    const { hashes } = await runCampaign({
+      ...few,
+      onFailure: (_seed, message) => t.fail(message),
+      onProgress: () => undefined,
+    });
+    for (const seed of [2, 1]) {
+      const { trace_hash } = await new Simulation({ seed, faults_ms: 1_000 }).run();
+      t.true(hashes.get(seed) === trace_hash);
+    }
+    t.not(hashes.get(1), hashes.get(2));
+  },
+);

@@ -165,7 +165,7 @@ fullTest('a leader that lacks entries steps down for a replica that has them', a
   t.true(node.status(0).fetches);
 });
 
-test('when the sender of a checkpoint crashes, another replica resumes at the same offset', async (t) => {
+fullTest('when the sender of a checkpoint crashes, another replica resumes at the same offset', async (t) => {
   const cluster = await withLaggingReplica(t);
   const { filter, received_parts, from } = limitParts(3);
   cluster.filter = filter;
@@ -186,7 +186,7 @@ test('when the sender of a checkpoint crashes, another replica resumes at the sa
   t.is(Math.min(...offsets), 3 * 500);
 });
 
-test('a damaged checkpoint part is requested again', async (t) => {
+fullTest('a damaged checkpoint part is requested again', async (t) => {
   const cluster = await withLaggingReplica(t);
   let damaged = 0;
   cluster.filter = (_from, to, received) => {

@@ -82,8 +82,7 @@ async function withCheckpoint(t: ExecutionContext, engine: EngineName): Promise<
 }
 
 for (const engine of engines) {
-  const engineTest = engine === engines.at(-1) ? test.serial : fullTest;
-  engineTest(`${engine}: a flipped bit in each kind of record of two stopped stores loses nothing`, async (t) => {
+  fullTest(`${engine}: a flipped bit in each kind of record of two stopped stores loses nothing`, async (t) => {
     const cluster = await withCheckpoint(t, engine);
     const kinds = [
       isEntry,

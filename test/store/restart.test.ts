@@ -69,7 +69,7 @@ test('a graceful shutdown replicates the pending acknowledgements', async (t) =>
   t.deepEqual(await new Caller(t, cluster).getAll(0), { prev: 2n, items: [] });
 });
 
-test('two replicas keep serving while the third is down, and it catches up when it returns', async (t) => {
+fullTest('two replicas keep serving while the third is down, and it catches up when it returns', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 3 });
   const caller = new Caller(t, cluster);
   await caller.add(0, ['first']);
@@ -98,7 +98,7 @@ test('an acknowledgement made just before a leadership transfer reaches the next
   }
 });
 
-test('a replica that was down while the log was truncated receives a checkpoint and can serve', async (t) => {
+fullTest('a replica that was down while the log was truncated receives a checkpoint and can serve', async (t) => {
   const topic = { store_make_cp_interval_s: 1, store_paxos_hold_log_count: 0 };
   const cluster = await StoreCluster.start(t, { replicas: 3, topic });
   const caller = new Caller(t, cluster);

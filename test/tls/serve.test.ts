@@ -167,40 +167,37 @@ fullTest('no send fails while a cluster turns TLS on, renews a certificate and r
   await assertEventually(t, readiness, [true, true, true]);
 });
 
-test.serial(
-  "a gateway reaches a node with a gateway's certificate, and refuses to start with a client's",
-  async (t) => {
-    const cluster = await startCluster(t, { nodes: 0 });
-    const { node: own, gateway, client, ca_file } = await makeCertificates(cluster.folder);
-    const flags = ({ cert_file, key_file }: typeof own) => [
-      '--tls-cert',
-      cert_file,
-      '--tls-key',
-      key_file,
-      '--tls-ca',
-      ca_file,
-    ];
-    const node = await cluster.newNode();
-    await node.start(['--self', node.address, '--api-tls-mode', 'off', ...flags(own)]).ready();
-    const listen = `127.0.0.1:${await freePorts(1)}`;
-    const command = ['gateway', '--peers', node.address, '--listen', listen];
-    const refused = await new Run(PHXQUEUE, [...command, ...flags(client)]).ended();
-    t.like(refused, { status: 1 });
-    t.regex(refused.stderr, /a gateway needs the role gateway/);
+fullTest("a gateway reaches a node with a gateway's certificate, and refuses to start with a client's", async (t) => {
+  const cluster = await startCluster(t, { nodes: 0 });
+  const { node: own, gateway, client, ca_file } = await makeCertificates(cluster.folder);
+  const flags = ({ cert_file, key_file }: typeof own) => [
+    '--tls-cert',
+    cert_file,
+    '--tls-key',
+    key_file,
+    '--tls-ca',
+    ca_file,
+  ];
+  const node = await cluster.newNode();
+  await node.start(['--self', node.address, '--api-tls-mode', 'off', ...flags(own)]).ready();
+  const listen = `127.0.0.1:${await freePorts(1)}`;
+  const command = ['gateway', '--peers', node.address, '--listen', listen];
+  const refused = await new Run(PHXQUEUE, [...command, ...flags(client)]).ended();
+  t.like(refused, { status: 1 });
+  t.regex(refused.stderr, /a gateway needs the role gateway/);
 
-    const run = new Run(PHXQUEUE, [...command, ...flags(gateway)]);
-    t.teardown(() => void run.child.kill('SIGKILL'));
-    await run.prints('"msg":"ready"');
-    const load = new Load();
-    t.teardown(() => load.close());
-    load.use([`https://${listen}`], readFileSync(ca_file, 'utf8'));
-    await load.request('PUT', QUEUE, {});
-    t.is((await fetch(`${node.url}${QUEUE}`)).status, 200);
-    const metrics = await (await fetch(`${node.url}/metrics`)).text();
-    t.regex(metrics, /^phxqueue_certificate_expiry_seconds\{certificate="own"\} \d+$/m);
-    t.regex(metrics, /^phxqueue_gateway_certificate_expiry_seconds\{certificate="ca"\} \d+$/m);
-  },
-);
+  const run = new Run(PHXQUEUE, [...command, ...flags(gateway)]);
+  t.teardown(() => void run.child.kill('SIGKILL'));
+  await run.prints('"msg":"ready"');
+  const load = new Load();
+  t.teardown(() => load.close());
+  load.use([`https://${listen}`], readFileSync(ca_file, 'utf8'));
+  await load.request('PUT', QUEUE, {});
+  t.is((await fetch(`${node.url}${QUEUE}`)).status, 200);
+  const metrics = await (await fetch(`${node.url}/metrics`)).text();
+  t.regex(metrics, /^phxqueue_certificate_expiry_seconds\{certificate="own"\} \d+$/m);
+  t.regex(metrics, /^phxqueue_gateway_certificate_expiry_seconds\{certificate="ca"\} \d+$/m);
+});
 
 test.serial('the nodes of a new cluster log why they cannot verify each other', async (t) => {
   const cluster = await startCluster(t, { nodes: 0 });

@@ -86,6 +86,7 @@ def test_a_process_that_dies_is_replaced_with_growing_pauses_and_leaves_no_child
     assert finish(pool) == 0
 
 
+@full_tier
 def test_a_killed_pool_leaves_no_processes_and_releases_its_messages(start, queue):
     sent = queue.send("never")
     pool = start("pool_app:wait_with_child")
@@ -118,11 +119,13 @@ def test_the_stop_timeout_ends_a_process_whose_event_loop_is_blocked(start, queu
     assert state_of(queue, sent) == ("ready", 0)
 
 
+@full_tier
 def test_a_handler_inherits_no_module_and_can_start_and_terminate_processes(start, queue):
     start("pool_app:use_processes")
     assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == [True, -signal.SIGTERM, 3]
 
 
+@full_tier
 def test_a_queue_object_brings_its_client_and_codec_to_a_batch_handler(start, queue):
     start("pool_app:forward", "--queue=pool_app:texts", "--batch-size=2", f"--batch-wait-ms={TIMEOUT_MS}")
     first, _ = queue.send(1), queue.send(2)
@@ -130,6 +133,7 @@ def test_a_queue_object_brings_its_client_and_codec_to_a_batch_handler(start, qu
     until(lambda: queue.info()["sent"] == 3)
 
 
+@full_tier
 def test_a_server_that_is_down_does_not_fail_the_start(start):
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
@@ -160,12 +164,14 @@ def test_an_async_handler_behind_a_decorator_runs_in_its_first_attempt_also_afte
     assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == 1
 
 
+@full_tier
 def test_a_keyboard_interrupt_that_an_async_handler_raises_costs_an_attempt(start, queue):
     sent = queue.send(1, retry={"max_attempts": 1})
     start("pool_app:interrupt")
     assert until_state(queue, sent, "dead")["reason"] == "KeyboardInterrupt"
 
 
+@full_tier
 @pytest.mark.skipif(not os.path.isdir("/dev/shm"), reason="this system does not list shared memory as files")
 def test_the_shared_memory_of_a_process_that_dies_is_removed(start, queue):
     queue.send(1)
@@ -174,6 +180,7 @@ def test_the_shared_memory_of_a_process_that_dies_is_removed(start, queue):
     until(lambda: not os.path.exists(f"/dev/shm/{name}"))
 
 
+@full_tier
 def test_a_module_can_patch_the_standard_library_with_gevent(start, queue):
     pool = start("pool_gevent_app:fetch")
     assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) is True

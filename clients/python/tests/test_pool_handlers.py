@@ -56,6 +56,7 @@ def test_one_process_serves_the_blocking_async_decorated_and_batch_handlers_of_t
     assert status(pools.patient, unserved)["state"] == "ready"
 
 
+@full_tier
 def test_a_process_is_replaced_after_its_messages_or_at_its_memory_limit_once_its_handlers_have_ended(pools):
     queue = pools.blocking
     pools.start("--max-messages=3", "--max-memory=90MB", "--concurrency=5")

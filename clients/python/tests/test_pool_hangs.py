@@ -40,7 +40,8 @@ def test_a_handler_that_holds_the_gil_is_found_among_others_and_only_its_message
     assert pools.stop() == 0
 
 
-@pytest.mark.parametrize("body", ["hang", pytest.param("hang in a task", marks=full_tier)])
+@full_tier
+@pytest.mark.parametrize("body", ["hang", "hang in a task"])
 def test_a_handler_that_blocks_the_event_loop_does_not_time_the_others_out(pools, body):
     queue = pools.awaiting
     pools.start(*LIMITS)
@@ -88,6 +89,7 @@ def test_a_handler_that_ends_when_it_is_cancelled_gets_no_process_killed(pools):
     assert result(pools.patient, neighbour) == pid
 
 
+@full_tier
 def test_the_parent_keeps_the_leases_and_the_time_of_handlers_while_another_holds_the_gil(pools):
     pools.start("--lease-ms=3000", "--timeout-ms=3000", f"--kill-after-ms={TIMEOUT_MS}")
     neighbour, pid = pools.run(pools.blocking, "wait")

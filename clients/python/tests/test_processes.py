@@ -8,7 +8,7 @@ import threading
 import time
 
 import pytest
-from support import TIMEOUT_MS, TIMEOUT_S, status, stored, until
+from support import TIMEOUT_MS, TIMEOUT_S, full_tier, status, stored, until
 
 import phxqueue
 
@@ -79,6 +79,7 @@ def test_forked_processes_use_their_own_producer_ids_and_leave_the_parent_workin
     assert stored(client, queue) == ['"a"', '"b"', '"after"']
 
 
+@full_tier
 def test_a_handler_can_fork_a_pool_whose_processes_send(start, client, queue):
     queue.send("job")
     program = start("""
@@ -240,6 +241,7 @@ def test_under_gevent_no_other_greenlet_sees_the_event_loop_of_the_client(start)
     assert program.communicate(timeout=TIMEOUT_S) == ("{None}\n", "")
 
 
+@full_tier
 def test_under_gevent_asyncio_works_and_a_forked_process_runs_no_worker_of_its_parent(start):
     program = start(
         """
@@ -262,6 +264,7 @@ def test_under_gevent_asyncio_works_and_a_forked_process_runs_no_worker_of_its_p
     assert program.communicate(timeout=TIMEOUT_S) == ("True\n", "")
 
 
+@full_tier
 @pytest.mark.parametrize(
     "patches",
     ["from gevent import monkey; monkey.patch_all(thread=False)", "import time; time.monotonic = lambda: 1.0"],
@@ -365,6 +368,7 @@ def test_a_child_of_multiprocessing_closes_its_client_after_its_threads_and_fina
     assert [status(queue, sent)["state"] for sent in (received, handled)] == ["ready", "settled"]
 
 
+@full_tier
 def test_a_spawned_child_of_multiprocessing_and_its_parent_can_send_in_their_exit_handlers(start, client, queue):
     program = start("""
         import atexit

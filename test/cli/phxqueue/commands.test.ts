@@ -9,6 +9,7 @@ import { withPreloads } from '../../../harness/server_process.js';
 import { shareGateway } from '../../gateway/fixture.js';
 import { proxy } from '../../sdk/client/fake_server.js';
 import { gate, open } from '../../sdk/client/fixture.js';
+import { fullTest } from '../../support/tiers.js';
 import { assertEventually } from '../../support/waiting.js';
 import { failNextMessage, PHXQUEUE, Run, type RunOptions, scratchFolder } from './fixture.js';
 
@@ -130,7 +131,7 @@ test.serial('a missing queue is a failure that names the command to create it', 
   t.regex(stderr, /"missing".*\n.*phxqueue queue create/);
 });
 
-test.serial('a body of 1 MiB comes back byte for byte, and a larger one is refused', async (t) => {
+fullTest('a body of 1 MiB comes back byte for byte, and a larger one is refused', async (t) => {
   const queue = await api.newQueue();
   const input = randomBytes(MIB);
   t.is((await start(`send ${queue}`, { input: Buffer.alloc(MIB + 1) }).ended()).status, 1);
@@ -147,7 +148,7 @@ test.serial('send passes on key, headers, delay and deduplication id', async (t)
   t.like(messages, [{ id, body: '9007199254740993', key: 'k', headers: { a: '1', b: '2' } }]);
 });
 
-test.serial('lines keep their order over several requests, and peek pages through them without leasing', async (t) => {
+fullTest('lines keep their order over several requests, and peek pages through them without leasing', async (t) => {
   const queue = await api.newQueue();
   const lines = Array.from({ length: 1_200 }, (_, index) => `line ${index}`);
   t.is((await cli(`send ${queue} --lines --key k`, { input: lines.join('\n') })).stdout, 'Sent 1200 messages.\n');
@@ -210,7 +211,7 @@ test.serial('a terminal never gets the control characters of a message', async (
   }
 });
 
-test.serial('on a terminal, a queue is deleted only after a yes', async (t) => {
+fullTest('on a terminal, a queue is deleted only after a yes', async (t) => {
   const queue = await api.newQueue();
   t.is((await start(`queue delete ${queue}`, { env: terminal(t), input: '\n' }).ended()).status, 1);
   t.is((await api.call('GET', `/v1/queues/${queue}`)).status, 200);
@@ -218,7 +219,7 @@ test.serial('on a terminal, a queue is deleted only after a yes', async (t) => {
   t.is((await api.call('GET', `/v1/queues/${queue}`)).status, 404);
 });
 
-test.serial('waiting sends are counted, listed and dropped', async (t) => {
+fullTest('waiting sends are counted, listed and dropped', async (t) => {
   const [queue, target] = [await queueWith(['a']), await queueWith(['x'.repeat(100)])];
   await api.call('PATCH', `/v1/queues/${target}`, { max_bytes: 50 });
   const [{ receipt }] = (await api.call('POST', `/v1/queues/${queue}/receive`, {})).body.messages;
@@ -231,7 +232,7 @@ test.serial('waiting sends are counted, listed and dropped', async (t) => {
   t.deepEqual((await cli(`waiting-sends drop ${queue} --all --target ${target} --yes --json`)).json, [{ count: 2 }]);
 });
 
-test.serial('dead letters are shown, redriven and dropped by id', async (t) => {
+fullTest('dead letters are shown, redriven and dropped by id', async (t) => {
   const queue = await queueWith(['a', 'b']);
   for (let count = 0; count < 2; count += 1) await failNextMessage(api.url, queue, 'default');
   const [a, b] = (await cli(`dead-letters list ${queue} --json`)).json[0].messages;
@@ -243,7 +244,7 @@ test.serial('dead letters are shown, redriven and dropped by id', async (t) => {
   t.like(await counts(queue), { ready: 1, dead: 0 });
 });
 
-test.serial('an operator signals a workflow, and sees its steps, its children and their parent', async (t) => {
+fullTest('an operator signals a workflow, and sees its steps, its children and their parent', async (t) => {
   const client = await open(t, api.url);
   const run = (line: string): Promise<Run> => start(line).ended();
   const purchases = await client.createQueue('purchases', { leaseMs: 3_600_000 });

@@ -5,6 +5,7 @@ import { Agent, get } from 'node:http';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { refusingUrl } from '../../sdk/client/fake_server.js';
+import { fullTest } from '../../support/tiers.js';
 import { PHXQUEUE, Run, type RunOptions, scratchFolder } from './fixture.js';
 
 /** Starts a node on a free port, and resolves once it is ready. */
@@ -27,7 +28,7 @@ async function keepAliveOf(url: string): Promise<string | undefined> {
   return response.headers['keep-alive'];
 }
 
-test.serial('a node finds its data although the variables have quotes, comments or carriage returns', async (t) => {
+fullTest('a node finds its data although the variables have quotes, comments or carriage returns', async (t) => {
   const cwd = scratchFolder(t);
   const first = await serve(t, { cwd, env: { PHXQUEUE_DATA: 'data' } });
   await fetch(`${first.url}/v1/queues/payments`, { method: 'PUT' });
@@ -65,7 +66,7 @@ test.serial('a node survives SIGHUP, and announces the keep-alive that it was gi
   await node.stop();
 });
 
-test.serial('a gateway announces the keep-alive that it was given', async (t) => {
+fullTest('a gateway announces the keep-alive that it was given', async (t) => {
   const args = ['gateway', '--listen', '127.0.0.1:0', '--peers', new URL(await refusingUrl(t)).host];
   const run = new Run(PHXQUEUE, [...args, '--keep-alive', '620s']);
   t.teardown(() => void run.child.kill('SIGKILL'));

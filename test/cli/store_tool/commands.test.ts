@@ -73,7 +73,7 @@ test('echo, status and masters query each replica', async (t) => {
   t.is(map[1].address, `127.0.0.1:${cluster.addresses[map[1].place - 1]?.port}`);
 });
 
-test('an unreachable replica is named, and the exit code is 1', async (t) => {
+fullTest('an unreachable replica is named, and the exit code is 1', async (t) => {
   const { cluster } = await startThreeReplicas(t);
   await cluster.store(2).close();
   const status = await run(cluster, 'status');
@@ -123,7 +123,7 @@ test('peek shows items and acknowledges nothing', async (t) => {
   t.is((await run(cluster, 'peek', '--queue', '77', '--group', '1')).status, 1, 'no such queue');
 });
 
-test('reset-fences lets consumers without locks fetch again', async (t) => {
+fullTest('reset-fences lets consumers without locks fetch again', async (t) => {
   const { cluster, caller } = await startThreeReplicas(t);
   await caller.add(4, ['a']);
   await caller.get(4, NO_CURSOR, NO_CURSOR, { fence_token: 12n });

@@ -172,7 +172,12 @@ export async function serverNames(
   const servers = [stores, locks, schedulers, consumers].flatMap((kind) => kind.slice(0, 1));
   const env = printLabels(build);
   await Promise.all([restore(deployment, 'store'), restore(deployment, 'lock')]);
-  await startAll([...stores, ...locks, ...schedulers], build, env);
+  // The preloaded code makes a server start more slowly, so only the servers whose metrics are read get it.
+  await Promise.all(
+    [...stores, ...locks, ...schedulers].map((server) =>
+      startAll([server], build, servers.includes(server) ? env : {}),
+    ),
+  );
   for (const master of stores.slice(0, 1)) await lead(stores, master);
   const tool_output = await toolOutput(deployment, build);
   await startAll(consumers, build, env);

@@ -12,6 +12,7 @@ import { QueueSession } from '../../../src/ts/consumer/fetch/session.js';
 import type { Crash } from '../../../src/ts/protocol/messages.js';
 import { gate } from '../../support/consumers.js';
 import { queueItem } from '../../support/items.js';
+import { fullTest } from '../../support/tiers.js';
 import { until } from '../../support/waiting.js';
 import { realStores } from '../real_stores.js';
 
@@ -19,7 +20,7 @@ const APP = fileURLToPath(new URL('../programs/crashing_app.js', import.meta.url
 const STARTS_MAX = 10;
 const NEVER = new AbortController().signal;
 
-test.serial('under a supervisor, an item that kills the process becomes the only dead letter', async (t) => {
+fullTest('under a supervisor, an item that kills the process becomes the only dead letter', async (t) => {
   const { identity, letters, enqueue } = await realStores(t, { queues: 3 });
   const healthy = Array.from({ length: 20 }, (_, n) => `healthy${n}`);
   await enqueue(...healthy.slice(0, 10), 'poison', ...healthy.slice(10));

@@ -3,6 +3,7 @@ import test from 'ava';
 import { WITH_RETRIES } from '../../support/consumers.js';
 import { fastPollingQueue } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
+import { fullTest } from '../../support/tiers.js';
 import { startWorkers } from '../../support/workers.js';
 
 const HANG_ONCE = new URL('../../support/handlers/hang_once.js', import.meta.url);
@@ -25,7 +26,7 @@ test('retries the item of a hung handler, and blocks its key until the worker is
   t.like(consumer.stats.counts, { errors: 1, retries: 1, dead_letters: 0 });
 });
 
-test('kills a worker whose event loop is blocked, and loses no item', async (t) => {
+fullTest('kills a worker whose event loop is blocked, and loses no item', async (t) => {
   const options = {
     nproc: 1,
     handler_modules: { 1: HANG_ONCE },

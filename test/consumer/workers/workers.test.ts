@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { type LogFields, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { queueItem } from '../../support/items.js';
+import { fullTest } from '../../support/tiers.js';
 import { until } from '../../support/waiting.js';
 import { startWorkers } from '../../support/workers.js';
 
@@ -50,7 +51,7 @@ test('a worker that is killed is replaced, and its items are delivered again', a
   t.notDeepEqual(consumer.worker_pids, [Number(pid)]);
 });
 
-test('a worker that gets SIGTERM finishes its work and is replaced', async (t) => {
+fullTest('a worker that gets SIGTERM finishes its work and is replaced', async (t) => {
   const { consumer, store, lines } = await startWorkers(t, { nproc: 1 });
   await lines.match(/worker is ready worker=0/);
   const [pid] = consumer.worker_pids;
@@ -61,7 +62,7 @@ test('a worker that gets SIGTERM finishes its work and is replaced', async (t) =
   t.not(consumer.worker_pids[0], pid);
 });
 
-test('a worker with a stuck handler is gone after stop, and its item stays unacknowledged', async (t) => {
+fullTest('a worker with a stuck handler is gone after stop, and its item stays unacknowledged', async (t) => {
   const { folder, consumer, store, lines } = await startWorkers(t, { nproc: 1, grace_ms: 10 });
   store.put(0, [queueItem(join(folder, 'stall'))]);
   await lines.match(/stalls (\d+)/);

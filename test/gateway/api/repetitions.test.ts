@@ -193,7 +193,7 @@ test('every changing request, when it is repeated, changes nothing and gets its 
   await inEach(async (trial) => {
     await trial.createQueue();
     await trial.sendFirst();
-    await trial.repeat('at once');
+    if (IS_FULL) await trial.repeat('at once');
     await trial.arrange();
     await trial.repeat('after later changes');
   });

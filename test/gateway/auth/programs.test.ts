@@ -7,6 +7,7 @@ import { freePorts } from '../../../harness/free_ports.js';
 import { ServeCluster } from '../../../harness/serve_cluster.js';
 import { newSecret } from '../../../src/ts/protocol/queues/keys.js';
 import { PHXQUEUE, Run, scratchFolder } from '../../cli/phxqueue/fixture.js';
+import { fullTest } from '../../support/tiers.js';
 import { until } from '../../support/waiting.js';
 import { send } from './fixture.js';
 
@@ -54,7 +55,7 @@ test.serial('serve writes the first key, and phxqueue key creates, revokes and r
   t.like((await whoami(node.url, recovered)).body, { grants: [{ right: 'admin', queues: '*' }] });
 });
 
-test.serial('a gateway turns keys on for the cluster with the key from its environment', async (t) => {
+fullTest('a gateway turns keys on for the cluster with the key from its environment', async (t) => {
   const admin = newSecret();
   const cluster = await ServeCluster.start({ nodes: 0 });
   t.teardown(() => cluster.close());

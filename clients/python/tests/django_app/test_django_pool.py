@@ -64,6 +64,7 @@ def test_a_message_of_the_blocking_client_may_send_to_a_queue_of_the_async_one(c
     assert until(lambda: stored(client, queue)) == ["2"]
 
 
+@full_tier
 def test_a_module_with_models_loads_under_python_m_phxqueue(start, queue):
     Entry.objects.create(text="one")
     pool = start("-m", "phxqueue", "work", "project.jobs:count", "--queue", queue.name, "--concurrency", "5")
