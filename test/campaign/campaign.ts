@@ -23,6 +23,7 @@ import { chooseWorkloads, type Entry } from './workloads/all.js';
 
 /** Shorter than the longer pauses, so that a paused node wakes up to requests that were repeated elsewhere. */
 const FAILOVER_MS = 2_500;
+const EXCUSED_READS = 'reads excused by a full disk';
 
 /** What a campaign does. run.ts describes each option. */
 export interface Options {
@@ -108,7 +109,7 @@ async function connectClients(
   { nodes, credentials }: Cluster,
   workloads: readonly Entry[],
   random: Random,
-  { folder }: Findings,
+  { folder, effects }: Findings,
   endings: Progress['endings'],
 ) {
   const needs_postgres = workloads.some(({ name }) => name === 'payments');
@@ -122,7 +123,15 @@ async function connectClients(
   endings.push(async () => postgres?.close());
   const deliveries = new Deliveries(join(folder, 'deliveries.log'));
   const postgres_url = postgres?.url() ?? '';
-  const context: Context = { urls, credentials, clients, deliveries, random, folder, postgres_url };
+  const watchDisks = (): (() => boolean) => {
+    const watches = nodes.map((node) => node.watchDisk());
+    return () => watches.some((wasFull) => wasFull());
+  };
+  const onExcused = (): void => {
+    effects[EXCUSED_READS] = (effects[EXCUSED_READS] ?? 0) + 1;
+  };
+  const evidence = { deliveries, watchDisks, onExcused };
+  const context: Context = { urls, credentials, clients, random, folder, postgres_url, ...evidence };
   return { context, proxies, client };
 }
 

@@ -30,6 +30,17 @@ export class Deliveries {
     appendFileSync(this.path, `${JSON.stringify({ at: new Date(), pid: process.pid, ...delivery })}\n`);
   }
 
+  /** Records what a handler has returned. The encoding keeps braces out of the line. */
+  recordResult(queue: string, id: string, result: unknown): void {
+    this.record({ consumer: `${queue}/results`, token: encodeURIComponent(JSON.stringify(result)), id });
+  }
+
+  /** What a handler has returned for a message, or undefined if none has finished it. */
+  resultOf(queue: string, id: string): unknown {
+    const [token] = [...this.of(`${queue}/results`)].find(([, ids]) => ids.includes(id)) ?? [];
+    return token === undefined ? undefined : JSON.parse(decodeURIComponent(token));
+  }
+
   /** Maps each token of a consumer to the ids of its deliveries. The tokens are in the order of their first delivery. */
   of(consumer: string): ReadonlyMap<string, readonly string[]> {
     const lines = (this.#partial_line + readFileSync(this.#file, 'utf8')).split('\n');

@@ -8,6 +8,8 @@ import type { Shim } from './machines/shim.js';
 import { eventually } from './workload.js';
 
 const API_PORT = 7400;
+const DISK_FULL = /disk is full/;
+const DISK_REPORT = /disk is full|disk has space again/;
 
 /** A reason why a node need not count towards a majority. */
 export type Impairment = 'down' | 'paused' | 'full';
@@ -40,6 +42,8 @@ export class Node {
   readonly #findings: Findings;
   #peer_port = PEER_PORT_MIN;
   #may_exit = false;
+  /** The reports of a full disk before the last start. */
+  #earlier_full_disks = 0;
 
   constructor({ index, launcher, disk, shim }: Machine, { args, env, findings }: NodeOptions) {
     this.name = `node-${index}`;
@@ -70,6 +74,7 @@ export class Node {
   /** Starts the process, and waits until it is ready. */
   async start(flags: readonly string[]): Promise<void> {
     const { process } = this;
+    this.#earlier_full_disks = this.#countFullDisks();
     process.start(['--self', this.address, ...flags]);
     void this.#watch();
     // `ready` alone would give up sooner than the workloads do.
@@ -81,6 +86,18 @@ export class Node {
   /** Whether a line since the last start matches. */
   hasLogged(pattern: RegExp): boolean {
     return this.process.output.some((line) => pattern.test(line));
+  }
+
+  /** Returns a function that says whether the node's log has shown a full disk at any time since this call. */
+  watchDisk(): () => boolean {
+    const last_report = this.process.output.findLast((line) => DISK_REPORT.test(line)) ?? '';
+    const is_full = this.process.running && DISK_FULL.test(last_report);
+    const count = this.#countFullDisks();
+    return () => is_full || this.#countFullDisks() > count;
+  }
+
+  #countFullDisks(): number {
+    return this.#earlier_full_disks + this.process.output.filter((line) => DISK_FULL.test(line)).length;
   }
 
   /** Announces that the process is about to exit. */

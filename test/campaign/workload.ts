@@ -6,6 +6,7 @@ import { type CreateQueueOptions, PhxQueueError, type Queue } from '../../src/ts
 import { Client } from '../../src/ts/sdk/client.js';
 import type { Random } from '../sim/random.js';
 import type { Deliveries } from './deliveries.js';
+import type { Evidence } from './readback.js';
 import { stretched } from './slowdown.js';
 
 const POLL_MS_MIN = 200;
@@ -30,7 +31,7 @@ export function environmentOf({ apiKey, ca_file }: Credentials): Record<string, 
 }
 
 /** What a workload is made from. */
-export interface Context {
+export interface Context extends Evidence {
   /** The URLs of the proxies. */
   readonly urls: readonly string[];
   readonly credentials: Credentials;
@@ -124,12 +125,6 @@ export function tolerate(...codes: string[]): (error: unknown) => undefined {
   return (error) => {
     if (!(error instanceof PhxQueueError && codes.includes(error.code))) throw error;
   };
-}
-
-/** Waits until a message has an outcome, and resolves to it. */
-export async function outcomeOf(queue: Queue<string>, id: string): Promise<string | undefined> {
-  await queue.result(id, PATIENT).catch(tolerate('message_failed'));
-  return (await queue.get(id)).groups[0]?.outcome;
 }
 
 /** Asserts the counts of a queue and of each of its groups, which are exact through any fault. */

@@ -4,7 +4,9 @@ import json
 import os
 import ssl
 import sys
+import urllib.parse
 import uuid
+from collections.abc import Callable
 
 import phxqueue
 
@@ -13,9 +15,39 @@ client = phxqueue.connect(sys.argv[1].split(","), api_key=os.environ["PHXQUEUE_A
 deliveries = os.open(sys.argv[2], os.O_WRONLY | os.O_APPEND)
 
 
-def record(message: phxqueue.Message) -> None:
-    line = json.dumps({"consumer": "orders/python", "token": message.body, "id": message.id})
+Handler = Callable[[phxqueue.Message], object]
+# As in ../readback.ts.
+OMITTED = "omitted"
+
+
+def append(consumer: str, token: str, message: phxqueue.Message) -> None:
+    line = json.dumps({"consumer": consumer, "token": token, "id": message.id})
     os.write(deliveries, f"{line}\n".encode())
+
+
+def record(message: phxqueue.Message) -> None:
+    append("orders/python", message.body, message)
+
+
+def recording(queue: str, handler: Handler) -> Handler:
+    """Records the results of a handler, like `Deliveries.recordResult`."""
+
+    def handle(message: phxqueue.Message) -> object:
+        result = handler(message)
+        append(f"{queue}/results", urllib.parse.quote(json.dumps(result)), message)
+        return result
+
+    return handle
+
+
+def or_omitted(read: Callable[[], object]) -> object:
+    """The workload decides whether a full disk explains a missing answer."""
+    try:
+        return read()
+    except Exception as error:
+        if getattr(error, "code", None) not in ("message_not_found", "result_omitted"):
+            raise
+        return OMITTED
 
 
 def purchase(message: phxqueue.Message) -> object:
@@ -25,7 +57,8 @@ def purchase(message: phxqueue.Message) -> object:
     step.sleep("sleep", 100)
     approval = step.wait_for("approval")
     children = sorted(step.join("join").children(), key=lambda child: child.index)
-    return {"nonce": nonce, "approval": approval, "children": [child.result for child in children]}
+    results = [OMITTED if child.result_omitted == "no_space" else child.result for child in children]
+    return {"nonce": nonce, "approval": approval, "children": results}
 
 
 def fail_once(context: phxqueue.StepContext) -> None:
@@ -37,7 +70,7 @@ def saga(message: phxqueue.Message) -> object:
     step = message.step
     turn = step.wait_for_any("turn", ["turn"])
     step.run("flaky", fail_once, retry={"max_attempts": 100, "backoff_min_ms": 50, "backoff_max_ms": 50})
-    booking = step.invoke("book", "bookings", f"{message.body}/{turn.value}")
+    booking = or_omitted(lambda: step.invoke("book", "bookings", f"{message.body}/{turn.value}"))
     return step.continue_as_new(booking) if step.carried is None else [step.carried, booking]
 
 
@@ -46,21 +79,22 @@ def errand(message: phxqueue.Message) -> object:
     options = {"dedup_id": message.body, "key": "a", "tenant": "acme", "priority": 7}
     sent = queue.send(message.body, delay_ms=100, **options)
     [again] = queue.send_batch([{"body": "duplicate", **options}])
-    result = queue.result(sent.id)
+    result = or_omitted(lambda: queue.result(sent.id))
     message.send_on_ack(queue, f"{message.body}/follow-up")
     is_duplicate = again.duplicate and again.id == sent.id
-    return {"is_duplicate": is_duplicate, "result": result, "outcome": queue.get(sent.id)["groups"][0]["outcome"]}
+    outcome = or_omitted(lambda: queue.get(sent.id)["groups"][0]["outcome"])
+    return {"is_duplicate": is_duplicate, "result": result, "outcome": outcome}
 
 
 queues = sys.argv[3].split(",")
 if "orders" in queues:
     client.queue("orders").work(record, group="python", concurrency=4, per_key=3)
 if "purchases" in queues:
-    client.queue("purchases").work(purchase, concurrency=2)
+    client.queue("purchases").work(recording("purchases", purchase), concurrency=2)
 if "sagas" in queues:
-    client.queue("sagas").work(saga, concurrency=2)
+    client.queue("sagas").work(recording("sagas", saga), concurrency=2)
 if "errands" in queues:
-    client.queue("errands").work(errand)
+    client.queue("errands").work(recording("errands", errand))
 print("ready", flush=True)
 sys.stdin.read()
 os._exit(0)

@@ -7,6 +7,7 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect, type Message, type MessageHandler, type WorkOptions } from '../../../src/ts/client.js';
 import { Deliveries } from '../deliveries.js';
+import { OMITTED } from '../readback.js';
 import { stretched } from '../slowdown.js';
 
 /** Handlers take this long, so that faults find messages in flight. */
@@ -29,7 +30,12 @@ function onError(error: unknown): void {
 
 function work(queue: string, handler: MessageHandler<string>, options: WorkOptions<string> = {}): void {
   if (!queues.split(',').includes(queue)) return;
-  client.queue<string>(queue).work(handler, { concurrency: 4, onError, ...options });
+  const recording: MessageHandler<string> = async (message) => {
+    const result = await handler(message);
+    if (result !== undefined) deliveries.recordResult(queue, message.id, result);
+    return result;
+  };
+  client.queue<string>(queue).work(recording, { concurrency: 4, onError, ...options });
 }
 
 function record({ queue, group, id, body }: Message<string>, token = body): void {
@@ -57,7 +63,8 @@ async function purchase({ step }: Message<string>): Promise<object> {
   await step.sleep('sleep', WORK_MS);
   const approval = await step.waitFor('approval');
   const children: unknown[] = [];
-  for await (const child of (await step.join('join')).children()) children[child.index] = child.result;
+  for await (const child of (await step.join('join')).children())
+    children[child.index] = child.resultOmitted === 'no_space' ? OMITTED : child.result;
   return { nonce, approval, children };
 }
 
@@ -76,7 +83,12 @@ async function saga({ body, step }: Message<string>): Promise<string[]> {
   const turn = await step.waitForAny<string>('turn', ['turn']);
   const retry = { maxAttempts: 100, backoffMinMs: 50, backoffMaxMs: 50 };
   await step.run('flaky', ({ attempt }) => assert(attempt > 1, 'a planned failure'), { retry });
-  const booking = await step.invoke('book', client.queue<string>('bookings'), `${body}/${turn?.value}`);
+  const booking = await step
+    .invoke('book', client.queue<string>('bookings'), `${body}/${turn?.value}`)
+    .catch((error) => {
+      if (error?.code !== 'result_omitted') throw error;
+      return OMITTED;
+    });
   return step.carried === undefined ? step.continueAsNew(booking) : [step.carried, booking];
 }
 

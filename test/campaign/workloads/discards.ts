@@ -1,15 +1,7 @@
 /** Purge, cancel and abort of waiting messages. */
 import assert from 'node:assert/strict';
-import {
-  assertCounts,
-  type Context,
-  createQueue,
-  outcomeOf,
-  PATIENT,
-  request,
-  tolerate,
-  type Workload,
-} from '../workload.js';
+import { Readback } from '../readback.js';
+import { assertCounts, type Context, createQueue, request, tolerate, type Workload } from '../workload.js';
 
 /** What is discarded during a pause never reaches a handler, and frees its key for the message behind it. */
 export async function discards(context: Context): Promise<Workload> {
@@ -19,6 +11,7 @@ export async function discards(context: Context): Promise<Workload> {
     rest_ms: 2_000,
     async cycle(token) {
       await open().group().pause();
+      const readback = new Readback(context);
       const purged = await send('discarded');
       const filter = context.random.pick([{ key: 'a' }, {}]);
       const { count } = await request<{ count: number }>(
@@ -31,11 +24,11 @@ export async function discards(context: Context): Promise<Workload> {
       const [cancelled, aborted] = await Promise.all([send('discarded'), send('discarded')]);
       const kept = await send(token);
       await request(context, 'DELETE', `queues/discards/messages/${cancelled}`).catch(tolerate('message_not_found'));
-      await open().abort(aborted);
+      await readback.unlessDropped(() => open().abort(aborted));
       await open().group().resume();
-      assert.equal(await open().result(kept, PATIENT), token);
-      assert.equal(await outcomeOf(open(), purged), 'purged');
-      assert.equal(await outcomeOf(open(), aborted), 'aborted');
+      assert.equal(await readback.result(open(), kept), token);
+      await readback.assertOutcome(open(), purged, 'purged');
+      await readback.assertOutcome(open(), aborted, 'aborted');
       await assert.rejects(open().get(cancelled), { code: 'message_not_found' });
       assert.equal(context.deliveries.of('discards/default').get('discarded'), undefined);
     },

@@ -1,6 +1,7 @@
 /** The Python client as a sender. The handler `errand` in ../workers/worker.py makes the calls. */
 import assert from 'node:assert/strict';
-import { assertCounts, type Context, createQueue, PATIENT, type Workload } from '../workload.js';
+import { Readback } from '../readback.js';
+import { assertCounts, type Context, createQueue, type Workload } from '../workload.js';
 
 /** However often an errand runs, it stores one delayed message, reads its result, and sends one follow-up. */
 export async function pythonSends(context: Context): Promise<Workload> {
@@ -9,12 +10,12 @@ export async function pythonSends(context: Context): Promise<Workload> {
   return {
     rest_ms: 1_500,
     async cycle(token) {
+      const readback = new Readback(context);
       const { id } = await open().send(token);
-      assert.deepEqual(await open().result(id, PATIENT), {
-        is_duplicate: true,
-        result: token,
-        outcome: 'acknowledged',
-      });
+      const { is_duplicate, result, outcome } = (await readback.result(open(), id)) as Record<string, unknown>;
+      assert.equal(is_duplicate, true);
+      readback.assertRelayed(result, 'from-python', token);
+      readback.assertRelayed(outcome, 'from-python', token, 'acknowledged');
     },
     async check(cycles) {
       await assertCounts(open(), { sent: cycles });

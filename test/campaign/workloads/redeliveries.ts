@@ -1,29 +1,36 @@
 /** Dead letters, redrives and replays. */
 import assert from 'node:assert/strict';
-import {
-  assertCounts,
-  type Context,
-  createQueue,
-  eventually,
-  outcomeOf,
-  PATIENT,
-  request,
-  tolerate,
-  type Workload,
-} from '../workload.js';
+import { Readback } from '../readback.js';
+import { assertCounts, type Context, createQueue, eventually, request, tolerate, type Workload } from '../workload.js';
 
 /** A message dies after its own number of attempts, and each redrive brings it back once, under its id. */
 export async function deadLetters(context: Context, name: string, deadLetterQueue: string | null): Promise<Workload> {
   if (deadLetterQueue !== null) await createQueue(context, deadLetterQueue);
   const open = await createQueue(context, name, { deadLetterQueue });
   const repaired = new Set<string>();
+  const handled = new Set<string>();
   let redriven = 0;
-  open().work(({ id }) => assert(repaired.has(id), 'a planned failure'), { onError: () => undefined });
+  const handle = ({ id }: { id: string }): void => {
+    assert(repaired.has(id), 'a planned failure');
+    handled.add(id);
+  };
+  open().work(handle, { onError: () => undefined });
+
+  /** Only one message is under way at a time, so the counts give its outcome if a full disk has dropped its status. */
+  async function outcomeOf(readback: Readback, id: string): Promise<string> {
+    const outcome = await readback.outcome(open(), id);
+    if (outcome !== undefined) return outcome;
+    const { acknowledged, deadLettered } = await open().group().info();
+    if (handled.has(id) && acknowledged === handled.size) return 'acknowledged';
+    return deadLettered === redriven + 1 ? 'dead_lettered' : 'unknown';
+  }
+
   return {
     rest_ms: 1_500,
     async cycle(token) {
+      const readback = new Readback(context);
       const { id } = await open().send(token, { retry: { maxAttempts: 2 } });
-      assert.equal(await outcomeOf(open(), id), 'dead_lettered');
+      assert.equal(await outcomeOf(readback, id), 'dead_lettered');
       repaired.add(id);
       // Expired leases can make it a dead letter again.
       await eventually(`${id} is acknowledged after a redrive`, async () => {
@@ -31,7 +38,7 @@ export async function deadLetters(context: Context, name: string, deadLetterQueu
         const redrive = request<{ count: number }>(context, 'POST', path, { all: true });
         // It is refused while the dead letter cannot reach the dead-letter queue.
         redriven += (await redrive.catch(tolerate('queue_in_use')))?.count ?? 0;
-        return (await outcomeOf(open(), id)) === 'acknowledged';
+        return (await outcomeOf(readback, id)) === 'acknowledged';
       });
     },
     check: (cycles) => assertCounts(open(), { sent: cycles, deadLettered: redriven }),
@@ -41,21 +48,30 @@ export async function deadLetters(context: Context, name: string, deadLetterQueu
 /** A replay delivers the messages since its time again, and takes effect once. */
 export async function replays(context: Context): Promise<Workload> {
   const open = await createQueue(context, 'replays');
+  let replayed = 0;
   return {
     rest_ms: 1_500,
     async cycle(token) {
+      const readback = new Readback(context);
       const first = await open().send(`${token}/first`, { key: 'key' });
       const last = await open().send(`${token}/last`, { key: 'key' });
-      await open().result(last.id, PATIENT);
-      const { sentAt: since } = await open().get(first.id);
+      await readback.result(open(), last.id);
+      const runsOf = (name: string): number =>
+        context.deliveries.of('replays/default').get(`${token}/${name}`)?.length ?? 0;
+      assert(runsOf('first') > 0, `${first.id} was not delivered`);
+      const found = await readback.unlessDropped(() => open().get(first.id));
+      if (found === undefined) return;
       const { count } = await request<{ count: number }>(context, 'POST', 'queues/replays/groups/default/replay', {
-        since,
+        since: found.sentAt,
       });
-      assert.equal(count, 2);
-      assert.equal(await open().result(last.id, PATIENT), `${token}/last`);
-      const ids = context.deliveries.of('replays/default').get(`${token}/first`) ?? [];
-      assert(ids.length >= 2, `${first.id} was not delivered again`);
+      if (count < 2) readback.excuse(`the replay has found ${count} messages`);
+      else assert.equal(count, 2);
+      replayed += count;
+      assert.equal(await readback.result(open(), last.id), `${token}/last`);
+      // The history drops its oldest message first.
+      for (const name of ['last', 'first'].slice(0, count))
+        assert(runsOf(name) >= 2, `${token}/${name} was not delivered again`);
     },
-    check: (cycles) => assertCounts(open(), { sent: 2 * cycles, acknowledged: 4 * cycles }),
+    check: (cycles) => assertCounts(open(), { sent: 2 * cycles, acknowledged: 2 * cycles + replayed }),
   };
 }

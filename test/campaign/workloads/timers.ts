@@ -1,8 +1,9 @@
 /** Delays and schedules. */
 
 import assert from 'node:assert/strict';
+import { Readback } from '../readback.js';
 import { stretched } from '../slowdown.js';
-import { assertCounts, type Context, createQueue, eventually, PATIENT, type Workload } from '../workload.js';
+import { assertCounts, type Context, createQueue, eventually, type Workload } from '../workload.js';
 
 const EVERY_MS = 5_000;
 
@@ -13,8 +14,9 @@ export async function delays(context: Context): Promise<Workload> {
     rest_ms: 1_000,
     async cycle(token) {
       const deliverAt = Date.now() + context.random.integer(500, 3_000);
+      const readback = new Readback(context);
       const { id } = await open().send(token, { deliverAt });
-      const early_ms = deliverAt - Number(await open().result(id, PATIENT));
+      const early_ms = deliverAt - Number(await readback.result(open(), id));
       assert(early_ms <= 0, `${id} ran ${early_ms} ms before it was due`);
     },
     check: (cycles) => assertCounts(open(), { sent: cycles }),

@@ -1,7 +1,8 @@
 /** Workflows with steps, sleeps, signals and children. Their handlers are in ../workers/. */
 import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
-import { assertCounts, type Context, createQueue, eventually, outcomeOf, PATIENT, type Workload } from '../workload.js';
+import { Readback } from '../readback.js';
+import { assertCounts, type Context, createQueue, eventually, type Workload } from '../workload.js';
 
 /** Each workflow returns its recorded step, its signal and its children's results, and stores each child once. */
 export async function workflows(context: Context): Promise<Workload> {
@@ -9,13 +10,16 @@ export async function workflows(context: Context): Promise<Workload> {
   const openParcels = await createQueue(context, 'parcels', { partitions: 2 });
 
   async function purchase(approval: string, key: string): Promise<void> {
+    const readback = new Readback(context);
     const { id } = await open().send(approval, { key });
     // The signal arrives before or during its wait.
     await delay(context.random.between(0, 1_500));
     await open().signal(id, 'approval', approval);
-    const result = await open().result(id, PATIENT);
-    const { nonce } = result as { nonce: string };
-    assert.deepEqual(result, { nonce, approval, children: [0, 1, 2].map((index) => `${nonce}/${index}`) });
+    const result = (await readback.result(open(), id)) as { nonce: string; approval: string; children: unknown[] };
+    assert.equal(result.approval, approval);
+    assert.equal(result.children.length, 3);
+    for (const [at, child] of result.children.entries())
+      readback.assertRelayed(child, 'parcels', `${result.nonce}/${at}`);
   }
 
   return {
@@ -38,11 +42,12 @@ export async function aborts(context: Context): Promise<Workload> {
     rest_ms: 1_000,
     async cycle(token) {
       const childId = (): string => context.deliveries.of('endless/default').get(token)?.[0] ?? '';
+      const readback = new Readback(context);
       const { id } = await open().send(token);
       await eventually(`the child of ${id} runs`, () => childId() !== '');
-      await open().abort(id);
-      assert.equal(await outcomeOf(open(), id), 'aborted');
-      assert.equal(await outcomeOf(openChildren(), childId()), 'aborted');
+      await readback.unlessDropped(() => open().abort(id));
+      await readback.assertOutcome(open(), id, 'aborted');
+      await readback.assertOutcome(openChildren(), childId(), 'aborted');
     },
     async check(cycles) {
       const counts = { sent: cycles, acknowledged: 0, discarded: cycles };
@@ -58,9 +63,12 @@ export async function sagas(context: Context): Promise<Workload> {
   return {
     rest_ms: 1_500,
     async cycle(token) {
+      const readback = new Readback(context);
       const { id } = await open().send(token);
       for (const turn of ['first', 'first', 'second']) await open().signal(id, 'turn', turn, { id: turn });
-      assert.deepEqual(await open().result(id, PATIENT), [`${token}/first`, `${token}/second`]);
+      const [first, second] = (await readback.result(open(), id)) as unknown[];
+      readback.assertRelayed(first, 'bookings', `${token}/first`);
+      readback.assertRelayed(second, 'bookings', `${token}/second`);
     },
     async check(cycles) {
       await assertCounts(open(), { sent: cycles });
