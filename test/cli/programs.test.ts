@@ -112,7 +112,7 @@ fullTest('workers do not outlive a consumer server that is killed', async (t) =>
   t.is(await consumer.exitCode(), null);
 });
 
-test('the echo program reports a failed enqueue, and has a default configuration path', async (t) => {
+fullTest('the echo program reports a failed enqueue, and has a default configuration path', async (t) => {
   const { folder, store, global_config_path } = await deploy(t);
   store.addFault = () => ({ result: -10104 });
   const echo = new Program(t, 'test_producer_echo_main', ['-f', global_config_path], folder);

@@ -6,7 +6,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { relayPeers } from '../../bench/common/relays.js';
 import { LocalCluster } from '../../harness/local_cluster.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
@@ -16,7 +16,7 @@ import { MasterClient } from '../../src/ts/rpc/client/master_client.js';
 import { HistoryClient } from '../lock/history_client.js';
 import { checkHolders } from '../lock/holders.js';
 import { checkLinearizable } from '../lock/linearizability.js';
-import { IS_FULL } from '../support/tiers.js';
+import { fullTest, IS_FULL } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
 import { Partition } from './partition.js';
 
@@ -76,44 +76,41 @@ async function injectFault(cluster: LocalCluster, partition: Partition, fault: F
   await cluster.lockReady(master);
 }
 
-test.serial(
-  'keys stay linearizable and locks exclusive while masters are killed, paused and partitioned',
-  async (t) => {
-    const { cluster, partition } = await deploy(t);
-    const rpc = new RpcClient({ socket_timeout_ms: 1_000 });
-    t.teardown(() => rpc.close());
-    const [topic] = loadGlobalConfig(cluster.global_config_path).topics;
-    const addrs = topic?.locks[0]?.addrs ?? [];
-    const clients = Array.from({ length: CLIENTS + READERS }, (_, client) => {
-      // Each client has its own cache of masters.
-      const calls = new LockCalls(new MasterClient(rpc), { topic_id: 1000, lock_id: 1, addrs });
-      return new HistoryClient(calls, client, KEYS, client >= CLIENTS);
-    });
-    const stop = new AbortController();
-    const running = Promise.all(clients.map((client) => client.run(stop.signal)));
-    for (const [i, fault] of FAULTS.entries()) {
-      await delay(FAULT_FREE_MS);
-      await injectFault(cluster, partition, fault, i % GROUPS);
-    }
-    stop.abort();
-    await running;
+fullTest('keys stay linearizable and locks exclusive while masters are killed, paused and partitioned', async (t) => {
+  const { cluster, partition } = await deploy(t);
+  const rpc = new RpcClient({ socket_timeout_ms: 1_000 });
+  t.teardown(() => rpc.close());
+  const [topic] = loadGlobalConfig(cluster.global_config_path).topics;
+  const addrs = topic?.locks[0]?.addrs ?? [];
+  const clients = Array.from({ length: CLIENTS + READERS }, (_, client) => {
+    // Each client has its own cache of masters.
+    const calls = new LockCalls(new MasterClient(rpc), { topic_id: 1000, lock_id: 1, addrs });
+    return new HistoryClient(calls, client, KEYS, client >= CLIENTS);
+  });
+  const stop = new AbortController();
+  const running = Promise.all(clients.map((client) => client.run(stop.signal)));
+  for (const [i, fault] of FAULTS.entries()) {
+    await delay(FAULT_FREE_MS);
+    await injectFault(cluster, partition, fault, i % GROUPS);
+  }
+  stop.abort();
+  await running;
 
-    let operations = 0;
-    let unknown = 0;
-    for (let key = 0; key < KEYS; key += 1) {
-      for (const name of [`value ${key}`, `lock ${key}`]) {
-        const history = clients.flatMap((client) => client.history(name));
-        operations += history.length;
-        unknown += history.filter(({ answer }) => answer === null).length;
-        t.is(checkLinearizable(history), null, name);
-        t.is(checkHolders(clients.flatMap((client) => client.holdingPeriods(name))), null, name);
-      }
+  let operations = 0;
+  let unknown = 0;
+  for (let key = 0; key < KEYS; key += 1) {
+    for (const name of [`value ${key}`, `lock ${key}`]) {
+      const history = clients.flatMap((client) => client.history(name));
+      operations += history.length;
+      unknown += history.filter(({ answer }) => answer === null).length;
+      t.is(checkLinearizable(history), null, name);
+      t.is(checkHolders(clients.flatMap((client) => client.holdingPeriods(name))), null, name);
     }
-    const holdingPeriods = clients.flatMap((client) =>
-      Array.from({ length: KEYS }, (_, key) => client.holdingPeriods(`lock ${key}`)),
-    );
-    t.log({ operations, unknown, acquired: holdingPeriods.flat().length });
-    t.true(operations >= OPERATIONS_MIN);
-    t.true(holdingPeriods.flat().length > 0);
-  },
-);
+  }
+  const holdingPeriods = clients.flatMap((client) =>
+    Array.from({ length: KEYS }, (_, key) => client.holdingPeriods(`lock ${key}`)),
+  );
+  t.log({ operations, unknown, acquired: holdingPeriods.flat().length });
+  t.true(operations >= OPERATIONS_MIN);
+  t.true(holdingPeriods.flat().length > 0);
+});

@@ -1,8 +1,8 @@
-import test from 'ava';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
+import { fullTest } from '../support/tiers.js';
 import { deploy, waitForReadyz } from './fixture.js';
 
-test.serial(
+fullTest(
   'one replica of three refuses requests and reports why, and serves again once a second one is back',
   async (t) => {
     // `ledger` compares the items acknowledged to the producer with the items that consumers received.

@@ -199,7 +199,7 @@ fullTest("a gateway reaches a node with a gateway's certificate, and refuses to 
   t.regex(metrics, /^phxqueue_gateway_certificate_expiry_seconds\{certificate="ca"\} \d+$/m);
 });
 
-test.serial('the nodes of a new cluster log why they cannot verify each other', async (t) => {
+fullTest('the nodes of a new cluster log why they cannot verify each other', async (t) => {
   const cluster = await startCluster(t, { nodes: 0 });
   const certificates = await makeCertificates(cluster.folder);
   const { cert_file, key_file, ca_file } = await certificates.issue('db1', 'node', { hosts: ['db1.invalid'] });

@@ -86,7 +86,7 @@ async function threeOfFive(t: Parameters<typeof cluster>[0]): Promise<Cluster> {
   return store;
 }
 
-test.serial('a store grows from three to five replicas and shrinks again, only on request', async (t) => {
+fullTest('a store grows from three to five replicas and shrinks again, only on request', async (t) => {
   const store = await threeOfFive(t);
   await store.start(4, 5);
   await until('the replica has no vote', () => store.at(4).node.not_ready_reason.includes('has no vote'));
