@@ -1,6 +1,9 @@
 /** What an operator can change about moves, and what the replies say. */
 import test, { type ExecutionContext } from 'ava';
+import { complete } from '../../../../src/ts/protocol/complete.js';
 import type { Move } from '../../../../src/ts/protocol/messages.js';
+import type { Directory } from '../../../../src/ts/store/named/master/catalog/directory.js';
+import { planMoves } from '../../../../src/ts/store/named/master/moves/plan.js';
 import { nextMoves } from '../../../../src/ts/store/named/master/moves/turns.js';
 import { KIB, MIB, startVirtual } from '../master/background/virtual_store.js';
 import { assertRefused } from '../shared_store.js';
@@ -145,4 +148,31 @@ test('the only store with a weight cannot be drained', async (t) => {
   const { client, run } = startVirtual(t);
   await run(client.catalog.createQueue('jobs'));
   await assertRefused(t, run(client.moves.start({ drained_store: 1 })), 'invalid_argument', /raise a weight/);
+});
+
+test('a request that is refused starts no partition empty that is missing from an active store', async (t) => {
+  const { run, admin, first, target, backUp, move } = await startMoves(t);
+  const restore = backUp(target);
+  await move();
+  restore();
+  const accept = (fields: object) => run(admin.moves.start({ queue: 'jobs', accept_loss: true, ...fields }));
+  first.free_disk_bytes = 0;
+  await assertRefused(t, accept({ stores: [1] }), 'no_room');
+  t.deepEqual((await accept({ stores: [3], dry_run: true })).started_empty, [0]);
+});
+
+test('a rebalancing leaves each store less than one partition from its share, for any weights', async (t) => {
+  const { catalog, client, run } = await startMoves(t);
+  for (let count = 1; count <= 6; count += 1) {
+    for (const weights of ['111', '121', '112', '131', '123', '321', '242']) {
+      const shares = Array.from(weights, (weight, at) => ({ store_id: at + 1, scale: Number(weight) }));
+      const total = shares.reduce((sum, { scale }) => sum + scale, 0);
+      const planned = planMoves({ catalog: catalog() } as Directory, shares, complete('StartMovesRequest', {}));
+      for (const { store_id, scale } of shares) {
+        const held = store_id === 2 ? count - planned.length : planned.filter((m) => m.to_store === store_id).length;
+        t.true(Math.abs(held - (count * scale) / total) < 1, `${count} partitions, weights ${weights}`);
+      }
+    }
+    await run(client.catalog.createQueue(`more-${count}`, { stores: [2] }));
+  }
 });

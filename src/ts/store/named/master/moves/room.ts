@@ -1,12 +1,12 @@
 /** Decides whether a store has the disk and the memory for partitions that are to move there. */
 
-import type { PartitionSize } from '../../../../protocol/messages.js';
+import type { PartitionSize, QueueEntry } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import type { QueueContext } from '../../context.js';
 import { HISTORY_SHARE } from '../../memory/memory_budget.js';
 import { usageOf } from '../../memory/usage.js';
 import { SEND_STATE_BYTES_MAX } from '../../replicated/leases/limits.js';
-import type { Partition } from '../../replicated/leases/partition.js';
+import { Partition } from '../../replicated/leases/partition.js';
 
 const MIB = 1024 * 1024;
 /** While a target decodes a state, it also holds the encoded parts, their concatenation and the map of the records. */
@@ -20,6 +20,11 @@ export function sizeOfPartition(partition: Partition): PartitionSize {
   const { bytes, fixed_bytes, heap_bytes } = usageOf(partition);
   const disk_bytes = [...partition.tables()].reduce((sum, { refs }) => sum + refs.sum.bytes, 0);
   return { disk_bytes, memory_bytes: bytes, heap_bytes: fixed_bytes + heap_bytes, state_bytes: partition.state_bytes };
+}
+
+/** The size that a partition of a queue has when it starts empty. */
+export function sizeOfEmptyPartition(queue: QueueEntry, index: number): PartitionSize {
+  return sizeOfPartition(new Partition(0, { queue, index }, true));
 }
 
 /** Measures what the smallest replica of this store has left. */

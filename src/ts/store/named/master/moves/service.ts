@@ -48,6 +48,7 @@ import { type CopyAddress, callCopy, checkCopy, checkRoom, isRemovedStore, moveS
 import { MoveDriver } from './driver.js';
 import { isMeantBy, planMoves, withNewRate } from './plan.js';
 import { CopyResolver } from './resolver.js';
+import { sizeOfEmptyPartition } from './room.js';
 import { Upload } from './upload.js';
 
 /** The most unfinished moves of a cluster. */
@@ -200,7 +201,8 @@ export class MoveService {
       .map(({ entry, index, to_store }, at): Move => {
         const { store_id: from_store, queue_id: from_number } = placementOf(entry, index);
         const route = { from_store, from_number, to_store, to_number: first_number + at };
-        const start = { id: 0, epoch: 0, phase: 'copying', is_forced: false, size: undefined };
+        const size = lost.includes(index) ? sizeOfEmptyPartition(entry, index) : undefined;
+        const start = { id: 0, epoch: 0, phase: 'copying', is_forced: false, size };
         return { queue: entry.name, queue_uid: entry.queue_uid, index, bytes_per_s, ...route, ...start };
       });
     const stores = moves.flatMap((move) => [sourceOf(move), destinationOf(move)]);
