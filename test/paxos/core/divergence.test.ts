@@ -140,3 +140,14 @@ test('a peer that has not replied does not count as agreeing, even at instance 0
   t.deepEqual(probe.take('diverged'), []);
   t.throws(() => probe.receive(3, { type: 'heartbeat_reply', ...reply }), { code: 'LOG_DIVERGED' });
 });
+
+test('a peer that differs again after its repair is reported again', (t) => {
+  const { probe, ballot, reportLink } = leader([1, 2, 3]);
+  for (const difference of [1, 0]) reportLink(3, probe.group.chain + difference);
+  probe.propose(2, 'b');
+  probe.sync();
+  probe.receive(2, { type: 'accepted', ballot: ballotFrom(ballot), instances: [2] });
+  const reply = { ballot: ballotFrom(ballot), sent_at_ms: probe.now_ms, granted: true, instance: 2, chain: 77 };
+  probe.receive(3, { type: 'heartbeat_reply', ...reply });
+  t.deepEqual(probe.differences, ['3 at 1', '3 at 2']);
+});

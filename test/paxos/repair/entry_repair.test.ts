@@ -5,13 +5,16 @@
  */
 import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
+import { DEFAULT_CHECKPOINT_OPTIONS } from '../../../src/ts/paxos/checkpoint/checkpointer.js';
 import { encodeConfigurations } from '../../../src/ts/paxos/checkpoint/members_format.js';
 import { CheckpointStore } from '../../../src/ts/paxos/checkpoint/store.js';
 import { ballotFrom, NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
-import type { LogWrite } from '../../../src/ts/paxos/core/types.js';
+import { DEFAULT_CORE_OPTIONS, type LogWrite } from '../../../src/ts/paxos/core/types.js';
 import { membersValue } from '../../../src/ts/paxos/core/value.js';
+import { LocalGroups, type LocalGroupsOptions } from '../../../src/ts/paxos/driver/recovery.js';
 import { DamagedEntries } from '../../../src/ts/paxos/repair/entry_repair.js';
 import { type Gap, recordOf, restoreBelowGap } from '../../../src/ts/paxos/storage/records.js';
+import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { append, folderInMemory, open } from '../../wal/fixture.js';
 import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
@@ -84,6 +87,19 @@ test('reports damaged chosen entries as gaps, one range at a time', async (t) =>
   await append(log, recordOf(GROUP, entry(30, 30)));
   t.is(await entries.gap(GROUP), null);
   t.is(await entries.gap(GROUP + 1), null);
+});
+
+test('a replica with a damaged chosen entry starts, and suspends only that group', async (t) => {
+  const { suspended } = await LocalGroups.read({
+    log: await damagedLog(t, 40, [30]),
+    groups: GROUP + 1,
+    initial_members: INITIAL_CONFIGURATION,
+    stateMachine: new StoreStateMachine(GROUP + 1),
+    core: DEFAULT_CORE_OPTIONS,
+    checkpoints: DEFAULT_CHECKPOINT_OPTIONS,
+    runtime: { seed: () => 1, monotonic_ms: () => 0 } as LocalGroupsOptions['runtime'],
+  });
+  t.deepEqual([...suspended], [[GROUP, { from: 30, through: 30 }]]);
 });
 
 test('finds the members added after the checkpoint in intact entries', async (t) => {

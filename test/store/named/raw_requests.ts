@@ -171,8 +171,8 @@ interface Change {
   apply(message: object): object;
 }
 
-/** Every change of one field of a valid message. */
-export function changesOf(name: MessageName, valid: object): Change[] {
+/** Every change of one field of a valid message. Each list also gets each of the `long_lengths`. */
+export function changesOf(name: MessageName, valid: object, long_lengths: readonly number[] = []): Change[] {
   const defaults: Record<string, unknown> = { ...decode(name, encode(name, valid)) };
   return SCHEMAS[name].fields.flatMap(([field, kind]) => {
     const example = defaults[field];
@@ -182,7 +182,7 @@ export function changesOf(name: MessageName, valid: object): Change[] {
       apply: (message) => ({ ...message, [field]: value }),
     });
     const within = (wrap: (inner: object) => unknown, type: MessageName, inner: object = {}) =>
-      changesOf(type, inner).map(({ path, value, apply }) => ({
+      changesOf(type, inner, long_lengths).map(({ path, value, apply }) => ({
         path: `${field}.${path}`,
         value,
         apply: set(wrap(apply(inner))).apply,
@@ -191,7 +191,9 @@ export function changesOf(name: MessageName, valid: object): Change[] {
       return [set(undefined), ...within((inner) => inner, kind.one, example as object | undefined)];
     }
     if (!Array.isArray(example)) return [undefined, ...oddValues(example)].map(set);
-    const lengths = [set([]), set([...example, ...example])];
+    const element = example[0] ?? (typeof kind === 'object' ? {} : kind === 'i64' ? 1 : 'a');
+    const long = long_lengths.map((length) => set(Array(length).fill(element)));
+    const lengths = [set([]), set([...example, ...example]), ...long];
     if (typeof kind === 'object') return [...lengths, ...within((inner) => [inner], kind.list, example[0])];
     return [...lengths, ...oddValues(example[0] ?? (kind === 'i64' ? 0 : '')).map((value) => set([value]))];
   });

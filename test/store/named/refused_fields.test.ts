@@ -2,7 +2,6 @@
  * Records which odd values of which fields each method refuses. Replicas apply commands unchecked, so a check that gets
  * lost lets a bad value into the log. After an intended change, set PHXQUEUE_TEST_RECORD=1 and review the diff.
  */
-import { readFileSync, writeFileSync } from 'node:fs';
 import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
 import { hasReason } from '../../../src/ts/protocol/queues/errors.js';
@@ -11,8 +10,10 @@ import { SingleCaller } from '../../../src/ts/rpc/server/direct_caller.js';
 import { startVirtual } from './master/background/virtual_store.js';
 import { callService } from './master/fixture.js';
 import { changesOf, prepareRequests } from './raw_requests.js';
+import { recordedLines } from './recorded.js';
 
-const RECORD = new URL('../../../../test/store/named/refused_fields.txt', import.meta.url);
+/** One more element than a batch may have. */
+const LONG_LENGTHS = [1_001];
 /** The odd numbers and texts that are tried, besides every list and every missing field. */
 const VALUES = new Set<unknown>([-2, 1_001, 2 ** 32 - 1, 2 ** 53, '\ud800', 'x'.repeat(300)]);
 
@@ -47,7 +48,7 @@ test('each method refuses the recorded odd values of its fields, and no others',
       refused.set(method, ['every request']);
       continue;
     }
-    for (const { path, value, apply } of changesOf(QUEUE_METHODS[method].request, valid)) {
+    for (const { path, value, apply } of changesOf(QUEUE_METHODS[method].request, valid, LONG_LENGTHS)) {
       const label = labelOf(value);
       // All methods share the check of the target, but only an installation stores its partition number.
       if (label === undefined || (path.startsWith('target.') && method !== 'InstallPartition')) continue;
@@ -57,6 +58,5 @@ test('each method refuses the recorded odd values of its fields, and no others',
     }
   }
   const lines = Array.from(refused, ([field, labels]) => `${field}: ${labels.join(', ')}`);
-  if (process.env['PHXQUEUE_TEST_RECORD'] === '1') writeFileSync(RECORD, `${lines.join('\n')}\n`);
-  t.deepEqual(lines, readFileSync(RECORD, 'utf8').trimEnd().split('\n'));
+  t.deepEqual(lines, recordedLines('refused_fields.txt', lines));
 });

@@ -10,6 +10,7 @@ import {
 import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiver.js';
 import { message, receiveAll, sendAll } from '../fixture.js';
 import { startVirtual } from '../master/background/virtual_store.js';
+import { callService } from '../master/fixture.js';
 import { definitionOf } from '../schedules/fixture.js';
 
 const HOUR_MS = 3_600_000;
@@ -138,3 +139,34 @@ test('the earlier origins stay within their limit at any depth', (t) => {
   t.true(Buffer.concat(origin.earlier).length <= EARLIER_ORIGINS_BYTES_MAX);
   t.like(previousOrigin(origin), { queue: '168' });
 });
+
+type Catalog = Awaited<ReturnType<typeof start>>['client']['catalog'];
+
+const DELETIONS: Record<string, (catalog: Catalog) => Promise<unknown>> = {
+  'its queue is deleted': (catalog) => catalog.deleteQueue('orders'),
+  'its group is deleted': (catalog) => catalog.deleteGroup('orders', 'default'),
+  'its queue is created again': (catalog) => catalog.deleteQueue('orders').then(() => catalog.createQueue('orders')),
+};
+
+for (const [name, remove] of Object.entries(DELETIONS)) {
+  test(`a message stays in the dead-letter queue if ${name} during its return`, async (t) => {
+    const { client, clock, run, store, next, reject } = await start(t);
+    await run(sendAll(client, 'orders', message('order')));
+    await reject('orders', await next('orders'));
+    const origin = await run(client.catalog.getQueue('orders'));
+    store.log.refuse('send');
+    const request = { origin, groups: ['default'], progress: { from: 1, before: 2, step: 1 } };
+    const target = store.queues.connection.targetOf({
+      queue: await run(client.catalog.getQueue('review')),
+      index: 0,
+      group_id: 1,
+    });
+    void callService(store, 'ReturnMessages', target, request).catch(() => undefined);
+    await clock.until('the return has begun', () => store.partition('review').returning.count === 1);
+    await run(remove(client.catalog));
+    store.restart();
+    store.log.refuse(null);
+    await clock.until('the return has ended', () => store.partition('review').returning.count === 0);
+    t.like(await next('review'), { origin: { queue: 'orders' } });
+  });
+}

@@ -1,7 +1,7 @@
 /** Which gateway pushes for which group, and the end of a push. Nothing here connects to a URL. */
 import test, { type ExecutionContext } from 'ava';
 import { complete } from '../../../../src/ts/protocol/complete.js';
-import { PUSH_GROUPS_MAX } from '../../../../src/ts/protocol/queues/push.js';
+import { PUSH_CLAIM_MS, PUSH_GROUPS_MAX } from '../../../../src/ts/protocol/queues/push.js';
 import { setPush } from '../../../../src/ts/store/named/master/push/settings_change.js';
 import { assertRefused } from '../shared_store.js';
 import { startMaster } from './fixture.js';
@@ -66,3 +66,51 @@ test('a new push is refused once the cluster has its maximum', async (t) => {
   await t.notThrowsAsync(add(PUSH_GROUPS_MAX - 1));
   await assertRefused(t, add(PUSH_GROUPS_MAX), 'too_many_groups');
 });
+
+type Pushing = Awaited<ReturnType<typeof startPushing>>;
+
+const ENDS_OF_OUTAGES: Record<string, (master: Pushing) => Promise<unknown>> = {
+  'its group is paused': ({ run, client }) => run(client.catalog.setPaused('jobs', 'default', true)),
+  'its settings change': ({ callCatalog }) =>
+    callCatalog('SetPush', { ...SET_PUSH, push: { ...SET_PUSH.push, timeout_ms: 2 } }),
+  'its push is removed': ({ callCatalog }) => callCatalog('SetPush', GROUP),
+  'its gateway leaves': ({ claim }) => claim('first', { is_leaving: true }),
+  'its gateway is silent': ({ clock }) => clock.advance(PUSH_CLAIM_MS),
+};
+
+for (const [name, end] of Object.entries(ENDS_OF_OUTAGES)) {
+  test(`a receiver counts as down until ${name}`, async (t) => {
+    const master = await startPushing(t);
+    const { client, queue, run, claim } = master;
+    const revision = (await run(client.catalog.getPush('jobs', 'default'))).group?.push?.revision;
+    await claim('first', { reports: [{ queue_uid: queue.queue_uid, group_id: 1, revision, is_down: true }] });
+    t.deepEqual((await master.callCatalog('CheckQueues', {})).down_receivers, [GROUP]);
+    await end(master);
+    t.deepEqual((await master.callCatalog('CheckQueues', {})).down_receivers, []);
+  });
+}
+
+const NEW_SECRET = `whsec_${'B'.repeat(32)}`;
+const ROTATE = { rotate_secret: true, random_secret: NEW_SECRET, rotation_ms: 5_000 };
+
+/** Changes of the settings, and for how long the first secret stays valid after them. */
+const ROTATIONS: Record<string, [changes: object[], grace_ms: number]> = {
+  'a rotation': [[ROTATE], 5_000],
+  'a rotation without a grace period': [[{ ...ROTATE, rotation_ms: 0 }], 0],
+  'a rotation and another change': [[ROTATE, {}], 5_000],
+  'a rotation that is shortened': [[ROTATE, { rotation_ms: 2_000 }], 2_000],
+  'a rotation that cannot be lengthened': [[ROTATE, { rotation_ms: 9_000 }], 5_000],
+  'a rotation that is ended': [[ROTATE, { rotation_ms: 0 }], 0],
+};
+
+for (const [name, [changes, grace_ms]] of Object.entries(ROTATIONS)) {
+  test(`the previous secret stays for ${grace_ms} ms after ${name}`, async (t) => {
+    let { queue, clock } = await startMaster(t);
+    for (const change of [{}, ...changes])
+      queue = setPush(queue, complete('SetPushRequest', { ...SET_PUSH, rotation_ms: -1, ...change }), 0, clock);
+    t.like(queue.groups[0]?.push, {
+      rotation_ends_ms: grace_ms && clock.wall_ms() + grace_ms,
+      credentials: { secret: NEW_SECRET, previous_secret: grace_ms === 0 ? '' : SET_PUSH.random_secret },
+    });
+  });
+}

@@ -74,3 +74,16 @@ test('a failure that names an unknown later step is recorded last', async (t) =>
   await order.nack();
   t.deepEqual(Object.keys((await next()).journal), ['a', 'b', 'c']);
 });
+
+test('a join of one spawn wakes its parent only when the last child of that spawn has ended', async (t) => {
+  const { begin, next, poll, clock } = await startWorkflows(t);
+  const order = await begin();
+  await order.spawn('first', 3);
+  await order.spawn('second', 1);
+  await order.suspend({ name: 'join', for: 'children', spawn: 'first' });
+  for (const woken of [0, 0, 1]) {
+    await (await next('parts')).ack();
+    await clock.advance(1_000);
+    t.is((await poll()).length, woken);
+  }
+});

@@ -171,6 +171,11 @@ export class VirtualStore {
   restart() {
     this.queues.stop();
     this.recover();
+    this.startProcess();
+  }
+
+  /** Serves the present state with a new process. The old one must have stopped. */
+  startProcess() {
     this.queues = this.#start();
   }
 

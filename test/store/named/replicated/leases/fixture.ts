@@ -56,6 +56,8 @@ export class Replica {
    * result and the same snapshot as the first. Tests with large states clear it.
    */
   twin: StoreStateMachine | null = new StoreStateMachine(1);
+  /** The last snapshot, whose parts a checkpoint may still be writing during the next command, and a copy of them. */
+  #held: { readonly parts: readonly Uint8Array[]; readonly copy: Buffer } = { parts: [], copy: Buffer.alloc(0) };
 
   /** Whether the commands are at least of feature level 3. */
   get has_lanes(): boolean {
@@ -70,7 +72,10 @@ export class Replica {
     if (this.twin === null) return result;
     this.twin = restoreFrom(snapshotOf(this.twin));
     deepStrictEqual(this.twin.apply(0, instance, commands), [result], 'a restored replica gives the same result');
-    ok(snapshotOf(this.twin).equals(snapshotOf(this.machine)), 'a restored replica writes the same snapshot');
+    ok(Buffer.concat(this.#held.parts).equals(this.#held.copy), 'a command leaves an earlier snapshot unchanged');
+    const held = this.machine.snapshot(0);
+    this.#held = { parts: held, copy: Buffer.concat(held) };
+    ok(snapshotOf(this.twin).equals(this.#held.copy), 'a restored replica writes the same snapshot');
     return result;
   }
 
