@@ -90,7 +90,7 @@ test('reports damaged chosen entries as gaps, one range at a time', async (t) =>
 });
 
 test('a replica with a damaged chosen entry starts, and suspends only that group', async (t) => {
-  const { suspended } = await LocalGroups.read({
+  const { suspended, chosen_through } = await LocalGroups.read({
     log: await damagedLog(t, 40, [30]),
     groups: GROUP + 1,
     initial_members: INITIAL_CONFIGURATION,
@@ -100,6 +100,7 @@ test('a replica with a damaged chosen entry starts, and suspends only that group
     runtime: { seed: () => 1, monotonic_ms: () => 0 } as LocalGroupsOptions['runtime'],
   });
   t.deepEqual([...suspended], [[GROUP, { from: 30, through: 30 }]]);
+  t.is(chosen_through[GROUP], 0, 'nothing is replayed before the repair');
 });
 
 test('finds the members added after the checkpoint in intact entries', async (t) => {

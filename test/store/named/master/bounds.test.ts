@@ -107,18 +107,17 @@ test('a disk that is full again has a new allowance, although nothing was writte
   let round = 0;
   const write = () => {
     round += 1;
-    const change = { key: Buffer.alloc(16, round), time_ms: clock.wall_ms(), detail: 'x'.repeat(60_000) };
-    return store.queues.context.apply(target, 'drop_sends', { all: true, change });
+    const change = { key: Buffer.from(String(round).padEnd(16)), time_ms: clock.wall_ms(), detail: 'x'.repeat(8_000) };
+    return store.queues.context.apply(target, 'returns', { take: [999], change });
   };
   const exhaust = async () => {
-    while (round < 250) await write();
+    while (round < 2_000) await write();
   };
-  const full = { reserve_bytes: 0, floors: { work: 0, carry: 2 ** 30 } };
-  Object.assign(store, full);
+  store.reserve_bytes = 2 ** 30;
   await assertRefused(t, run(exhaust()), 'store_full');
-  Object.assign(store, { reserve_bytes: null, floors: null });
+  store.reserve_bytes = null;
   await clock.advance(6_000);
-  Object.assign(store, full);
+  store.reserve_bytes = 2 ** 30;
   await t.notThrowsAsync(run(write()));
 });
 
@@ -126,7 +125,7 @@ test('a schedule sends nothing from a store that is exhausted, whichever store i
   const { client, run, source } = await startMoves(t, { partitions: 2, stores: [2, 3] });
   const names = ['a', 'b', 'c', 'd'];
   for (const name of names) {
-    for (const key of ['k', 'l', 'm']) {
+    for (const key of ['customer-1', 'order-22', 'x', 'invoice', 'y7', 'zebra']) {
       const definition = definitionOf(name, { cron: '0 0 1 1 *', message: { key } });
       await run(client.schedules.put('jobs', `${name}-${key}`, definition));
     }

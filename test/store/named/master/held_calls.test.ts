@@ -1,5 +1,7 @@
 /** What becomes of each call that a master holds, when the master can no longer answer it. */
 import test from 'ava';
+import { complete } from '../../../../src/ts/protocol/complete.js';
+import { SingleCaller } from '../../../../src/ts/rpc/server/direct_caller.js';
 import { startMaster } from './fixture.js';
 
 type Master = Awaited<ReturnType<typeof startMaster>>;
@@ -51,3 +53,21 @@ for (const confirms of [false, true]) {
     t.like(await run(waiting), { needs_confirmation: confirms });
   });
 }
+
+test('a subscription that has ended ignores every later call', async (t) => {
+  const { store, target, clock, send } = await startMaster(t);
+  const events: string[] = [];
+  const request = complete('LeaseRequest', { max: 1, per_key: 1, request_id: 'r', subscription_id: 's' });
+  const subscription = store.queues.subscriptions.open(complete('QueueTarget', target), request, new SingleCaller(), {
+    onDelivery: () => events.push('delivery'),
+    onEnd: () => events.push('end'),
+  });
+  subscription.start();
+  subscription.cancel();
+  await send('a');
+  subscription.raise(5);
+  subscription.resume(0);
+  subscription.cancel();
+  await clock.advance(100);
+  t.deepEqual(events, ['end']);
+});
