@@ -27,6 +27,14 @@ for (const code of ['message_not_found', 'result_omitted'] as const) {
   });
 }
 
+test('after a full disk has dropped a replaced message, the wait continues with its replacement', async (t) => {
+  const result = async (id: unknown): Promise<string> => {
+    if (id === 'replaced') throw new PhxQueueError('message_not_found', 'gone');
+    return 'stored';
+  };
+  t.is(await readbackAfter(true, false).result({ name: 'jobs', result }, 'replaced', 'last'), 'stored');
+});
+
 test("a child's result may be missing only after a full disk, and only if the child has run", (t) => {
   const relay = (readback: Readback) => () => readback.assertRelayed(OMITTED, 'jobs', 'token');
   t.notThrows(relay(readbackAfter(true, true)));

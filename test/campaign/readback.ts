@@ -36,7 +36,9 @@ export class Readback {
       return await queue.result(id, PATIENT);
     } catch (error) {
       this.#excuseError(error, ['message_not_found', 'result_omitted']);
-      const recorded = this.#evidence.deliveries.resultOf(queue.name, running_id);
+      // A replaced message is history at once, so it can be dropped before its replacement has run.
+      if (running_id !== id) return this.result(queue, running_id);
+      const recorded = this.#evidence.deliveries.resultOf(queue.name, id);
       if (recorded !== undefined) return recorded;
       throw new Error(`${id} has no result, and no handler has finished it`, { cause: error });
     }
