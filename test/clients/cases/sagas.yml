@@ -193,6 +193,29 @@
     - { status: a, until: { outcome: aborted, steps: [{ name: x }] } }
     - { events: [run x], only: run }
 
+- title: an abort leaves the backoff of a step that is not abortable, and fails the next other step
+  steps:
+    - { put: [a] }
+    - call: work
+      options: { on_abort: throw }
+      scripts:
+        a 1:
+          - run:
+              name: undo
+              fail: down
+              succeeds_at: 2
+              abortable: false
+              retry: { backoff_min_ms: 3600000, backoff_max_ms: 3600000 }
+          - { run: { name: next } }
+    - { status: a, until: { state: delayed, waiting_step: undo } }
+    - { call: abort, message: a }
+    - { events: [start a 1, start a 1], only: start }
+    - { status: a, until: { state: delayed, waiting_step: undo } }
+    - { events: [run undo], only: run }
+    - { call: skip_waits, returns: 1 }
+    - { status: a, until: { outcome: aborted, failed_step: next } }
+    - { events: [run undo, run undo], only: run }
+
 - title: a forced abort does not wait for a clean-up
   steps:
     - { put: [a] }

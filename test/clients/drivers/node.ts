@@ -66,7 +66,8 @@ async function takeStep(client: sdk.Client, owner: string, message: sdk.Message<
         if (options.gate) await untilFired(gateOf(owner, options.gate).signal);
         return options.bytes ? 'x'.repeat(options.bytes) : options.value;
       };
-      const value = await step.run(name, action, camel({ retry: options.retry, timeout_ms: timeoutMs }));
+      const { retry, abortable } = options;
+      const value = await step.run(name, action, camel({ retry, abortable, timeout_ms: timeoutMs }));
       return options.bytes ? value.length : value;
     },
     sleep: () => step.sleep(name, options.ms),
