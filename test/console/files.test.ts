@@ -49,3 +49,8 @@ test('a gateway without the bundle starts, and says how to build it', async (t) 
   const response = await fetch(await start(t, new URL('missing/', import.meta.url)));
   t.like(await response.json(), { status: 404, detail: 'the console has not been built: run "npm run build"' });
 });
+
+test('a bundle that cannot be read is a failure of the server', async (t) => {
+  const response = await fetch(await start(t, new URL('files.test.js/', import.meta.url)));
+  t.like(await response.json(), { status: 500, code: 'internal' });
+});

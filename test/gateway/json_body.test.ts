@@ -77,3 +77,7 @@ test('a body may have exactly 16 levels and 100,000 values', (t) => {
   t.throws(() => nested(17), { code: 'invalid_json' });
   t.throws(() => flat(100_001), { code: 'request_too_large' });
 });
+
+test('a body may have escaped surrogate pairs beside null and numbers', async (t) => {
+  t.deepEqual(await parseJsonBody(Buffer.from('{"a":["\\ud83d\\ude00",null,1]}')), { a: ['\u{1f600}', null, 1] });
+});

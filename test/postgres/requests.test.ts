@@ -1,4 +1,6 @@
 /** How the relay and the inbox treat odd replies and wrong calls. These tests need no database. */
+import { EventEmitter } from 'node:events';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
 import type { Pool, PoolClient } from 'pg';
 import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
@@ -8,6 +10,7 @@ import type { Queryable } from '../../src/ts/postgres/database.js';
 import { FollowUps } from '../../src/ts/postgres/follow_ups.js';
 import { InboxConnection } from '../../src/ts/postgres/inbox_connection.js';
 import { attach } from '../../src/ts/postgres/message_ids.js';
+import { RelayConnection } from '../../src/ts/postgres/relay_connection.js';
 import { PhxQueueError } from '../../src/ts/sdk/errors.js';
 import type { Session } from '../../src/ts/sdk/session.js';
 
@@ -107,4 +110,40 @@ test('tx refuses wrong arguments as pg does', async (t) => {
 test('outbox.attach refuses a client that was not awaited', (t) => {
   const database = { query: async () => ({ rows: [] }) };
   t.throws(() => attach(database, Promise.resolve() as never), { message: /awaited connect/ });
+});
+
+/** A pool with one connection, which it hands out when the test calls `open`. */
+function slowPool() {
+  const calls: string[] = [];
+  const client = Object.assign(new EventEmitter(), {
+    release: () => calls.push('release'),
+    async query({ text }: { text: string }) {
+      calls.push(text.replace(/.*; /, ''));
+      return [{ rows: [] }];
+    },
+  });
+  const events = new EventEmitter();
+  const connect = () => new Promise((resolve) => events.once('open', () => resolve(client)));
+  const pool = Object.assign(new EventEmitter(), { options: {}, connect }) as unknown as Pool;
+  return { pool, calls, open: () => events.emit('open') };
+}
+
+test('a relay that closes while it waits for a connection gives that connection back unused', async (t) => {
+  const { pool, calls, open } = slowPool();
+  const connection = new RelayConnection(pool, undefined);
+  const querying = connection.query('select 1');
+  await nextTurn();
+  await connection.close();
+  open();
+  await t.throwsAsync(querying, { code: 'closed' });
+  t.deepEqual(calls, ['release']);
+});
+
+test('a relay with listen: false sends no LISTEN', async (t) => {
+  const { pool, calls, open } = slowPool();
+  const querying = new RelayConnection(pool, undefined).query('select 1');
+  await nextTurn();
+  open();
+  await querying;
+  t.deepEqual(calls, ['select 1']);
 });

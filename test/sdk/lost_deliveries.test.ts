@@ -1,3 +1,4 @@
+import { mock } from 'node:test';
 import test from 'ava';
 import { PhxQueueError } from '../../src/ts/sdk/errors.js';
 import { LostDeliveries, type LostReceive } from '../../src/ts/sdk/lost_deliveries.js';
@@ -43,4 +44,18 @@ test('the last search before a close stops at the first outage', async (t) => {
   await lost.releaseWaiting();
   t.deepEqual([first.counts.searches, second.counts.searches], [1, 0]);
   await until('the background has released both', () => second.counts.released > 0);
+});
+
+test.serial('a search that keeps finding messages ends at its time limit', async (t) => {
+  let [now_ms, searches] = [0, 0];
+  const clock = mock.method(performance, 'now', () => now_ms);
+  t.teardown(() => clock.mock.restore());
+  const repeat = async (): Promise<Lease[]> => {
+    now_ms += 3_000;
+    return [{ json: { id: `m${++searches}` }, settle: async () => undefined } as unknown as Lease];
+  };
+  const lost = new LostDeliveries();
+  const later = mock.method(lost, 'releaseLater', () => undefined);
+  await lost.release({ request_id: 'request', messages_max: 10, repeat });
+  t.deepEqual({ searches, postponed: later.mock.callCount() }, { searches: 2, postponed: 1 });
 });

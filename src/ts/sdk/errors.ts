@@ -1,5 +1,4 @@
 /** The errors of the SDK. docs/reference/errors.md lists their codes. */
-import { describeValue } from '../common/describe.js';
 import { emitWarning, NameCheck, type NamesOf } from '../common/option_check.js';
 
 /** The facts about a failure, besides its code and message. */
@@ -124,9 +123,6 @@ export function argumentError(message: string, cause?: unknown): PhxQueueError {
 
 /** Refuses unknown options. After a mere warning, a misspelt `timezone` would mean UTC, and a `timeoutMs` no limit. */
 export function strictOptions<Given extends object>(owner: string, names: NamesOf<Given>, options: Given): Given {
-  if (typeof options !== 'object' || options === null) {
-    throw argumentError(`the last argument of a ${owner} must be its options, not ${describeValue(options)}`);
-  }
   // A `NameCheck` reports each name only once, so calls cannot share one.
   new NameCheck(`${owner} option`, names, (warning) => {
     throw argumentError(warning.replace(' is ignored', ''));

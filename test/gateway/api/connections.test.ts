@@ -238,3 +238,28 @@ test.serial('a client that stops reading a large reply is disconnected, and cost
   });
   t.like(await queue.receive({ max: 1 }), [{ attempt: 1 }]);
 });
+
+test('a closing gateway refuses a new SQS request', async (t) => {
+  const { own, context } = await setUp(t);
+  await context.traffic.drain();
+  const headers = { 'content-type': 'application/x-amz-json-1.0', 'x-amz-target': 'AmazonSQS.ListQueues' };
+  const { status, body } = await own.call('POST', '/', {}, { headers });
+  t.is(status, 503);
+  t.regex(body.message, /shutting down/);
+});
+
+test('an upgrade behind an unanswered request closes the connection, which is no error', async (t) => {
+  const { own, connect, idle, queue } = await setUp(t);
+  const connection = await connect(postText(`${queue.path}/receive`, LONG_POLL));
+  await until('the worker waits', async () => (await queue.get()).groups[0].workers > 0);
+  connection.send('GET /v1/stream HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n');
+  t.is(await connection.end(), '');
+  await idle();
+  t.deepEqual(own.errors, []);
+});
+
+test('a malformed Content-Type gets 415', async (t) => {
+  const { path } = await openQueue(api);
+  const { body } = await api.call('POST', `${path}/send`, 'm', { headers: { 'content-type': 'no type' } });
+  t.like(body, { status: 415, code: 'unsupported_media_type' });
+});

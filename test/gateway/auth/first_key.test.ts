@@ -1,15 +1,18 @@
 /** How a cluster gets its first admin key, and another one after that is lost. */
+
 import { existsSync } from 'node:fs';
 import { chmod, mkdir, readdir, readFile, rename, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { type FirstKeyContext, type KeyOptions, offerFirstKey } from '../../../src/ts/gateway/auth/first_key.js';
 import { protectApi } from '../../../src/ts/gateway/auth/protect_api.js';
 import { newSecret } from '../../../src/ts/protocol/queues/keys.js';
 import { REQUEST_FILE, requestAdminKey } from '../../../src/ts/store/keys/key_recovery.js';
 import { temporaryFolder } from '../../config/files.js';
-import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
+import { STORE_ID, TOPIC_ID } from '../../store/requests.js';
+import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
+import { addGateway } from '../fixture.js';
 import { ADMIN, addKeyedGateway, startStore } from './fixture.js';
 
 test('beyond loopback, keys are always required, and plain text needs consent', (t) => {
@@ -110,4 +113,16 @@ test('an existing key file is never replaced, and is reported if the cluster lac
   t.deepEqual(await attemptWithoutOffer(options, true, {}), []);
   t.regex(String(await attemptWithoutOffer(options, true)), /holds no key of this cluster/);
   t.is(await readFile(options.admin_key_file, 'utf8'), ADMIN);
+});
+
+test.serial('until the first key exists, a client is told to retry instead of to use another key', async (t) => {
+  const store = await startStore(t);
+  const { gateway, call } = await addGateway(t, store, {
+    topology: () => ({ topic_id: TOPIC_ID, stores: [{ store_id: STORE_ID, addrs: store.addresses, scale: 100 }] }),
+    keys: { required: true, admin_key_file: join(store.folder, 'missing', 'admin.key') },
+    logger: SILENT_LOGGER,
+  });
+  await until('the gateway knows that there is no key', () => gateway.keys.cache.is_fresh);
+  const { body } = await call('GET', '/v1/queues', undefined, { headers: { authorization: `Bearer ${ADMIN}` } });
+  t.like(body, { status: 503, retryable: true });
 });

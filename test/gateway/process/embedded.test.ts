@@ -1,8 +1,10 @@
 import test from 'ava';
 import { Gauge, Registry } from 'prom-client';
 import { lineLogger } from '../../../src/ts/common/logger.js';
+import type { TlsSettings } from '../../../src/ts/common/net/tls_settings.js';
+import type { ClusterKeys } from '../../../src/ts/gateway/auth/cluster_keys.js';
 import { type GatewayHooks, startEmbeddedGateway } from '../../../src/ts/gateway/process/embedded.js';
-import { checkExposure } from '../../../src/ts/gateway/process/exposure.js';
+import { checkExposure, warnOfOpenStores } from '../../../src/ts/gateway/process/exposure.js';
 import { STORE_ID, TOPIC_ID } from '../../store/requests.js';
 import { StoreCluster } from '../../store/store_fixture.js';
 import { until } from '../../support/waiting.js';
@@ -83,4 +85,18 @@ test('only a loopback address may be used without the insecure setting', (t) => 
     t.throws(() => checkExposure({ host, insecure: false }, '--insecure'), { code: 'CONFIG', message: /--insecure/ });
     t.notThrows(() => checkExposure({ host, insecure: true }, '--insecure'));
   }
+});
+
+test('keys cause a warning only if a store has a port that may accept plain text', async (t) => {
+  const countWarnings = async (ip: string, tls?: TlsSettings): Promise<number> => {
+    const { hooks, lines } = newHooks();
+    const keys = { cache: { enabled: Promise.resolve() } } as ClusterKeys;
+    const stores = [{ store_id: STORE_ID, addrs: [{ ip, port: 1, paxos_port: 2 }], scale: 100 }];
+    warnOfOpenStores(keys, { topology: () => ({ topic_id: TOPIC_ID, stores }), tls }, hooks.logger);
+    await keys.cache.enabled;
+    return lines.length;
+  };
+  t.is(await countWarnings('127.0.0.1'), 1);
+  t.is(await countWarnings('/data/store.sock'), 0);
+  t.is(await countWarnings('127.0.0.1', { cert_file: 'a.crt', key_file: 'a.key', ca_file: 'ca.crt' }), 0);
 });

@@ -1,15 +1,24 @@
 /** The worker of a group that pushes, between a scripted store and a receiver on loopback. */
+
 import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
+import { mock } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { Registry } from 'prom-client';
+import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { TurnBudget } from '../../../src/ts/common/turn_budget.js';
 import { AddressFilter } from '../../../src/ts/gateway/push/address_filter.js';
 import { GroupPusher, type PusherContext } from '../../../src/ts/gateway/push/group_pusher.js';
+import { PushService } from '../../../src/ts/gateway/push/push_service.js';
 import { decode, encode } from '../../../src/ts/protocol/messages.js';
+import { QueueConnection } from '../../../src/ts/store_client/queues/connection.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { startReceiver } from './fixture.js';
 
 const ignore = () => undefined;
+const ASSIGNMENT = decode('PushAssignment', Buffer.alloc(0));
+const newFilter = () => new AddressFilter({ allow: [], has_keys: false, cluster_addresses: [], cluster_ports: [] });
 
 /** Starts a pusher whose first receive gets `count` messages, as after a prefetch. `calls` lists its calls to the store. */
 function startPusher(t: ExecutionContext, url: string, count: number, setPaused?: () => Promise<void>) {
@@ -27,21 +36,21 @@ function startPusher(t: ExecutionContext, url: string, count: number, setPaused?
       return messages.splice(0);
     },
   };
-  const metrics = { setDown: ignore, countRequest: ignore, remove: ignore };
+  const metrics = { setDown: ignore, countRequest: ignore, remove: () => calls.push('remove metrics') };
   const context = { client, metrics, logger: SILENT_LOGGER, load: { messages: 0, bytes: 0 } };
   const settings = { url, concurrency: 2, timeout_ms: TEST_TIMEOUT_MS, credentials: { secret: 'whsec_AAAA' } };
   const pusher = new GroupPusher(
     context as unknown as PusherContext,
-    decode('PushAssignment', Buffer.alloc(0)),
+    ASSIGNMENT,
     decode('PushSettings', encode('PushSettings', settings)),
-    new AddressFilter({ allow: [], has_keys: false, cluster_addresses: [], cluster_ports: [] }),
+    newFilter(),
   );
   t.teardown(() => {
     pusher.stop();
     return pusher.stopped;
   });
   const countOf = (call: string): number => calls.filter((each) => each === call).length;
-  return { countOf };
+  return { pusher, countOf };
 }
 
 test('messages that are leased ahead get no request beyond the concurrency, and are given back', async (t) => {
@@ -63,4 +72,58 @@ test('nothing is leased while a group is being paused after a 410', async (t) =>
   });
   await until('the message is given back', () => countOf('settle') === 1);
   t.is(receives[1], receives[0]);
+});
+
+test('a new address filter does not interrupt the receive', async (t) => {
+  const { pusher, countOf } = startPusher(t, (await startReceiver(t)).url, 0);
+  await until('the pusher waits for messages', () => countOf('receive') === 1);
+  pusher.update(ASSIGNMENT, newFilter());
+  await nextTurn();
+  t.is(countOf('receive'), 1);
+});
+
+test('a second stop leaves the metrics, which may belong to the next pusher of the group', async (t) => {
+  const { pusher, countOf } = startPusher(t, (await startReceiver(t)).url, 0);
+  pusher.stop();
+  pusher.stop();
+  t.is(countOf('remove metrics'), 1);
+});
+
+test.serial('a request that finds no time left in its turn starts in a later one', async (t) => {
+  const { url } = await startReceiver(t);
+  mock.method(TurnBudget.prototype, 'hasTimeLeft', () => false, { times: 1 });
+  const defer = mock.method(TurnBudget.prototype, 'defer');
+  t.teardown(() => mock.restoreAll());
+  const { countOf } = startPusher(t, url, 1);
+  await until('the message is settled', () => countOf('settle') === 1);
+  t.true(defer.mock.callCount() > 0);
+});
+
+/** Starts a service. The reply to its first claim assigns a group, but arrives only after the service has closed. */
+async function closeDuringClaim(t: ExecutionContext) {
+  const [service, lines] = [new PushService({}, new Registry()), [] as string[]];
+  const push = decode('PushSettings', encode('PushSettings', { url: (await startReceiver(t)).url, concurrency: 1 }));
+  const logger = lineLogger((_level, line) => lines.push(line));
+  const context = { logger, topology: () => ({ topic_id: 1, stores: [] }) };
+  await service.plugin(undefined as never, context as never, undefined as never);
+  const closed = new Promise((resolve) => {
+    const claim = mock.method(QueueConnection.prototype, 'callCatalog', async () => {
+      await nextTurn();
+      resolve(service.close());
+      return { gateways: [], assignments: [{ ...ASSIGNMENT, push }], is_used: false };
+    });
+    t.teardown(() => claim.mock.restore());
+  });
+  service.start({ keys: { are_usable: true, are_required: true }, port: 1 } as never);
+  await closed;
+  return { service, lines };
+}
+
+test.serial('a gateway that has closed during its claim starts no pusher', async (t) => {
+  t.deepEqual((await closeDuringClaim(t)).lines, []);
+});
+
+test.serial('a URL with a host name is not refused before a connection resolves that name', async (t) => {
+  const { service } = await closeDuringClaim(t);
+  t.is(await service.refusalOf(new URL('https://hooks.example/')), null);
 });

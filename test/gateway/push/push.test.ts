@@ -307,6 +307,8 @@ test('refuses bad settings by their field, and changes nothing', async (t) => {
     for (const value of values)
       t.like(await call(`PUT ${path}`, { url, [field]: value }), { status: 400, body: { field } });
   }
+  const both = { url, secret: `whsec_${'A'.repeat(32)}`, rotate_secret: true };
+  t.like(await call(`PUT ${path}`, both), { status: 400, body: { field: 'rotate_secret' } });
   for (const options of [url, undefined, {}, { url, headers: new Set(['a']) }]) {
     await t.throwsAsync(group.push(options as PushOptions), { code: 'invalid_argument' });
   }

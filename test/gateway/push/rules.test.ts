@@ -1,10 +1,14 @@
 /** The parts of push delivery that need no server. No test here opens a connection. */
+
 import type { LookupAddress } from 'node:dns';
+import dns from 'node:dns/promises';
+import { syncBuiltinESMExports } from 'node:module';
 import net from 'node:net';
 import { mock } from 'node:test';
 import test from 'ava';
 import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/environment.js';
 import { AddressFilter, type AddressRules, checkAllowList } from '../../../src/ts/gateway/push/address_filter.js';
+import { ClusterAddresses } from '../../../src/ts/gateway/push/cluster_addresses.js';
 import { Prefetch } from '../../../src/ts/gateway/push/prefetch.js';
 import { ReceiverHealth } from '../../../src/ts/gateway/push/receiver_health.js';
 import { sharedResolver } from '../../../src/ts/gateway/push/shared_resolver.js';
@@ -252,3 +256,23 @@ test.serial(
     t.deepEqual(limits, [1_000, 5_000]);
   },
 );
+
+test('a socket gets the error of a failed lookup', (t) => {
+  const failure = new Error('no such host');
+  const errors: unknown[] = [];
+  const lookup = filteredLookup(filterOf(), 443, (_host, callback) => callback(failure, []));
+  lookup('example.com', { all: true }, (error) => errors.push(error));
+  t.deepEqual(errors, [failure]);
+});
+
+test.serial("a store's host name is not looked up again while the resolver works on it", async (t) => {
+  const lookup = mock.method(dns, 'lookup', async () => [{ address: '192.0.2.1', family: 4 }]);
+  syncBuiltinESMExports();
+  t.teardown(() => {
+    lookup.mock.restore();
+    syncBuiltinESMExports();
+  });
+  const addrs = [1, 3].map((port) => ({ ip: 'store.example', port, paxos_port: port + 1 }));
+  await new ClusterAddresses().current({ topic_id: 1, stores: [{ store_id: 1, addrs, scale: 100 }] });
+  t.is(lookup.mock.callCount(), 1);
+});

@@ -368,3 +368,18 @@ test('the message groups of a standard queue take turns, and have no order', asy
   t.deepEqual(bodiesOf(messages), ['large 1', 'small', 'large 2']);
   t.is(messages[1]?.Attributes?.MessageGroupId, 'small');
 });
+
+test('a FIFO queue refuses the expired handle of another queue', async (t) => {
+  const [queue, other] = await Promise.all([newQueue(sqs, FIFO), newQueue(sqs, FIFO)]);
+  await queue.send('a', 'g');
+  const ReceiptHandle = (await queue.next()).ReceiptHandle?.replace(/-.*/, '-1-1') ?? '';
+  await refuses(t, 'ReceiptHandleIsInvalid', other.remove({ ReceiptHandle }));
+});
+
+test('the visibility of a message that the queue does not have cannot be changed', async (t) => {
+  const { send, next, change } = await newQueue(sqs, FIFO);
+  await send('a', 'g');
+  // A receipt ends with the number of the message and that of its lease.
+  const ReceiptHandle = (await next()).ReceiptHandle?.replace(/\w+(\.\w+-)/, 'zzzz$1') ?? '';
+  await t.throwsAsync(change({ ReceiptHandle }, 60), { message: 'the message does not exist' });
+});

@@ -194,3 +194,12 @@ test('refuses a task with an unsuitable source or destination', async (t) => {
   for (const [code, input] of cases) await refuses(t, code, sqs.startMessageMoveTask(input), input);
   t.deepEqual((await sqs.listMessageMoveTasks({ SourceArn })).Results, []);
 });
+
+test('a task sends nothing to a pub, which could store a message twice', async (t) => {
+  const { dead, SourceArn } = await newPair();
+  await dead.send('a');
+  await sqs.startMessageMoveTask({ SourceArn, DestinationArn: arnOf('pub-1') });
+  const { FailureReason = '' } = await endOfTask(SourceArn);
+  t.regex(FailureReason, /is a pub/);
+  t.is((await dead.next()).Body, 'a');
+});

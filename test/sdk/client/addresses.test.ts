@@ -1,10 +1,12 @@
 /** A host name with several addresses. This file needs a process of its own, because it replaces the resolver. */
+
 import { once } from 'node:events';
 import { createServer as createHttpServer } from 'node:http';
 import { connect, createServer, type Socket } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
 import { connectOptions } from '../../../src/ts/cli/phxqueue/api.js';
 import { download } from '../../../src/ts/cli/phxqueue/download.js';
+import { Addresses } from '../../../src/ts/sdk/transport/addresses.js';
 import { NAMES } from '../../support/resolver.js';
 import { fakeServer, proxy } from './fake_server.js';
 import { gate, newName, open, sharedServer } from './fixture.js';
@@ -106,3 +108,8 @@ async function patient(t: ExecutionContext, address: string, transport: 'http' |
     }
   }
 }
+
+test('a socket gets the error of a name that does not resolve', async (t) => {
+  const error = await new Promise((resolve) => new Addresses().lookup('missing.example', { all: true }, resolve));
+  t.like(error, { code: 'ENOTFOUND' });
+});

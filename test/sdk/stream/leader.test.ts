@@ -94,3 +94,11 @@ test('one relayed reply sends the next call to the leader, and so does one after
   opened.length = 0;
   t.deepEqual([await nextAfter('x'), await nextAfter('x'), opened], [undefined, undefined, ['dead']]);
 });
+
+test('a relayed reply starts no second search while streams are opening', async (t) => {
+  let openings = 0;
+  const openStream = async () => void openings++;
+  const leaders = new Leaders([{ openStream }, { openStream }] as unknown as Endpoint[], {});
+  t.deepEqual([leaders.noteRelayed('jobs', 'a'), leaders.noteRelayed('mails', 'b'), openings], [true, false, 2]);
+  await leaders.openingFor('jobs');
+});

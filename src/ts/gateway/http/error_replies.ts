@@ -54,6 +54,5 @@ function connectionError(code: string | undefined): ApiError {
 function fromFastify(error: unknown): unknown {
   if (!(error instanceof Error && 'statusCode' in error && Number(error.statusCode) < 500)) return error;
   if (error.statusCode === 415) return new ApiError('unsupported_media_type', 'the Content-Type is not supported');
-  if (error.statusCode === 413) return new ApiError('request_too_large', 'the body of the request is too large');
   return new ApiError('invalid_request', error.message.slice(0, SHOWN_PATH_LENGTH_MAX));
 }

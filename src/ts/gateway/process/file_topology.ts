@@ -43,6 +43,5 @@ function selectTopic(config: GlobalConfig, name: string | undefined): TopicFiles
     const names = config.topics.map(({ info }) => info.topic_name).join(', ');
     throw configError(at, `has the topics ${names}`, 'select one with --topic');
   }
-  if (first.stores.length === 0) throw configError(at, `topic ${first.info.topic_name} has no store`, 'add one');
   return first;
 }
