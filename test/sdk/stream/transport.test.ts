@@ -95,20 +95,26 @@ test.serial('an idle worker sends only heartbeats', async (t) => {
 
 test.serial('a send and a receive that are repeated on a stream spare a newer queue of the same name', async (t) => {
   const proxy = await tcpProxy(t, api.url);
-  const queue = await (await open(t, proxy.url, { failoverMs: 60_000, ...STREAM })).createQueue(newName(), SETTINGS);
+  const client = await open(t, proxy.url, { failoverMs: 60_000, ...STREAM });
+  const queue = await client.createQueue(newName(), SETTINGS);
   const direct = await open(t, api.url);
   await queue.receive({ waitMs: 0 });
   proxy.blackhole();
   const failures = Promise.all([t.throwsAsync(queue.send('old')), t.throwsAsync(queue.receive({ waitMs: 0 }))]);
-  // The clocks of two nodes may differ by nearly this much.
-  await delay(2_500);
+  // A node allows 2 s for clocks that differ, and the repetitions need time to reach it.
+  await delay(4_000);
   await direct.queue(queue.name).delete();
   const created = await direct.createQueue(queue.name, SETTINGS);
   await created.send('new');
   proxy.cut();
   t.like(await failures, Array(2).fill({ code: 'queue_not_found', outcomeUnknown: true }));
-  t.deepEqual(await readyBodies(created), ['new']);
+  const calls = mock.method(Transport.prototype, 'call');
+  t.teardown(() => calls.mock.restore());
   await queue.send('again');
+  await client.close();
+  const releases = calls.mock.calls.filter(({ arguments: [{ kind }] }) => kind === FrameKind.RELEASE);
+  t.is(releases.length, 0, 'the search for a lost delivery has leased a message of the newer queue');
+  t.deepEqual(await readyBodies(created), ['new', 'again']);
 });
 
 for (const fault of ['cut', 'blackhole'] as const) {
