@@ -59,7 +59,7 @@ function damageFile({ victim, random, note }: Scene, damage: Damage, segment_sha
 /** Kills the node, changes its folder and starts it. Afterwards it deletes a quarantined log, as the manual says. */
 async function restartAfter({ store, victim }: Scene, change: () => void): Promise<void> {
   const { data } = victim.process;
-  // A node that must write its folder anew exits if its disk is full.
+  // A node that must write its folder again exits if its disk is full.
   await victim.disk.claimSpace(async () => {
     await victim.end('SIGKILL');
     await victim.disk.use(async () => change());

@@ -16,7 +16,7 @@ export async function deadLetters(context: Context, name: string, deadLetterQueu
   };
   open().work(handle, { onError: () => undefined });
 
-  /** Only one message is under way at a time, so the counts give its outcome if a full disk has dropped its status. */
+  /** Only one message is in flight at a time, so the counts give its outcome if a full disk has dropped its status. */
   async function outcomeOf(readback: Readback, id: string): Promise<string> {
     const outcome = await readback.outcome(open(), id);
     if (outcome !== undefined) return outcome;

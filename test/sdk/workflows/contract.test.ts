@@ -430,7 +430,7 @@ const BACKING_OFF = {
 const undo: Handler = ({ step }) => step.run('undo', slow, UNABORTABLE);
 
 check(
-  'an abort passes over a step that is not abortable, and fails the next one',
+  'an abort spares a step that is not abortable, and fails the next one',
   'steps undo, failure next, steps last, ack',
   null,
   async (message, queue) => {

@@ -118,7 +118,7 @@ const ENDINGS: Record<string, (queue: TestQueue, leased: Leased) => unknown> = {
 };
 
 for (const [ending, end] of Object.entries(ENDINGS)) {
-  test(`a key goes on after its leased messages are ${ending} in any order`, (t) => {
+  test(`a key continues after its leased messages are ${ending} in any order`, (t) => {
     for (const order of ['012', '021', '102', '120', '201', '210']) {
       const queue = new TestQueue();
       queue.replica.twin = null;
