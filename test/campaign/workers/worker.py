@@ -53,7 +53,7 @@ def or_omitted(read: Callable[[], object]) -> object:
 def purchase(message: phxqueue.Message) -> object:
     step = message.step
     nonce = step.run("nonce", lambda: str(uuid.uuid4()))
-    step.spawn("spawn", client.queue("parcels"), ({"body": f"{nonce}/{index}"} for index in range(3)))
+    step.spawn("spawn", client.queue("shipments"), ({"body": f"{nonce}/{index}"} for index in range(3)))
     step.sleep("sleep", 100)
     approval = step.wait_for("approval")
     children = sorted(step.join("join").children(), key=lambda child: child.index)

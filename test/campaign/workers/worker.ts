@@ -58,8 +58,8 @@ async function bill(message: Message<string>): Promise<void> {
 /** The nonce differs in each run of its step, so the result shows if the journal has ever had two values. */
 async function purchase({ step }: Message<string>): Promise<object> {
   const nonce = await step.run('nonce', () => randomUUID());
-  const parcels = [0, 1, 2].map((index) => ({ body: `${nonce}/${index}` }));
-  await step.spawn('spawn', client.queue<string>('parcels'), parcels);
+  const shipments = [0, 1, 2].map((index) => ({ body: `${nonce}/${index}` }));
+  await step.spawn('spawn', client.queue<string>('shipments'), shipments);
   await step.sleep('sleep', WORK_MS);
   const approval = await step.waitFor('approval');
   const children: unknown[] = [];
@@ -92,7 +92,7 @@ async function saga({ body, step }: Message<string>): Promise<string[]> {
   return step.carried === undefined ? step.continueAsNew(booking) : [step.carried, booking];
 }
 
-for (const queue of ['receipts', 'parcels']) work(queue, echo);
+for (const queue of ['receipts', 'shipments']) work(queue, echo);
 work('orders', bill, { group: 'billing', perKey: 3 });
 work('orders', echo, { group: 'audit' });
 work('purchases', purchase);

@@ -7,7 +7,7 @@ import { assertCounts, type Context, createQueue, eventually, type Workload } fr
 /** Each workflow returns its recorded step, its signal and its children's results, and stores each child once. */
 export async function workflows(context: Context): Promise<Workload> {
   const open = await createQueue(context, 'purchases');
-  const openParcels = await createQueue(context, 'parcels', { partitions: 2 });
+  const openShipments = await createQueue(context, 'shipments', { partitions: 2 });
 
   async function purchase(approval: string, key: string): Promise<void> {
     const readback = new Readback(context);
@@ -19,7 +19,7 @@ export async function workflows(context: Context): Promise<Workload> {
     assert.equal(result.approval, approval);
     assert.equal(result.children.length, 3);
     for (const [at, child] of result.children.entries())
-      readback.assertRelayed(child, 'parcels', `${result.nonce}/${at}`);
+      readback.assertRelayed(child, 'shipments', `${result.nonce}/${at}`);
   }
 
   return {
@@ -29,7 +29,7 @@ export async function workflows(context: Context): Promise<Workload> {
     },
     async check(cycles) {
       await assertCounts(open(), { sent: 3 * cycles });
-      await assertCounts(openParcels(), { sent: 9 * cycles });
+      await assertCounts(openShipments(), { sent: 9 * cycles });
     },
   };
 }
@@ -66,7 +66,8 @@ export async function sagas(context: Context): Promise<Workload> {
       const readback = new Readback(context);
       const { id } = await open().send(token);
       for (const turn of ['first', 'first', 'second']) await open().signal(id, 'turn', turn, { id: turn });
-      const [first, second] = (await readback.result(open(), id)) as unknown[];
+      const [first, second, ...others] = (await readback.result(open(), id)) as unknown[];
+      assert.deepEqual(others, []);
       readback.assertRelayed(first, 'bookings', `${token}/first`);
       readback.assertRelayed(second, 'bookings', `${token}/second`);
     },

@@ -95,7 +95,7 @@ for (const [name, [script, facts]] of Object.entries(SITUATIONS)) {
 }
 
 /** What keeps a replica from starting an election, and what allows it again. */
-const OBSTACLES: Record<string, [begin: Script, end: Script]> = {
+const NOT_READY_REASONS: Record<string, [begin: Script, end: Script]> = {
   'does not vote': [stopVoting, (probe) => probe.step({ type: 'voting', allowed: true })],
   'may not lead': [
     (probe) => probe.step({ type: 'may_lead', allowed: false }),
@@ -111,7 +111,7 @@ const OBSTACLES: Record<string, [begin: Script, end: Script]> = {
   ],
 };
 
-for (const [name, [begin, end]] of Object.entries(OBSTACLES)) {
+for (const [name, [begin, end]] of Object.entries(NOT_READY_REASONS)) {
   test(`a replica starts no election while it ${name}, but does so afterwards`, (t) => {
     const probe = new Probe();
     begin(probe);
