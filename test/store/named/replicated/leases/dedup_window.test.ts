@@ -1,0 +1,52 @@
+/** What a dedup window frees, and how it follows a reset of the time. */
+import test from 'ava';
+import { DedupWindow } from '../../../../../src/ts/store/named/replicated/leases/dedup_window.js';
+import { DIGEST_BYTES } from '../../../../../src/ts/store/named/replicated/leases/digests.js';
+import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
+import { SectionWriter } from '../../../../../src/ts/store/shared/sections.js';
+import { countSurvivors } from '../../../../support/collector.js';
+import { upTo } from './stepped.js';
+
+const digestAt = (id: number) => String(id).padStart(DIGEST_BYTES);
+
+/** A window in which each message was sent at the time that equals its id. */
+function windowOf(count: number): DedupWindow {
+  const window = new DedupWindow();
+  for (const id of upTo(count)) window.add(digestAt(id), id, id);
+  return window;
+}
+
+test('a longer window does not bring back an id that has expired', (t) => {
+  const window = windowOf(2);
+  window.expire(1, new StepBudget(10));
+  t.is(window.find(digestAt(1), 0), undefined);
+});
+
+/** The buffer of the oldest entries, which a snapshot refers to. */
+function firstPageOf(window: DedupWindow): WeakRef<object> {
+  const writer = new SectionWriter(0);
+  window.encode(writer);
+  const [, entries] = writer.parts();
+  if (entries === undefined) throw new Error('the window is empty');
+  return new WeakRef(entries.buffer);
+}
+
+test('a window frees the memory of the ids that have expired or were purged', async (t) => {
+  const [expired, purged] = [windowOf(300), windowOf(300)];
+  const pages = [expired, purged].map(firstPageOf);
+  expired.expire(200, new StepBudget(300));
+  purged.clear();
+  t.is(await countSurvivors(pages, 0), 0);
+  t.deepEqual([expired.count, purged.count], [100, 0]);
+});
+
+test('a reset of the time spends one step on each later entry, and continues where it has stopped', (t) => {
+  const window = windowOf(5);
+  const lower = (steps: StepBudget) => window.lowerTimes(2, () => steps.take());
+  lower(new StepBudget(2));
+  t.is(window.newest_ms, 5);
+  const steps = new StepBudget(10);
+  lower(steps);
+  t.is(window.newest_ms, 2);
+  t.is(steps.left, 9);
+});
