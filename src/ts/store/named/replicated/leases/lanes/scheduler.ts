@@ -140,9 +140,7 @@ export class Scheduler {
   #hasForgettable(clock_ms: number): boolean {
     this.#place();
     const tenant = this.#idle.first;
-    if (tenant === undefined || this.#isPaced(tenant, clock_ms)) return false;
-    // Tenants that were purged before their turn would otherwise stay for as long as the group leases nothing.
-    return !this.#wasServedRecently(tenant) || this.#idle.size > TENANT_HEAD_START;
+    return tenant !== undefined && !this.#isPaced(tenant, clock_ms) && !this.#wasServedRecently(tenant);
   }
 
   /** Whether the rate limit still counts a tenant's last lease. */
