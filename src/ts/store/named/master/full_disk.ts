@@ -248,13 +248,14 @@ function removesAny(result: unknown): boolean {
 
 /** The outcome of each ack, or null if one of them would settle a message. */
 function repeatedAcks(group: LeaseGroup, { ids, leases }: Settlement): boolean[] | null {
-  const isOpen = (id: number, index: number): boolean => {
+  const applied: boolean[] = [];
+  for (const [index, id] of ids.entries()) {
+    const lease = leases[index] ?? 0;
     const delivery = group.unsettled.get(id);
-    return (
-      delivery !== undefined && delivery.lease !== 0 && delivery.lease === leases[index] && isAcknowledgeable(delivery)
-    );
-  };
-  return ids.some(isOpen) || leases.some((lease) => awaitsLateAck(group, lease))
-    ? null
-    : ids.map((_, index) => group.leases.endingOf(leases[index] ?? 0) === SettleAction.ACK);
+    const is_open = lease !== 0 && delivery?.lease === lease;
+    if (is_open ? isAcknowledgeable(delivery) : awaitsLateAck(group, lease)) return null;
+    // An open lease has no stored ending either, so it would count as acknowledged.
+    applied.push(!is_open && group.leases.endingOf(lease) === SettleAction.ACK);
+  }
+  return applied;
 }
