@@ -2,6 +2,7 @@ import test from 'ava';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { hasReason } from '../../../src/ts/protocol/queues/errors.js';
 import { formatMessageId } from '../../../src/ts/protocol/queues/ids.js';
+import { DEFAULT_PRIORITY } from '../../../src/ts/protocol/queues/limits.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { SEND_WORK_MAX, SendThrottle, workOf } from '../../../src/ts/store/named/master/methods/send_throttle.js';
 import { TOPIC_ID } from '../requests.js';
@@ -38,6 +39,41 @@ test('a large send does not wait for the small sends of other queues', (t) => {
   const throttle = new SendThrottle();
   t.is(throttle.begin(1, 10), null);
   t.is(throttle.begin(2, 2 * SEND_WORK_MAX), null);
+});
+
+test('a message with a priority is as much work as one with a tenant, and more than a plain one', (t) => {
+  const work = workOf([{ tenant: '', priority: 9 }], 1);
+  t.is(work, workOf([{ tenant: 'acme', priority: DEFAULT_PRIORITY }], 1));
+  t.true(work > workOf([{ tenant: '', priority: DEFAULT_PRIORITY }], 1));
+});
+
+test('a send starts at once if it fits, or if at most half of the limit is in use', (t) => {
+  const startsAfter = (running: number, work: number): boolean => {
+    const throttle = new SendThrottle();
+    void throttle.begin(1, running);
+    return throttle.begin(2, work) === null;
+  };
+  const half = SEND_WORK_MAX / 2;
+  t.true(startsAfter(half + 1, half - 1));
+  t.false(startsAfter(half + 1, half));
+  t.true(startsAfter(half, SEND_WORK_MAX));
+});
+
+test('beside a busy queue, another one may have a small amount of work in progress', (t) => {
+  const throttle = new SendThrottle();
+  void throttle.begin(1, SEND_WORK_MAX);
+  t.is(throttle.begin(2, 2_000), null);
+  throttle.end(2, 2_000);
+  t.is(throttle.begin(2, 2_000), null);
+  t.not(throttle.begin(2, 1), null);
+});
+
+test('while a send waits, only the small sends of other queues overtake it', (t) => {
+  const throttle = new SendThrottle();
+  for (const queue_uid of [1, 2]) void throttle.begin(queue_uid, 0.6 * SEND_WORK_MAX);
+  t.not(throttle.begin(2, 1), null);
+  t.not(throttle.begin(3, 0.2 * SEND_WORK_MAX), null);
+  t.is(throttle.begin(4, 1), null);
 });
 
 test('a queue with too many waiting sends is refused, and others are not', (t) => {

@@ -1,0 +1,68 @@
+/** The tokens that one partition holds. ../background/rate_limits.test.ts checks the rate that workers get. */
+import test, { type ExecutionContext } from 'ava';
+import { RateLimits } from '../../../../../src/ts/store/named/master/methods/rate_limits.js';
+import { startMaster } from '../fixture.js';
+
+/** The second partition of a queue. The first one has no token for the next 500 ms. */
+async function startThrottled(t: ExecutionContext) {
+  const { store, clock, queue } = await startMaster(t, { rate_per_s: 2, partitions: 2 });
+  const partition = store.state.get(queue.queue_uid, queue.partitions[1]?.queue_id ?? 0);
+  const group = partition.group(1);
+  const calls = { count: 0 };
+  const callPartition = async () => {
+    calls.count += 1;
+    return { granted: 0, wait_ms: 500 };
+  };
+  const rates = new RateLimits(store.queues.context, Object.assign(store.queues.connection, { callPartition }));
+  const take = (wanted: number) => rates.take(partition, group, wanted);
+  await take(1);
+  return { clock, group, rates, calls, take };
+}
+
+test('a partition without tokens does not ask again before the next one is due', async (t) => {
+  const { clock, calls, take } = await startThrottled(t);
+  await clock.advance(499);
+  t.deepEqual([await take(1), calls.count], [0, 1]);
+  await clock.advance(100);
+  await take(1);
+  t.is(calls.count, 2);
+});
+
+test('a token that was given back can be used at once, and only once', async (t) => {
+  const { group, rates, take } = await startThrottled(t);
+  rates.giveBack(group, 2);
+  t.is(rates.throttledMs(group), 0);
+  t.deepEqual([await take(1), await take(5), await take(5)], [1, 1, 0]);
+  t.true(rates.throttledMs(group) > 0);
+});
+
+test('tokens that were given back expire after a second', async (t) => {
+  const { clock, group, rates, take } = await startThrottled(t);
+  rates.giveBack(group, 2);
+  await clock.advance(999);
+  t.is(await take(1), 1);
+  await clock.advance(1);
+  t.is(await take(1), 0);
+});
+
+test('a repeated request that returns more leases than it has tokens leaves no debt', async (t) => {
+  const { group, rates, take } = await startThrottled(t);
+  rates.giveBack(group, -2);
+  rates.giveBack(group, 1);
+  t.is(await take(1), 1);
+});
+
+test('a master that has not yet noticed its new election has no tokens from its earlier term', async (t) => {
+  const { store, clock } = await startMaster(t, { rate_per_s: 10 });
+  const rates = new RateLimits(store.queues.context, store.queues.connection);
+  rates.mastershipChanged(0, true);
+  rates.mastershipChanged(0, false);
+  await clock.advance(1_000);
+  const partition = store.partition('jobs');
+  t.is(rates.takeFromBucket(partition, partition.group(1), 10).granted, 0);
+});
+
+test('a partition that has not yet learnt of the end of a rate limit gets all tokens that it asks for', async (t) => {
+  const { call } = await startMaster(t);
+  t.deepEqual(await call('TakeRate', { wanted: 50 }), { granted: 50, wait_ms: 0 });
+});
