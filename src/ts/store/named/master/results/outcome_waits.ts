@@ -185,8 +185,8 @@ export class OutcomeWaits {
     if (message === undefined) return;
     settled.add(id);
     const partition = this.#context.find(target);
-    if (partition === undefined || group.settings.retention_ms === 0) return;
-    // The tick that expires a message may also remove it from the history.
+    // The tick that expires a message, or the lease of an aborted one, may also remove it from the history.
+    if (partition === undefined || (group.settings.retention_ms === 0 && !group.control?.isAborted(id))) return;
     const reports = this.#reporter.reportAll(partition, id);
     const outcome = outcomeIn(reports, target);
     if (outcome === 'expired' || outcome === 'aborted') message.last = reports;
