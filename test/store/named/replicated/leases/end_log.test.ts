@@ -3,6 +3,7 @@ import test from 'ava';
 import { EndLog } from '../../../../../src/ts/store/named/replicated/leases/end_log.js';
 import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
 import { SectionReader, SectionWriter } from '../../../../../src/ts/store/shared/sections.js';
+import { countSurvivors } from '../../../../support/collector.js';
 
 /** Enough runs for three of the log's pages. */
 const MANY = 150;
@@ -50,6 +51,15 @@ test('releases its ends oldest first', (t) => {
     upTo(MANY).map(() => log.releaseOldest()),
     upTo(MANY),
   );
+});
+
+test('frees a page once all of its ends are released', async (t) => {
+  const log = logOf(MANY);
+  // A snapshot is a header, and then views of the pages.
+  const [, first_page] = partsOf(log).map(({ buffer }) => new WeakRef(buffer));
+  for (const _end of upTo(MANY / 2)) log.releaseOldest();
+  t.is(first_page && (await countSurvivors([first_page], 0)), 0);
+  t.is(log.newest_ms, MANY);
 });
 
 test('a search by time includes the ends of that time', (t) => {

@@ -34,9 +34,9 @@ export class Holders {
   #last_number = 0;
 
   /** Records the worker that has obtained the leases of one command. */
-  granted(group: LeaseGroup | undefined, grants: readonly Pick<LeaseGrant, 'lease'>[], worker: string): void {
+  granted(group: LeaseGroup, grants: readonly Pick<LeaseGrant, 'lease'>[], worker: string): void {
     const [first, last] = [grants[0]?.lease, grants.at(-1)?.lease];
-    if (group === undefined || worker === '' || first === undefined || last === undefined) return;
+    if (worker === '' || first === undefined || last === undefined) return;
     let ranges = this.#ranges.get(group) ?? [];
     if (ranges.length > 2 * group.unsettled.in_flight.size + SPARE_RANGES) ranges = rangesInUse(group, ranges);
     const at = indexOf(ranges, first);

@@ -200,6 +200,8 @@ for (const [place, leased] of [
 
 test('a group encodes the same bytes however little space its writer has left', (t) => {
   const group = start().group();
+  // After a restore, the lease numbers take the most space.
+  group.leases.skipThrough(5);
   const encode = (capacity: number): Buffer => {
     const writer = new SectionWriter(capacity);
     group.encode(writer);
