@@ -38,7 +38,7 @@ test('a redrive without dead letters succeeds in a queue that has a dead-letter 
 });
 
 for (const selection of [{ ids: [1] }, { all: true, before: 100 }]) {
-  test(`a redrive of ${Object.keys(selection)[0]} that has found no dead letter spares one that dies just before its command`, async (t) => {
+  test(`a redrive of ${Object.keys(selection)[0]} that has found nothing spares a later dead letter`, async (t) => {
     const { send, receive, begin, call, stamp, overtake } = await startJobs(t);
     await send('a');
     await receive();
