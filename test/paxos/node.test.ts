@@ -1,12 +1,14 @@
 /** Tests whole Paxos nodes, in one process, with real sockets and files. A master is a leader with a valid lease. */
 import { once } from 'node:events';
 import { connect } from 'node:net';
+import { mock } from 'node:test';
 import test from 'ava';
 import { LONG_TASKS } from '../../src/ts/common/turn_budget.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
 import { paxos_events } from '../../src/ts/paxos/events.js';
 import { PROCESS_RUNTIME } from '../../src/ts/paxos/runtime.js';
+import { StateTransfer } from '../../src/ts/paxos/state_transfer/coordinator.js';
 import { encodeHello } from '../../src/ts/paxos/transport/handshake.js';
 import { until, untilFound } from '../support/waiting.js';
 import { all, cluster, POISON } from './node_cluster.js';
@@ -270,6 +272,23 @@ test('a replica without a majority rejects proposals and reports the missing mas
   await until('the missing master is reported', () => three.leaderless_reports.includes(1));
   const error = await t.throwsAsync(node.propose(0, [Buffer.from('refused')]), { instanceOf: PhxError });
   t.true(['NO_MASTER', 'NOT_MASTER', 'PROPOSE_TIMEOUT'].includes(error.code), error.code);
+});
+
+test.serial('a leader refuses a change of the members while its group is suspended, which would drop it', async (t) => {
+  const three = await cluster(t);
+  three.groups = 1;
+  three.core = STABLE_CORE;
+  await three.start(...all);
+  const master = await three.master();
+  let outcome: unknown;
+  await until('the leader considers the removal safe', async () => {
+    const suspension = mock.method(StateTransfer.prototype, 'isSuspended', () => true);
+    const outcomes = three.at(master).node.membership.reconfigure(1 + (master % 3), 'none');
+    suspension.mock.restore();
+    outcome = (await outcomes).get(0);
+    return !JSON.stringify(outcome).includes('voters are reachable');
+  });
+  t.deepEqual(outcome, { type: 'waits', reason: 'NO_MASTER: no replica is known to lead the group' });
 });
 
 test('one event loop turn can write more than a log segment holds', async (t) => {

@@ -7,7 +7,7 @@ import { type Ballot, NO_BALLOT, nextBallot, replicaOf } from '../../../src/ts/p
 import { Group } from '../../../src/ts/paxos/core/group.js';
 import type { CoreOptions, Effect, Message, Proposal } from '../../../src/ts/paxos/core/types.js';
 import { batchValue, commandsOf, noopValue, originOf } from '../../../src/ts/paxos/core/value.js';
-import { configOf, EMPTY, emptyOf, replyTo } from './probe.js';
+import { acceptAt, configOf, EMPTY, emptyOf, heartbeatAt, NO_JITTER, Probe, prepareAt, replyTo } from './probe.js';
 
 /**
  * A replica that has just started does not vote for a short time, in case it granted a lease before a restart. By this
@@ -171,3 +171,105 @@ function singleLeader(options: Partial<CoreOptions>): Group {
   }
   return group;
 }
+
+test('answers a repeated prepare with its promise again', (t) => {
+  const group = follower();
+  const first = repliesTo(group, 3, prepareAt(high));
+  t.like(first, [{ type: 'promise', ballot: high }]);
+  t.deepEqual(repliesTo(group, 3, prepareAt(high)), first);
+});
+
+test('forgets the leader when it promises a higher ballot, but not at a late prepare of that leader', (t) => {
+  const group = follower();
+  repliesTo(group, 2, accept(low));
+  repliesTo(group, 2, prepareAt(low));
+  t.is(group.leader, 2);
+  repliesTo(group, 3, prepareAt(high));
+  t.is(group.leader, null);
+});
+
+test('gives a candidate an election timeout to win after promising it', (t) => {
+  const probe = new Probe({ election_timeout_ms: 250, ...NO_JITTER });
+  probe.receive(2, prepareAt(low));
+  probe.pass(240);
+  t.is(probe.group.role, 'follower');
+  probe.pass(20);
+  t.is(probe.group.role, 'candidate');
+});
+
+test('answers a repeated accept again, because its first answer may be lost', (t) => {
+  const group = follower();
+  repliesTo(group, 2, accept(low));
+  t.deepEqual(repliesTo(group, 2, accept(low)), [{ type: 'accepted', ballot: low, instances: [1] }]);
+});
+
+test('answers an accept for an applied instance without writing it', (t) => {
+  const probe = new Probe({}, { ...EMPTY, promised: low, chosen_through: 2 });
+  for (const instance of [1, 2]) probe.receive(2, acceptAt(low, instance, 'late'));
+  t.like(probe.take('accepted'), [{ instances: [1] }, { instances: [2] }]);
+  t.deepEqual(probe.written, []);
+});
+
+test('does not write a chosen value again for a later leader, even before it is applied', (t) => {
+  const probe = new Probe();
+  probe.receive(2, acceptAt(low, 1, 'a', 1));
+  probe.receive(3, acceptAt(high, 1, 'a'));
+  t.is(probe.written.filter(({ type }) => type === 'entry').length, 1);
+});
+
+test('the write of a replaced value does not make its replacement durable', (t) => {
+  const probe = new Probe();
+  probe.receive(2, acceptAt(low, 1, 'replaced'));
+  probe.receive(3, acceptAt(high, 1, 'chosen', 1));
+  probe.syncOldest();
+  t.deepEqual(probe.applied, []);
+  probe.sync();
+  t.deepEqual(probe.applied, [{ instance: 1, texts: ['chosen'] }]);
+});
+
+test('rejects a heartbeat below the promised ballot, and does not follow its sender', (t) => {
+  const group = follower();
+  repliesTo(group, 3, prepareAt(high));
+  t.deepEqual(repliesTo(group, 2, heartbeatAt(low, 0)), [{ type: 'reject', ballot: low, promised: high }]);
+  t.is(group.leader, null);
+});
+
+test('drops a grant that waited for the disk if it has promised a higher ballot meanwhile', (t) => {
+  const probe = new Probe();
+  probe.receive(2, heartbeatAt(low, 0));
+  probe.receive(3, prepareAt(high));
+  probe.sync();
+  t.deepEqual(probe.take('heartbeat_reply'), []);
+});
+
+test('grants the lease to only one of two leaders whose requests waited for the disk', (t) => {
+  const probe = new Probe();
+  probe.receive(2, heartbeatAt(low, 0));
+  probe.receive(3, {
+    type: 'heartbeat',
+    ballot: high,
+    chosen_through: 0,
+    applied_through: 0,
+    sent_at_ms: 0,
+    lease_ms: 800,
+  });
+  probe.sync();
+  t.deepEqual(probe.take('heartbeat_reply'), [replyTo({ ballot: low, sent_at_ms: 0 })]);
+});
+
+test('a leader can release its grant although another leader had one at a higher ballot before', (t) => {
+  const probe = new Probe();
+  probe.receive(3, heartbeatAt(high, 0));
+  probe.sync();
+  probe.now_ms += 1_000;
+  probe.receive(2, heartbeatAt(low, 0));
+  t.not(probe.group.grantLeft(probe.now_ms), 0);
+  probe.receive(2, { type: 'release', ballot: low });
+  t.is(probe.group.grantLeft(probe.now_ms), 0);
+});
+
+test('lists the instances within a range whose values it holds', (t) => {
+  const group = follower();
+  for (const instance of [2, 3, 5, 6]) repliesTo(group, 2, accept(low, instance));
+  t.deepEqual(group.heldWithin(3, 5), [3, 5]);
+});

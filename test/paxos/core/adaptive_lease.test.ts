@@ -6,9 +6,9 @@
  */
 import test from 'ava';
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
-import { RequestedLengths } from '../../../src/ts/paxos/core/lease_length.js';
+import { AdaptiveLease, RequestedLengths } from '../../../src/ts/paxos/core/lease_length.js';
 import { type CoreOptions, DEFAULT_CORE_OPTIONS, type Message } from '../../../src/ts/paxos/core/types.js';
-import { ballotOf, Probe, replyTo } from './probe.js';
+import { ballotOf, emptyOf, Probe, replyTo } from './probe.js';
 
 const { lease_ms, lease_max_ms, lease_calm_ms, heartbeat_ms } = DEFAULT_CORE_OPTIONS;
 
@@ -225,4 +225,87 @@ test('a lease that is released while its longer length is being written is not g
   probe.receive(3, { type: 'release', ballot: ballotFrom(ballotOf(1, 3)) });
   probe.sync();
   t.is(probe.group.grantLeft(probe.now_ms), 0);
+});
+
+test('a follower writes a longer length again after it has lowered the length on disk', (t) => {
+  const probe = follower(2_400);
+  probe.now_ms += 2_400;
+  for (const length_ms of [300, 2_400]) {
+    probe.receive(3, heartbeatFor(length_ms));
+    probe.sync();
+  }
+  t.is(probe.group.grantLeft(probe.now_ms), 2_415);
+});
+
+test('a lease that has grown follows a longer delay at once, also one that overlaps the last', (t) => {
+  const lease = new AdaptiveLease(DEFAULT_CORE_OPTIONS);
+  for (const now_ms of [1_000, 2_000]) lease.observe(now_ms, 150);
+  t.is(lease.lengthAt(2_000), 1_200);
+  lease.observe(2_100, 250);
+  t.is(lease.lengthAt(2_100), 2_400);
+});
+
+test('a leader remembers a requested length however many heartbeats repeat it', (t) => {
+  const lengths = new RequestedLengths(300);
+  for (let now_ms = 1; now_ms < 30; now_ms += 1) lengths.request(now_ms, 1_200);
+  t.is(lengths.at(1), 1_200);
+});
+
+test('a follower waits for a heartbeat after each stall that follows a grant', (t) => {
+  const probe = follower(300);
+  stall(probe, 1_000);
+  probe.receive(3, heartbeatFor(300));
+  stall(probe, 1_000);
+  t.deepEqual(probe.take('pre_vote'), []);
+});
+
+test('a short stall does not use up the wait that a follower gets after a long one', (t) => {
+  const probe = follower(300);
+  stall(probe, 40);
+  stall(probe, 1_000);
+  t.deepEqual(probe.take('pre_vote'), []);
+});
+
+test('a leader outlasts a second stall if a majority has renewed its lease in between', (t) => {
+  const probe = master({ lease_max_ms: lease_ms });
+  stall(probe, 1_000);
+  probe.grant();
+  stall(probe, 1_000);
+  t.is(probe.group.role, 'leader');
+});
+
+test('a second copy of an old grant is no renewal between two stalls', (t) => {
+  const probe = master({ lease_max_ms: lease_ms });
+  const copy = replyTo({ ballot: probe.group.ballot, sent_at_ms: probe.now_ms });
+  stall(probe, 1_000);
+  probe.receive(2, copy);
+  stall(probe, 1_000);
+  t.is(probe.group.role, 'follower');
+});
+
+test('the grant of a minority is no renewal between two stalls', (t) => {
+  const probe = new Probe({ lease_max_ms: lease_ms }, emptyOf(1, 2, 3, 4, 5));
+  const granted = probe.awaitPreVote();
+  for (const from of [2, 3]) probe.receive(from, granted);
+  probe.sync();
+  const { ballot } = probe.group;
+  for (const from of [2, 3]) probe.receive(from, { type: 'promise', ballot, chosen_through: 0, entries: [] });
+  probe.sync();
+  stall(probe, 1_000);
+  probe.grant();
+  t.is(probe.group.role, 'leader');
+  stall(probe, 1_000);
+  t.is(probe.group.role, 'follower');
+});
+
+test('a leader gets time to renew its lease after a clock jump, and that renewal does not count as late', (t) => {
+  const probe = master();
+  for (const _jump of [1, 2]) {
+    probe.now_ms += 1_000;
+    probe.step({ type: 'clock_jump' });
+    probe.pass(20);
+    probe.grant();
+    t.true(probe.master);
+  }
+  t.is(probe.group.lease_ms, lease_ms);
 });

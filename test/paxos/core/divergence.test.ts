@@ -7,7 +7,7 @@ import { crc32 } from 'node:zlib';
 import test from 'ava';
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
 import { ValueChain } from '../../../src/ts/paxos/core/value_chain.js';
-import { acceptAt, ballotOf, emptyOf, heartbeatAt, Probe } from './probe.js';
+import { acceptAt, ballotOf, emptyOf, heartbeatAt, Probe, replyTo } from './probe.js';
 
 /** A leader of `members` that has applied instance 1. `reportLink` delivers a peer's link for that instance. */
 function leader(members: readonly number[]): {
@@ -150,4 +150,18 @@ test('a peer that differs again after its repair is reported again', (t) => {
   const reply = { ballot: ballotFrom(ballot), sent_at_ms: probe.now_ms, granted: true, instance: 2, chain: 77 };
   probe.receive(3, { type: 'heartbeat_reply', ...reply });
   t.deepEqual(probe.differences, ['3 at 1', '3 at 2']);
+});
+
+test('a late link from before a mismatch does not count as its repair', (t) => {
+  const { probe, ballot, reportLink } = leader([1, 2, 3]);
+  reportLink(3, 77);
+  probe.receive(3, replyTo({ ballot: ballotFrom(ballot), sent_at_ms: probe.now_ms }));
+  t.throws(() => reportLink(2, 77), { code: 'LOG_DIVERGED' });
+});
+
+test('a checksum chain drops its links when it continues from a snapshot', (t) => {
+  const chain = new ValueChain(crc32, { instance: 0, chain: 0 });
+  chain.add(1, Buffer.from('a'));
+  chain.reset({ instance: 5_000, chain: 77 });
+  t.deepEqual([chain.at(1), chain.at(5_000)], [null, 77]);
 });

@@ -5,8 +5,23 @@
  */
 import test from 'ava';
 import { ballotFrom, NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
+import { MEMBERS_DELAY } from '../../../src/ts/paxos/core/members.js';
 import type { Message } from '../../../src/ts/paxos/core/types.js';
-import { ballotOf, EMPTY, emptyOf, entryAt, heartbeatAt, Probe, replyTo, textsOf } from './probe.js';
+import { countSurvivors } from '../../support/collector.js';
+import {
+  acceptAt,
+  ballotOf,
+  configurationOf,
+  EMPTY,
+  emptyOf,
+  entryAt,
+  heartbeatAt,
+  NO_JITTER,
+  Probe,
+  prepareAt,
+  replyTo,
+  textsOf,
+} from './probe.js';
 
 test('a candidate sends no prepare before its own promise is durable', (t) => {
   const probe = new Probe();
@@ -200,4 +215,156 @@ test('the only member asks no peer for values while it may not vote', (t) => {
   probe.step({ type: 'voting', allowed: false });
   probe.pass(5_000);
   t.deepEqual(probe.askedToFetch(), []);
+});
+
+/** Lets the current pre-vote or phase 1 time out, and returns how long that took. */
+function timeOut(probe: Probe): number {
+  const since_ms = probe.now_ms;
+  while (probe.group.role === 'candidate') probe.pass(20);
+  return probe.now_ms - since_ms;
+}
+
+test('each lost election doubles the election timeout, until the replica grants a lease', (t) => {
+  const probe = new Probe({ election_timeout_ms: 100, ...NO_JITTER });
+  const lose = (): number => {
+    probe.prepare();
+    return timeOut(probe);
+  };
+  t.deepEqual([lose(), lose(), lose()], [100, 200, 400]);
+  probe.receive(3, heartbeatAt(ballotOf(9, 3), 0));
+  probe.sync();
+  t.is(lose(), 100);
+});
+
+test('the first leader of a group stops repeating its pre-vote once it has seen a ballot', (t) => {
+  const probe = new Probe();
+  probe.step({ type: 'first_leader', is_self: true });
+  probe.pass(20);
+  probe.take('pre_vote');
+  probe.receive(2, { type: 'pre_vote_reply', round: 1, granted: false, promised: ballotFrom(ballotOf(1, 3)) });
+  probe.pass(100);
+  t.deepEqual(probe.take('pre_vote'), []);
+});
+
+test('a pre-vote needs a majority', (t) => {
+  const probe = new Probe({}, emptyOf(1, 2, 3, 4, 5));
+  const granted = probe.awaitPreVote();
+  probe.receive(2, granted);
+  t.is(probe.group.ballot, NO_BALLOT);
+  probe.receive(3, granted);
+  t.is(probe.group.ballot, ballotFrom(ballotOf(1, 1)));
+});
+
+test('a late reply to an earlier pre-vote does not count', (t) => {
+  const probe = new Probe();
+  const late = probe.awaitPreVote();
+  timeOut(probe);
+  probe.awaitPreVote();
+  probe.receive(2, late);
+  t.is(probe.group.ballot, NO_BALLOT);
+});
+
+test('a replica that grants a lease during its pre-vote does not start phase 1', (t) => {
+  const probe = new Probe();
+  probe.receive(3, heartbeatAt(ballotOf(1, 3), 0));
+  const granted = probe.awaitPreVote();
+  probe.sync();
+  t.like(probe.take('heartbeat_reply'), [{ granted: true }]);
+  probe.receive(2, granted);
+  t.is(probe.group.ballot, NO_BALLOT);
+});
+
+test('sends no prepare for an election that has ended before its promise was durable', (t) => {
+  const probe = new Probe();
+  for (const _election of [1, 2]) {
+    probe.receive(2, probe.awaitPreVote());
+    timeOut(probe);
+  }
+  probe.syncOldest();
+  t.deepEqual(probe.take('prepare'), [], 'as a follower');
+  probe.receive(2, probe.awaitPreVote());
+  probe.syncOldest();
+  t.deepEqual(probe.take('prepare'), [], 'as a candidate with a later ballot');
+});
+
+for (const [name, message] of Object.entries({
+  prepare: prepareAt(ballotOf(9, 3)),
+  accept: acceptAt(ballotOf(9, 3), 1, 'a'),
+  heartbeat: heartbeatAt(ballotOf(9, 3), 0),
+})) {
+  test(`a candidate gives up at the ${name} of a higher ballot`, (t) => {
+    const probe = new Probe();
+    probe.prepare();
+    probe.receive(3, message);
+    t.is(probe.group.role, 'follower');
+  });
+}
+
+test('a late rejection of an earlier ballot disturbs neither a candidate nor a leader', (t) => {
+  const probe = new Probe();
+  const earlier = ballotFrom(probe.prepare());
+  timeOut(probe);
+  const ballot = ballotFrom(probe.prepare());
+  const reject: Message = { type: 'reject', ballot: earlier, promised: ballotFrom(ballotOf(1, 3)) };
+  probe.receive(3, reject);
+  t.is(probe.group.role, 'candidate');
+  probe.receive(2, { type: 'promise', ballot, chosen_through: 0, entries: [] });
+  probe.receive(3, reject);
+  t.is(probe.group.role, 'leader');
+});
+
+test('a candidate needs no majority of a configuration whose instances a promise reports as chosen', (t) => {
+  const next = { ...configurationOf([1, 4, 5]), chosen_at: 1, from: 1 + MEMBERS_DELAY };
+  const probe = new Probe({}, { ...EMPTY, chosen_through: 1, configurations: [...EMPTY.configurations, next] });
+  const granted = probe.awaitPreVote();
+  for (const from of [2, 4]) probe.receive(from, granted);
+  probe.sync();
+  probe.receive(4, { type: 'promise', ballot: probe.group.ballot, chosen_through: next.from, entries: [] });
+  t.is(probe.group.role, 'leader');
+});
+
+test('a new leader serves only after it has fetched the values that a promise reports as chosen', (t) => {
+  const probe = new Probe();
+  probe.lead([], 1);
+  probe.grant();
+  t.false(probe.master);
+  probe.receive(2, { type: 'learn', entries: [entryAt(1, ballotOf(1, 2), 'a')] });
+  probe.sync();
+  t.true(probe.master);
+});
+
+test('a new leader at once asks the member that reported chosen values, whatever it has fetched before', (t) => {
+  const probe = new Probe(NO_JITTER);
+  probe.receive(3, heartbeatAt(ballotOf(1, 3), 5));
+  probe.sync();
+  const ballot = ballotFrom(probe.prepare());
+  t.deepEqual(probe.askedToFetch(), [3, 2], 'one fetch has timed out, and another is in flight');
+  probe.receive(2, { type: 'promise', ballot, chosen_through: 5, entries: [] });
+  t.deepEqual(probe.askedToFetch(), [2]);
+});
+
+test('a new leader proposes at most MEMBERS_DELAY instances above its commit index', (t) => {
+  const probe = new Probe();
+  const ballot = ballotFrom(probe.lead([entryAt(MEMBERS_DELAY + 5, ballotOf(1, 2), 'far')]));
+  t.is(probe.proposed().at(-1), MEMBERS_DELAY);
+  probe.receive(2, { type: 'accepted', ballot, instances: [1] });
+  t.deepEqual(probe.proposed(), [MEMBERS_DELAY + 1]);
+});
+
+test('a leader lets go of the values of phase 1 once their instances are applied', async (t) => {
+  const probe = new Probe();
+  const values: WeakRef<Uint8Array>[] = [];
+  const watchedEntry = (instance: number) => {
+    const entry = entryAt(instance, ballotOf(1, 2), 'a');
+    values.push(new WeakRef(entry.value));
+    return entry;
+  };
+  const ballot = ballotFrom(probe.lead([1, 2, 3].map(watchedEntry), 2));
+  probe.receive(2, { type: 'learn', entries: [1, 2].map((instance) => entryAt(instance, ballotOf(1, 2), 'a')) });
+  probe.receive(2, { type: 'accepted', ballot, instances: [3] });
+  probe.sync();
+  probe.take('accept');
+  probe.written.length = 0;
+  t.is(await countSurvivors(values, 0), 0);
+  t.like(probe.group, { role: 'leader', applied_through: 3 });
 });

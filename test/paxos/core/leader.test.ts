@@ -319,14 +319,13 @@ test('a leader holds proposals back while its unapplied values take half of thei
   const probe = new Probe({ accepted_ahead_bytes_max: 10_000 });
   const ballot = ballotFrom(probe.lead());
   probe.grant();
-  const proposed = () => [...new Set(probe.take('accept').map(({ instance }) => instance))];
   probe.propose(1, 'a'.repeat(6_000));
   probe.propose(2, 'b');
-  t.deepEqual(proposed(), [1]);
+  t.deepEqual(probe.proposed(), [1]);
   probe.sync();
   probe.receive(2, { type: 'accepted', ballot, instances: [1] });
   probe.step({ type: 'flush' });
-  t.deepEqual(proposed(), [2]);
+  t.deepEqual(probe.proposed(), [2]);
 });
 
 test('the only voter keeps leading while its disk hangs', (t) => {
@@ -338,5 +337,54 @@ test('the only voter keeps leading while its disk hangs', (t) => {
   probe.receive(2, { type: 'learn', entries: [entryAt(1, ballotOf(1, 1), 'a')] });
   t.deepEqual([probe.group.chosen_through, probe.applied], [1, []]);
   probe.pass(5_000);
+  t.is(probe.group.role, 'leader');
+});
+
+test('a grant for another ballot gives no lease', (t) => {
+  const probe = new Probe();
+  const ballot = probe.lead();
+  probe.receive(2, replyTo({ ballot: ballotFrom(ballot - ballotOf(1, 0)), sent_at_ms: probe.now_ms }));
+  t.false(probe.master);
+});
+
+for (const [name, begin] of Object.entries({
+  'an instance': (probe: Probe) => probe.propose(1, 'a'),
+  'a transfer': (probe: Probe) => probe.step({ type: 'transfer', to: 2 }),
+})) {
+  test(`a heartbeat goes to all peers while ${name} is in flight`, (t) => {
+    const probe = new Probe({}, { ...EMPTY, chosen_through: 1 });
+    const ballot = ballotFrom(probe.lead([], 1));
+    for (const from of [2, 3]) probe.receive(from, replyTo({ ballot, sent_at_ms: probe.now_ms }));
+    probe.take('heartbeat');
+    begin(probe);
+    probe.pass(heartbeat_ms);
+    const asked = probe.askedForLease();
+    t.true(asked.length > 0);
+    t.is(asked.filter((peer) => peer === 2).length, asked.length / 2);
+  });
+}
+
+test('a leader whose disk is always behind keeps leading for as long as it applies values', (t) => {
+  const probe = new Probe({ lease_ms: 5_000, fetch_timeout_ms: 100 });
+  const ballot = ballotFrom(probe.lead());
+  const instances = [1, 2, 3, 4];
+  for (const id of instances) probe.propose(id, 'a');
+  for (const from of [2, 3]) probe.receive(from, { type: 'accepted', ballot, instances });
+  for (const _instance of instances) {
+    probe.pass(160);
+    probe.syncOldest();
+  }
+  t.deepEqual(probe.answered, instances);
+  t.is(probe.group.role, 'leader');
+});
+
+test('a leader does not take a stall of its process for a disk that hangs', (t) => {
+  const probe = new Probe({ lease_ms: 1_000, lease_max_ms: 1_000, fetch_timeout_ms: 100 });
+  const ballot = ballotFrom(probe.lead());
+  probe.propose(1, 'a');
+  for (const from of [2, 3]) probe.receive(from, { type: 'accepted', ballot, instances: [1] });
+  probe.now_ms += 600;
+  probe.step({ type: 'stall', duration_ms: 600 });
+  probe.pass(20);
   t.is(probe.group.role, 'leader');
 });

@@ -4,7 +4,7 @@
  */
 import test from 'ava';
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
-import { acceptAt, ballotOf, entryAt, heartbeatAt, Probe } from './probe.js';
+import { acceptAt, ballotOf, EMPTY, entryAt, heartbeatAt, Probe } from './probe.js';
 
 const old = ballotOf(1, 2);
 const next = ballotOf(2, 3);
@@ -184,4 +184,117 @@ test('asks the peers in turn when a fetch gets no reply', (t) => {
   probe.receive(2, { type: 'learn', entries: [entryAt(1, next, 'a')] });
   probe.sync();
   t.deepEqual(probe.askedToFetch(), [3], 'after progress the leader is asked again');
+});
+
+test('applied values do not count against the limit of bytes above a gap', (t) => {
+  const probe = new Probe({ accepted_ahead_bytes_max: 100 });
+  probe.receive(3, acceptAt(next, 1, 'x'.repeat(60), 1));
+  probe.sync();
+  probe.receive(3, acceptAt(next, 3, 'x'.repeat(60), 1));
+  probe.sync();
+  t.like(probe.take('accepted'), [{ instances: [1] }, { instances: [3] }]);
+});
+
+test('a leader applies a value as soon as it is durable, also one that it has not proposed first', (t) => {
+  const probe = new Probe({ apply_batch_max: 4 });
+  const ballot = ballotFrom(probe.prepare());
+  probe.receive(2, { type: 'promise', ballot, chosen_through: 0, entries: [entryAt(1, old, 'a')] });
+  probe.receive(2, { type: 'accepted', ballot, instances: [1] });
+  probe.sync();
+  t.is(probe.group.applied_through, 1);
+});
+
+test('a deposed leader applies at once while its proposals wait for their outcome', (t) => {
+  const probe = new Probe({ apply_batch_max: 4 });
+  probe.lead();
+  probe.propose(1, 'mine');
+  probe.receive(3, acceptAt(next, 1, 'theirs', 1));
+  probe.sync();
+  t.deepEqual(probe.refused, ['1 NOT_MASTER']);
+});
+
+test("takes a new leader's commit index unless it is below the local one", (t) => {
+  const announcedAfter = (through: number): number => {
+    const probe = new Probe({}, { ...EMPTY, chosen_through: 2 });
+    probe.receive(2, acceptAt(old, 9, 'a', 5));
+    probe.receive(3, acceptAt(next, 9, 'a', through));
+    return probe.group.announced_through;
+  };
+  t.deepEqual([1, 2, 7].map(announcedAfter), [5, 2, 7]);
+});
+
+/** A follower to which member 3 has announced values that it lacks. Its grant outlasts each test. */
+function lagging(chosen_through: number): Probe {
+  const probe = new Probe({ fetch_delay_ms: 40, fetch_timeout_ms: 200, election_timeout_ms: 5_000 });
+  probe.receive(3, heartbeatAt(next, chosen_through));
+  probe.sync();
+  return probe;
+}
+
+/** Like `lagging`, after a fetch from member 3 has timed out and member 2 has been asked. */
+function askingMember2(chosen_through: number): Probe {
+  const probe = lagging(chosen_through);
+  probe.pass(260);
+  probe.askedToFetch();
+  return probe;
+}
+
+test('fetches nothing while the missing values keep arriving', (t) => {
+  const probe = lagging(10);
+  for (let instance = 1; instance <= 10; instance += 1) {
+    probe.pass(20);
+    probe.receive(3, acceptAt(next, instance, 'a'));
+    probe.sync();
+  }
+  t.deepEqual(probe.askedToFetch(), []);
+});
+
+test('a fetch whose gap has closed neither delays nor redirects the fetch of the next gap', (t) => {
+  const probe = askingMember2(1);
+  probe.receive(3, acceptAt(next, 1, 'a'));
+  probe.sync();
+  probe.pass(20);
+  probe.receive(3, heartbeatAt(next, 2));
+  probe.pass(60);
+  t.deepEqual(probe.askedToFetch(), [3]);
+});
+
+test('a second copy of the reply to a fetch is not written', (t) => {
+  const probe = lagging(2);
+  const entries = [entryAt(1, next, 'a'), entryAt(2, next, 'b')];
+  for (const _copy of [1, 2]) {
+    probe.receive(3, { type: 'learn', entries });
+    probe.sync();
+  }
+  t.is(probe.written.filter(({ type }) => type === 'entry').length, 2);
+});
+
+test('values that no fetch has asked for start no fetch', (t) => {
+  const probe = lagging(5);
+  probe.receive(3, { type: 'learn', entries: [entryAt(1, next, 'a')] });
+  t.deepEqual(probe.askedToFetch(), []);
+});
+
+test('a late empty reply of another peer does not end the current fetch', (t) => {
+  const probe = askingMember2(5);
+  probe.receive(3, { type: 'learn', entries: [] });
+  probe.pass(100);
+  t.deepEqual(probe.askedToFetch(), []);
+});
+
+test('a late reply of another peer continues the fetch if it brings values', (t) => {
+  const probe = askingMember2(5);
+  probe.receive(3, { type: 'learn', entries: [entryAt(1, next, 'a')] });
+  t.deepEqual(probe.take('fetch'), [{ type: 'fetch', from: 2, through: 5 }]);
+});
+
+test('asks the leader again after a delay if it cannot serve its values yet', (t) => {
+  const probe = lagging(5);
+  probe.pass(60);
+  t.deepEqual(probe.askedToFetch(), [3]);
+  probe.receive(3, { type: 'learn', entries: [] });
+  probe.pass(20);
+  t.deepEqual(probe.askedToFetch(), []);
+  probe.pass(20);
+  t.deepEqual(probe.askedToFetch(), [3]);
 });

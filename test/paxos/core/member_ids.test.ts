@@ -7,6 +7,7 @@ import test from 'ava';
 import { MEMBER_ID_MAX, NO_BALLOT, nextBallot } from '../../../src/ts/paxos/core/ballot.js';
 import {
   checkReplicaCount,
+  joinProgressOf,
   NO_ID,
   nextFreeId,
   REPLICAS_MAX,
@@ -136,4 +137,18 @@ test("of the messages addressed to a member's predecessor, accepts only pre-vote
     null,
     'the message is for another replica number',
   );
+});
+
+test('the highest member id and the highest number of replicas can be used', (t) => {
+  t.is(nextFreeId(replicaNumberOf(MEMBER_ID_MAX), { ...INITIAL_CONFIGURATION, next_id: MEMBER_ID_MAX }), MEMBER_ID_MAX);
+  t.notThrows(() => checkReplicaCount(REPLICAS_MAX));
+});
+
+test('only a voter with the same replica number is the predecessor of a joining replica', (t) => {
+  const hasPredecessor = (members: Configuration['members']): boolean =>
+    joinProgressOf(OTHER, 3, [{ configurations: [{ ...REPLACED, members }] }]).has_predecessor;
+  const { members } = REPLACED;
+  t.true(hasPredecessor(members));
+  t.false(hasPredecessor(members.filter(({ id }) => id !== NEW_ID)));
+  t.false(hasPredecessor(members.map((member) => (member.id === NEW_ID ? { ...member, role: 'learner' } : member))));
 });

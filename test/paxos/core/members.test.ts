@@ -5,7 +5,7 @@
 import test from 'ava';
 import { NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import { MEMBERS_DELAY, Members } from '../../../src/ts/paxos/core/members.js';
-import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
+import { isValidMembership, type Member } from '../../../src/ts/paxos/core/members_codec.js';
 import { commandsOf, isAcceptable, membershipOf, membersValue } from '../../../src/ts/paxos/core/value.js';
 import { fc } from '../../support/seeded.js';
 import { configurationOf, memberOf, valueAt } from './probe.js';
@@ -135,4 +135,49 @@ test('drops a configuration once all its instances are applied', (t) => {
     [10 + MEMBERS_DELAY],
   );
   t.deepEqual(members.others, [2, 4]);
+});
+
+const LONGEST_TEXT = `${'é'.repeat(127)}x`;
+const LARGEST: Member = {
+  id: 1,
+  role: 'voter',
+  incarnation: 'f'.repeat(16),
+  host: LONGEST_TEXT,
+  port: 65_535,
+  site: LONGEST_TEXT.toUpperCase(),
+};
+
+test('a member with the largest fields survives encoding and decoding', (t) => {
+  const membership = { based_on: 2 ** 40, next_id: 3, members: [LARGEST, ...voters(2)] };
+  t.deepEqual(membershipOf(membersValue(NO_BALLOT, membership)), membership);
+});
+
+test('a member is invalid if one of its fields does not fit', (t) => {
+  for (const field of [{ id: 0 }, { port: 65_536 }, { host: `${LONGEST_TEXT}x` }, { site: `${LONGEST_TEXT}x` }]) {
+    t.false(isValidMembership({ next_id: 2, members: [{ ...LARGEST, ...field }] }), Object.keys(field).join());
+  }
+});
+
+test('rejects a membership value that is cut off anywhere', (t) => {
+  const value = membersValue(NO_BALLOT, { based_on: 0, next_id: 3, members: voters(1, 2) });
+  for (let length = 2; length < value.length; length += 1) {
+    t.throws(() => membershipOf(value.slice(0, length)), { code: 'LOG_CORRUPT' }, `${length} bytes`);
+  }
+});
+
+test('the list of configurations stays the same object until one is dropped, so callers can skip a comparison', (t) => {
+  const members = replaced();
+  const { list } = members;
+  members.forget(20);
+  t.is(members.list, list);
+});
+
+test('the oldest configuration that is left also counts for earlier instances', (t) => {
+  const members = replaced();
+  members.forget(9 + MEMBERS_DELAY);
+  t.true(members.isQuorum(1, among(1, 4)));
+});
+
+test('a group needs a configuration', (t) => {
+  t.throws(() => new Members(1, []), { message: /must have a configuration/ });
 });

@@ -1,11 +1,24 @@
 /** Tests how a leader adds, promotes, replaces and removes members. */
 import test from 'ava';
-import { ballotFrom, NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
+import { ballotFrom, MEMBER_ID_MAX, NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import { MEMBERS_DELAY } from '../../../src/ts/paxos/core/members.js';
 import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
 import type { CoreOptions, MembersChange, Message } from '../../../src/ts/paxos/core/types.js';
 import { membershipOf } from '../../../src/ts/paxos/core/value.js';
-import { acceptAt, ballotOf, configurationOf, emptyOf, heartbeatAt, memberOf, Probe } from './probe.js';
+import {
+  acceptAt,
+  ballotOf,
+  configurationOf,
+  EMPTY,
+  emptyOf,
+  entryAt,
+  heartbeatAt,
+  memberOf,
+  membersEntryAt,
+  NO_JITTER,
+  Probe,
+  prepareAt,
+} from './probe.js';
 
 /** The instance at which a configuration that was chosen at instance 1 takes effect. */
 const EFFECTIVE_AT = 1 + MEMBERS_DELAY;
@@ -240,4 +253,127 @@ test('a voting replica whose log lists it as a learner fetches chosen values ins
   t.true(asked.length > 1);
   t.true(asked.every((from) => from === 1));
   t.deepEqual(probe.take('pre_vote'), []);
+});
+
+const ADD_LEARNER: MembersChange = { type: 'add_learner', member: memberOf(5) };
+
+/** The refusals of a change by a leader that has applied 20 instances, and knows no progress of any peer. */
+function refusalsOf(change: MembersChange, options: Partial<CoreOptions> = {}): string[] {
+  const voters = configurationOf([1, 2, 3]);
+  const members: Member[] = [...voters.members, { ...memberOf(4), role: 'learner' }];
+  const probe = new Probe(options, {
+    ...EMPTY,
+    chosen_through: 20,
+    configurations: [{ ...voters, next_id: 5, members }],
+  });
+  probe.lead([], 20);
+  probe.change(1, change);
+  return probe.refused;
+}
+
+test('a learner replaces neither itself nor an unknown member', (t) => {
+  for (const id of [4, 9]) t.deepEqual(refusalsOf({ type: 'replace', id, by: memberOf(4) }), ['1 MEMBERS_INVALID']);
+});
+
+test('a new member needs an id that fits into a ballot', (t) => {
+  const add = (id: number): string[] => refusalsOf({ type: 'add_learner', member: { ...memberOf(5), id } });
+  t.deepEqual(add(MEMBER_ID_MAX), []);
+  t.deepEqual(add(MEMBER_ID_MAX + 1), ['1 MEMBERS_INVALID']);
+});
+
+test('a new voter may lag by candidate_lag_max, and a learner by any amount', (t) => {
+  t.deepEqual(refusalsOf({ type: 'promote', id: 4 }, { candidate_lag_max: 20 }), []);
+  t.deepEqual(refusalsOf({ type: 'promote', id: 4 }, { candidate_lag_max: 19 }), ['1 MEMBERS_LAGS']);
+  t.deepEqual(refusalsOf(ADD_LEARNER, { candidate_lag_max: 0 }), []);
+});
+
+test('a new leader refuses a change until the values of earlier leaders are chosen, since one may be a change', (t) => {
+  const probe = new Probe();
+  const ballot = ballotFrom(probe.lead([entryAt(1, ballotOf(1, 2), 'a')]));
+  probe.change(1, ADD_LEARNER);
+  probe.receive(2, { type: 'accepted', ballot, instances: [1] });
+  probe.change(2, ADD_LEARNER);
+  t.deepEqual(probe.refused, ['1 MEMBERS_PENDING']);
+});
+
+test('refuses a second change while the first one waits for an instance', (t) => {
+  const probe = new Probe({ window_max: 1 });
+  probe.lead();
+  probe.propose(1, 'a');
+  probe.change(2, ADD_LEARNER);
+  probe.change(3, { type: 'remove', id: 3 });
+  t.deepEqual(probe.refused, ['3 MEMBERS_PENDING']);
+});
+
+test('refuses a change that is chosen without effect, because that of another leader was chosen before it', (t) => {
+  const probe = new Probe();
+  probe.lead();
+  probe.propose(1, 'a');
+  probe.change(2, ADD_LEARNER);
+  const own = probe.take('accept').slice(-1);
+  probe.receive(3, { type: 'learn', entries: [membersEntryAt(1, ballotOf(9, 3), [1, 3]), ...own] });
+  probe.sync();
+  t.deepEqual(probe.refused, ['1 NOT_MASTER', '2 NOT_MASTER']);
+});
+
+/** A leader whose group has just removed member 3. `catchUp` reports that member 2 has applied all of that. */
+function leaderAfterRemoval(): { probe: Probe; catchUp: () => void } {
+  const configuration = { ...configurationOf([1, 2]), next_id: 4, chosen_at: 1, from: EFFECTIVE_AT };
+  const probe = new Probe({}, { ...EMPTY, chosen_through: EFFECTIVE_AT, configurations: [configuration] });
+  const ballot = ballotFrom(probe.lead([], EFFECTIVE_AT));
+  const reply = { ballot, sent_at_ms: probe.now_ms, granted: true, instance: EFFECTIVE_AT, chain: 0 };
+  return { probe, catchUp: () => probe.receive(2, { type: 'heartbeat_reply', ...reply }) };
+}
+
+test('only a leader reports a change as complete, once a majority has applied its first instance', (t) => {
+  const { probe, catchUp } = leaderAfterRemoval();
+  t.false(probe.group.is_change_complete);
+  catchUp();
+  t.true(probe.group.is_change_complete);
+  probe.step({ type: 'voting', allowed: false });
+  t.false(probe.group.is_change_complete);
+});
+
+for (const message of [prepareAt(ballotOf(9, 3)), acceptAt(ballotOf(9, 3), 99, 'a'), heartbeatAt(ballotOf(9, 3), 0)]) {
+  test(`the leader answers the ${message.type} of a removed member with a notice once the change is complete`, (t) => {
+    const { probe, catchUp } = leaderAfterRemoval();
+    probe.receive(3, message);
+    t.deepEqual(probe.take('removed'), [], 'the group may still need its log');
+    catchUp();
+    probe.receive(3, message);
+    t.deepEqual(probe.take('removed'), [{ type: 'removed' }]);
+  });
+}
+
+test('a replica reports its removal once, however many notices it gets', (t) => {
+  const probe = new Probe();
+  for (const from of [2, 3]) probe.receive(from, { type: 'removed' });
+  t.deepEqual(probe.members, ['removed']);
+});
+
+test('a replica that its configuration excludes asks about its removal once in each election timeout', (t) => {
+  const probe = new Probe({ election_timeout_ms: 100, ...NO_JITTER }, emptyOf(2, 3));
+  probe.pass(200);
+  t.is(probe.take('pre_vote').length, 4, 'twice to each peer');
+});
+
+/** A leader that has recovered a change to `ids` at instance 1, and a value at the first instance of those voters. */
+function leaderWithRecoveredChange(initial_members: readonly number[], ids: readonly number[]): Probe {
+  const probe = new Probe({}, emptyOf(...initial_members));
+  const earlier = ballotOf(1, 2);
+  probe.lead([membersEntryAt(1, earlier, ids), entryAt(EFFECTIVE_AT, earlier, 'a')]);
+  return probe;
+}
+
+test('a leader proposes no recovered value for a configuration in which it is not a voter', (t) => {
+  const probe = leaderWithRecoveredChange([1, 2], [2]);
+  probe.receive(2, { type: 'accepted', ballot: probe.group.ballot, instances: [1] });
+  t.is(probe.proposed().at(-1), EFFECTIVE_AT - 1);
+});
+
+test('a leader that is handing over proposes no recovered value to voters that have not promised', (t) => {
+  const probe = leaderWithRecoveredChange([1, 2, 3], [1, 3, 4]);
+  probe.step({ type: 'may_lead', allowed: false });
+  probe.receive(2, { type: 'accepted', ballot: probe.group.ballot, instances: [1] });
+  t.is(probe.proposed().at(-1), EFFECTIVE_AT - 1);
 });

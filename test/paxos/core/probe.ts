@@ -12,10 +12,11 @@ import {
   type Effect,
   type Input,
   type LogWrite,
+  type MembersChange,
   type Message,
   type MessageOf,
 } from '../../../src/ts/paxos/core/types.js';
-import { batchValue, commandsOf } from '../../../src/ts/paxos/core/value.js';
+import { batchValue, commandsOf, membersValue } from '../../../src/ts/paxos/core/value.js';
 
 /** The member record for `id`, without a role. */
 export function memberOf(id: number): Omit<Member, 'role'> {
@@ -44,6 +45,9 @@ export function emptyOf(...ids: readonly number[]): Restored {
   return { ...EMPTY, configurations: [configurationOf(ids)] };
 }
 
+/** Options under which every election starts at a known time. */
+export const NO_JITTER = { election_jitter_ms: 0 } as const;
+
 /** The settings of member 1 in group 0. */
 export function configOf(options: Partial<CoreOptions>): GroupConfig {
   const all = { ...DEFAULT_CORE_OPTIONS, ...options };
@@ -69,6 +73,7 @@ export class Probe {
   readonly members: string[] = [];
   #sent: { readonly to: number; readonly message: Message }[] = [];
   #appended = 0;
+  #durable = 0;
   /**
    * Starts at 1 ms. The replica may vote by then, unless `restored.longest_grant_ms` makes it wait for a lease that it
    * granted before the restart.
@@ -93,6 +98,10 @@ export class Probe {
     this.step({ type: 'flush' });
   }
 
+  change(id: number, change: MembersChange, deadline_ms = this.now_ms + 5_000): void {
+    this.step({ type: 'change_members', id, deadline_ms, change });
+  }
+
   /** Advances the clock in ticks of 20 ms. */
   pass(duration_ms: number): void {
     for (const until_ms = this.now_ms + duration_ms; this.now_ms < until_ms; ) {
@@ -103,11 +112,16 @@ export class Probe {
 
   /** Makes all appends durable. */
   sync(): void {
-    while (this.#appended > 0) {
-      const append = this.#appended;
-      this.#appended = 0;
-      this.step({ type: 'durable', append });
+    while (this.#durable < this.#appended) {
+      this.#durable = this.#appended;
+      this.step({ type: 'durable', append: this.#durable });
     }
+  }
+
+  /** Makes only the oldest unfinished append durable. */
+  syncOldest(): void {
+    this.#durable += 1;
+    this.step({ type: 'durable', append: this.#durable });
   }
 
   /** Removes and returns the sent messages of one type. */
@@ -131,12 +145,22 @@ export class Probe {
     return asked;
   }
 
+  /** Removes the sent accepts and returns their instances, each once. */
+  proposed(): number[] {
+    return [...new Set(this.take('accept').map(({ instance }) => instance))];
+  }
+
+  /** Advances the clock until an election starts. Returns the reply that grants its pre-vote. */
+  awaitPreVote(): Message {
+    while (this.group.role === 'follower') this.pass(20);
+    const round = this.take('pre_vote').at(-1)?.round ?? 0;
+    return { type: 'pre_vote_reply', round, granted: true, promised: NO_BALLOT };
+  }
+
   /** Advances the clock until an election starts, and grants the pre-vote of member 2. Returns the prepared ballot. */
   prepare(): number {
     this.take('prepare');
-    while (this.group.role === 'follower') this.pass(20);
-    const round = this.take('pre_vote').at(-1)?.round ?? 0;
-    this.receive(2, { type: 'pre_vote_reply', round, granted: true, promised: NO_BALLOT });
+    this.receive(2, this.awaitPreVote());
     this.sync();
     const ballot = this.take('prepare').at(-1)?.ballot;
     if (ballot === undefined) throw new Error('no prepare was sent');
@@ -234,6 +258,17 @@ export function entryAt(instance: number, ballot: number, text: string): Accepte
 /** An accept message for a value with one command. */
 export function acceptAt(ballot: number, instance: number, text: string, chosen_through = 0): Message {
   return { type: 'accept', ballot: ballotFrom(ballot), instance, chosen_through, value: valueAt(ballot, text) };
+}
+
+/** A prepare of a candidate that knows no chosen value. */
+export function prepareAt(ballot: number): Message {
+  return { type: 'prepare', ballot: ballotFrom(ballot), chosen_through: 0 };
+}
+
+/** An entry that makes `ids` the voters, in place of the initial members. */
+export function membersEntryAt(instance: number, ballot: number, ids: readonly number[]): AcceptedEntry {
+  const membership = { based_on: 0, next_id: 9, members: configurationOf(ids).members };
+  return { instance, ballot: ballotFrom(ballot), value: membersValue(ballotFrom(ballot), membership) };
 }
 
 /** A heartbeat that requests a lease of 400 ms. */

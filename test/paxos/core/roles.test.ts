@@ -2,7 +2,7 @@
 import test from 'ava';
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
 import type { Message } from '../../../src/ts/paxos/core/types.js';
-import { acceptAt, ballotOf, EMPTY, heartbeatAt, memberOf, Probe, replyTo } from './probe.js';
+import { acceptAt, ballotOf, EMPTY, entryAt, heartbeatAt, memberOf, Probe, replyTo } from './probe.js';
 
 type Script = (probe: Probe) => unknown;
 
@@ -206,3 +206,44 @@ for (const [name, message] of Object.entries(WRITING_MESSAGES)) {
     t.deepEqual(probe.written, first);
   });
 }
+
+/** In each of these situations, a tick has work to do although no timer of the role is due. */
+const BUSY_SITUATIONS: Record<string, Script> = {
+  'a new leader that proposes an earlier value again': (probe) => probe.lead([entryAt(1, OTHER, 'a')]),
+  'a master with a proposal that is not in a batch yet': asMaster((probe) =>
+    probe.step({ type: 'propose', proposal: { id: 1, parts: [], bytes: 0, deadline_ms: 9_000 } }),
+  ),
+  'a deposed leader whose proposal has no outcome': asMaster((probe) => {
+    probe.propose(1, 'a');
+    stopVoting(probe);
+  }),
+  'a follower whose gap has closed during a fetch': (probe) => {
+    probe.receive(3, heartbeatAt(OTHER, 1));
+    probe.sync();
+    probe.pass(60);
+    probe.receive(3, acceptAt(OTHER, 1, 'a'));
+    probe.sync();
+  },
+  'a follower whose gap a new leader does not announce': (probe) => {
+    probe.receive(3, heartbeatAt(OTHER, 1));
+    probe.sync();
+    probe.pass(20);
+    probe.receive(2, acceptAt(ballotOf(10, 2), 1, 'a'));
+  },
+};
+
+for (const [name, script] of Object.entries(BUSY_SITUATIONS)) {
+  test(`${name} asks for the next tick`, (t) => {
+    const probe = new Probe();
+    script(probe);
+    t.true(probe.group.quiet_until_ms <= probe.now_ms);
+  });
+}
+
+test('the first leader of a new group needs no ticks while it may not vote', (t) => {
+  const probe = new Probe();
+  stopVoting(probe);
+  probe.step({ type: 'first_leader', is_self: true });
+  probe.pass(20);
+  t.true(probe.group.quiet_until_ms > probe.now_ms);
+});

@@ -3,7 +3,7 @@
  * `Probe` runs the Paxos core of member 1, and the test plays its peers, disk and clock.
  */
 import test from 'ava';
-import { acceptAt, ballotOf, configurationOf, EMPTY, Probe } from './probe.js';
+import { acceptAt, ballotOf, configurationOf, EMPTY, entryAt, Probe } from './probe.js';
 
 const next = ballotOf(1, 3);
 // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
@@ -67,4 +67,25 @@ test('a snapshot installs its configuration', (t) => {
   t.deepEqual(probe.group.configurations, [configuration]);
   probe.pass(3_000);
   t.is(probe.group.role, 'follower', 'it is not in the new configuration');
+});
+
+test('a snapshot times out each proposal that it covers once, and a later one can still be chosen', (t) => {
+  const probe = new Probe();
+  const ballot = probe.lead();
+  for (const id of [1, 2, 3]) probe.propose(id, 'a', probe.now_ms + 100);
+  probe.sync();
+  probe.step({ type: 'snapshot_installed', snapshot: { ...snapshot, through: 2 } });
+  t.deepEqual(probe.refused, ['1 PROPOSE_TIMEOUT', '2 PROPOSE_TIMEOUT']);
+  probe.receive(3, { type: 'learn', entries: [entryAt(3, ballot, 'a')] });
+  t.deepEqual(probe.answered, [3]);
+  probe.pass(200);
+  t.is(probe.refused.length, 2);
+});
+
+test('a snapshot below the commit index drops the configurations whose instances it covers', (t) => {
+  const newer = { ...configurationOf([1, 3, 4]), from: 3 };
+  const probe = new Probe({}, { ...EMPTY, configurations: [...EMPTY.configurations, newer] });
+  for (const instance of [1, 2, 3]) probe.receive(3, acceptAt(next, instance, 'a', instance));
+  probe.step({ type: 'snapshot_installed', snapshot: { ...snapshot, through: 2, configurations: [newer] } });
+  t.deepEqual(probe.group.configurations, [newer]);
 });

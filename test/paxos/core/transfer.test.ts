@@ -5,7 +5,7 @@
 import test from 'ava';
 import { ballotFrom, nextBallot } from '../../../src/ts/paxos/core/ballot.js';
 import { DEFAULT_CORE_OPTIONS, type Message } from '../../../src/ts/paxos/core/types.js';
-import { ballotOf, EMPTY, heartbeatAt, Probe, replyTo } from './probe.js';
+import { ballotOf, EMPTY, emptyOf, heartbeatAt, Probe, replyTo } from './probe.js';
 
 /** A master that has applied instance 1. `applied` delivers a heartbeat reply with a peer's applied index. */
 function master(): { probe: Probe; ballot: number; applied: (from: number, instance: number) => void } {
@@ -185,3 +185,45 @@ test('an idle leader needs no tick before its next heartbeat', (t) => {
   const { probe } = master();
   t.true(probe.group.quiet_until_ms > probe.now_ms);
 });
+
+test('picks a silent voter as the target if no voter has answered', (t) => {
+  const probe = new Probe();
+  probe.lead();
+  probe.step({ type: 'transfer', to: null });
+  t.deepEqual(probe.transfers, ['to 2']);
+});
+
+test('the target of a transfer may lag by candidate_lag_max', (t) => {
+  const probe = new Probe({ candidate_lag_max: 10 }, { ...EMPTY, chosen_through: 10 });
+  probe.lead([], 10);
+  probe.step({ type: 'transfer', to: 2 });
+  t.deepEqual(probe.transfers, []);
+});
+
+test('a leader that may no longer lead transfers the leadership by itself', (t) => {
+  const { probe, applied } = master();
+  applied(2, 1);
+  probe.step({ type: 'may_lead', allowed: false });
+  t.deepEqual(probe.transfers, ['to 2']);
+});
+
+const LEADER_BALLOT = ballotFrom(ballotOf(1, 3));
+
+const UNFIT_SUCCESSORS: Record<string, () => Probe> = {
+  'may still be bound by a grant from before its restart': () =>
+    new Probe({}, { ...EMPTY, promised: LEADER_BALLOT, longest_grant_ms: 1_000 }),
+  'is not a voter': () => new Probe({}, { ...emptyOf(2, 3), promised: LEADER_BALLOT }),
+  'has already begun a pre-vote': () => {
+    const probe = new Probe({}, { ...EMPTY, promised: LEADER_BALLOT });
+    probe.awaitPreVote();
+    return probe;
+  },
+};
+
+for (const [name, start] of Object.entries(UNFIT_SUCCESSORS)) {
+  test(`a replica that ${name} prepares no ballot at a take_over`, (t) => {
+    const probe = start();
+    probe.receive(3, { type: 'take_over', ballot: LEADER_BALLOT });
+    t.is(probe.group.ballot, LEADER_BALLOT);
+  });
+}

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { ballotFrom, NO_BALLOT, replicaOf } from '../../../src/ts/paxos/core/ballot.js';
-import { acceptAt, ballotOf, entryAt, heartbeatAt, Probe } from './probe.js';
+import { acceptAt, ballotOf, emptyOf, entryAt, heartbeatAt, Probe } from './probe.js';
 
 const next = ballotOf(1, 3);
 
@@ -90,4 +90,45 @@ test('a voting replica cannot change its member id', (t) => {
   t.throws(() => probe.step({ type: 'set_member_id', self: 2 }), {
     message: /only a non-voting follower can change its member id/,
   });
+});
+
+test('a leader keeps leading when it is told again that it may vote', (t) => {
+  const probe = new Probe();
+  probe.lead();
+  probe.step({ type: 'voting', allowed: true });
+  t.is(probe.group.role, 'leader');
+});
+
+test('a non-voting replica follows its leader again after a silence', (t) => {
+  const probe = nonVoting();
+  probe.receive(3, heartbeatAt(next, 0));
+  probe.pass(500);
+  t.is(probe.group.leader, null);
+  probe.receive(3, heartbeatAt(next, 0));
+  t.is(probe.group.leader, 3);
+});
+
+test('a late heartbeat of an earlier leader changes neither whom a non-voting replica follows nor whom it asks', (t) => {
+  const probe = nonVoting();
+  probe.receive(3, heartbeatAt(next, 2));
+  probe.receive(2, heartbeatAt(ballotOf(1, 2), 3));
+  t.is(probe.group.leader, 3);
+  probe.pass(60);
+  t.deepEqual(probe.askedToFetch(), [3]);
+});
+
+test('the reply of a non-voting replica to a heartbeat names no length of a grant', (t) => {
+  const probe = nonVoting();
+  probe.receive(3, heartbeatAt(next, 0));
+  t.deepEqual(probe.take('heartbeat_reply'), [
+    { type: 'heartbeat_reply', ballot: ballotFrom(next), sent_at_ms: 0, granted: false, instance: 0, chain: 0 },
+  ]);
+});
+
+test('a non-voting replica that is in no configuration fetches values, and asks for no vote', (t) => {
+  const probe = new Probe({}, emptyOf(2, 3));
+  probe.step({ type: 'voting', allowed: false });
+  probe.pass(100);
+  t.deepEqual(probe.askedToFetch(), [2]);
+  t.deepEqual(probe.take('pre_vote'), []);
 });

@@ -9,6 +9,7 @@ import type { NewQueueSettings } from '../../../src/ts/store_client/queues/catal
 import { message, receiptsOf, sendAll } from './fixture.js';
 import { holdSends, startVirtual } from './master/background/virtual_store.js';
 import { startMoves } from './moves/fixture.js';
+import { refusalOf, START_MS, TestQueue } from './replicated/leases/fixture.js';
 import { definitionOf } from './schedules/fixture.js';
 
 const MINUTE_MS = 60_000;
@@ -256,4 +257,15 @@ test.serial('a reset yields between schedules whose next runs are slow to find',
   });
   await reset();
   t.deepEqual(events, ['rewind', 'yield', 'rewind', 'yield']);
+});
+
+test('the replicas refuse a reset if a partition was frozen after the master had checked', (t) => {
+  const queue = new TestQueue();
+  queue.replica.twin = null;
+  queue.state.placements.ensure(queue.target).frozen_for = 1;
+  t.is(
+    refusalOf(() => queue.apply('reset_time', { to_ms: START_MS - MINUTE_MS })),
+    'unavailable',
+  );
+  t.is(queue.state.wall_ms, START_MS);
 });

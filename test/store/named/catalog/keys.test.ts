@@ -147,3 +147,15 @@ test('a key change claims the catalog, needs its current version, and survives a
   t.like(restored, { version: 1, cluster_id: 5, keys: { revision: 77 } });
   t.deepEqual(restored.keys.entries(), catalog.keys.entries());
 });
+
+test('keys are in the order of their last change, so the latest revocations are remembered longest', (t) => {
+  const { create, revoke, keys } = enabledKeys();
+  for (const name of ['a', 'b']) create(name);
+  for (const name of ['b', 'a']) revoke(name);
+  t.like(keys.entries(), [{ name: 'root' }, { name: 'b' }, { name: 'a' }]);
+});
+
+test('rejects a section of keys with trailing bytes', (t) => {
+  const section = Buffer.concat([...enabledKeys().keys.encode(), Buffer.of(0)]);
+  t.throws(() => KeyTable.decode(section), { code: 'LOG_CORRUPT' });
+});

@@ -1,10 +1,12 @@
 /** The replicated catalog. The fixture also applies each command to a replica that is restored from its snapshot. */
 import test from 'ava';
-import type { Init, QueueEntry } from '../../../../src/ts/protocol/messages.js';
+import type { Init, MovesChange, QueueEntry } from '../../../../src/ts/protocol/messages.js';
 import { FIRST_PARTITION_NUMBER } from '../../../../src/ts/protocol/queues/limits.js';
 import { EntryState } from '../../../../src/ts/protocol/queues/methods.js';
-import { encodeCatalogCommand } from '../../../../src/ts/store/named/replicated/catalog/feature.js';
+import { INITIAL_STORE_LIST } from '../../../../src/ts/protocol/store_list.js';
+import { CATALOG_FEATURE, encodeCatalogCommand } from '../../../../src/ts/store/named/replicated/catalog/feature.js';
 import { Catalog } from '../../../../src/ts/store/named/replicated/catalog/state.js';
+import { encodeStoreListCommand } from '../../../../src/ts/store/named/replicated/catalog/store_list.js';
 import { Replica, restoreFrom, snapshotOf } from '../replicated/leases/fixture.js';
 
 function entry(name: string, queue_uid: number, ...numbers: number[]): Init<QueueEntry> {
@@ -88,4 +90,72 @@ test('rejects a truncated or extended section', (t) => {
     t.throws(() => Catalog.decode(section.subarray(0, length)), { code: 'LOG_CORRUPT' });
   }
   t.throws(() => Catalog.decode(Buffer.concat([section, Buffer.of(0)])), { code: 'LOG_CORRUPT' });
+});
+
+test('a command without a body is invalid', (t) => {
+  const [header = new Uint8Array()] = encodeCatalogCommand({});
+  t.is(CATALOG_FEATURE.commands[0]?.validate(Buffer.from(header)), 'the CATALOG command has no body');
+});
+
+test('a change that has a record has no second effect, even if it is based on the current version', (t) => {
+  const replica = new Replica();
+  const change = { key: new Uint8Array(16), time_ms: 1 };
+  t.true(replica.apply(encodeCatalogCommand({ based_on: 0, queue: entry('a', 1, 0), change })));
+  write(replica, entry('a', 1, 0), true);
+  t.false(replica.apply(encodeCatalogCommand({ based_on: 2, queue: entry('a', 2, 1), change })));
+  t.is(restored(replica).count, 0);
+});
+
+function changeMoves(replica: Replica, moves: Init<MovesChange>): void {
+  replica.apply(encodeCatalogCommand({ based_on: replica.machine.features(0).catalog.version, moves }));
+}
+
+test('finds the move of each partition, also after a restart', (t) => {
+  const replica = new Replica();
+  changeMoves(replica, { put: [0, 1].map((index) => ({ id: 7 + index, queue_uid: 1, index })) });
+  const { moves } = restored(replica);
+  t.deepEqual([moves.of(1, 0)?.id, moves.of(1, 1)?.id, moves.of(1, 2), moves.of(2, 0)], [7, 8, undefined, undefined]);
+});
+
+test('counts the switches of moves that have ended', (t) => {
+  const replica = new Replica();
+  changeMoves(replica, { put: [{ id: 7 }], switches: true });
+  changeMoves(replica, { remove: 7 });
+  t.is(restored(replica).moves.switch_count, 1);
+});
+
+test('a restored catalog without moves still waits for the placements after a restart', (t) => {
+  const replica = new Replica();
+  replica.machine.features(0).catalog.moves.is_restored = true;
+  t.true(restored(replica).moves.is_restored);
+});
+
+test('no store reuses the partition number that a move has taken', (t) => {
+  const replica = new Replica();
+  write(replica, entry('a', 1, 0));
+  const to_number = FIRST_PARTITION_NUMBER + 5;
+  changeMoves(replica, { put: [{ id: 7, queue_uid: 1, to_store: 2, to_number }] });
+  t.deepEqual(Object.fromEntries(restored(replica).last_partitions), { 1: to_number, 2: to_number });
+});
+
+const NEW_STORE_LIST = { ...INITIAL_STORE_LIST, version: 1 };
+
+test('a change of the stores is stored, and outdates a change of a queue that was planned before it', (t) => {
+  const replica = new Replica();
+  t.true(replica.apply(encodeStoreListCommand({ based_on: 0, list: NEW_STORE_LIST, restored_store: 0 })));
+  t.deepEqual(replica.machine.features(0).store_list.list, NEW_STORE_LIST);
+  t.false(replica.apply(encodeCatalogCommand({ based_on: 0, queue: entry('a', 1, 0) })));
+});
+
+test('the restore of a store does not interrupt the creation or the deletion of a queue', (t) => {
+  const replica = new Replica();
+  const states = [EntryState.CREATING, EntryState.DELETING];
+  for (const [index, state] of states.entries()) write(replica, { ...entry(`q${index}`, index + 1, index), state });
+  t.true(replica.apply(encodeStoreListCommand({ based_on: 2, list: NEW_STORE_LIST, restored_store: 1 })));
+  t.deepEqual(
+    restored(replica)
+      .entries()
+      .map(({ state }) => state),
+    states,
+  );
 });

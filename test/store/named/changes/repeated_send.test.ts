@@ -1,12 +1,15 @@
 import test from 'ava';
 import { sleep } from '../../../../src/ts/common/environment.js';
 import { PhxError } from '../../../../src/ts/errors.js';
-import { SEQUENCE_LIMITS } from '../../../../src/ts/store/shared/producer_sequences.js';
+import { decode, encode } from '../../../../src/ts/protocol/messages.js';
+import { checkRemembered } from '../../../../src/ts/store/named/replicated/changes/repeated_send.js';
+import { GroupSequences, SEQUENCE_LIMITS } from '../../../../src/ts/store/shared/producer_sequences.js';
 import { QueueConnection } from '../../../../src/ts/store_client/queues/connection.js';
 import { fullTest } from '../../../support/tiers.js';
 import { TOPIC_ID } from '../../requests.js';
 import { message } from '../fixture.js';
 import { startVirtual } from '../master/background/virtual_store.js';
+import { refusalOf, START_MS, TestQueue } from '../replicated/leases/fixture.js';
 
 fullTest('a queue with too many senders refuses an evicted repetition, and its neighbour recognises one', async (t) => {
   const { cluster, client, clock, run } = startVirtual(t);
@@ -45,4 +48,18 @@ test('a client does not repeat a send with an unknown outcome on a newer queue o
   const error = await t.throwsAsync(run(client.send('jobs', [message('a')])));
   t.like(error, { reason: 'queue_not_found', outcome_unknown: true });
   t.deepEqual(await run(other.receive('jobs')), []);
+});
+
+test('a first attempt is never taken for a repetition, even in the millisecond of an eviction', (t) => {
+  const { partition } = new TestQueue();
+  const sequences = new GroupSequences({ ...SEQUENCE_LIMITS, producers_max: 1 });
+  for (const producer of ['evicted', 'kept']) {
+    const numbers = { producer, settled_below: 0, runs: [{ first: 1, items: 1 }] };
+    sequences.take(partition.queue_id, numbers, START_MS, () => 1, partition.queue.queue_uid);
+  }
+  const refusalAt = (age_ms: number): string | null => {
+    const send = decode('SendCommand', encode('SendCommand', { attempt: { age_ms }, messages: [{ sequence: 1 }] }));
+    return refusalOf(() => checkRemembered(sequences, partition, 'unknown', send, START_MS));
+  };
+  t.deepEqual([refusalAt(0), refusalAt(1)], [null, 'sequence_settled']);
 });

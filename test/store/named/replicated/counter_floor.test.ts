@@ -1,0 +1,12 @@
+import test from 'ava';
+import { Replica, TestQueue } from './leases/fixture.js';
+
+test('after a restore, the ids and leases of a new queue start above those that the old cluster can have issued', (t) => {
+  const floor = 2 ** 40;
+  const replica = new Replica();
+  replica.twin = null;
+  replica.machine.features(0).counter_floor.floor = floor;
+  const queue = new TestQueue({}, undefined, replica);
+  queue.send(['a']);
+  t.like(queue.receive(), [{ id: floor + 1, lease: floor + 1 }]);
+});
