@@ -210,7 +210,7 @@ export class MoveService {
     await levels.check('moves', STEP_OPTIONS, stores);
     // The source checks again before it sends the state, because its level may rise meanwhile.
     for (const move of new Map(moves.map((each) => [`${each.from_store} ${each.to_store}`, each])).values()) {
-      if (!lost.includes(move.index) && (await levels.has('moves_at_level_5', STEP_OPTIONS, [sourceOf(move)])))
+      if (await levels.has('moves_at_level_5', STEP_OPTIONS, [sourceOf(move)]))
         await levels.check('moves_at_level_5', STEP_OPTIONS, [destinationOf(move)]);
     }
     const measure = async (move: Move): Promise<void> => {
