@@ -57,7 +57,7 @@ async function startWithLostPartition(t: ExecutionContext): Promise<World> {
   return world;
 }
 
-/** Starts a move that cannot go on, and one of the queue "others" that waits for its turn. */
+/** Starts a move that cannot continue, and one of the queue "others" that waits for its turn. */
 async function startWithWaitingMove(t: ExecutionContext) {
   const world = await startMoves(t);
   await world.run(world.client.catalog.createQueue('others', { stores: [2] }));

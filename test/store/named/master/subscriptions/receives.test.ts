@@ -1,0 +1,68 @@
+/** A request that waits for one delivery. */
+import test from 'ava';
+import { complete } from '../../../../../src/ts/protocol/complete.js';
+import type { Init, LeaseRequest } from '../../../../../src/ts/protocol/messages.js';
+import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
+import { message } from '../../fixture.js';
+import { startMaster } from '../fixture.js';
+import { CountingCaller, type Master, trackTimers } from './fixture.js';
+
+const WAIT_MS = 20_000;
+
+function receive({ store, target }: Master, fields: Init<LeaseRequest> = {}, caller = new SingleCaller()) {
+  const request = complete('LeaseRequest', { max: 1, wait_ms: WAIT_MS, ...fields });
+  return store.queues.subscriptions.receive(target, request, caller, WAIT_MS);
+}
+
+test('a request for no messages returns the leases of its earlier attempt without waiting', async (t) => {
+  const master = await startMaster(t);
+  await master.send('a');
+  await master.run(receive(master, { request_id: 'r' }));
+  t.like((await master.run(receive(master, { max: 0, request_id: 'r' }))).messages, [{ id: 1 }]);
+});
+
+test('a request ends with its first delivery, and leaves no subscription, timer or listener', async (t) => {
+  const master = await startMaster(t);
+  const [timers, caller] = [trackTimers(master.clock), new CountingCaller()];
+  const receiving = receive(master, { max: 5 }, caller);
+  await master.send('a');
+  await master.run(receiving);
+  t.is(master.store.queues.watches.count, 0);
+  t.false([...timers].some(({ delay_ms }) => delay_ms === WAIT_MS));
+  t.is(caller.listeners, 0);
+});
+
+test('a caller that goes while it waits gets an empty reply', async (t) => {
+  const master = await startMaster(t);
+  const caller = new SingleCaller();
+  const receiving = receive(master, {}, caller);
+  caller.leave();
+  t.deepEqual((await master.run(receiving)).messages, []);
+});
+
+test('a caller that goes during its lease costs the message no attempt', async (t) => {
+  const master = await startMaster(t);
+  await master.send('a');
+  const caller = new SingleCaller();
+  const receiving = receive(master, {}, caller);
+  caller.leave();
+  t.like(await t.throwsAsync(master.run(receiving)), { reason: 'unavailable', outcome_unknown: true });
+  t.like(await master.receive(), [{ attempt: 1 }]);
+});
+
+test('a reply has the priority of the next message', async (t) => {
+  const master = await startMaster(t);
+  await master.send(message('a', { priority: 1 }), message('b', { priority: 1 }));
+  t.is((await master.run(receive(master))).next_priority, 1);
+});
+
+test('a worker that has waited for a millisecond before its request must confirm its leases', async (t) => {
+  const master = await startMaster(t);
+  await master.send('a', 'b', 'c', 'd');
+  for (const wait_ms of [0, WAIT_MS]) {
+    for (const waited_ms of [0, 1]) {
+      const reply = await master.run(receive(master, { wait_ms, waited_ms, confirms: true }));
+      t.is(reply.needs_confirmation, waited_ms === 1);
+    }
+  }
+});
