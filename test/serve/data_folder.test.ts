@@ -1,15 +1,17 @@
 /** Tests which folders a node accepts as its data folder. */
-import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
-import { open } from 'node:fs/promises';
+import { fstatSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync, writeSync } from 'node:fs';
+import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { mock } from 'node:test';
 import test, { type ExecutionContext } from 'ava';
+import { decodeChecked, encodeChecked } from '../../src/ts/common/checked_json.js';
 import { initialList } from '../../src/ts/serve/changes.js';
 import { DataFolder, RECORD_FILES } from '../../src/ts/serve/data_folder.js';
 import { startNode } from '../../src/ts/serve/node.js';
 import { scratchFolder } from '../cli/phxqueue/fixture.js';
 
 const RECORD = { id: 1, list: initialList(['']) };
+const LONGER_RECORD = { id: 1, list: initialList(['db1:7401', 'db2:7401', 'db3:7401']) };
 
 test.serial('a node refuses a folder with other files, and leaves it unchanged', async (t) => {
   const data = scratchFolder(t);
@@ -42,20 +44,42 @@ test.serial('creates private files under any umask', async (t) => {
   t.is(statSync(join(data, 'cluster.json')).mode & 0o777, 0o600);
 });
 
+/** A file can grow by `spare_bytes` at a time. With `tears`, a write over a file's start fails after its first half. */
+interface FullDisk {
+  readonly spare_bytes?: number;
+  readonly tears?: boolean;
+}
+
 /** Lets the contents of every new file fail to be written, as on a full disk. */
-async function fillDisk(t: ExecutionContext, folder: string): Promise<void> {
+async function fillDisk(t: ExecutionContext, folder: string, disk: FullDisk = {}): Promise<void> {
+  const { spare_bytes = 4_096, tears = false } = disk;
   const handle = await open(folder);
   await handle.close();
   const error = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });
   mock.method(Object.getPrototypeOf(handle), 'writeFile', () => Promise.reject(error));
+  async function write(this: FileHandle, bytes: Buffer, offset = 0, length = bytes.length, position = 0) {
+    if (tears && position === 0) {
+      writeSync(this.fd, Buffer.alloc(length >> 1), 0, length >> 1, 0);
+      throw Object.assign(new Error('i/o error'), { code: 'EIO' });
+    }
+    const room = fstatSync(this.fd).size + spare_bytes - position;
+    return { bytesWritten: writeSync(this.fd, bytes, offset, Math.min(length, room), position) };
+  }
+  mock.method(Object.getPrototypeOf(handle), 'write', write);
   t.teardown(() => mock.restoreAll());
 }
 
-test.serial('saves a longer and a shorter member list on a full disk', async (t) => {
-  const data = scratchFolder(t);
-  const folder = await DataFolder.open(data);
+/** Opens a folder that has `RECORD`. */
+async function usedFolder(t: ExecutionContext): Promise<DataFolder> {
+  const folder = await DataFolder.open(scratchFolder(t));
   t.teardown(() => folder.close());
   await folder.write(RECORD);
+  return folder;
+}
+
+test.serial('saves a longer and a shorter member list on a full disk', async (t) => {
+  const folder = await usedFolder(t);
+  const data = folder.path;
   await fillDisk(t, data);
   for (const addresses of [['db1:7401', 'db2:7401', 'db3:7401'], ['db1:7401']]) {
     const list = initialList(addresses);
@@ -70,4 +94,43 @@ test.serial('names the full disk if it has no record to overwrite', async (t) =>
   t.teardown(() => folder.close());
   await fillDisk(t, data);
   await t.throwsAsync(folder.write(RECORD), { code: 'LOG_IO', message: /cannot be written: no space left/ });
+});
+
+test.serial('a record that a full disk has no room for leaves both files sound', async (t) => {
+  const folder = await usedFolder(t);
+  await fillDisk(t, folder.path, { spare_bytes: 10 });
+  await t.throwsAsync(folder.write(LONGER_RECORD), { code: 'LOG_IO', message: /no space left/ });
+  for (const name of RECORD_FILES) t.like(decodeChecked(readFileSync(join(folder.path, name), 'utf8'))?.fields, RECORD);
+  t.false(readdirSync(folder.path).includes('cluster.json.new'), 'the unfinished file still takes room');
+});
+
+const DAMAGES: Readonly<Record<string, (file: string, copy: string) => void>> = {
+  'no damage': () => undefined,
+  'a torn copy': (_, copy) => writeFileSync(copy, '{'),
+  'a missing copy': (_, copy) => rmSync(copy),
+  'an outdated copy': (_, copy) => writeFileSync(copy, encodeChecked({ format: 1, ...LONGER_RECORD })),
+  'a torn first file': (file) => writeFileSync(file, '{'),
+  'the one file of release 0.2.0': (file, copy) => {
+    writeFileSync(file, JSON.stringify({ format: 1, ...RECORD }));
+    rmSync(copy);
+  },
+};
+for (const [name, damage] of Object.entries(DAMAGES)) {
+  test.serial(`a torn write on a full disk loses no record, with ${name}`, async (t) => {
+    const folder = await usedFolder(t);
+    damage(join(folder.path, 'cluster.json'), join(folder.path, 'cluster.json.copy'));
+    await fillDisk(t, folder.path, { tears: true });
+    await t.throwsAsync(folder.write(LONGER_RECORD), { code: 'LOG_IO' });
+    // Each start tries to repair the files, and that write is torn too.
+    t.deepEqual([await folder.read(), await folder.read()], [RECORD, RECORD]);
+  });
+}
+
+test.serial('repairs a torn copy on a full disk', async (t) => {
+  const folder = await usedFolder(t);
+  writeFileSync(join(folder.path, 'cluster.json.copy'), '{');
+  await fillDisk(t, folder.path);
+  await folder.read();
+  rmSync(join(folder.path, 'cluster.json'));
+  t.deepEqual(await folder.read(), RECORD);
 });

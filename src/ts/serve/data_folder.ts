@@ -16,7 +16,7 @@ import { isLockName, lockFolder } from '../wal/folder_lock.js';
 import { refuse } from './options.js';
 
 const FILE = 'cluster.json';
-/** The two files that hold a node's record, in the order in which they are written. */
+/** The two files that hold a node's record. The first one counts if both are sound. */
 export const RECORD_FILES: readonly string[] = [FILE, `${FILE}.copy`];
 const FORMAT = 1;
 const SOCKET = 'rpc.sock';
@@ -123,7 +123,7 @@ export class DataFolder {
   /** Replaces the record durably, after the earlier calls have. */
   write(record: NodeRecord): Promise<void> {
     const written = this.#written.then(async () => {
-      for (const path of RECORD_FILES.map((name) => join(this.path, name))) {
+      for (const path of (await this.#writeOrder()).map((name) => join(this.path, name))) {
         await replaceFile(path, encodeRecord(record)).catch((cause: unknown) => {
           throw new PhxError('LOG_IO', `${path} cannot be written: ${fileProblem(cause)}`, { cause });
         });
@@ -147,6 +147,19 @@ export class DataFolder {
     await this.#written;
     if (this.#socket_folder !== null) await rm(this.#socket_folder, { recursive: true, force: true });
     await this.#lock.release();
+  }
+
+  /**
+   * A write on a full disk can tear a file, so the other file must hold the current record by then. A copy that is
+   * missing, damaged or outdated is therefore written first.
+   */
+  async #writeOrder(): Promise<readonly string[]> {
+    const [text = null, copy = null] = await Promise.all(
+      RECORD_FILES.map((name) => this.#readText(name).catch(() => null)),
+    );
+    // Release 0.2.0 wrote neither a checksum nor a copy.
+    const is_only_record = text !== null && text !== copy && (hasValidChecksum(text) || !hasValidChecksum(copy));
+    return is_only_record ? RECORD_FILES.toReversed() : RECORD_FILES;
   }
 
   /** Resolves to null if the file is missing, and to an empty text if the disk cannot read it. */
@@ -199,24 +212,36 @@ export async function readServeIdentity(data: string): Promise<{ cluster: string
 
 /**
  * Replaces one of a record's files. A full disk has no room for a new file, but a node must follow a change of members
- * then too, so the old file is overwritten. If a crash tears that write, the other file has a sound record.
+ * then too, so the old file is overwritten.
  */
 async function replaceFile(path: string, text: string): Promise<void> {
   try {
     await writePrivateFile(path, text);
   } catch (error) {
     if (!isDiskFull(error)) throw error;
+    // The unfinished new file may have taken the last free block.
+    await rm(`${path}.new`, { force: true });
     const bytes = Buffer.from(text);
     const file = await open(path, 'r+').catch(() => Promise.reject(error));
-    try {
-      const { bytesWritten } = await file.write(bytes);
-      if (bytesWritten < bytes.length) throw error;
-      await file.truncate(bytes.length);
+    const writeAt = async (position: number, part: Buffer): Promise<void> => {
+      const { bytesWritten } = await file.write(part, 0, part.length, position);
+      if (bytesWritten < part.length) throw error;
       await file.sync();
+    };
+    try {
+      // The file first grows by spaces, which JSON ignores. If they do not fit, the old record is still whole.
+      const { size } = await file.stat();
+      if (size < bytes.length) await writeAt(size, Buffer.alloc(bytes.length - size, ' '));
+      await writeAt(0, Buffer.concat([bytes, Buffer.alloc(Math.max(0, size - bytes.length), ' ')]));
+      await file.truncate(bytes.length);
     } finally {
       await file.close();
     }
   }
+}
+
+function hasValidChecksum(text: string | null): boolean {
+  return text !== null && decodeChecked(text)?.is_verified === true;
 }
 
 function encodeRecord({ id, list, map }: NodeRecord): string {
