@@ -16,6 +16,14 @@ export function now(): number {
   return performance.now();
 }
 
+/**
+ * The age that a repeated request states, if it began at `since_ms` by `now()`. It is at least 1, because 0 means a first
+ * attempt. Call this when the request is written: a server counts back from its arrival, or from the time in its header.
+ */
+export function ageOf(since_ms: number | undefined): number | undefined {
+  return since_ms === undefined ? undefined : Math.max(1, Math.ceil(now() - since_ms));
+}
+
 /** Milliseconds since 1970, by a clock that neither a fake `Date` nor a change of the system's time moves. */
 export function epochMs(): number {
   return performance.timeOrigin + performance.now();

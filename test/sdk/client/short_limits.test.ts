@@ -1,4 +1,5 @@
 // Calls whose time limit is too short to wait `failoverMs` for a silent server. The tests fire the SDK's timers themselves.
+import { getEventListeners, once } from 'node:events';
 import { syncBuiltinESMExports } from 'node:module';
 import { mock } from 'node:test';
 import timers from 'node:timers';
@@ -119,6 +120,35 @@ test.serial('a request that a slow server has answered is not repeated when its 
   answered.open('reset');
   await delay(150);
   t.deepEqual([slow.seen.length, next.seen.length], [1, 1]);
+});
+
+for (const [winner, name] of ['first', 'second', 'third'].entries()) {
+  test.serial(`a request that the ${name} of three servers has answered ends its other attempts`, async (t) => {
+    const [asked, hang_ups] = [gate(), [] as Promise<unknown>[]];
+    const answer = (at: number, signal: AbortSignal): Answer | Promise<Answer> => {
+      if (at !== winner) hang_ups.push(once(signal, 'abort'));
+      const reply = at === winner ? asked.opened.then(() => OK) : 'hang';
+      if (at < 2) return freeze(reply);
+      asked.open();
+      return reply;
+    };
+    const servers = await Promise.all([0, 1, 2].map((at) => fakeServer(t, (_, signal) => answer(at, signal))));
+    const { signal } = new AbortController();
+    await transportTo(t, servers).request('PUT', '/', { signal });
+    t.is(getEventListeners(signal, 'abort').length, 0);
+    t.is((await Promise.all(hang_ups)).length, 2);
+  });
+}
+
+test.serial("the caller's signal ends a request that has two attempts, and gives its reason", async (t) => {
+  const abort = new AbortController();
+  const frozen = await fakeServer(t, () => freeze());
+  const next = await fakeServer(t, () => {
+    abort.abort('no longer needed');
+    return 'hang';
+  });
+  const error = await t.throwsAsync(transportTo(t, [frozen, next]).request('PUT', '/', { signal: abort.signal }));
+  t.like(error, { code: 'aborted', cause: 'no longer needed', outcomeUnknown: true });
 });
 
 test.serial('a receive ends its attempt at a silent server, so that only the next one leases messages', async (t) => {

@@ -5,7 +5,7 @@ import { TIMER_MS_MAX } from '../../common/timers.js';
 import { now, STALL_MS_MIN, startTimer, stopTimer } from '../clock.js';
 import { abortError, closedError, isTransient, PhxQueueError, withOutcome } from '../errors.js';
 import { newId } from '../ids.js';
-import { pause } from '../waiting.js';
+import { onAbort, pause } from '../waiting.js';
 import { diagnose, isTlsFailure } from './connector.js';
 import type { Attempt, Endpoint, Receiving, Target } from './endpoint.js';
 import type { Servers } from './servers.js';
@@ -72,6 +72,9 @@ export class Request {
   #backoff: Backoff | undefined;
   /** Set once one of several concurrent attempts has decided the outcome. */
   #is_decided = false;
+  #has_overlapped = false;
+  /** Ends all attempts, once they may overlap. It also follows the caller's signal. */
+  #ending: AbortController | undefined;
 
   constructor(servers: Servers, target: Target, body: unknown, options: RequestOptions) {
     this.#servers = servers;
@@ -99,6 +102,10 @@ export class Request {
     return this.#began_ms + this.#wait_ms + (this.#options.timeoutMs ?? this.#servers.timeout_ms) + this.#held_ms;
   }
 
+  get #signal(): AbortSignal | undefined {
+    return this.#ending?.signal ?? this.#options.signal;
+  }
+
   #start(): Promise<unknown> {
     const refusal = this.#refusal();
     if (refusal !== undefined) return Promise.reject(refusal);
@@ -114,9 +121,9 @@ export class Request {
   }
 
   async #retry(first: Sent, first_error: unknown): Promise<unknown> {
-    const { signal, receiving, onRepeat } = this.#options;
+    const { receiving, onRepeat } = this.#options;
     for (let [sent, error] = [first, first_error]; !this.#is_decided; ) {
-      await pause(this.#pauseAfter(sent, error), signal, this.#servers.closing.signal);
+      await pause(this.#pauseAfter(sent, error), this.#signal, this.#servers.closing.signal);
       if (this.#is_decided) break;
       const refusal = this.#refusal();
       if (refusal !== undefined) throw refusal;
@@ -136,8 +143,22 @@ export class Request {
     return undefined;
   }
 
-  /** Makes an attempt, and continues at the next server once it is overdue. It still awaits the first, which may only be slow. */
+  /** Like `#race`, and ends the attempts that are still open once the request has its outcome. */
   #sendWithOverlap(sent: Sent, overdue_ms: number): Promise<unknown> {
+    // The failure of a later race leaves the request to an earlier attempt, so only the first race ends the others.
+    if (this.#ending !== undefined) return this.#race(sent, overdue_ms);
+    const { signal } = this.#options;
+    const ending = new AbortController();
+    this.#ending = ending;
+    const forgetSignal = signal && onAbort(signal, () => ending.abort(signal.reason));
+    return this.#race(sent, overdue_ms).finally(() => {
+      forgetSignal?.();
+      if (this.#has_overlapped) ending.abort();
+    });
+  }
+
+  /** Makes an attempt, and continues at the next server once it is overdue. It still awaits the first, which may only be slow. */
+  #race(sent: Sent, overdue_ms: number): Promise<unknown> {
     const [servers, target] = [this.#servers, this.#target];
     return new Promise((resolve, reject) => {
       let rest: Promise<unknown> | undefined;
@@ -151,6 +172,7 @@ export class Request {
       };
       const timer = startTimer(() => {
         if (this.#is_decided || !this.#hasUntried(sent.is_moved)) return;
+        this.#has_overlapped = true;
         const problem = `${sent.endpoint.url} (no reply within ${Math.round(overdue_ms)} ms)`;
         const outcomeUnknown = !('method' in target && target.method === 'GET');
         rest = this.#retry(sent, new PhxQueueError('timeout', problem, { retryable: true, outcomeUnknown }));
@@ -210,16 +232,15 @@ export class Request {
   }
 
   #send({ endpoint, timeout_ms }: Sent): Promise<unknown> {
-    const { signal, receiving, earlierMs } = this.#options;
-    const servers = this.#servers;
+    const { receiving, earlierMs } = this.#options;
+    const [servers, signal] = [this.#servers, this.#signal];
     const since_ms = earlierMs ?? (this.#is_unknown ? this.#began_ms : undefined);
-    const age_ms = since_ms === undefined ? undefined : Math.max(1, Math.ceil(now() - since_ms));
     // Leaving a silent server helps only if there is another one.
     const probes = this.#wait_ms > 0 && this.#is_repeatable && servers.round_length > 1;
     // biome-ignore format: the fields share lines.
     const attempt: Attempt = {
       target: this.#target, headers: servers.headers, body: this.#body, request: this, timeout_ms, signal, receiving,
-      age_ms, probe_ms: probes ? servers.failover_ms : undefined,
+      since_ms, probe_ms: probes ? servers.failover_ms : undefined,
     };
     return endpoint.send(attempt);
   }
