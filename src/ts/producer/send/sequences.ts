@@ -4,6 +4,7 @@
  * the store may forget everything below it.
  */
 import { randomBytes } from 'node:crypto';
+import { RestoreWatch } from '../../common/restore_watch.js';
 import { assert } from '../../errors.js';
 import type { Sequencing } from '../../store_client/add_body.js';
 
@@ -18,8 +19,12 @@ export const AHEAD_MAX = 8_192;
 /** Minimum length of the settled prefix before it is trimmed from the array. */
 const TRIM_MIN = 1_024;
 
-/** Tracks which sequence numbers of one queue are settled. */
+/** Tracks which sequence numbers of one queue are settled, and the producer id under which they are sent. */
 class QueueSequences {
+  readonly #restores = new RestoreWatch();
+  #producer_id = 0n;
+  /** Whether a copy of this process, from the same memory snapshot, may use the same id. */
+  #may_be_shared = false;
   #first = 1;
   /** Whether the number `#first + index` is settled. */
   #settled: boolean[] = [];
@@ -36,7 +41,19 @@ class QueueSequences {
     return this.#first + this.#settled.length;
   }
 
+  /** Returns the producer id for an Add. */
+  useProducerId(): bigint {
+    this.#watchRestores();
+    return this.#producer_id;
+  }
+
   allocate(): number {
+    // A retry must keep its id, so the id changes only while all numbers are settled.
+    if (this.#lowest_index === this.#settled.length) {
+      this.#watchRestores();
+      if (this.#may_be_shared) this.#producer_id = newProducerId();
+      this.#may_be_shared = false;
+    }
     return this.#first + this.#settled.push(false) - 1;
   }
 
@@ -50,12 +67,23 @@ class QueueSequences {
     this.#first += this.#lowest_index;
     this.#lowest_index = 0;
   }
+
+  #watchRestores(): void {
+    if (this.#restores.check(performance.now())) this.#may_be_shared = true;
+  }
+}
+
+/**
+ * Returns a random id. It depends on both clocks, because a snapshot also copies the state of the random generator. It is
+ * never 0, which means "not idempotent".
+ */
+function newProducerId(): bigint {
+  const clocks = (BigInt(Date.now()) << 32n) ^ BigInt(Math.round(performance.now() * 1e6));
+  return BigInt.asUintN(64, randomBytes(8).readBigUInt64LE() ^ clocks) | 1n;
 }
 
 /** Allocates and settles the sequence numbers of one producer. */
 export class Sequences {
-  /** Random, so that producers do not collide. Never 0, which means "not idempotent". */
-  readonly producer_id = randomBytes(8).readBigUInt64LE() | 1n;
   /** The ids of the stores whose replies have shown that they deduplicate. */
   readonly deduplicating_stores = new Set<number>();
   readonly #queues = new Map<string, QueueSequences>();
@@ -87,8 +115,9 @@ export class Sequences {
 
   /** Returns the idempotence fields of an Add whose items have these numbers. */
   sequencing(route_key: string, sequences: readonly number[]): Sequencing {
+    const queue = this.#queues.get(route_key);
+    assert(queue !== undefined, 'the sequence numbers of an Add must have been allocated');
     // No lower sequence number will be sent to this queue again, so the store may forget those numbers.
-    const settled_below = this.#queues.get(route_key)?.lowest ?? 0;
-    return { producer_id: this.producer_id, settled_below, sequences };
+    return { producer_id: queue.useProducerId(), settled_below: queue.lowest, sequences };
   }
 }
