@@ -291,7 +291,7 @@ def fail_held(client, queue):
         worker = {"server": 0, "queue": queue.name, "group": "default", "has_hook": True}
 
         async def fail():
-            rescue = Rescue({"workers": [worker], "servers": [describe_server(client._settings)]}, None)
+            rescue = Rescue({"workers": [worker], "servers": [describe_server(client._settings)]}, options_of())
             try:
                 return await rescue.fail([entry], phxqueue.PhxQueueError("handler_timeout", "killed"))
             finally:
@@ -320,3 +320,8 @@ def test_the_parent_gives_back_another_message_that_it_leases_while_it_looks_for
     other = queue.send(2)
     assert fail() == []
     assert status(queue, other)["state"] == "ready"
+
+
+def test_a_client_certificate_that_cannot_be_read_fails_the_start(capsys):
+    assert run_pool(dataclasses.asdict(options_of("--client-cert-file=missing.pem")), ["pool_jobs:handlers"]) == 2
+    assert "cannot read a PEM client certificate" in capsys.readouterr().err

@@ -11,8 +11,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from . import _limits as limits
-from ._errors import logger
-from ._pool.files import read_variable
+from ._errors import PhxQueueError, logger
+from ._pool.files import read_variable, with_certificate
 from ._pool.protocol import LOG_FORMAT, PoolOptions
 
 _PROCESSES_MAX = 1_024
@@ -84,6 +84,8 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     add("--url", "URLS", "the servers, separated by commas; default: http://127.0.0.1:7400", "PHXQUEUE_URL")
     add("--api-key-file", "FILE", "a file that holds the API key", "PHXQUEUE_API_KEY_FILE")
     add("--ca-file", "FILE", "the certificate authorities for https URLs", "PHXQUEUE_CA_FILE")
+    add("--client-cert-file", "FILE", "a PEM certificate for a proxy that asks for one", "PHXQUEUE_CLIENT_CERT_FILE")
+    add("--client-key-file", "FILE", "its private key; default: in the same file", "PHXQUEUE_CLIENT_KEY_FILE")
 
 
 def run_pool(options: Mapping[str, Any], handlers: Sequence[str], setup: str | None = None) -> int:
@@ -99,6 +101,11 @@ def run_pool(options: Mapping[str, Any], handlers: Sequence[str], setup: str | N
     problem = "the pool needs a POSIX system, such as Linux or macOS" if os.name != "posix" else None
     if checked.batch_wait_ms is not None and checked.batch_size is None:
         problem = "--batch-wait-ms needs --batch-size"
+    try:
+        # The parent may need the certificate only after days, when a process freezes.
+        with_certificate(None, checked.client_cert_file, checked.client_key_file)
+    except PhxQueueError as error:
+        problem = error.detail
     if problem is not None:
         print(f"phxqueue: {problem}", file=sys.stderr)
         return 2

@@ -35,6 +35,8 @@ def test_a_correct_project_has_no_problems():
         ({"URL": "127.0.0.1:7400"}, "E001: PHXQUEUE['URL'] is not valid"),
         ({"API_KEY": "a b"}, "E001: PHXQUEUE['API_KEY'] is not valid"),
         ({"CA_FILE": "missing.pem"}, "E001: PHXQUEUE['CA_FILE'] is not valid"),
+        ({"CLIENT_CERT_FILE": "missing.pem"}, "E001: PHXQUEUE['CLIENT_CERT_FILE'] is not valid: cannot read"),
+        ({"CLIENT_KEY_FILE": "key.pem"}, "needs the file of its client certificate"),
         ({"TIMEOUT_MS": -1}, "E001: PHXQUEUE['TIMEOUT_MS'] is not valid"),
         ({"HANDLERS": ["project.jobs"]}, "such as 'shop.jobs:handlers'"),
         ({"QUEUES": ["orders"]}, "must give each queue its settings"),

@@ -137,7 +137,7 @@ class Child:
                 await self._rescue.close()
 
     def _rescuer(self) -> Rescue:
-        self._rescue = self._rescue or Rescue(self._loaded, self._options.ca_file)
+        self._rescue = self._rescue or Rescue(self._loaded, self._options)
         if self._is_hurried:
             self._rescue.hurry()
         return self._rescue

@@ -4,13 +4,24 @@ import os
 import re
 import ssl
 import sys
+import weakref
 from pathlib import Path
 
 from .._errors import argument_error
 
 _QUOTED = re.compile(r"""(?:"(.*?)"|'(.*?)'|“(.*?)”)(?:\s+#.*)?""", re.DOTALL)
-CONNECTION_FLAGS = {"url": "PHXQUEUE_URL", "api_key_file": "PHXQUEUE_API_KEY_FILE", "ca_file": "PHXQUEUE_CA_FILE"}
+CERTIFICATE_FLAGS = {"client_cert_file": "PHXQUEUE_CLIENT_CERT_FILE", "client_key_file": "PHXQUEUE_CLIENT_KEY_FILE"}
+"""The flags that name a client certificate and its private key."""
+CONNECTION_FLAGS = {
+    "url": "PHXQUEUE_URL",
+    "api_key_file": "PHXQUEUE_API_KEY_FILE",
+    "ca_file": "PHXQUEUE_CA_FILE",
+    **CERTIFICATE_FLAGS,
+}
 """The flags that say how to reach the cluster, each with the variable that gives its default."""
+
+# Python cannot export a certificate from a context, so the parent of a pool gets the names of its files.
+_certificate_files: weakref.WeakKeyDictionary[ssl.SSLContext, tuple[str, str]] = weakref.WeakKeyDictionary()
 
 
 def clean_value(typed: str) -> str:
@@ -56,9 +67,36 @@ def read_authorities(path: str) -> ssl.SSLContext:
         raise argument_error(f"the file of --ca-file holds no valid certificate: {path}") from cause
 
 
+def with_certificate(tls: ssl.SSLContext | None, cert_file: str | None, key_file: str | None) -> ssl.SSLContext | None:
+    """Adds a client certificate, if there is one, to TLS settings or the default ones. Its file may hold its key."""
+    if not cert_file:
+        if key_file:
+            raise argument_error(f"the key {key_file} needs the file of its client certificate")
+        return tls
+    tls = tls or ssl.create_default_context()
+    files = os.path.abspath(_find(cert_file)), os.path.abspath(_find(key_file or cert_file))
+    try:
+        # Without a password, OpenSSL would ask the terminal for one.
+        tls.load_cert_chain(*files, password="")
+    except OSError as cause:
+        what = f"a PEM client certificate from {files[0]}, and its unencrypted key from {files[1]}"
+        raise argument_error(f"cannot read {what}: {cause}") from cause
+    _certificate_files[tls] = files
+    return tls
+
+
+def certificate_files_of(tls: ssl.SSLContext) -> tuple[str, str] | None:
+    """Returns the files of the certificate and of the key that `with_certificate` has added."""
+    return _certificate_files.get(tls)
+
+
+def _find(path: str) -> str:
+    return path if os.path.exists(path) else os.path.expanduser(clean_value(path))
+
+
 def _read(flag: str, path: str) -> bytes:
     try:
-        return Path(path if os.path.exists(path) else os.path.expanduser(clean_value(path))).read_bytes()
+        return Path(_find(path)).read_bytes()
     except OSError as cause:
         raise argument_error(f"cannot read the file of {flag}: {cause}") from cause
 

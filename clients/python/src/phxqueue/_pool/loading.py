@@ -18,7 +18,15 @@ from .._handlers import Handlers, Registration, Setup, check_distinct
 from .._limits import check_name
 from .._queue import BaseQueue
 from .._work_options import WorkOptions, check_batching, check_work
-from .files import CONNECTION_FLAGS, given_flag, read_authorities, read_key, read_variable
+from .files import (
+    CERTIFICATE_FLAGS,
+    CONNECTION_FLAGS,
+    given_flag,
+    read_authorities,
+    read_key,
+    read_variable,
+    with_certificate,
+)
 from .protocol import PoolOptions
 
 _WORK_OPTIONS = ("group", "concurrency", "per_key", "lease_ms", "timeout_ms")
@@ -82,7 +90,8 @@ def find_handlers(options: PoolOptions, setup: Setup) -> list[Served]:
     flags = {name: value for name in _WORK_OPTIONS if (value := getattr(options, name)) is not None}
     chosen = [dataclasses.replace(each, options=cast(WorkOptions, flags | each.options)) for each in chosen]
     check_distinct(chosen)
-    given = list(filter(given_flag, CONNECTION_FLAGS))
+    # The parent uses the certificate for every client.
+    given = [name for name in CONNECTION_FLAGS if given_flag(name) and name not in CERTIFICATE_FLAGS]
     if given and not setup.client and all(each.client is not None for each in chosen):
         logger.warning("--%s has no effect, because each queue has its own client", given[0].replace("_", "-"))
     default = functools.cache(lambda: default_client(options, setup))
@@ -146,8 +155,9 @@ def _is_coroutine_function(function: Callable[..., object] | None) -> bool:
 
 
 def _connect(options: PoolOptions) -> BaseClient:
+    authorities = read_authorities(options.ca_file) if options.ca_file else None
     return Client(
         options.url or "http://127.0.0.1:7400",
         api_key=read_key(options.api_key_file) if options.api_key_file else read_variable("PHXQUEUE_API_KEY"),
-        tls=read_authorities(options.ca_file) if options.ca_file else None,
+        tls=with_certificate(authorities, options.client_cert_file, options.client_key_file),
     )

@@ -55,6 +55,8 @@ class PoolOptions:
     url: str | None
     api_key_file: str | None
     ca_file: str | None
+    client_cert_file: str | None
+    client_key_file: str | None
 
 
 def encode(kind: str, fields: Json) -> bytes:

@@ -13,7 +13,8 @@ from .._message import to_reason
 from .._session import release_all
 from .._settler import Settler
 from .._transport import Settings, Transport, parse_urls
-from .files import read_authorities
+from .files import certificate_files_of, read_authorities, with_certificate
+from .protocol import PoolOptions
 from .table import Entry
 
 # The time limit of a request. A lease that the parent cannot reach expires, as after a crash.
@@ -21,13 +22,14 @@ _REQUEST_S = 10
 
 
 def describe_server(settings: Settings) -> Json:
-    """Returns what the parent needs to reach the servers of a client. Python cannot export a client certificate."""
+    """Returns what the parent needs to reach the servers of a client."""
     tls, has_tls = settings.tls, any(url.scheme == "https" for url in settings.urls)
     return {
         "urls": [str(url) for url in settings.urls],
         "headers": settings.headers,
         "failover_s": min(settings.failover_s, _REQUEST_S / 2),
         "authorities": _list_authorities(tls) if has_tls else None,
+        "certificate": certificate_files_of(tls),
         "checks": [tls.check_hostname, tls.verify_mode, tls.verify_flags],
     }
 
@@ -43,9 +45,9 @@ def _list_authorities(tls: ssl.SSLContext) -> str:
 class Rescue:
     """Its methods never fail. `loaded` is the report of a process."""
 
-    def __init__(self, loaded: Json, ca_file: str | None) -> None:
+    def __init__(self, loaded: Json, options: PoolOptions) -> None:
         self._workers: list[Json] = loaded["workers"]
-        self._transports = [_connect(server, ca_file) for server in loaded["servers"]]
+        self._transports = [_connect(server, options) for server in loaded["servers"]]
         self._settlers = [Settler(transport, spawn) for transport in self._transports]
 
     def hurry(self) -> None:
@@ -96,7 +98,7 @@ class Rescue:
                     logger.warning("cannot fail the message %s: %s", entry.id, failure)
                 return None
             letter = {"worker": entry.worker, "message": lease.json, "code": error.code, "detail": error.detail}
-            return letter if is_last and lease.abort_request is None else None
+            return letter if is_last and lease.abort_request is None and not lease.has_ended_aborted else None
 
         return [letter for letter in await asyncio.gather(*map(fail, entries)) if letter is not None]
 
@@ -126,14 +128,18 @@ class Rescue:
         return []
 
 
-def _connect(server: Json, ca_file: str | None) -> Transport:
+def _connect(server: Json, options: PoolOptions) -> Transport:
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if server["authorities"] is not None:
         # A context lists neither the authorities in a folder, nor a certificate that is trusted by itself.
         with contextlib.suppress(PhxQueueError):
-            tls = read_authorities(ca_file) if ca_file else ssl.create_default_context()
+            tls = read_authorities(options.ca_file) if options.ca_file else ssl.create_default_context()
         if server["authorities"]:
             tls.load_verify_locations(cadata=server["authorities"])
         tls.check_hostname, tls.verify_mode, tls.verify_flags = server["checks"]
+        try:
+            with_certificate(tls, *(server["certificate"] or (options.client_cert_file, options.client_key_file)))
+        except PhxQueueError as error:
+            logger.warning("the parent connects without a client certificate: %s", error)
     settings = Settings(parse_urls(server["urls"]), server["headers"], tls, _REQUEST_S, server["failover_s"])
     return Transport(settings, asyncio.get_running_loop())

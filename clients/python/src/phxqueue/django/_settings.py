@@ -20,7 +20,7 @@ from .._http import Url
 from .._json import Json
 from .._limits import check_name
 from .._options import read_flag, read_integer, read_settings, to_seconds
-from .._pool.files import given_flag, read_authorities, read_key, read_variable
+from .._pool.files import CERTIFICATE_FLAGS, given_flag, read_authorities, read_key, read_variable, with_certificate
 from .._transport import headers_for, parse_urls
 
 Reader = Callable[[str, Any], object]
@@ -36,7 +36,8 @@ class Settings:
 
     url: list[Url]
     api_key: str | None
-    ca_file: ssl.SSLContext | None
+    # It combines `CA_FILE`, `CLIENT_CERT_FILE` and `CLIENT_KEY_FILE`.
+    tls: ssl.SSLContext | None
     timeout_ms: float
     failover_ms: float
     handlers: list[str]
@@ -98,6 +99,11 @@ def _read_ca_file(_: str, path: object) -> ssl.SSLContext | None:
     return read_authorities(str(path)) if path else None
 
 
+def _read_certificate_path(key: str, path: object) -> str | None:
+    path = given_flag(key.lower()) or path or read_variable(CERTIFICATE_FLAGS[key.lower()])
+    return str(path) if path else None
+
+
 def _read_limit(default_ms: int) -> Reader:
     return lambda key, value: default_ms if value is None else 1000 * to_seconds(key.lower(), value)
 
@@ -132,6 +138,8 @@ _READERS: dict[str, Reader] = {
     "URL": _read_url,
     "API_KEY": _read_api_key,
     "CA_FILE": _read_ca_file,
+    "CLIENT_CERT_FILE": _read_certificate_path,
+    "CLIENT_KEY_FILE": _read_certificate_path,
     "TIMEOUT_MS": _read_limit(30_000),
     "FAILOVER_MS": _read_limit(5_000),
     "HANDLERS": _read_handlers,
@@ -146,6 +154,10 @@ _READERS: dict[str, Reader] = {
 def read_setting() -> tuple[dict[str, Any], list[str]]:
     """Returns the values of `PHXQUEUE`, and its mistakes."""
     values, problems = read_options("PHXQUEUE", getattr(django_settings, "PHXQUEUE", {}), _READERS)
+    try:
+        values["tls"] = with_certificate(*(values.pop(key, None) for key in ("ca_file", *CERTIFICATE_FLAGS)))
+    except PhxQueueError as error:
+        problems.append(f"PHXQUEUE['CLIENT_CERT_FILE'] is not valid: {error.detail}")
     if values.get("outbox") and "database" in values and connections[values["database"]].vendor != "postgresql":
         problems.append(f"PHXQUEUE['OUTBOX'] needs PostgreSQL, which the database {values['database']!r} is not")
     return values, problems
@@ -169,7 +181,7 @@ def _get(kind: type) -> Any:
         return _clients[kind]
     settings = get_settings()
     limits: ConnectOptions = {"timeout_ms": settings.timeout_ms, "failover_ms": settings.failover_ms}
-    client = kind(settings.url, api_key=settings.api_key, tls=settings.ca_file, **limits)
+    client = kind(settings.url, api_key=settings.api_key, tls=settings.tls, **limits)
     # A pool receives with the blocking client, and an async handler may pass it a queue of the other one.
     client._identity = settings
     return _clients.setdefault(kind, client)
