@@ -5,7 +5,8 @@ import threading
 import pytest
 from support import TIMEOUT_MS, TIMEOUT_S, until
 
-from phxqueue import _handling
+from phxqueue import NonRetryableError, PhxQueueError, _handling
+from phxqueue._transport import Transport
 
 DECLINED = RuntimeError("declined")
 
@@ -63,3 +64,26 @@ def test_a_blocking_worker_refuses_an_async_hook(queue):
 
     with pytest.raises(TypeError, match="would never run"):
         queue.work(print, on_dead_letter=hook)
+
+
+@pytest.mark.parametrize("force", [False, True])
+def test_a_worker_that_may_not_read_the_status_tells_a_forced_abort_from_a_dead_letter(queue, monkeypatch, force):
+    request, dead = Transport.request, []
+
+    async def refuse_status(transport, method, path, *args, **options):
+        if method == "GET" and "/messages/" in path:
+            raise PhxQueueError("forbidden", "the key lacks the right")
+        return await request(transport, method, path, *args, **options)
+
+    def handler(message):
+        message.step.run("first", lambda: 1)
+        message.step.run("undo", lambda: bool(queue.abort(message.id, force=force)), abortable=False)
+        raise NonRetryableError("declined")
+
+    monkeypatch.setattr(Transport, "request", refuse_status)
+    sent = queue.send(1)
+    hooks = {"on_error": lambda *_: None, "on_dead_letter": lambda _, message: dead.append(message.id)}
+    worker = queue.work(handler, on_abort="throw", **hooks)
+    until(lambda: (info := queue.group().info())["received"] > 0 and info["in_flight"] == 0)
+    worker.close()
+    assert dead == ([] if force else [sent.id])

@@ -68,6 +68,7 @@ const FEATURE_LEVELS = {
   signal_queues: [5, 'the id of a signal'],
   wall_clock_waits: [5, 'a wait that ends at its time after an outage'],
   guarded_reschedule: [5, 'rescheduling one wait of a workflow'],
+  nacks_of_aborted: [5, 'reporting that a nack has ended an aborted message'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */

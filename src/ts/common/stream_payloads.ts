@@ -68,7 +68,7 @@ const ACK = new Table({
 // biome-ignore format: the fields share lines.
 const RESULT = new Table({
   error: [1, PROBLEM], id: [2, 'text'], duplicate: [3, 'bool'], ok: [4, 'bool'], deadline: [5, 'uint'],
-  abort_requested: [6, 'bool'],
+  abort_requested: [6, 'bool'], aborted: [7, 'bool'],
 });
 
 /** The numbers by which a node recognizes a repeated send. */

@@ -80,6 +80,7 @@ export interface ResultJson {
   readonly ok?: true;
   readonly deadline?: number;
   readonly abort_requested?: boolean;
+  readonly aborted?: boolean;
   readonly error?: Problem;
 }
 

@@ -55,6 +55,17 @@ test('an extension reports the abort of a running message, whose nack then gives
   t.like(await queue.call('POST', `messages/${id}/abort`), { body: { code: 'message_not_found' } });
 });
 
+test('the reply to a nack and to its repetition names the aborted message, even without a history', async (t) => {
+  const queue = await newQueue(api, { history_ms: 0, max_attempts: 1 });
+  const [, id] = await queue.send('dead', 'aborted');
+  const running = await queue.receive(2);
+  await queue.ok('POST', `messages/${id}/abort`);
+  const results = [{ ok: true }, { ok: true, aborted: true }];
+  t.deepEqual((await queue.settle('nack', running)).results, results);
+  await until('the history is empty', async () => (await listAll(queue, 'state=settled')).length === 0);
+  t.deepEqual((await queue.settle('nack', running)).results, results);
+});
+
 test('a watch ends with the position of an aborted or a cancelled message, or when its time is up', async (t) => {
   const queue = await newQueue(api);
   const [cancelled, aborted] = await queue.send('a', 'b');

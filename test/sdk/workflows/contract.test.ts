@@ -500,6 +500,21 @@ test('a pending abort hides no dead letter from a worker that may not read the s
   t.deepEqual(dead, ['id']);
 });
 
+test('a worker that may not read the status calls no onDeadLetter after a forced abort', async (t) => {
+  const dead: string[] = [];
+  const handler: Handler = (message, queue) => Promise.resolve(undo(message, queue)).then(refuse);
+  const answers = {
+    'steps undo': { body: { abort_requested: true } },
+    dead: { body: { results: [{ ok: true, aborted: true }] } },
+    messages: problem(403, 'forbidden'),
+  };
+  await handle(t, handler, {
+    options: { onAbort: 'throw', onDeadLetter: (_, { id }) => void dead.push(id) },
+    answer: (call) => answers[call as keyof typeof answers],
+  });
+  t.deepEqual(dead, []);
+});
+
 const LEFT_BEHIND: Readonly<Record<string, Handler>> = {
   'the loser of a race': async ({ step }, queue) => {
     await Promise.race([step.invoke('slow', queue, 1), step.run('fast', slow)]);

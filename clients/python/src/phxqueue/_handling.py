@@ -33,8 +33,6 @@ _HOOK_S_MIN = 30
 _NO_ROOM_DELAY_MS = 30_000
 # How long a final failure waits for the answer whether its message has been aborted.
 _ABORT_CHECK_S = 2
-# The time limit of the request for a message's status.
-_STATUS_S = 5
 
 
 @dataclass(frozen=True)
@@ -456,24 +454,13 @@ class Handling:
         """Calls `on_dead_letter` once the server has stored a final failure."""
         lease = held.lease
         if _is_dead_letter(held):
-            # The failure of an aborted message makes no dead letter, and only the reply to an extension tells.
+            # The failure of an aborted message makes no dead letter. Below feature level 5, only an extension tells.
             await any_done(_ABORT_CHECK_S, spawn(renew_all([lease])))
         await self._settle(held)
-        if _is_dead_letter(held) and lease.choice is not None and not await self._has_ended_aborted(held):
+        if _is_dead_letter(held) and lease.choice is not None and not lease.has_ended_aborted:
             reason = lease.choice[1].get("reason", "the handler has called nack")
             error = PhxQueueError("message_failed", reason) if lease.failure is None else lease.failure
             self.report_dead_letter(error, held.message)
-
-    async def _has_ended_aborted(self, held: Held) -> bool:
-        """Whether an abort was forced on a handler that catches aborts. Only the status of the message tells."""
-        if held.lease.abort_request is None:
-            return False
-        path, group = f"{self._job.path}/messages/{held.message.id}", held.message.group
-        try:
-            reply = await self._session.transport.request("GET", path, until=now() + _STATUS_S)
-        except PhxQueueError:
-            return False
-        return any(each["group"] == group and each.get("outcome") == "aborted" for each in reply["groups"])
 
     async def _settle(self, held: Held) -> None:
         """Keeps trying while the sends of an ack have no room, or while no server answers and the lease lasts.

@@ -71,6 +71,8 @@ class Lease:
         self.on_signal: list[Callable[[], object]] = []
         # The error of the latest extension or settlement that the server has refused because the lease is gone.
         self.loss: PhxQueueError | None = None
+        # Whether the reply to a nack has said that the message has ended as aborted.
+        self.has_ended_aborted = False
         self.is_in_batch = False
         # Whether a worker holds the message, and has not passed it to a handler.
         self.is_unstarted = False
@@ -155,7 +157,8 @@ class Lease:
             if self.is_unstarted and action == "release":
                 self._settling = spawn(self._release_unstarted())
             else:
-                self._settling = self._settler.add(f"{self._path}/{action}", self.json["receipt"], fields)
+                on_result = self._read_nack if action == "nack" else None
+                self._settling = self._settler.add(f"{self._path}/{action}", self.json["receipt"], fields, on_result)
         settling = self._settling
         error = await settling
         if error is None:
@@ -168,6 +171,9 @@ class Lease:
             if "send" in fields and not (error.outcome_unknown or is_transient(error) or error.code == "lease_lost"):
                 self.choice = None
         raise error
+
+    def _read_nack(self, result: Json) -> None:
+        self.has_ended_aborted = bool(result.get("aborted"))
 
     async def _release_unstarted(self) -> PhxQueueError | None:
         """The message loses no attempt even if a frozen process or an outage has let its lease expire."""

@@ -87,6 +87,17 @@ const Extended = Type.Object({
     ]),
   ),
 });
+const aborted = Type.Boolean({
+  description: 'From feature level 5: set if the message has ended as `aborted`, without a retry or a dead letter.',
+});
+const Nacked = Type.Object({
+  results: Type.Array(
+    Type.Union([
+      Type.Object({ ok: Type.Boolean({ enum: [true] }), ...Type.AllOptional({ aborted }) }),
+      Type.Object({ error: Problem }),
+    ]),
+  ),
+});
 const SETTLE = { method: 'POST', access: RECEIVE, params: QueueParams, replies: { 200: Settled } } as const;
 
 const WATCH_FIELDS = {
@@ -170,7 +181,13 @@ const nack = route({
     }),
   }),
   ...SETTLE,
-  handle: async (call) => settledReply(await settle(call, call.params.queue, 'nack', call.body.receipts, call.body)),
+  replies: { 200: Nacked },
+  async handle(call) {
+    const ended = new Set<number>();
+    const options = { onAbortRequested: (at: number): unknown => ended.add(at), ...call.body };
+    const { results } = settledReply(await settle(call, call.params.queue, 'nack', call.body.receipts, options));
+    return { results: results.map((result, at) => (ended.has(at) ? { aborted: true, ...OK } : result)) };
+  },
 });
 
 const extend = route({

@@ -58,7 +58,7 @@ export class DeadLetters<Body> {
 
   /** Only the server knows whether an abort or a new step has kept a last failure from making a dead letter. */
   async #isDeadLetter({ held: { lease }, message, failure }: Nacked<Body>): Promise<boolean> {
-    if (lease.execution?.isAbort(failure?.error)) return false;
+    if (lease.has_ended_aborted || lease.execution?.isAbort(failure?.error)) return false;
     const is_final = lease.nack?.dead === true;
     if (!is_final && lease.json.last_attempt !== true) return false;
     const path = pathOf(message.queue, 'messages', message.id);

@@ -64,6 +64,8 @@ export interface NackOptions extends SettleOptions {
    * @default false
    */
   readonly dead?: boolean;
+  /** From feature level 5: gets the index of each receipt whose message has ended as aborted, and has not failed. */
+  readonly onAbortRequested?: (index: number) => void;
 }
 
 /** Options of an extension. */

@@ -85,6 +85,10 @@ export class Settling {
     if (action === SettleAction.ACK && has_waiting) this.#watches.expect(partition, group, ids.length);
     return applying.then((applied) => {
       onAnswered?.(applied);
+      if (is_nack) {
+        const isAborted = (at: number): boolean => group.leases.isNackOfAborted(leases[at] ?? 0);
+        return { applied, abort_requested: [...ids.keys()].filter(isAborted) };
+      }
       return action === SettleAction.EXTEND
         ? this.#extended(target, group, { ...settlement, leases }, applied)
         : { applied };

@@ -13,6 +13,8 @@ export const SUSPENDED = 6;
 export const EXPIRED = 7;
 /** The ending of a lease whose workflow has continued as new. From level 5. */
 export const CONTINUED = 8;
+/** The stored ending of a lease whose nack has ended its message as aborted. It counts as a nack. From level 5. */
+export const NACK_OF_ABORTED = 9;
 /** The bit of the encoded count that announces the number of skipped lease numbers. */
 const HAS_SKIPPED = 2 ** 31;
 
@@ -82,7 +84,14 @@ export class LeaseNumbers {
 
   /** How a lease that is no longer open has ended. */
   endingOf(lease: number): number {
-    return this.#endings.get(lease) ?? (lease >= this.#known_from && lease <= this.#last ? SettleAction.ACK : LOST);
+    const stored = this.#endings.get(lease);
+    if (stored === NACK_OF_ABORTED) return SettleAction.NACK;
+    return stored ?? (lease >= this.#known_from && lease <= this.#last ? SettleAction.ACK : LOST);
+  }
+
+  /** Whether the nack of a lease has ended its message as aborted. The message's own status may be gone by now. */
+  isNackOfAborted(lease: number): boolean {
+    return this.#endings.get(lease) === NACK_OF_ABORTED;
   }
 
   /**

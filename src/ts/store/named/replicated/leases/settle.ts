@@ -11,7 +11,7 @@ import type { Retries } from './control/job_control.js';
 import { type Delivery, DeliveryState } from './delivery.js';
 import { mix } from './digests.js';
 import type { LeaseGroup } from './lease_group.js';
-import { ABORTED, EXPIRED } from './lease_numbers.js';
+import { ABORTED, EXPIRED, NACK_OF_ABORTED } from './lease_numbers.js';
 import { type Details, NO_DETAILS } from './outcomes.js';
 
 /** The longest wait before a retry is this multiple of the shortest. */
@@ -63,7 +63,11 @@ export function settleLeases(
     }
     if (unless_repeated && delivery.batch?.is_repeated === true) return false;
     const aborted = group.control?.abortedFrom(delivery);
-    group.endLease(delivery, action);
+    const is_nack_of_aborted = action === SettleAction.NACK && aborted?.[0] === id;
+    group.endLease(
+      delivery,
+      is_nack_of_aborted && hasFeature(now.level, 'nacks_of_aborted') ? NACK_OF_ABORTED : action,
+    );
     withdrawSuccessors(group, delivery);
     if (action === SettleAction.RELEASE) {
       // The worker usually releases the later messages too, and that should succeed.
