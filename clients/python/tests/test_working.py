@@ -3,10 +3,12 @@
 import asyncio
 import contextvars
 import functools
+import gc
 import inspect
 import sys
 import threading
 import time
+import weakref
 
 import pytest
 from support import PATIENT, TIMEOUT_MS, TIMEOUT_S, run_async, status, stored, until, until_extended, until_state
@@ -276,3 +278,31 @@ def test_a_keyboard_interrupt_that_a_blocking_handler_raises_costs_an_attempt(qu
     sent = queue.send(1, retry={"max_attempts": 2})
     queue.work(interrupt, on_error=lambda *_: None)
     assert until_state(queue, sent, "dead")["reason"] == "KeyboardInterrupt"
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_handled_message_is_freed_without_the_garbage_collector(url, queue, is_async):
+    """With many messages in flight, a cycle would last until a full collection, which visits all of them."""
+    messages = []
+
+    def handler(message):
+        messages.append(weakref.ref(message))
+
+    def are_freed():
+        # An idle thread or task may still refer to the latest message.
+        return len(messages) == 3 and messages[0]() is None
+
+    async def work(queue):
+        queue.work(handler)
+        await asyncio.to_thread(until, are_freed)
+
+    queue.send_batch([{"body": number} for number in range(3)])
+    gc.disable()
+    try:
+        if is_async:
+            run_async(url, queue, work)
+        else:
+            queue.work(handler)
+            until(are_freed)
+    finally:
+        gc.enable()

@@ -288,7 +288,8 @@ class Handling:
             job.timeout_s,
             self.stall,
             finished,
-            lambda: self._time_out(started or call, timer),
+            # A reference to `timer` would form a cycle, which keeps the messages until the garbage collector runs.
+            lambda expired: self._time_out(started or call, expired),
         )
         for held in call:
             held.lease.timer = timer

@@ -60,7 +60,7 @@ class CallTimer:
         timeout_s: float,
         stall: Stall,
         finished: "asyncio.Future[None]",
-        on_timeout: Callable[[], object],
+        on_timeout: Callable[["CallTimer"], object],
     ) -> None:
         self.leases = leases
         self._held_count = held_count
@@ -118,7 +118,7 @@ class CallTimer:
         if not self.has_started:
             self._check_wait()
         elif now() >= (due := max(self.due, *(lease.value_due for lease in self.leases))):
-            self._on_timeout()
+            self._on_timeout(self)
         elif any(lease.is_unstarted and lease.choice is None for lease in self.leases):
             # The codec is still running.
             self._confirm()
