@@ -7,13 +7,12 @@ import { Client } from '../../src/ts/sdk/client.js';
 import type { Random } from '../sim/random.js';
 import type { Deliveries } from './deliveries.js';
 import type { Evidence } from './readback.js';
+import { waitingForSpace, whenThereIsSpace } from './refusals.js';
 import { stretched } from './slowdown.js';
 
 const POLL_MS_MIN = 200;
 const POLL_MS_MAX = 3_000;
 const LEASE_MS = 3_000;
-/** The methods of a queue that full disks refuse. */
-const WRITES = ['send', 'sendBatch', 'signal', 'reschedule', 'abort'];
 
 /** The limit of every call and wait. On an overloaded machine, the restart of a store alone takes minutes. */
 export const PATIENT = { timeoutMs: Number(process.env['PHXQUEUE_TEST_PATIENCE_MS'] ?? 360_000) };
@@ -64,32 +63,7 @@ export async function createQueue(
 ): Promise<() => Queue<string>> {
   const defaults = { maxAttempts: 0, backoffMinMs: 50, backoffMaxMs: 300, keepResults: true };
   await random.pick(clients).createQueue(name, { leaseMs: stretched(LEASE_MS), ...defaults, ...options });
-  return () => waitingForSpace(random.pick(clients).queue<string>(name));
-}
-
-/** Repeats a call that full disks have refused. The SDK leaves that to its caller. */
-async function whenThereIsSpace<Result>(call: () => Promise<Result>): Promise<Result> {
-  const deadline_ms = performance.now() + PATIENT.timeoutMs;
-  for (;;) {
-    try {
-      return await call();
-    } catch (error) {
-      const is_refused = error instanceof PhxQueueError && error.code === 'store_full' && !error.outcomeUnknown;
-      if (!is_refused || performance.now() > deadline_ms) throw error;
-    }
-    await delay(stretched(POLL_MS_MIN));
-  }
-}
-
-function waitingForSpace(queue: Queue<string>): Queue<string> {
-  return new Proxy(queue, {
-    get(target, name) {
-      const value: unknown = Reflect.get(target, name);
-      if (typeof value !== 'function') return value;
-      if (!WRITES.includes(String(name))) return value.bind(target);
-      return (...args: unknown[]) => whenThereIsSpace(() => value.apply(target, args));
-    },
-  });
+  return () => waitingForSpace(random.pick(clients).queue<string>(name), PATIENT.timeoutMs);
 }
 
 /**
@@ -103,7 +77,8 @@ export function request<Reply>(
   body?: object,
 ): Promise<Reply> {
   const session = Client.sessionOf(random.pick(clients));
-  return whenThereIsSpace(() => session.request<Reply>(method, `/v1/${path}`, { body, repeatable: true }));
+  const call = () => session.request<Reply>(method, `/v1/${path}`, { body, repeatable: true });
+  return whenThereIsSpace(call, { timeout_ms: PATIENT.timeoutMs, is_idempotent: false });
 }
 
 /** Polls until `holds` is true. By default the interval grows, so that polls do not slow down a recovery. */
