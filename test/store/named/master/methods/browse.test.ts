@@ -48,7 +48,7 @@ test('a page ends at its size, but always has one message', async (t) => {
   t.deepEqual(await page(master, { after: 3 }), { ids: [4], next: 0 });
 });
 
-test('a search by key passes over other keys, and stops once its page is full', async (t) => {
+test('a search by key skips other keys, and stops once its page is full', async (t) => {
   const master = await startMaster(t);
   await master.send(...keyed('other', 'wanted', 'other', 'other'));
   t.deepEqual(await page(master, { key: 'wanted', limit: 1 }), { ids: [2], next: 2 });

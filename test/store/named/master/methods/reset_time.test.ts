@@ -85,7 +85,7 @@ test('a reset fails if it cannot move a schedule back', async (t) => {
   await t.throwsAsync(master.call('ResetTime', {}), BUSY_LOG);
 });
 
-test('a reset passes over a schedule whose queue is deleted meanwhile', async (t) => {
+test('a reset skips a schedule whose queue is deleted meanwhile', async (t) => {
   const master = await startWithLateSchedule(t);
   const { store } = master;
   beforeRewind(master, () => store.queues.context.apply(targetOf(store.partition('jobs')), 'close', true));

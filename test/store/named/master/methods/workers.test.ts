@@ -29,7 +29,7 @@ test('a worker that returns after its time counts again', (t) => {
   t.is(workers.count(GROUP), 1);
 });
 
-test('reports drop silent workers even if nobody reads the count', (t) => {
+test('reports drop silent workers even if no request reads the count', (t) => {
   const { time, workers } = start();
   time.now_ms = 30_000;
   workers.report(GROUP, ['b']);
