@@ -41,21 +41,26 @@ export async function readCatalog<Result>(
   }
 }
 
-/** Reads the entry of a queue for a store's background work. With `queue_uid`, the queue must have that id. */
+/**
+ * Reads the entry of a queue for a store's background work. With `queue_uid`, it resolves to undefined if the name
+ * belongs to another queue, as it may in a restored catalog.
+ */
 export async function readQueueEntry(
   connection: QueueConnection,
   name: string,
   options: CallOptions,
   queue_uid = 0,
 ): Promise<QueueEntry | undefined> {
+  const hasId = (entry: QueueEntry | undefined): boolean =>
+    entry !== undefined && (queue_uid === 0 || entry.queue_uid === queue_uid);
   const { queue } = await readCatalog<{ queue?: QueueEntry | undefined }>(
     connection,
     options,
     (limited) => connection.callCatalog('GetQueue', { name }, limited, { queue_uid }),
     (local) => {
       const found = local.find(name);
-      return found !== undefined && (queue_uid === 0 || found.queue_uid === queue_uid) ? { queue: found } : undefined;
+      return hasId(found) ? { queue: found } : undefined;
     },
   );
-  return queue;
+  return hasId(queue) ? queue : undefined;
 }
