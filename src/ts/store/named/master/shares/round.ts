@@ -44,9 +44,9 @@ export async function balanceOnce(
     if (sends.length > 0 && !sends.some(({ fits }) => fits)) return statuses;
     const stores = new Set(statuses.map((_, index) => connection.targetOf({ queue, index }).store_id));
     const planned = planShares(limit, needs, stores.size > 1 ? Math.ceil((KEPT_PART * limit) / statuses.length) : 0);
-    const lowers = statuses.some(({ share }, index) => share > (planned[index] ?? 0));
-    const raises = raisedShares(statuses, planned, limit).some((share, index) => share !== statuses[index]?.share);
-    if (!lowers && !raises) return statuses;
+    // These shares are never above the plan, so they also differ wherever a share has to be lowered.
+    const reachable = raisedShares(statuses, planned, limit);
+    if (reachable.every((share, index) => share === statuses[index]?.share)) return statuses;
 
     const round =
       Math.max(...statuses.map((status) => status.round)) + 1 + (connection.environment.random() % ROUND_SPREAD);
