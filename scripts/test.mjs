@@ -22,6 +22,7 @@ const UNIT_TESTS = [
   'store/(shared|state|numbered/add|numbered/queue)/(?!(add_check|queue_index|snapshot)$)\\w+',
   'store/(named/catalog|numbered/dead_letters|numbered/delayed)/state',
   'store/named/replicated/leases/(?!(collections|histories|limits)$)\\w+',
+  'store/named/replicated/workflows/\\w+',
   'producer/routing/selector',
   'consumer/dispatch/lanes',
   'lock/(command|lock_table)',

@@ -1,0 +1,235 @@
+/** What a journal keeps when its workflow continues as new, and when its message is redriven. */
+import test from 'ava';
+import { AfterFailure } from '../../../../../src/ts/protocol/queues/workflows.js';
+import { hashOf } from '../../../../../src/ts/store/named/master/workflows/names.js';
+import { INSTANCE_STEPS_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
+import { ENTRY_OVERHEAD_BYTES } from '../../../../../src/ts/store/named/replicated/workflows/journals.js';
+import { ackWith, forwarded } from '../../forwarding/fixture.js';
+import { keyed, level4Replica, refusalOf } from '../leases/fixture.js';
+import { Flows, Handler, joinEntry, recordOf } from './fixture.js';
+
+const replyBytes = (flows: Flows, id: number) => flows.workflows.journals.replyBytes(flows.group(), id);
+
+/** Adds a dead letter whose restart from the step "b" uses up the steps of a command. */
+function addLargeDeadLetter(flows: Flows): void {
+  const large = flows.begin();
+  large.step('b');
+  flows.inflate(large.id, { entries: 4 * INSTANCE_STEPS_MAX });
+  large.die();
+}
+
+test('a workflow that continues as new keeps only its carried value, and counts its entries afresh', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  order.step('a');
+  order.wait('turn', 'any_signal', { awaited: ['said', 'left'], timeout_ms: 1_000 });
+  flows.advance(1_000);
+  flows.next().continueAsNew('7');
+  t.is(flows.workflows.journals.rows.count, 1);
+  t.is(replyBytes(flows, order.id), recordOf('', '7').length);
+  t.like(flows.next().step('a'), { entries: [{ rank: 1 }] });
+});
+
+test('a workflow that continues as new gets all of its attempts again', (t) => {
+  const flows = new Flows();
+  flows.begin().nack();
+  flows.next().continueAsNew();
+  t.is(flows.next().leased.attempt, 1);
+});
+
+test('the sends of a continuation do not overtake a refused ack of the same key', (t) => {
+  const flows = new Flows();
+  flows.send(keyed('a1', 'a2'));
+  const leased = flows.receive({ per_key: 2 });
+  const [, second] = leased.map((each) => new Handler(flows, each));
+  ackWith(flows, leased.slice(0, 1), [[forwarded('first')]], [0]);
+  t.is(
+    refusalOf(() => second?.continueAsNew('', [forwarded('second')])),
+    'queue_full',
+  );
+  t.is(
+    refusalOf(() => second?.continueAsNew()),
+    null,
+    'without sends, nothing can overtake',
+  );
+});
+
+test('a worker that does not know the generation may still write after a redrive from a step', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  order.step('a');
+  order.die();
+  flows.redriveFrom('a');
+  const old_worker = Object.assign(flows.next(), { generation: 0 });
+  t.true(old_worker.step('a')?.is_new);
+});
+
+test('a redrive restarts the attempts of steps, and keeps an open invoke', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  order.retry('mail', 0);
+  order.invoke('label');
+  order.die();
+  flows.redrive();
+  t.deepEqual(flows.delivered(order.id), ['open_invoke label']);
+});
+
+test('a journal from which a redrive removes every entry keeps a row, which reserves its number', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  order.retry('mail', 0);
+  order.die();
+  flows.redrive();
+  t.is(flows.workflows.journals.rows.count, 1);
+});
+
+for (const level of [4, 5]) {
+  test(`at level ${level}, a redrive adds nothing to a journal whose entries are all finished`, (t) => {
+    const flows = new Flows();
+    flows.replica.level = level;
+    const order = flows.begin();
+    order.step('a');
+    order.die();
+    flows.redrive();
+    t.is(flows.workflows.journals.rows.count, 1);
+  });
+}
+
+test('a redrive forgets the step in which the message has failed', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  order.fail('hotel', { after: AfterFailure.end });
+  order.die();
+  flows.redrive();
+  t.is(flows.workflows.journals.failedStepOf(flows.group(), order.id), undefined);
+});
+
+test('after a redrive, a full group still takes the signal of its open wait', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  order.retry('mail', 9_000);
+  order.wait('go', 'signal');
+  flows.fillWithSignals(order.id);
+  flows.next().die();
+  flows.redrive();
+  t.is(
+    refusalOf(() => flows.signal(order.id, 'go')),
+    null,
+  );
+});
+
+test('the entries that a redrive removes stop counting against the size of the journal', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  for (const name of ['a', 'b', 'c']) order.step(name);
+  order.die();
+  flows.redriveFrom('b');
+  t.is(replyBytes(flows, order.id), recordOf('a', '1').length + ENTRY_OVERHEAD_BYTES);
+});
+
+test('a redrive removes the entries of its step only once', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  order.step('a');
+  order.die();
+  flows.redriveFrom('a');
+  const second = flows.next();
+  second.step('a', '2');
+  second.nack();
+  flows.next();
+  t.deepEqual(flows.delivered(order.id), ['start', 'run a 2']);
+});
+
+test('a redrive from an open entry removes it and what began after it, and keeps an earlier open one', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  order.invoke('earlier');
+  order.invoke('named');
+  order.step('later');
+  order.die();
+  flows.redriveFrom('named');
+  t.deepEqual(flows.delivered(order.id), ['start', 'open_invoke earlier']);
+});
+
+test('a redrive keeps an entry that began after its step, but was finished before it', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  order.retry('slow', 0);
+  order.step('fast');
+  order.step('slow');
+  order.die();
+  flows.redriveFrom('slow');
+  t.deepEqual(flows.delivered(order.id), ['start', 'run fast 1']);
+});
+
+test('a redrive makes each signal of a removed wait unread once, and makes no signal of another entry', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  order.spawn('parts', 1);
+  flows.signal(order.id, 'go');
+  order.wait('go', 'signal');
+  order.die();
+  flows.redriveFrom('parts');
+  t.deepEqual(flows.unreadSignals(order.id), ['go']);
+});
+
+test('the children of a spawn from level 4 stop counting once no spawn with children is left', (t) => {
+  const flows = new Flows({}, undefined, level4Replica());
+  const order = flows.begin();
+  flows.signal(order.id, 'go');
+  order.wait('go', 'signal');
+  order.spawn('empty', 0);
+  order.spawn('parts', 2);
+  order.die();
+  flows.replica.level = 5;
+  flows.redriveFrom('parts');
+  t.deepEqual(flows.next().wait('all', 'join'), [joinEntry('all', 0, 0)]);
+});
+
+test('a redrive from a step leaves the journal to a replay that is running', (t) => {
+  const flows = new Flows();
+  flows.begin().die();
+  flows.replay();
+  const replayed = flows.next();
+  replayed.step('a');
+  flows.redriveFrom('a');
+  t.deepEqual(flows.delivered(replayed.id), ['run a 1']);
+});
+
+test('the next lease removes the entries that a redrive had no steps left for', (t) => {
+  const flows = new Flows();
+  addLargeDeadLetter(flows);
+  const order = flows.begin();
+  for (const name of ['a', 'b']) order.step(name);
+  order.die();
+  flows.redriveFrom('b');
+  t.deepEqual(flows.delivered(order.id), ['run a 1', 'run b 1']);
+  flows.receive();
+  t.deepEqual(flows.delivered(order.id), ['start', 'run a 1']);
+});
+
+test('a signal is not late for a wait whose removal a redrive has put off', (t) => {
+  const flows = new Flows();
+  addLargeDeadLetter(flows);
+  const order = flows.begin();
+  order.wait('b', 'signal', { timeout_ms: 0 });
+  order.die();
+  flows.redriveFrom('b');
+  t.false(flows.signal(order.id, 'b').is_late);
+});
+
+test('a second redrive without a step does not cancel the removal that the first has put off', (t) => {
+  const flows = new Flows();
+  flows.begin().die();
+  flows.replay();
+  const order = flows.next();
+  order.step('b');
+  order.retry('c', 0);
+  addLargeDeadLetter(flows);
+  order.die();
+  // The message has two dead letters. This redrive takes the later one.
+  const positions = Array.from(flows.group().dead.from(0), ({ position }) => position).slice(1);
+  flows.apply('dead_letters', { redrive: true, positions, from_step_hash: hashOf('b') });
+  flows.redrive();
+  t.deepEqual(flows.delivered(order.id), ['start']);
+});
