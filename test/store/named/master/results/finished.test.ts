@@ -6,7 +6,7 @@ import { placesOf } from '../../../../../src/ts/store/named/master/results/finis
 import { historyBytes } from '../../../../../src/ts/store/named/replicated/leases/history.js';
 import { message, receiptsOf } from '../../fixture.js';
 import { level4Replica } from '../../replicated/leases/fixture.js';
-import { Jobs } from '../../replicated/leases/jobs.js';
+import { SingleJobs } from '../../replicated/leases/single_jobs.js';
 import { assertRefused } from '../../shared_store.js';
 import { callService } from '../fixture.js';
 import { type Master, startJobs } from './fixture.js';
@@ -98,14 +98,15 @@ test('a list refuses an unknown outcome and a negative time', async (t) => {
   await assertRefused(t, call('ListMessages', { ...FINISHED, from_ms: -1 }), 'invalid_argument', /from_ms/);
 });
 
-function places(queue: Jobs, fields: Fields = {}) {
+function places(queue: SingleJobs, fields: Fields = {}) {
   return [...placesOf(queue.partition, queue.group(), complete('ListMessagesRequest', fields))];
 }
 
-const positions = (queue: Jobs, fields?: Fields): number[] => places(queue, fields).map(({ position }) => position);
+const positions = (queue: SingleJobs, fields?: Fields): number[] =>
+  places(queue, fields).map(({ position }) => position);
 
 test('a message without a recorded end comes before the ends of the time at which it became ready', (t) => {
-  const queue = new Jobs({ keep_results: true }, undefined, level4Replica());
+  const queue = new SingleJobs({ keep_results: true }, undefined, level4Replica());
   queue.send(['ends at level 5', 'ends at level 4']);
   const leased = queue.receive();
   queue.ack(leased.slice(1));
@@ -116,8 +117,8 @@ test('a message without a recorded end comes before the ends of the time at whic
 });
 
 /** The messages 1 to 6 have ended in this order. Only the odd ones were slow enough for their ends to be recorded. */
-function withMixedEnds(): Jobs {
-  const queue = new Jobs();
+function withMixedEnds(): SingleJobs {
+  const queue = new SingleJobs();
   for (const running_ms of [100, 0, 100, 0, 100, 0]) {
     queue.add('job');
     queue.advance(running_ms);
@@ -142,7 +143,7 @@ test('a page continues after a cursor whose message has left the history', (t) =
 });
 
 test('a page continues at the time of a cursor whose message has been cancelled', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   queue.add('slow');
   const slow = queue.receive();
   queue.replica.level = 4;

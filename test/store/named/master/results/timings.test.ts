@@ -106,7 +106,6 @@ test('a workflow that has a signal before its first run counts its wait', (t) =>
 
 test('after many retries, a master keeps the starts of only those that are in flight', (t) => {
   const { queue, receive, ack, running } = measure();
-  queue.replica.twin = null;
   queue.send(new Array<string>(100).fill('a'));
   queue.nack(receive(), { delay_ms: 0 });
   const [long, expired, ...others] = receive() as [Leased, Leased, ...Leased[]];

@@ -11,7 +11,8 @@ import {
 import { END_PRECISION_MS, RECORD_OVERHEAD_BYTES } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
 import { level4Replica } from './fixture.js';
-import { Jobs, TWO_GROUPS } from './jobs.js';
+import { TWO_GROUPS } from './jobs.js';
+import { SingleJobs } from './single_jobs.js';
 import { WorkflowJobs } from './workflow_jobs.js';
 
 const HISTORY_MS = 1_000;
@@ -19,21 +20,21 @@ const LONG_MS = 10 * HISTORY_MS;
 const SETTINGS = { history_ms: HISTORY_MS };
 const HUNDRED = new Array<string>(100).fill('a');
 
-function ackWithResults(queue: Jobs, result = 'paid'): void {
+function ackWithResults(queue: SingleJobs, result = 'paid'): void {
   const leased = queue.receive();
   const [notes, results] = [leased.map(() => ResultNote.STORED), leased.map(() => Buffer.from(result))];
   queue.settle(leased, { action: SettleAction.ACK, notes, results });
 }
 
 /** Trims the whole history as far as some steps allow, and returns the number of messages that this removes. */
-function trimWithin({ partition, wall_ms }: Jobs, steps: number): number {
+function trimWithin({ partition, wall_ms }: SingleJobs, steps: number): number {
   const before = partition.messages.count;
   trimHistory(partition, 0, wall_ms, new StepBudget(steps));
   return before - partition.messages.count;
 }
 
 test('a result counts as history once every group has settled its message', (t) => {
-  const queue = new Jobs({}, TWO_GROUPS);
+  const queue = new SingleJobs({}, TWO_GROUPS);
   queue.add('a');
   ackWithResults(queue, 'paid');
   t.is(historyBytes(queue.partition), 0);
@@ -42,7 +43,7 @@ test('a result counts as history once every group has settled its message', (t) 
 });
 
 test('the backlog of the last group does not lower the history while ticks release it after its deletion', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   queue.send(['settled', 'waiting']);
   queue.ack(queue.receive({ max: 1 }));
   queue.partition.configure({ ...queue.partition.queue, groups: [] });
@@ -50,7 +51,7 @@ test('the backlog of the last group does not lower the history while ticks relea
 });
 
 test('a message is due to leave exactly history_ms after its recorded end', (t) => {
-  const queue = new Jobs({ keep_results: true, ...SETTINGS });
+  const queue = new SingleJobs({ keep_results: true, ...SETTINGS });
   const id = queue.add('a');
   queue.advance(LONG_MS);
   queue.drain();
@@ -63,7 +64,7 @@ test('a message is due to leave exactly history_ms after its recorded end', (t) 
 });
 
 test("a message stays for history_ms after a prompt end that follows another group's recorded one", (t) => {
-  const queue = new Jobs(SETTINGS, TWO_GROUPS);
+  const queue = new SingleJobs(SETTINGS, TWO_GROUPS);
   const [, id] = queue.send(['a', 'b']).ids;
   queue.ack(queue.receive().toReversed());
   queue.advance(END_PRECISION_MS);
@@ -73,7 +74,7 @@ test("a message stays for history_ms after a prompt end that follows another gro
 });
 
 test('one step removes several messages from the history, but not a hundred', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   queue.send(HUNDRED);
   queue.drain();
   const removed = trimWithin(queue, 1);
@@ -81,14 +82,14 @@ test('one step removes several messages from the history, but not a hundred', (t
 });
 
 test('a message with a result takes a whole step to remove', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   queue.send(['a', 'b', 'c']);
   ackWithResults(queue);
   t.is(trimWithin(queue, 1), 1);
 });
 
 test('one step releases only some of a hundred ends', (t) => {
-  const queue = new Jobs(SETTINGS, TWO_GROUPS);
+  const queue = new SingleJobs(SETTINGS, TWO_GROUPS);
   queue.send(HUNDRED);
   queue.advance(LONG_MS);
   queue.drain(1);
@@ -99,7 +100,7 @@ test('one step releases only some of a hundred ends', (t) => {
 });
 
 test('without groups, one step expires only some of a hundred messages', (t) => {
-  const queue = new Jobs({}, []);
+  const queue = new SingleJobs({}, []);
   queue.send(HUNDRED);
   const expired = expireWithoutGroups(queue.partition, queue.wall_ms, new StepBudget(1));
   t.true(expired > 0 && expired < 100, `${expired} have expired`);

@@ -3,30 +3,31 @@ import test from 'ava';
 import { ResultNote, SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { ERRORS_KEPT } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import { LEASE_MS } from './fixture.js';
-import { DAY_MS, Jobs } from './jobs.js';
+import { DAY_MS } from './jobs.js';
+import { SingleJobs } from './single_jobs.js';
 
-const outcomesOf = (queue: Jobs) => queue.partition.laneGroup(1).outcomes;
+const outcomesOf = (queue: SingleJobs) => queue.partition.laneGroup(1).outcomes;
 
 /** The text of each error in a status, or null for an expired lease. */
-function errorsOf(queue: Jobs, id: number) {
+function errorsOf(queue: SingleJobs, id: number) {
   return queue.status(id)?.failures.map(({ location }) => location && queue.replica.read(location));
 }
 
-function fail(queue: Jobs, reason: string, dead = false): void {
+function fail(queue: SingleJobs, reason: string, dead = false): void {
   queue.nack(queue.receive(), { delay_ms: 0, reason, dead });
 }
 
 /** Fails the next message as a master does that has no space for the error. */
-function failWithoutSpace(queue: Jobs, dead = false): void {
+function failWithoutSpace(queue: SingleJobs, dead = false): void {
   queue.settle(queue.receive(), { action: SettleAction.NACK, duration_ms: 0, notes: [ResultNote.NO_SPACE], dead });
 }
 
-function ackWithResult(queue: Jobs, result: string, note: number = ResultNote.STORED): void {
+function ackWithResult(queue: SingleJobs, result: string, note: number = ResultNote.STORED): void {
   queue.settle(queue.receive(), { action: SettleAction.ACK, notes: [note], results: [Buffer.from(result)] });
 }
 
 test('a status has the last errors, oldest first', (t) => {
-  const queue = new Jobs({ max_attempts: 0 });
+  const queue = new SingleJobs({ max_attempts: 0 });
   const id = queue.add('a');
   const reasons = Array.from({ length: ERRORS_KEPT + 2 }, (_, at) => `error ${at}`);
   for (const reason of reasons) fail(queue, reason);
@@ -34,7 +35,7 @@ test('a status has the last errors, oldest first', (t) => {
 });
 
 test('an expired lease is a failed attempt without a text', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   queue.receive();
   queue.tick(LEASE_MS);
@@ -42,7 +43,7 @@ test('an expired lease is a failed attempt without a text', (t) => {
 });
 
 test('a group counts every failed attempt, also one whose error had no space', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   queue.add('a');
   fail(queue, 'declined');
   failWithoutSpace(queue);
@@ -50,14 +51,14 @@ test('a group counts every failed attempt, also one whose error had no space', (
 });
 
 test('errors count in the size of the state', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   queue.add('a');
   fail(queue, 'declined');
   t.true(outcomesOf(queue).state_bytes > 0);
 });
 
 test('a status says that an error had no space, also after the ack', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   failWithoutSpace(queue);
   t.like(queue.status(id), { state: 'ready', errors_omitted: true });
@@ -66,7 +67,7 @@ test('a status says that an error had no space, also after the ack', (t) => {
 });
 
 test('a message whose errors were all stored has none omitted', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   fail(queue, 'declined', true);
   queue.redrive();
@@ -74,7 +75,7 @@ test('a message whose errors were all stored has none omitted', (t) => {
 });
 
 test('a redrive keeps all errors of a dead letter', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   fail(queue, 'first');
   fail(queue, 'second', true);
@@ -84,7 +85,7 @@ test('a redrive keeps all errors of a dead letter', (t) => {
 });
 
 test('a redrive invents no error for an attempt whose error had no space', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   failWithoutSpace(queue, true);
   queue.redrive();
@@ -92,14 +93,14 @@ test('a redrive invents no error for an attempt whose error had no space', (t) =
 });
 
 test('an ack at the first attempt and without a result stores nothing', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   queue.add('a');
   queue.drain();
   t.is(outcomesOf(queue).state_bytes, 0);
 });
 
 test('an acknowledged message has the number of its attempts', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   fail(queue, 'declined');
   queue.drain();
@@ -107,7 +108,7 @@ test('an acknowledged message has the number of its attempts', (t) => {
 });
 
 test('a dead letter that has outlasted the history is acknowledged after its redrive', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   fail(queue, 'declined', true);
   queue.tick(2 * DAY_MS);
@@ -117,7 +118,7 @@ test('a dead letter that has outlasted the history is acknowledged after its red
 });
 
 test('a message that was purged in flight is acknowledged after its replay', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   queue.receive();
   queue.apply('purge', {});
@@ -127,14 +128,14 @@ test('a message that was purged in flight is acknowledged after its replay', (t)
 });
 
 test('a result counts only if its note says that it is stored', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   ackWithResult(queue, 'cut off', ResultNote.TOO_LARGE);
   t.like(queue.status(id), { note: ResultNote.TOO_LARGE, result: null });
 });
 
 test('a result leaves the state with its message', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   queue.add('a');
   ackWithResult(queue, 'paid');
   queue.tick(2 * DAY_MS);
@@ -142,7 +143,7 @@ test('a result leaves the state with its message', (t) => {
 });
 
 test('forgetting a message reports the log space of its errors and its result', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   fail(queue, 'declined');
   ackWithResult(queue, 'paid');
@@ -150,7 +151,7 @@ test('forgetting a message reports the log space of its errors and its result', 
 });
 
 test('errors and results are carried forward with their message', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   fail(queue, 'declined');
   ackWithResult(queue, 'paid');

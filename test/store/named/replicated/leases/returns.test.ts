@@ -2,23 +2,24 @@
 import test from 'ava';
 import { INSTANCE_STEPS_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import { level2Replica } from './fixture.js';
-import { Jobs, TWO_GROUPS } from './jobs.js';
+import { TWO_GROUPS } from './jobs.js';
+import { SingleJobs } from './single_jobs.js';
 
 test('a message that waits in every group is taken from all of them', (t) => {
-  const queue = new Jobs({}, TWO_GROUPS);
+  const queue = new SingleJobs({}, TWO_GROUPS);
   t.is(queue.apply('returns', { take: [queue.add('a')] }), 1);
   t.deepEqual([queue.drain(1), queue.drain(2)], [[], []]);
 });
 
 test('a message that one group has acknowledged stays for the other', (t) => {
-  const queue = new Jobs({}, TWO_GROUPS);
+  const queue = new SingleJobs({}, TWO_GROUPS);
   const id = queue.add('a');
   queue.drain(1);
   t.is(queue.apply('returns', { take: [id] }), 0);
 });
 
 test('a message that one group has settled at level 2 stays, because that may have been an ack', (t) => {
-  const queue = new Jobs({}, TWO_GROUPS, level2Replica());
+  const queue = new SingleJobs({}, TWO_GROUPS, level2Replica());
   const id = queue.add('a');
   queue.drain(1);
   queue.replica.level = 3;
@@ -26,7 +27,7 @@ test('a message that one group has settled at level 2 stays, because that may ha
 });
 
 test('the step from which a message is redriven is kept only until the message has been sent', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   queue.apply('returns', { take: [queue.add('a')], from_step_hash: 7 });
   t.is(queue.partition.control?.returning_steps.count, 1);
   queue.apply('returns', { sent_before: queue.partition.end_position });
@@ -34,13 +35,13 @@ test('the step from which a message is redriven is kept only until the message h
 });
 
 test('each id of a return uses a step of its instance', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   queue.apply('returns', { take: [1, 2, 3] });
   t.is(queue.state.budget.steps.left, INSTANCE_STEPS_MAX - 3);
 });
 
 test('a message that returns to a deleted group leaves neither its dedup_id nor its retry settings', (t) => {
-  const queue = new Jobs({}, TWO_GROUPS);
+  const queue = new SingleJobs({}, TWO_GROUPS);
   queue.update({}, [{ group_id: 1 }]);
   const message = { body: 'a', sequence: 1, dedup_id: 'd', retry: { max_attempts: 2 } };
   queue.send([message], { source: 'return/9/0', returned: { ids: [5], group_ids: [2] } });

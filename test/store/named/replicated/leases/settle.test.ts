@@ -6,17 +6,17 @@ import { NO_RECORD } from '../../../../../src/ts/store/named/replicated/leases/r
 import { endDueTimers } from '../../../../../src/ts/store/named/replicated/leases/settle.js';
 import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
 import { bodies, keyed, LEASE_MS, type Leased, level2Replica, START_MS } from './fixture.js';
-import { Jobs } from './jobs.js';
+import { SingleJobs } from './single_jobs.js';
 import { WorkflowJobs } from './workflow_jobs.js';
 
 /** Sends two messages of one key, and leases both. */
-function leasePair(queue: Jobs): [first: Leased, second: Leased] {
+function leasePair(queue: SingleJobs): [first: Leased, second: Leased] {
   queue.send(keyed('a1', 'a2'));
   return queue.receive({ per_key: 2 }) as [Leased, Leased];
 }
 
 test('the late ack of an expired lease counts no further attempt', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   const leased = queue.receive();
   queue.tick(LEASE_MS);
@@ -25,7 +25,7 @@ test('the late ack of an expired lease counts no further attempt', (t) => {
 });
 
 test('the late ack of a message that was taken back behind its key counts that attempt', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const [first, second] = leasePair(queue);
   queue.nack([second], { delay_ms: 0 });
   queue.release([first]);
@@ -36,7 +36,7 @@ test('the late ack of a message that was taken back behind its key counts that a
 });
 
 test('an ack in time counts no further attempt', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   queue.drain();
   t.like(queue.status(id), { ref: { attempts: 1 } });
@@ -44,7 +44,7 @@ test('an ack in time counts no further attempt', (t) => {
 
 for (const action of ['NACK', 'EXTEND', 'RELEASE'] as const) {
   test(`a late ${action} leaves an aborted message aborted`, (t) => {
-    const queue = new Jobs();
+    const queue = new SingleJobs();
     const id = queue.add('a');
     const leased = queue.receive();
     queue.abort(id);
@@ -55,7 +55,7 @@ for (const action of ['NACK', 'EXTEND', 'RELEASE'] as const) {
 }
 
 test('only an extension revives an expired lease', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   queue.add('a');
   const leased = queue.receive();
   queue.tick(LEASE_MS);
@@ -64,28 +64,28 @@ test('only an extension revives an expired lease', (t) => {
 });
 
 test('a release with a time makes its message wait for a delay, and not for a retry', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   queue.settle(queue.receive(), { action: SettleAction.RELEASE, duration_ms: 500 });
   t.like(queue.status(id), { state: 'delayed', waiting_for: 'delay', due_ms: START_MS + 500 });
 });
 
 test('a release with the time 0 makes its message ready', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   queue.settle(queue.receive(), { action: SettleAction.RELEASE, duration_ms: 0 });
   t.like(queue.status(id), { state: 'ready' });
 });
 
 test('at level 2, a release ignores its time', (t) => {
-  const queue = new Jobs({}, undefined, level2Replica());
+  const queue = new SingleJobs({}, undefined, level2Replica());
   queue.add('a');
   queue.settle(queue.receive(), { action: SettleAction.RELEASE, duration_ms: 500 });
   t.deepEqual(queue.drain(), ['a']);
 });
 
 test('a released retry keeps the time of its first delivery', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   queue.add('a');
   queue.nack(queue.receive(), { delay_ms: 0 });
   queue.release(queue.receive());
@@ -94,14 +94,14 @@ test('a released retry keeps the time of its first delivery', (t) => {
 });
 
 test('a message that becomes a dead letter ends the leases of the later ones of its key', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const [first, second] = leasePair(queue);
   queue.nack([first], { dead: true });
   t.deepEqual(queue.ack([second]), [false]);
 });
 
 test('at level 2, a lease does no work for the messages that wait behind its key', (t) => {
-  const queue = new Jobs({}, undefined, level2Replica());
+  const queue = new SingleJobs({}, undefined, level2Replica());
   queue.send(keyed(...new Array<string>(20).fill('a')));
   queue.release(queue.receive());
   const group = queue.group();
@@ -116,7 +116,7 @@ test('at level 2, a lease does no work for the messages that wait behind its key
 });
 
 test('the end of a backoff leaves a lease that has time left', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   queue.send(['retried', 'running']);
   queue.nack(queue.receive().slice(0, 1), { delay_ms: 500 });
   queue.tick(500);

@@ -4,17 +4,17 @@ import { ResultNote, SettleAction } from '../../../../../src/ts/protocol/queues/
 import { StepKind } from '../../../../../src/ts/protocol/queues/workflows.js';
 import { statusOfDeadLetter } from '../../../../../src/ts/store/named/replicated/leases/status.js';
 import { keyed, level2Replica, level4Replica, Replica, START_MS } from './fixture.js';
-import { Jobs } from './jobs.js';
+import { SingleJobs } from './single_jobs.js';
 import { WorkflowJobs } from './workflow_jobs.js';
 
 /** The text of the `reason` in a status. */
-function reasonOf(queue: Jobs, id: number): string | undefined {
+function reasonOf(queue: SingleJobs, id: number): string | undefined {
   const reason = queue.status(id)?.reason;
   return reason && queue.replica.read(reason);
 }
 
 test('a message waits for a worker, and the next one of its key for that key', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const { ids } = queue.send(keyed('a1', 'a2'));
   t.deepEqual(
     ids.map((id) => queue.status(id)?.waiting_for),
@@ -24,7 +24,7 @@ test('a message waits for a worker, and the next one of its key for that key', (
 
 for (const settings of [{ tenant_concurrency: 1 }, { tenant_rate_per_s: 1 }]) {
   test(`a message waits for its tenant until ${Object.keys(settings)} allows it`, (t) => {
-    const queue = new Jobs(settings);
+    const queue = new SingleJobs(settings);
     queue.add('first', { tenant: 'acme' });
     const id = queue.add('second', { tenant: 'acme' });
     const leased = queue.receive();
@@ -36,7 +36,7 @@ for (const settings of [{ tenant_concurrency: 1 }, { tenant_rate_per_s: 1 }]) {
 }
 
 test('a replayed message that no command has scheduled yet waits for a worker', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   queue.drain();
   queue.group().rewind(0);
@@ -62,7 +62,7 @@ for (const level of [4, 5]) {
 }
 
 test('without groups, a message is ready unless the last group had settled it', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const [settled, waiting] = queue.send(['settled', 'waiting']).ids;
   queue.ack(queue.receive({ max: 1 }));
   queue.update({}, []);
@@ -71,7 +71,7 @@ test('without groups, a message is ready unless the last group had settled it', 
 });
 
 test('without groups, an abort shows in its own message and gives no other id a status', (t) => {
-  const queue = new Jobs({}, []);
+  const queue = new SingleJobs({}, []);
   const id = queue.add('a');
   queue.abort(id);
   t.deepEqual(queue.outcomes(id), ['aborted']);
@@ -79,7 +79,7 @@ test('without groups, an abort shows in its own message and gives no other id a 
 });
 
 test('a purged message has the attempts that have failed', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   for (const _attempt of [1, 2]) queue.nack(queue.receive(), { delay_ms: 0 });
   queue.apply('purge', {});
@@ -87,7 +87,7 @@ test('a purged message has the attempts that have failed', (t) => {
 });
 
 test('a message that was purged in flight has that attempt too', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   queue.nack(queue.receive(), { delay_ms: 0 });
   queue.receive();
@@ -96,7 +96,7 @@ test('a message that was purged in flight has that attempt too', (t) => {
 });
 
 test('a message that is purged after its redrive is purged', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   queue.nack(queue.receive(), { dead: true });
   queue.redrive();
@@ -105,7 +105,7 @@ test('a message that is purged after its redrive is purged', (t) => {
 });
 
 test('at level 2, a dead letter has an outcome although other settled messages have none', (t) => {
-  const queue = new Jobs({}, undefined, level2Replica());
+  const queue = new SingleJobs({}, undefined, level2Replica());
   const [dead, acknowledged] = queue.send(['dead', 'acknowledged']).ids;
   queue.nack(queue.receive({ max: 1 }), { dead: true });
   queue.drain();
@@ -115,7 +115,7 @@ test('at level 2, a dead letter has an outcome although other settled messages h
 
 /** A dead letter whose replay has been acknowledged with a result. */
 function withReplayedDeadLetter() {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   queue.nack(queue.receive(), { dead: true });
   queue.replay();
@@ -135,7 +135,7 @@ test('the list of dead letters does not show the result of a replay', (t) => {
 });
 
 test('with keep_results, a dead letter has the times of its last attempt', (t) => {
-  const queue = new Jobs({ keep_results: true });
+  const queue = new SingleJobs({ keep_results: true });
   const id = queue.add('a');
   queue.advance(10);
   const leased = queue.receive();
@@ -145,7 +145,7 @@ test('with keep_results, a dead letter has the times of its last attempt', (t) =
 });
 
 test('an abort is requested while its message is in flight, and its reason stays afterwards', (t) => {
-  const queue = new Jobs();
+  const queue = new SingleJobs();
   const id = queue.add('a');
   const leased = queue.receive();
   queue.abort(id, 0, 'refunded');

@@ -2,12 +2,12 @@
 import type { Init, StepCommand } from '../../../../../src/ts/protocol/messages.js';
 import { AfterFailure, StepKind } from '../../../../../src/ts/protocol/queues/workflows.js';
 import type { Leased } from './fixture.js';
-import { Jobs } from './jobs.js';
+import { SingleJobs } from './single_jobs.js';
 
 /** Replicas never decode an entry of a journal. */
 const RECORD = Buffer.from('entry');
 
-export class WorkflowJobs extends Jobs {
+export class WorkflowJobs extends SingleJobs {
   /** Receives one message, which must be ready. */
   next(): Leased {
     const [leased] = this.receive({ max: 1 });

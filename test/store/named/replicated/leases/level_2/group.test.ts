@@ -6,9 +6,10 @@ import { StepBudget } from '../../../../../../src/ts/store/named/replicated/leas
 import { SectionWriter } from '../../../../../../src/ts/store/shared/sections.js';
 import { bodies, keyed, LEASE_MS, level2Replica, START_MS } from '../fixture.js';
 import { Jobs } from '../jobs.js';
+import { SingleJobs } from '../single_jobs.js';
 
-function start(settings: Partial<QueueSettings> = {}): Jobs {
-  return new Jobs(settings, undefined, level2Replica());
+function start(settings: Partial<QueueSettings> = {}): SingleJobs {
+  return new SingleJobs(settings, undefined, level2Replica());
 }
 
 /** The message "redriven" has died and been redriven, after `earlier` were sent. */
@@ -22,7 +23,7 @@ function withRedriven(...earlier: string[]) {
 }
 
 /** Sends the messages "0" to "3", each at that time after the start. */
-function withFourTimes(): Jobs {
+function withFourTimes(): SingleJobs {
   const queue = start();
   for (const body of '0123') {
     queue.add(body);
@@ -32,7 +33,7 @@ function withFourTimes(): Jobs {
 }
 
 /** Whether the group's tables have exactly the messages that it has not settled. */
-function isBalanced(queue: Jobs): boolean {
+function isBalanced(queue: SingleJobs): boolean {
   const group = queue.group();
   return group.accountedFor().count === group.ledger.entered.count;
 }
@@ -79,7 +80,7 @@ test('the released messages of a key go out together again', (t) => {
 });
 
 test('a restored replica knows how many leases of a message have expired', (t) => {
-  const queue = start();
+  const queue = new Jobs({}, undefined, level2Replica());
   queue.add('a');
   for (const _expiry of [1, 2]) {
     queue.receive();
@@ -90,8 +91,8 @@ test('a restored replica knows how many leases of a message have expired', (t) =
 
 test('one lease passes at most STEP_MESSAGES_MAX messages of a blocked key', (t) => {
   const queue = start();
-  queue.replica.twin = null;
-  queue.send([...new Array(STEP_MESSAGES_MAX).fill({ body: 'a', key: 'a' }), ...keyed('b')]);
+  queue.apply('send', { messages: new Array(STEP_MESSAGES_MAX).fill({ record: Buffer.from('a'), key_hash: 1 }) });
+  queue.add('b');
   t.deepEqual(bodies(queue.receive()), ['a']);
   t.deepEqual(bodies(queue.receive()), ['b']);
 });

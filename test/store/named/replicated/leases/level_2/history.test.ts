@@ -9,16 +9,16 @@ import { STEP_MESSAGES_MAX } from '../../../../../../src/ts/store/named/replicat
 import { NO_RECORD } from '../../../../../../src/ts/store/named/replicated/leases/row_table.js';
 import { StepBudget } from '../../../../../../src/ts/store/named/replicated/leases/step_budget.js';
 import { level2Replica, START_MS } from '../fixture.js';
-import { Jobs } from '../jobs.js';
+import { SingleJobs } from '../single_jobs.js';
 
 const HISTORY_MS = 1_000;
 
-const storedIn = ({ partition, replica }: Jobs): string[] =>
+const storedIn = ({ partition, replica }: SingleJobs): string[] =>
   Array.from(partition.messages.from(0), (ref) => replica.read(ref));
 
 /** "a", "b" and "c" are history and "d" waits. They have become ready a millisecond apart, and "a" at the start. */
-function withHistory(): Jobs {
-  const queue = new Jobs({ history_ms: HISTORY_MS }, undefined, level2Replica());
+function withHistory(): SingleJobs {
+  const queue = new SingleJobs({ history_ms: HISTORY_MS }, undefined, level2Replica());
   for (const body of 'abcd') {
     queue.add(body);
     queue.advance(1);
@@ -60,7 +60,7 @@ for (const [thirds, expected] of [
 }
 
 test('a tick trims ten times STEP_MESSAGES_MAX messages for their size', (t) => {
-  const { partition } = new Jobs({}, undefined, level2Replica());
+  const { partition } = new SingleJobs({}, undefined, level2Replica());
   const { instance, offset, length, checksum } = NO_RECORD;
   for (let left = 10 * STEP_MESSAGES_MAX + 1; left > 0; left -= 1) {
     const id = partition.newPosition();
@@ -73,7 +73,7 @@ test('a tick trims ten times STEP_MESSAGES_MAX messages for their size', (t) => 
 });
 
 test('without groups, messages expire after retention_ms', (t) => {
-  const queue = new Jobs({ retention_ms: 100 }, [], level2Replica());
+  const queue = new SingleJobs({ retention_ms: 100 }, [], level2Replica());
   queue.add('old');
   queue.advance(1);
   queue.add('new');
