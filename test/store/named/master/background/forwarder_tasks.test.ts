@@ -195,14 +195,18 @@ for (const [event, [interrupt, is_sent]] of Object.entries(INTERRUPTIONS)) {
   test(`a batch that waits for memory is ${is_sent ? '' : 'not '}sent once ${event}`, async (t) => {
     const world = await startForwarding(t, BATCHES_MAX + 1);
     const { clock, target, ackWithSends, attempts } = world;
+    // After this, the forwarder knows the queue, and no batch looks it up.
+    await ackWithSends();
+    await clock.advance(20);
+    const sent = () => attempts().length - 1;
     const held = holdSends(target);
     await ackWithSends('jobs', [...Array(BATCHES_MAX + 1).keys()]);
     await clock.advance(20);
-    t.is(attempts().length, BATCHES_MAX);
+    t.is(sent(), BATCHES_MAX);
     await interrupt(world);
     held.release();
     await clock.advance(20);
-    t.is(attempts().length, BATCHES_MAX + Number(is_sent));
+    t.is(sent(), BATCHES_MAX + Number(is_sent));
   });
 }
 

@@ -61,17 +61,23 @@ test('a partition that is above a lowered limit starts no round while nothing is
 
 test('a backlog repeats its rounds with a pause of 5 ms for each partition, in later bursts too', async (t) => {
   const partitions = 24;
-  const { clock, client, run, fill, rounds } = await startBalancing(t, { partitions, concurrency: partitions });
+  const { clock, store, fill } = await startBalancing(t, { partitions, concurrency: partitions });
+  const status = { limit: partitions, share: 1, used: 1, ready: 0, round: 0, is_refused: false };
+  const rounds: number[] = [];
+  // Every partition uses its whole share, so a round only asks them.
+  const callPartition = async (_method: string, { index }: { index: number }) => {
+    if (index === 0) rounds.push(clock.monotonic_ms());
+    return status;
+  };
+  Object.assign(store.queues.connection, { callPartition });
   for (const burst of ['first', 'second']) {
-    await fill(partitions + 1);
-    await clock.advance(300);
-    const gap_ms = gapsBetween(rounds()).at(-1) ?? 0;
-    t.true(
-      gap_ms >= 5 * partitions && gap_ms < 6 * partitions,
-      `the rounds of the ${burst} burst are ${gap_ms} ms apart`,
-    );
-    await run(client.admin.purge('jobs', 'default'));
-    await clock.advance(300);
+    status.ready = 1;
+    await fill(2);
+    await clock.advance(200);
+    t.deepEqual(gapsBetween(rounds), [5 * partitions], burst);
+    status.ready = 0;
+    await clock.advance(200);
+    rounds.length = 0;
   }
 });
 
