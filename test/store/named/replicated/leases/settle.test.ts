@@ -54,6 +54,14 @@ for (const action of ['NACK', 'EXTEND', 'RELEASE'] as const) {
   });
 }
 
+test('the release of an aborted message gets the same answer when it is repeated', (t) => {
+  const queue = new SingleJobs();
+  const id = queue.add('a');
+  const leased = queue.receive();
+  queue.abort(id);
+  t.deepEqual([queue.release(leased), queue.release(leased)], [[true], [true]]);
+});
+
 test('only an extension revives an expired lease', (t) => {
   const queue = new SingleJobs();
   queue.add('a');
