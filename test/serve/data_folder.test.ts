@@ -114,6 +114,10 @@ const DAMAGES: Readonly<Record<string, (file: string, copy: string) => void>> = 
     writeFileSync(file, JSON.stringify({ format: 1, ...RECORD }));
     rmSync(copy);
   },
+  'the file of release 0.2.0 and a copy from before the rollback': (file, copy) => {
+    writeFileSync(file, JSON.stringify({ format: 1, ...RECORD }));
+    writeFileSync(copy, encodeChecked({ format: 1, ...LONGER_RECORD }));
+  },
 };
 for (const [name, damage] of Object.entries(DAMAGES)) {
   test.serial(`a torn write on a full disk loses no record, with ${name}`, async (t) => {

@@ -157,8 +157,7 @@ export class DataFolder {
     const [text = null, copy = null] = await Promise.all(
       RECORD_FILES.map((name) => this.#readText(name).catch(() => null)),
     );
-    // Release 0.2.0 wrote neither a checksum nor a copy.
-    const is_only_record = text !== null && text !== copy && (hasValidChecksum(text) || !hasValidChecksum(copy));
+    const is_only_record = text !== null && text !== copy && (await this.#decode(text)) !== null;
     return is_only_record ? RECORD_FILES.toReversed() : RECORD_FILES;
   }
 
@@ -238,10 +237,6 @@ async function replaceFile(path: string, text: string): Promise<void> {
       await file.close();
     }
   }
-}
-
-function hasValidChecksum(text: string | null): boolean {
-  return text !== null && decodeChecked(text)?.is_verified === true;
 }
 
 function encodeRecord({ id, list, map }: NodeRecord): string {
