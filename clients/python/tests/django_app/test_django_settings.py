@@ -73,6 +73,12 @@ def test_a_check_names_each_mistake_in_a_backend(backend, expected):
     assert problem.startswith("phxqueue.E003") and expected in problem
 
 
+def test_the_certificate_of_a_flag_does_not_take_the_key_of_the_setting(monkeypatch):
+    monkeypatch.setitem(sys._xoptions, "phxqueue_client_cert_file", "worker.pem")
+    [problem] = problems(PHXQUEUE={"CLIENT_CERT_FILE": "site.pem", "CLIENT_KEY_FILE": "site.key"})
+    assert "worker.pem" in problem and "site.key" not in problem
+
+
 def test_two_backends_may_not_share_a_queue():
     assert "give one of them the option QUEUE_PREFIX" in " ".join(problems(TASKS={"default": BACKEND, "b": BACKEND}))
 

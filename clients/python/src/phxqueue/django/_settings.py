@@ -100,6 +100,9 @@ def _read_ca_file(_: str, path: object) -> ssl.SSLContext | None:
 
 
 def _read_certificate_path(key: str, path: object) -> str | None:
+    if given_flag("client_cert_file"):
+        # The setting's key belongs to the setting's certificate.
+        path = None
     path = given_flag(key.lower()) or path or read_variable(CERTIFICATE_FLAGS[key.lower()])
     return str(path) if path else None
 
