@@ -59,8 +59,7 @@ export async function runFiles(files, { env, silence_ms, other_work, print = con
     const sources = [...sourcesOf(file).values()];
     const is_alone = sources.some((text) => NEEDS_OWN_PROCESS.test(text));
     const is_slow = sources.some((text) => /node:child_process|\/harness\/\w+_cluster/.test(text));
-    const flags = is_alone ? ['--alone'] : [];
-    if (sources.some((text) => NEEDS_V8_DEFAULTS.test(text))) flags.push('--v8-defaults');
+    const flags = sources.some((text) => NEEDS_V8_DEFAULTS.test(text)) ? ['--v8-defaults'] : [];
     return { file, flags, is_alone, is_slow, is_exclusive: NEEDS_IDLE_MACHINE.test(sources[0]) };
   });
   // Files that start programs go first, so that short files fill the end of the run.

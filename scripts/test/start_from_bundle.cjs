@@ -6,6 +6,21 @@ const { bundleOf, run } = require('./bundle_cache.cjs');
 const { preloadInTestServers } = require('./test_servers.cjs');
 
 const is_pool_worker = process.argv[1] === require.resolve('./worker.mjs');
+// Node.js has cached code for its own modules, which V8 refuses once an option has changed. A server starts with options.
+if (is_pool_worker || (bundleOf(process.argv[1]) !== undefined && process.execArgv.length === 0)) {
+  for (const name of [
+    'crypto',
+    'dgram',
+    'dns',
+    'fs/promises',
+    'net',
+    'os',
+    'stream/promises',
+    'timers/promises',
+    'tls',
+  ])
+    require(`node:${name}`);
+}
 if (!(is_pool_worker && process.argv.includes('--v8-defaults'))) optimizeLate();
 // The guides' examples and the Python client call `startServer` in a program that they pass to `--eval`.
 if (is_pool_worker || process.execArgv.some((text) => text.includes('startServer'))) preloadInTestServers(__filename);

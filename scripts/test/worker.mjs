@@ -7,9 +7,6 @@ import { inspect } from 'node:util';
 
 // AVA does not export its runner. test/harness/pool.test.ts checks that the pinned version works here.
 const { default: Runner } = await import(new URL('../lib/runner.js', import.meta.resolve('ava')));
-// Module hooks nearly double the time of loading the product, and a process for a single file can do without them.
-const is_alone = process.argv.includes('--alone');
-if (!is_alone) register('./fresh_imports.mjs', import.meta.url);
 
 const unhandled = new Map();
 const umask = process.umask();
@@ -33,8 +30,10 @@ async function run(file) {
   runner.on('error', crash);
   const finished = runner.once('finish');
   globalThis[Symbol.for('ava')] = runner.chain;
-  if (is_alone) replaceAva(runner.chain);
   runs += 1;
+  // Module hooks nearly double the time of loading the product, and the first file can do without them.
+  if (runs === 1) replaceAva(runner.chain);
+  if (runs === 2) register('./fresh_imports.mjs', import.meta.url);
   await import(`${pathToFileURL(file)}?run=${runs}`);
   await nextTurn();
   if (declared === 0) throw new Error('the file declares no tests');

@@ -8,6 +8,12 @@ import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 const { runFiles } = await import(pathToFileURL('scripts/test/pool.mjs').href);
 
+/** Such files run one at a time, so each takes the process of the last one unless it needs a new one. */
+const IN_TURN = `// needs an idle ${'machine'}\n`;
+/** Passes if the file is the given one among those that its process has run. */
+const isFile = (number: number): string =>
+  `test('file', (t) => t.is((globalThis.files = (globalThis.files ?? 0) + 1), ${number}));`;
+
 /** Runs one test file for each text. The files can import `count` from a helper that adds 1 to it. */
 async function run(t: ExecutionContext, texts: readonly string[], options: object = {}) {
   const folder = mkdtempSync(resolve('dist/test/harness/pool-'));
@@ -29,28 +35,27 @@ async function run(t: ExecutionContext, texts: readonly string[], options: objec
 
 test.serial('files that share a process get fresh helpers and run their own hooks', async (t) => {
   const text = "test.before(count); test('a', (t) => t.is(count(), 2)); test.skip('b', (t) => t.fail());";
-  t.like(await run(t, Array(25).fill(text)), { passed: 25, skipped: 25, failures: { length: 0 } });
+  const texts = [1, 2, 3].map((number) => IN_TURN + text + isFile(number));
+  t.like(await run(t, texts), { passed: 6, skipped: 3, failures: { length: 0 } });
 });
 
 test.serial('a file does not inherit the umask of an earlier one', async (t) => {
   // With this import, as with a call inside the product, the pool does not see that the file changes its process.
   const text = "import { umask } from 'node:process'; test('a', (t) => t.not(umask(0o057), 0o057));";
-  t.like(await run(t, Array(25).fill(text)), { passed: 25, failures: { length: 0 } });
+  const texts = [1, 2].map((number) => IN_TURN + text + isFile(number));
+  t.like(await run(t, texts), { passed: 4, failures: { length: 0 } });
 });
 
 test.serial('a file can ask for a new process', async (t) => {
   // The pool would give this file a new process too, if it contained the whole phrase.
-  const text = `// needs a process ${'of its own'}
-    test('a', (t) => t.is((globalThis.files = (globalThis.files ?? 0) + 1), 1));`;
-  t.like(await run(t, Array(4).fill(text)), { passed: 4, failures: { length: 0 } });
+  const texts = ['', `// needs a process ${'of its own'}\n`].map((request) => IN_TURN + request + isFile(1));
+  t.like(await run(t, texts), { passed: 2, failures: { length: 0 } });
 });
 
 test.serial('a file that replaces a clock or the resolver gets a new process', async (t) => {
-  const count = "test('a', (t) => t.is((globalThis.files = (globalThis.files ?? 0) + 1), 1));";
   const changes = [`Date.${'now'} = () => 0;`, `import dns from 'node:dns'; Reflect.${'set'}(dns, 'lookup', null);`];
-  for (const change of changes) {
-    t.like(await run(t, Array(4).fill(`${change}\n${count}`)), { passed: 4, failures: { length: 0 } }, change);
-  }
+  const texts = ['', ...changes].map((change) => IN_TURN + change + isFile(1));
+  t.like(await run(t, texts), { passed: 3, failures: { length: 0 } });
 });
 
 test.serial('a file that asks for an idle machine runs after all other files and work', async (t) => {
@@ -63,7 +68,7 @@ test.serial('a file that asks for an idle machine runs after all other files and
     events.push('work');
   })();
   const passing = (title: string): string => `test('${title}', (t) => t.pass());`;
-  await run(t, [`// needs an idle ${'machine'}\n${passing('exclusive')}`, passing('shared')], { other_work, print });
+  await run(t, [IN_TURN + passing('exclusive'), passing('shared')], { other_work, print });
   t.deepEqual(events, ['shared', 'work', 'exclusive']);
 });
 
