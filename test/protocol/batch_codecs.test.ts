@@ -5,6 +5,9 @@ import { complete } from '../../src/ts/protocol/complete.js';
 import { BATCH_CODECS } from '../../src/ts/protocol/generated/batch_codecs.js';
 import { decode, encode, type MessageName } from '../../src/ts/protocol/messages.js';
 import { fc } from '../support/seeded.js';
+import { IS_FULL } from '../support/tiers.js';
+
+const RUNS = IS_FULL ? 30 : 15;
 
 const ROOT = new protobuf.Root()
   .loadSync(['proto/queue_commands.proto', 'proto/workflows.proto'], { keepCase: true })
@@ -83,14 +86,14 @@ for (const name of Object.keys(BATCH_CODECS) as MessageName[]) {
       const merged = new Uint8Array([...bytes, ...encode(name, second)]);
       t.deepEqual(comparable(type, decode(name, merged)), comparable(type, type.decode(merged)));
     });
-    fc.assert(property, { numRuns: 30 });
+    fc.assert(property, { numRuns: RUNS });
   });
 
   test(`completing a ${name} gives what encoding and decoding give`, (t) => {
     const property = fc.property(messagesOf(type), (message) => {
       t.deepEqual(comparable(type, complete(name, message)), comparable(type, decode(name, encode(name, message))));
     });
-    fc.assert(property, { numRuns: 10 });
+    fc.assert(property, { numRuns: RUNS / 3 });
   });
 
   test(`a truncated ${name} is refused exactly if protobufjs refuses it`, (t) => {
@@ -105,7 +108,7 @@ for (const name of Object.keys(BATCH_CODECS) as MessageName[]) {
       }
       t.notThrows(() => decode(name, bytes));
     });
-    fc.assert(property, { numRuns: 30 });
+    fc.assert(property, { numRuns: RUNS });
   });
 }
 

@@ -23,7 +23,7 @@ import {
 } from './fixture.js';
 
 /** Outside the sampled headers, one byte in this many is flipped. */
-const STEP = IS_FULL ? 53 : 769;
+const STEP = IS_FULL ? 53 : 2_309;
 /** One record header in this many is sampled. */
 const HEADER_STEP = IS_FULL ? 8 : 1000;
 /** Bits flipped in each byte of a sampled header. */

@@ -88,9 +88,12 @@ export async function extractFlags(release: string): Promise<Flags> {
   return flags;
 }
 
-/** Runs a program of this checkout. The two tools with many commands run in this process, which is much faster. */
-async function runCurrent(program: string, args: readonly string[]): Promise<Outcome> {
-  if (program !== 'store_tool_main' && program !== 'wal_tool') return runProgram(CURRENT, program, args, tmpdir());
+/**
+ * Runs a program of this checkout. The two tools with many commands run in this process, which is much faster, so `cwd`
+ * does not apply to them.
+ */
+export async function runCurrent(program: string, args: readonly string[], cwd = tmpdir()): Promise<Outcome> {
+  if (program !== 'store_tool_main' && program !== 'wal_tool') return runProgram(CURRENT, program, args, cwd);
   const stream = new PassThrough();
   const stdout = text(stream);
   const errors: string[] = [];

@@ -6,10 +6,11 @@ import { join } from 'node:path';
 import { Registry } from 'prom-client';
 import type * as Metrics from '../../../src/ts/metrics.js';
 import { until } from '../../support/waiting.js';
-import { type Deployment, type Layout, preload, type Server, startAll, TOPIC_ID } from '../deployment.js';
+import { CURRENT, type Deployment, type Layout, preload, type Server, startAll, TOPIC_ID } from '../deployment.js';
 import { fixture, LAYOUT, lead, restore } from '../released_data.js';
 import { keyPaths } from '../shape.js';
 import { post } from '../wire.js';
+import { runCurrent } from './flags.js';
 import { importEntry } from './sdk.js';
 
 /**
@@ -121,8 +122,14 @@ function outputKeys(output: string): string[] {
 
 async function toolOutput(deployment: Deployment, build: string): Promise<string[]> {
   const names: string[] = [];
+  // The generator runs outside AVA, so it cannot import the module of the tiers.
+  const in_process = build === CURRENT && process.env['PHXQUEUE_TEST_FULL'] !== '1';
+  const config = in_process ? ['--config', deployment.global_config_path] : [];
   const run = async (program: string, call: string, more: readonly string[], label = call): Promise<void> => {
-    const { code, stdout } = await deployment.run(build, program, ...call.split(' '), ...more);
+    const args = [...call.split(' '), ...more];
+    const { code, stdout } = await (in_process
+      ? runCurrent(program, args, deployment.folder)
+      : deployment.run(build, program, ...args));
     names.push(...[`exit status ${code}`, ...outputKeys(stdout)].map((key) => `${program} ${label}: ${key}`));
   };
   const target = ['-c', 'etc/lock_client.conf', '-t', String(TOPIC_ID), '-l', '1'];
@@ -134,7 +141,7 @@ async function toolOutput(deployment: Deployment, build: string): Promise<string
   };
   // The calls of one tool depend on each other, but the three tools work on separate data.
   await Promise.all([
-    runAll('store_tool_main', STORE_TOOL_CALLS, ['--json']),
+    runAll('store_tool_main', STORE_TOOL_CALLS, ['--json', ...config]),
     runAll(
       'lock_tool_main',
       LOCK_TOOL_CALLS.map((call) => `-f ${call}`),

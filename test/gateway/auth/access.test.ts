@@ -6,6 +6,7 @@ import type { FastifyInstance, RouteOptions } from 'fastify';
 import { startGateway } from '../../../src/ts/gateway/gateway.js';
 import { checkRouteRule } from '../../../src/ts/gateway/http/route_rules.js';
 import { newSecret, RIGHTS, type Right } from '../../../src/ts/protocol/queues/keys.js';
+import { IS_FULL } from '../../support/tiers.js';
 import { assertEventually } from '../../support/waiting.js';
 import { HOUR_MS } from '../fixture.js';
 import { advanceClusterTime } from './cluster_time.js';
@@ -122,6 +123,8 @@ test.serial('every route refuses every key without its right, and nothing change
     } else {
       for (const [who, secret] of Object.entries(invalid)) await expect(who, secret, [401]);
       for (const { right, pattern, secret } of keys) {
+        // For a right that cannot suffice, the quick tier tries only the two patterns that match most directly.
+        if (!IS_FULL && !shouldAllow(endpoint, right, '*') && pattern !== '*' && pattern !== QUEUE) continue;
         // The unknown parameter stops a permitted request after the access check.
         if (shouldAllow(endpoint, right, pattern)) await expect(`a ${right}:${pattern}`, secret, [400], '?unknown=1');
         else await expect(`a ${right}:${pattern}`, secret, [403]);

@@ -23,6 +23,9 @@ import { KIB, startVirtual, type VirtualStore } from './background/virtual_store
 const ROUNDS_MAX = 5_000;
 const BACKLOG = 3_000;
 const UNKNOWN_ID = 1_000_000;
+/** A full disk limits bytes, so a larger command reaches its limit in fewer rounds. */
+const PADDING = 'x'.repeat(300);
+const UNKNOWN_IDS = Array.from({ length: 60 }, (_, at) => UNKNOWN_ID + at);
 const WAITING_SEND = forwarded('a');
 
 /** Leaves a store 16 KiB for work, and 2 MiB more for carrying forward. */
@@ -43,6 +46,13 @@ async function exhaust({ log }: { log: { chosen_bytes: number } }, call: (round:
     if (log.chosen_bytes === before) return 'no write';
   }
   return 'endless';
+}
+
+/** Repeats the purge of an empty queue until the store has no room for its record. A client would take longer. */
+function exhaustRecords(store: VirtualStore, name: string, time_ms: number) {
+  const target = targetOf(store.partition(name), 1);
+  const change = () => ({ key: randomBytes(16), time_ms, detail: PADDING });
+  return exhaust(store, () => store.queues.context.apply(target, 'purge', { change: change() }));
 }
 
 test('after every command has been repeated on a full disk, a drain, a purge and a deletion still work', async (t) => {
@@ -81,8 +91,9 @@ test('after every command has been repeated on a full disk, a drain, a purge and
 
   const update = (round: number) => catalog.updateQueue('jobs', { retention_ms: 86_400_000 + round });
   t.is(await run(exhaust(store, update)), 'store_full');
-  const settlement = (action: number) => ({ action, ids: [UNKNOWN_ID], leases: [UNKNOWN_ID] });
-  const change = () => ({ key: randomBytes(16), time_ms: clock.wall_ms() });
+  const settlement = (action: number) => ({ action, ids: UNKNOWN_IDS, leases: UNKNOWN_IDS });
+  const change = (detail = PADDING) => ({ key: randomBytes(16), time_ms: clock.wall_ms(), detail });
+  const sendCounts = (first: number) => UNKNOWN_IDS.map((_, at) => (at === 0 ? first : 0));
   type Case<Name extends Operation> = [ending: string, fields: (round: number) => Init<PartitionCommand[Name]>];
   // The type makes a new operation fail the build until it has a case.
   const cases: { [Name in Operation]: Case<Name>[] } = {
@@ -94,9 +105,9 @@ test('after every command has been repeated on a full disk, a drain, a purge and
       ['no write', () => ({ settlement: settlement(SettleAction.ACK) })],
     ],
     ack_with_sends: [
-      ['no write', () => ({ settlement: settlement(SettleAction.ACK), send_counts: [0], sends: [] })],
-      ['store_full', () => ({ settlement: settlement(SettleAction.ACK), send_counts: [0], refused: [0] })],
-      ['store_full', () => ({ settlement: settlement(SettleAction.ACK), send_counts: [1], sends: [{}] })],
+      ['no write', () => ({ settlement: settlement(SettleAction.ACK), send_counts: sendCounts(0), sends: [] })],
+      ['store_full', () => ({ settlement: settlement(SettleAction.ACK), send_counts: sendCounts(0), refused: [0] })],
+      ['store_full', () => ({ settlement: settlement(SettleAction.ACK), send_counts: sendCounts(1), sends: [{}] })],
     ],
     lease: [['store_full', () => ({ max: 1, lease_ms: 1 })]],
     install: [
@@ -107,9 +118,10 @@ test('after every command has been repeated on a full disk, a drain, a purge and
     move: ['open', 'records', 'state'].map((step) => ['store_full', () => ({ step })]),
     purge: [
       ['no write', () => ({})],
-      ['store_full', () => ({ change: change() })],
+      // The allowance for records counts commands, whatever their size.
+      ['store_full', () => ({ change: change('') })],
     ],
-    purge_matching: [['store_full', () => ({ tenant_hash: 1, from: 1, before: 2 })]],
+    purge_matching: [['store_full', () => ({ tenant_hash: 1, from: UNKNOWN_ID, before: UNKNOWN_ID + 1 })]],
     cancel: [['store_full', () => UNKNOWN_ID]],
     abort: [['store_full', () => ({ id: UNKNOWN_ID, change: change() })]],
     step: [
@@ -120,15 +132,15 @@ test('after every command has been repeated on a full disk, a drain, a purge and
     fail_step: [['store_full', (round) => ({ ...workflow, name_hash: round, record: Buffer.alloc(2 * KIB) })]],
     continue_as_new: [['store_full', () => ({ ...workflow, sends: [WAITING_SEND] })]],
     signal: [['store_full', () => ({ id: UNKNOWN_ID, change: change() })]],
-    children_ended: [['store_full', () => ({ children: [{ number: UNKNOWN_ID }] })]],
+    children_ended: [['store_full', () => ({ children: UNKNOWN_IDS.slice(0, 20).map((number) => ({ number })) })]],
     notices_sent: [['no write', () => ({ target: WAITING_SEND, through: UNKNOWN_ID })]],
-    abort_children: [['store_full', () => ({ ids: [UNKNOWN_ID], reason: Buffer.from('r') })]],
+    abort_children: [['store_full', () => ({ ids: [UNKNOWN_ID], reason: Buffer.from(PADDING) })]],
     reset_time: [['store_full', () => ({ to_ms: clock.wall_ms() })]],
     release_journals: [['store_full', () => 1]],
     dead_letters: [
       ['no write', () => ({})],
       ['store_full', () => ({ change: change() })],
-      ['store_full', () => ({ ids: [UNKNOWN_ID] })],
+      ['store_full', () => ({ ids: UNKNOWN_IDS })],
       ['store_full', () => ({ ids: [UNKNOWN_ID], redrive: true })],
     ],
     drop_sends: [
@@ -191,6 +203,7 @@ test('a late copy of a purge that had nothing to remove spares later messages, a
   await run(client.catalog.createQueue('jobs'));
   fill(store);
   const purge = () => client.admin.purge('jobs', 'default');
+  await run(exhaustRecords(store, 'jobs', clock.wall_ms()));
   await run(exhaust(store, purge));
   const { call } = cluster.rpc;
   const copies: Parameters<typeof call>[] = [];
@@ -221,7 +234,7 @@ test('the refusals of empty partitions keep no other partition from freeing spac
   t.like(await workers(), { ready: 1 });
   store.reserve_bytes = 0;
   store.floors = { work: 0, carry: 0 };
-  await run(exhaust(store, () => client.admin.purge('empty', 'default')));
+  await run(exhaustRecords(store, 'empty', clock.wall_ms()));
 
   const error = await t.throwsAsync(run(client.admin.purge('pub-1', 'workers')));
   t.like(error, { reason: 'store_full', outcome_unknown: true });

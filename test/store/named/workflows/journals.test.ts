@@ -158,10 +158,17 @@ for (const dead_letter_queue of ['', 'parts']) {
       { history_ms: 0, dead_letter_queue },
       { history_ms: 0 },
     );
+    /** A journal is kept for a further hour after its dead letter is forwarded, and checked every ten minutes. */
+    const outlastJournal = async () => {
+      await clock.advance(10_000);
+      if (!dead_letter_queue) return;
+      clock.wall_offset_ms += 2 * HOUR_MS;
+      await clock.advance(HOUR_MS / 5);
+    };
     const order = await begin();
     await order.record('charge');
     await order.nack({ dead: true });
-    await clock.advance(dead_letter_queue ? 1.3 * HOUR_MS : 10_000);
+    await outlastJournal();
     restart();
     const queue = await run(client.catalog.getQueue('orders'));
     await run(
@@ -175,7 +182,7 @@ for (const dead_letter_queue of ['', 'parts']) {
     await (dead_letter_queue
       ? (await next('parts')).ack()
       : run(client.admin.drop('orders', 'default', { all: true })));
-    await clock.advance(dead_letter_queue ? 1.3 * HOUR_MS : 10_000);
+    await outlastJournal();
     t.is(stateBytes(), 0);
   });
 }

@@ -24,10 +24,22 @@ export class VirtualClock implements Environment {
   /** Like a real timer, this one takes at least a millisecond. */
   after(delay_ms: number, run: () => void) {
     const timer = { at_ms: this.#now_ms + Math.max(1, Math.ceil(delay_ms)), run };
-    this.#timers.splice(this.#timers.findLastIndex(({ at_ms }) => at_ms <= timer.at_ms) + 1, 0, timer);
+    this.#timers.splice(this.#countDue(timer.at_ms), 0, timer);
     return () => {
-      if (this.#timers.includes(timer)) this.#timers.splice(this.#timers.indexOf(timer), 1);
+      const index = this.#timers.indexOf(timer, this.#countDue(timer.at_ms - 1));
+      if (index >= 0) this.#timers.splice(index, 1);
     };
+  }
+
+  /** The number of timers that are due by a time. It is a binary search, because some tests hold thousands. */
+  #countDue(time_ms: number) {
+    let [low, high] = [0, this.#timers.length];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if ((this.#timers[middle]?.at_ms ?? 0) <= time_ms) low = middle + 1;
+      else high = middle;
+    }
+    return low;
   }
 
   random() {
