@@ -3,7 +3,7 @@ import { mock } from 'node:test';
 import test from 'ava';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { DeliveryRows, DeliveryState, RowField } from '../../../../../src/ts/store/named/replicated/leases/delivery.js';
-import { LeaseNumbers } from '../../../../../src/ts/store/named/replicated/leases/lease_numbers.js';
+import { LeaseNumbers, NACK_OF_ABORTED } from '../../../../../src/ts/store/named/replicated/leases/lease_numbers.js';
 import { ENDED_LEASES_MAX, RECONCILED_READS_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import { RowTable } from '../../../../../src/ts/store/named/replicated/leases/row_table.js';
 import { Unsettled } from '../../../../../src/ts/store/named/replicated/leases/unsettled.js';
@@ -133,6 +133,12 @@ test('the ack of a lease that is older than all remembered endings can be repeat
   releaseLeases(queue.group().leases, ENDED_LEASES_MAX + 1);
   queue.ack(leased);
   t.deepEqual(queue.ack(leased), [true]);
+});
+
+test('a nack that has ended its message as aborted counts as a nack', (t) => {
+  const leases = new LeaseNumbers();
+  leases.end(leases.issue(), NACK_OF_ABORTED);
+  t.is(leases.endingOf(1), SettleAction.NACK);
 });
 
 test('skipped lease numbers do not count as issued, and the earlier endings are freed', (t) => {
