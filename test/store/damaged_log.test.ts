@@ -7,13 +7,11 @@ import { logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
 import { NODE_GROUP } from '../../src/ts/paxos/bootstrap/node_records.js';
 import { RecordKind } from '../../src/ts/wal/engine.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
-import { fullTest, IS_FULL } from '../support/tiers.js';
+import { fullTest } from '../support/tiers.js';
 import { append } from '../wal/fixture.js';
 import { findRecord, flip, ROTS, type Rot, rot } from './bit_rot.js';
 import { Caller, fillAndConsume, firstRetained } from './caller.js';
 import { StoreCluster } from './store_fixture.js';
-
-const DAMAGED_PARTS: readonly Rot[] = IS_FULL ? ROTS : ['an entry', 'the header of a record'];
 
 function identityOf(replica: number): Identity {
   return { cluster: 'test/store/1', replica: replica + 1, groups: 1 };
@@ -50,13 +48,11 @@ async function assertRejoins(t: ExecutionContext, cluster: StoreCluster, replica
   t.regex(await page(cluster, replica, '/metrics'), /^phxqueue_log_set_aside 0$/m);
 }
 
-test.serial('a replica rejoins as a voter after each kind of log damage, and no item is lost', async (t) => {
-  const topic = { store_make_cp_interval_s: 1, store_paxos_hold_log_count: 0 };
-  const cluster = await StoreCluster.start(t, { replicas: 3, topic });
+/** Damages the replicas in turn, and asserts that each rejoins. The store must hold one unread item, "kept". */
+async function assertSurvives(t: ExecutionContext, cluster: StoreCluster, parts: readonly Rot[]): Promise<void> {
   const caller = new Caller(t, cluster);
-  await fillAndConsume(caller);
   const texts = ['kept'];
-  for (const [index, part] of DAMAGED_PARTS.entries()) {
+  for (const [index, part] of parts.entries()) {
     const replica = index % 3;
     if (part === 'a checkpoint') {
       await cluster.until('the replica has a checkpoint', async () => (await firstRetained(cluster, replica)) > 1);
@@ -72,6 +68,21 @@ test.serial('a replica rejoins as a voter after each kind of log damage, and no 
     texts,
   );
   t.deepEqual(cluster.fatal, []);
+}
+
+// This store writes no checkpoint. One would prove that the damaged entry is chosen, which spares the log its quarantine.
+test.serial('a replica rejoins as a voter after damage of an entry or a header, and no item is lost', async (t) => {
+  const cluster = await StoreCluster.start(t, { replicas: 3, topic: { store_make_cp_interval_s: 3_600 } });
+  await new Caller(t, cluster).add(0, ['kept']);
+  await assertSurvives(t, cluster, ['an entry', 'the header of a record']);
+});
+
+fullTest('a replica with checkpoints rejoins as a voter after each other kind of log damage', async (t) => {
+  const topic = { store_make_cp_interval_s: 1, store_paxos_hold_log_count: 0 };
+  const cluster = await StoreCluster.start(t, { replicas: 3, topic });
+  await fillAndConsume(new Caller(t, cluster));
+  const parts = ROTS.filter((part) => part !== 'an entry');
+  await assertSurvives(t, cluster, parts);
 });
 
 fullTest(
