@@ -1,4 +1,5 @@
 /** Which part of a full disk's reserve each command may use, and how the gate slows down those that free nothing. */
+
 import test, { type ExecutionContext } from 'ava';
 import type { Init, PartitionCommand } from '../../../../src/ts/protocol/messages.js';
 import { hasReason } from '../../../../src/ts/protocol/queues/errors.js';
@@ -10,9 +11,10 @@ import { message } from '../fixture.js';
 import { forwarded } from '../forwarding/fixture.js';
 import { definitionOf } from '../schedules/fixture.js';
 import { HOUR_MS, startWorkflows } from '../workflows/fixture.js';
+import { depose } from './background/fixture.js';
 import { KIB, MIB, type VirtualStore } from './background/virtual_store.js';
 import { startMaster } from './fixture.js';
-import { depose, settle } from './methods/fixture.js';
+import { settle } from './methods/fixture.js';
 
 const ANY = Number.POSITIVE_INFINITY;
 const NOTHING_LEFT = { work: 0, carry: 0, lease: 0 };

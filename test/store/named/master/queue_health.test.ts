@@ -1,8 +1,9 @@
 /** The copies that one replica reports as stopped, and what the catalog's master concludes from them. */
+
 import test from 'ava';
 import { startMoves } from '../moves/fixture.js';
+import { depose } from './background/fixture.js';
 import { startMaster } from './fixture.js';
-import { depose } from './methods/fixture.js';
 
 test('a deposed master reports neither the catalog nor its stopped copies', async (t) => {
   const { store, target, run } = await startMaster(t);

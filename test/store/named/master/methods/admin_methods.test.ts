@@ -1,10 +1,12 @@
 /** The methods of partitions that operators and other stores call. */
+
 import test from 'ava';
 import { toPatch } from '../../../../../src/ts/protocol/queues/settings.js';
 import { bodiesOf } from '../../fixture.js';
 import { assertRefused } from '../../shared_store.js';
+import { depose } from '../background/fixture.js';
 import { CATALOG, callService, startMaster } from '../fixture.js';
-import { depose, type Master, NO_MASTER, recordCommands } from './fixture.js';
+import { type Master, NO_MASTER, recordCommands } from './fixture.js';
 
 /** Installs a version of the queue that needs feature level 4. */
 function installConcurrency({ queue, call }: Master) {

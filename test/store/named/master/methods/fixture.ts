@@ -25,11 +25,6 @@ export async function startWithLimits(t: ExecutionContext, limits: Partial<Maste
   return master;
 }
 
-/** Takes the leadership from a store's replica. */
-export function depose({ log }: VirtualStore): void {
-  log.role = () => ({ role: 'unknown' });
-}
-
 /** Returns a list that collects the partition commands that a store proposes from now on, apart from ticks. */
 export function recordCommands({ log }: VirtualStore): PartitionCommand[] {
   const commands: PartitionCommand[] = [];

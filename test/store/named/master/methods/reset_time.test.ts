@@ -1,12 +1,14 @@
 /** Single ResetTime requests. ../../time_reset.test.ts checks what a whole reset does to the messages. */
+
 import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../../../src/ts/errors.js';
 import { targetOf } from '../../../../../src/ts/store/named/context.js';
 import { message } from '../../fixture.js';
 import { definitionOf } from '../../schedules/fixture.js';
 import { assertRefused, HOUR_MS } from '../../shared_store.js';
+import { depose } from '../background/fixture.js';
 import { startMaster } from '../fixture.js';
-import { BUSY_LOG, depose, type Master, NO_MASTER, recordCommands } from './fixture.js';
+import { BUSY_LOG, type Master, NO_MASTER, recordCommands } from './fixture.js';
 
 const MINUTELY = { name: 'minutely', definition: definitionOf('minutely', { every_ms: 60_000 }) };
 

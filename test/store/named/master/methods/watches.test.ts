@@ -1,4 +1,5 @@
 /** The line of the requests that wait for messages. */
+
 import test, { type ExecutionContext } from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { RpcCaller } from '../../../../../src/ts/rpc/server/connection.js';
@@ -9,8 +10,8 @@ import { type Share, Watches } from '../../../../../src/ts/store/named/master/me
 import type { LeaseGroup } from '../../../../../src/ts/store/named/replicated/leases/lease_group.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
 import { message } from '../../fixture.js';
+import { depose } from '../background/fixture.js';
 import { callService, startMaster } from '../fixture.js';
-import { depose } from './fixture.js';
 
 const TURN_MS = 20;
 const WAITS_MAX = 4;
