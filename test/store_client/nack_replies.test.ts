@@ -14,8 +14,20 @@ for (const [level, expected] of [
     const receipts = messages.map(({ receipt }) => receipt);
     for (const attempt of ['first', 'repeated']) {
       const aborted: number[] = [];
-      const results = await run(client.leases.nack('jobs', receipts, { onAbortRequested: (at) => aborted.push(at) }));
+      const results = await run(client.leases.nack('jobs', receipts, { onEndedAborted: (at) => aborted.push(at) }));
       t.deepEqual({ results, aborted }, { results: [null, null], aborted: [...expected] }, attempt);
     }
   });
 }
+
+test('the reply to a nack does not use the field with which an extension reports a requested abort', async (t) => {
+  const { client, run, send, receive } = await startMaster(t);
+  await send('aborted');
+  const [{ id = '', receipt = '' } = {}] = await receive();
+  await run(client.status.abort('jobs', id, {}, {}));
+  const calls: string[] = [];
+  const options = { onAbortRequested: () => calls.push('requested'), onEndedAborted: () => calls.push('ended') };
+  await run(client.leases.extend('jobs', [receipt], options));
+  await run(client.leases.nack('jobs', [receipt], options));
+  t.deepEqual(calls, ['requested', 'ended']);
+});

@@ -184,7 +184,7 @@ const nack = route({
   replies: { 200: Nacked },
   async handle(call) {
     const ended = new Set<number>();
-    const options = { onAbortRequested: (at: number): unknown => ended.add(at), ...call.body };
+    const options = { onEndedAborted: (at: number): unknown => ended.add(at), ...call.body };
     const { results } = settledReply(await settle(call, call.params.queue, 'nack', call.body.receipts, options));
     return { results: results.map((result, at) => (ended.has(at) ? { aborted: true, ...OK } : result)) };
   },

@@ -65,7 +65,7 @@ export interface NackOptions extends SettleOptions {
    */
   readonly dead?: boolean;
   /** From feature level 5: gets the index of each receipt whose message has ended as aborted, and has not failed. */
-  readonly onAbortRequested?: (index: number) => void;
+  readonly onEndedAborted?: (index: number) => void;
 }
 
 /** Options of an extension. */
@@ -123,7 +123,9 @@ const NONE: never[] = [];
 const PLAIN_ACK = complete('Settlement', { action: SettleAction.ACK });
 
 /** The options of all four actions that concern the calls to stores. */
-type PartOptions = AckOptions & Pick<ExtendOptions, 'if_deadline' | 'onLonger' | 'onAbortRequested'>;
+type PartOptions = AckOptions &
+  Pick<ExtendOptions, 'if_deadline' | 'onLonger' | 'onAbortRequested'> &
+  Pick<NackOptions, 'onEndedAborted'>;
 
 type Action = Init<Omit<Settlement, 'ids' | 'leases' | 'deadlines'>>;
 
@@ -261,11 +263,12 @@ export class Settler {
             part.map(([position]) => options?.results?.[position]),
           )
         : action;
-      const { onLonger, onAbortRequested } = options ?? {};
-      const own_options = (onLonger ?? onAbortRequested) && {
+      const { onLonger, onAbortRequested, onEndedAborted } = options ?? {};
+      const own_options = (onLonger ?? onAbortRequested ?? onEndedAborted) && {
         ...options,
         onLonger: (at: number, deadline: number) => onLonger?.(part[at]?.[0] ?? 0, deadline),
         onAbortRequested: (at: number) => onAbortRequested?.(part[at]?.[0] ?? 0),
+        onEndedAborted: (at: number) => onEndedAborted?.(part[at]?.[0] ?? 0),
       };
       const outcomes = await this.#call(queue, own, own_action, own_options ?? options, own_sends, refused_by_client);
       for (const [at, [position]] of part.entries()) results[position] = outcomes[at] ?? null;
@@ -311,6 +314,7 @@ export class Settler {
       const { applied, refused, out_of_order, is_store_full, deadlines } = reply;
       for (const [at, deadline] of deadlines.entries()) if (deadline > 0) options?.onLonger?.(at, deadline);
       for (const at of reply.abort_requested) options?.onAbortRequested?.(at);
+      for (const at of reply.ended_aborted) options?.onEndedAborted?.(at);
       const failureOf = (at: number): QueueError => {
         if (out_of_order.includes(at)) return outOfOrderError();
         return refused.includes(at) ? noRoomError(queue, is_store_full) : leaseLost();

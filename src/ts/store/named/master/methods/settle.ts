@@ -87,7 +87,7 @@ export class Settling {
       onAnswered?.(applied);
       if (is_nack) {
         const isAborted = (at: number): boolean => group.leases.isNackOfAborted(leases[at] ?? 0);
-        return { applied, abort_requested: [...ids.keys()].filter(isAborted) };
+        return { applied, ended_aborted: [...ids.keys()].filter(isAborted) };
       }
       return action === SettleAction.EXTEND
         ? this.#extended(target, group, { ...settlement, leases }, applied)
