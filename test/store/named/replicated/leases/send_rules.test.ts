@@ -216,3 +216,20 @@ for (const [name, messages, originals, freed] of [
     t.deepEqual(freedBy(queue.partition, messages, originals, queue.wall_ms), freed);
   });
 }
+
+for (const [lead_bytes, refusal] of [
+  [3, 'queue_full'],
+  [4, undefined],
+] as const) {
+  test(`a replacement of 4 bytes respects max_bytes if a group that is ${lead_bytes} bytes ahead has aborted the original`, (t) => {
+    const queue = new SteppedQueue({ max_bytes: 10 }, [{ group_id: 1 }, { group_id: 2 }]);
+    // Group 1 skips the first message, and group 2 the second.
+    if (lead_bytes < 4) queue.abort(queue.add('x'.repeat(4 - lead_bytes)), 1);
+    queue.abort(queue.add('1234', replacing()), 2);
+    queue.add('123456');
+    const replace = () => queue.add('5678', replacing());
+    if (refusal === undefined) replace();
+    else t.like(t.throws(replace), { reason: refusal });
+    t.is(queue.partition.unconsumed_bytes, 10);
+  });
+}

@@ -5,6 +5,8 @@ import { QueueError } from '../../../../protocol/queues/errors.js';
 import { formatMessageId } from '../../../../protocol/queues/ids.js';
 import type { SeriesEnd } from './control/unique_ids.js';
 import { digestText } from './digests.js';
+import type { LaneGroup } from './lanes/lane_group.js';
+import type { MessageRef } from './message_ref.js';
 import type { Partition } from './partition.js';
 
 /** What the replacements of a send take out of the backlog. */
@@ -34,15 +36,25 @@ export function freedBy(
   const freed = { count: 0, bytes: 0 };
   // Without groups, a replaced message keeps counting until the first group has passed it.
   if (partition.groups.size === 0) return freed;
+  const groups = partition.shared?.groups ?? [];
+  const slowest = groups.toSorted((one, other) => other.ledger.open_bytes - one.ledger.open_bytes)[0];
   const sizes_in_send = new Map<string, number>();
+  const ready: MessageRef[] = [];
   for (const [index, message] of messages.entries()) {
     if (message.dedup_mode !== DedupMode.replace || originals[index] !== undefined) continue;
     const digest = digestText(message.dedup_digest);
-    const bytes = sizes_in_send.get(digest) ?? unconsumedSize(partition, findReplaceable(partition, message, wall_ms));
+    const id = sizes_in_send.has(digest) ? undefined : findReplaceable(partition, message, wall_ms)?.id;
+    const not_due = id === undefined ? undefined : partition.delayed.table.firstWithId(id);
+    const ref = id === undefined || not_due !== undefined ? undefined : partition.messages.firstWithId(id);
+    const bytes = sizes_in_send.get(digest) ?? not_due?.length ?? 0;
     sizes_in_send.set(digest, message.record.length);
-    freed.count += Number(bytes > 0);
+    if (ref !== undefined) ready.push(ref);
+    freed.count += Number(ref === undefined ? bytes > 0 : slowest?.holds(ref.position) === true);
     freed.bytes += bytes;
   }
+  // Only the largest backlog counts. Afterwards, that may be one of a group that has aborted a replaced message.
+  const left_bytes = Math.max(0, ...groups.map((group) => openBytesWithout(group, ready)));
+  freed.bytes += (slowest?.ledger.open_bytes ?? 0) - left_bytes;
   return freed;
 }
 
@@ -60,14 +72,9 @@ export function checkNotReplaced(partition: Partition, id: number, group_id = 0)
     throw replacedError(partition, replacement_id);
 }
 
-/** The size of a replaceable message if it counts in `unconsumed_bytes`, and otherwise 0. */
-function unconsumedSize({ delayed, messages, shared }: Partition, replaceable: SeriesEnd | undefined): number {
-  if (replaceable === undefined) return 0;
-  const not_due = delayed.table.firstWithId(replaceable.id);
-  if (not_due !== undefined) return not_due.length;
-  const ref = messages.firstWithId(replaceable.id);
-  const slowest = shared?.groups.reduce((one, other) =>
-    other.ledger.open_bytes > one.ledger.open_bytes ? other : one,
-  );
-  return ref !== undefined && slowest?.holds(ref.position) ? ref.length : 0;
+/** The size of a group's backlog once these messages have left it. */
+function openBytesWithout(group: LaneGroup, refs: readonly MessageRef[]): number {
+  let bytes = group.ledger.open_bytes;
+  for (const { position, length } of refs) if (group.holds(position)) bytes -= length;
+  return bytes;
 }
