@@ -157,6 +157,37 @@ test('a request whose target has too low a feature level starts no partition emp
   t.false(world.catalog().get('jobs')?.moved[0]?.starts_empty);
 });
 
+/** The catalog lists both partitions of "jobs" in a store that has been removed. */
+async function startWithRemovedStore(t: ExecutionContext): Promise<World> {
+  const world = await startMoves(t, { partitions: 2 });
+  const restore = world.backUp(world.first);
+  await world.move([1]);
+  world.cluster.removeStore(world.source);
+  restore();
+  return world;
+}
+
+test('a request starts no partition of a removed store empty if its further move would be refused', async (t) => {
+  const world = await startWithRemovedStore(t);
+  world.cluster.addStore(4).free_disk_bytes = 0;
+  await assertRefused(t, world.start([3, 4], { accept_loss: true }), 'no_room');
+  t.deepEqual(world.catalog().get('jobs')?.moved, []);
+});
+
+test('a request starts no partition of a removed store empty unless each gets a number', async (t) => {
+  const world = await startWithRemovedStore(t);
+  world.catalog().last_partitions.set(3, 2 ** 31 - 2);
+  await assertRefused(t, world.start([3], { accept_loss: true }), 'too_many_partitions');
+  t.deepEqual(world.catalog().get('jobs')?.moved, []);
+});
+
+test('a request starts no partition empty if no number is left for its move', async (t) => {
+  const world = await startWithLostPartition(t);
+  world.catalog().last_partitions.set(3, 2 ** 31 - 1);
+  await assertRefused(t, startOnce(world, { stores: [2], accept_loss: true }), 'too_many_partitions');
+  t.false(world.catalog().get('jobs')?.moved[0]?.starts_empty);
+});
+
 test('a listing that holds the switches keeps a move from freezing its partition', async (t) => {
   const world = await startMoves(t);
   await call(world, 'ListMoves', { hold_ms: 10_000 });

@@ -23,11 +23,15 @@ export interface PlannedMove {
   readonly to_store: number;
 }
 
-/** Plans the moves of a request. `stores` has all active stores with their weights. Throws QueueError. */
+/**
+ * Plans the moves of a request. `stores` has all active stores with their weights. `assumed` stands for the entry of
+ * the request's queue. Throws QueueError.
+ */
 export function planMoves(
   directory: Directory,
   stores: readonly StoreShare[],
   request: StartMovesRequest,
+  assumed?: QueueEntry,
 ): PlannedMove[] {
   const { catalog } = directory;
   const { queue, drained_store } = request;
@@ -35,7 +39,7 @@ export function planMoves(
   const unknown = [...request.stores, ...(drained_store === 0 ? [] : [drained_store])].find((id) => !ids.includes(id));
   checkArgument(unknown === undefined, `the cluster has no active store ${unknown}, only ${ids.join(', ')}`, 'stores');
   if (queue !== '') {
-    const entry = requireQueue(directory, queue, 0);
+    const entry = assumed ?? requireQueue(directory, queue, 0);
     if (entry.pub_id !== 0) throw new QueueError('defined_in_files', `"${queue}" is a pub, which cannot move`);
     if (entry.state === EntryState.CREATING) throw new QueueError('unavailable', `queue "${queue}" is being created`);
     checkArgument(request.stores.length > 0, 'name at least one store', 'stores');

@@ -15,6 +15,7 @@ import type {
   MoveReport,
   MovesResponse,
   Placement,
+  QueueEntry,
   QueueTarget,
   StartMovesRequest,
 } from '../../../../protocol/messages.js';
@@ -189,12 +190,17 @@ export class MoveService {
    * partitions with the indexes `lost` count as empty.
    */
   async #plan(request: StartMovesRequest, lost: readonly number[]): Promise<Plan> {
-    const planned = planMoves(this.#directory(), this.#stores(), request).filter(
-      ({ entry, index }) => !lost.includes(index) || !isRemovedStore(this.#context, placementOf(entry, index).store_id),
-    );
     const { catalog } = this.#directory();
     const { cluster_id } = catalog;
-    const first_number = nextNumber(catalog);
+    let first_number = nextNumber(catalog);
+    let assumed: QueueEntry | undefined;
+    for (const index of lost) {
+      assumed ??= requireQueue(this.#directory(), request.queue, 0);
+      const placement = this.#emptyPlacement(request, placementOf(assumed, index), first_number);
+      if (placement.queue_id === first_number) first_number += 1;
+      assumed = withPlacement(assumed, placement);
+    }
+    const planned = planMoves(this.#directory(), this.#stores(), request, assumed);
     const bytes_per_s = request.bytes_per_s || MOVE_BYTES_PER_S.usual;
     const moves = planned
       .slice(0, Math.max(0, MOVES_MAX - catalog.moves.by_id.size))
@@ -205,6 +211,7 @@ export class MoveService {
         const start = { id: 0, epoch: 0, phase: 'copying', is_forced: false, size };
         return { queue: entry.name, queue_uid: entry.queue_uid, index, bytes_per_s, ...route, ...start };
       });
+    checkNumbersLeft(catalog, first_number - nextNumber(catalog) + moves.length);
     const stores = moves.flatMap((move) => [sourceOf(move), destinationOf(move)]);
     const { levels } = this.#connection;
     await levels.check('moves', STEP_OPTIONS, stores);
@@ -234,8 +241,7 @@ export class MoveService {
   /** Gives planned moves their ids and partition numbers. Throws QueueError if another change has overtaken the plan. */
   #numbered(catalog: Catalog, moves: readonly Move[]): Move[] {
     const [first_number, stores] = [nextNumber(catalog), this.#stores()];
-    if (moves.length > 0 && first_number + moves.length >= 2 ** 31)
-      throw new QueueError('too_many_partitions', 'no partition number is left');
+    checkNumbersLeft(catalog, moves.length);
     return moves.map((move, at) => {
       const entry = catalog.get(move.queue);
       const is_in_place =
@@ -271,17 +277,25 @@ export class MoveService {
     return lost;
   }
 
+  /** Where a lost partition starts empty: in its place, or if its store was removed, in the request's first store. */
+  #emptyPlacement({ stores: [store_id = 0] }: StartMovesRequest, lost: Placement, unused_number: number): Placement {
+    const address = isRemovedStore(this.#context, lost.store_id) ? { store_id, queue_id: unused_number } : lost;
+    return { ...lost, ...address, starts_empty: true };
+  }
+
   /** Calls `onRecorded` once the loss is final, because the installation that follows may fail. */
   async #startEmpty(request: StartMovesRequest, index: number, onRecorded: () => void): Promise<void> {
-    const [name, store_id = 0] = [request.queue, request.stores[0]];
+    const name = request.queue;
     const entry = requireQueue(this.#directory(), name, 0);
     const { queue_uid, cluster_id } = entry;
     const placement = placementOf(entry, index);
     // The catalog may have found a surviving copy during the planning.
     if ((await this.#statusOf({ ...placement, queue_uid, cluster_id })).state !== 'absent') return;
-    const is_removed = isRemovedStore(this.#context, placement.store_id);
-    const address = is_removed ? { store_id, queue_id: nextNumber(this.#directory().catalog) } : placement;
-    await this.#replace(name, queue_uid, { ...placement, ...address, starts_empty: true });
+    await this.#replace(
+      name,
+      queue_uid,
+      this.#emptyPlacement(request, placement, nextNumber(this.#directory().catalog)),
+    );
     if (!placementOf(requireQueue(this.#directory(), name, queue_uid), index).starts_empty) return;
     onRecorded();
     this.#context.options.logger.warn({ queue: name, partition: index }, 'starting a lost partition empty');
@@ -374,6 +388,11 @@ export class MoveService {
     if (version === 0) return view().stores;
     return stores.flatMap(({ id, state, weight }) => (state === 'active' ? { store_id: id, scale: weight } : []));
   }
+}
+
+function checkNumbersLeft(catalog: Catalog, count: number): void {
+  if (count > 0 && nextNumber(catalog) + count >= 2 ** 31)
+    throw new QueueError('too_many_partitions', 'no partition number is left');
 }
 
 /** A partition number that no store has used, so that each placement has an address of its own. */
