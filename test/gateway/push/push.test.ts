@@ -211,10 +211,13 @@ for (const [when, maxAttempts, retry] of [
     // If a slow store lets the pause time out, the message is posted again, and must get another 410.
     let status = 410;
     const receiver = await startReceiver(t, () => status);
-    const { queue, group } = await pushingQueue({ url: receiver.url }, { maxAttempts });
+    const { name, queue, group } = await pushingQueue({ url: receiver.url }, { maxAttempts });
     await queue.send(1, { retry });
     await assertEventually(t, async () => (await group.pushInfo())?.state, 'paused');
     await assertEventually(t, () => group.info().then(({ ready, dead }) => ({ ready, dead })), { ready: 1, dead: 0 });
+    const failed_pause = new RegExp(`cannot pause a group after a 410.* queue=${name} `);
+    const failures = cluster.node(0).output.filter((line) => failed_pause.test(line)).length;
+    t.true(receiver.requests.length <= 1 + failures, 'the receiver gets one request, unless a pause has failed');
     status = 200;
     // Such a second 410 can pause the group after it has been resumed.
     await assertEventually(t, () => group.resume().then(async () => (await group.info()).acknowledged), 1);

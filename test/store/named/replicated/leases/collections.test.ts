@@ -22,7 +22,7 @@ function check<Name extends string>(runs: number, names: Name[], run: (steps: [N
   fc.assert(fc.property(fc.array(step, { maxLength: 40, size: 'max' }), run), { numRuns: IS_FULL ? 20 * runs : runs });
 }
 
-function refAt(position: number, time_ms = Math.floor(position / 7)): MessageRef {
+function variedRef(position: number, time_ms = Math.floor(position / 7)): MessageRef {
   const location = { instance: position, offset: position % 100, length: 1 + (position % 9), checksum: -position };
   return {
     position,
@@ -67,11 +67,11 @@ test('a message table behaves like an array, and never changes a snapshot that i
       let model: MessageRef[] = [];
       let end = 2;
       for (const [name, number] of steps) {
-        const chosen = model[number % model.length] ?? refAt(1);
+        const chosen = model[number % model.length] ?? variedRef(1);
         if (name === 'append' || name === 'fill') {
           for (let left = name === 'fill' ? CHUNK_REFS_MAX - (number % 3) : number % 6; left > 0; left -= 1) {
-            table.append(refAt(end));
-            model.push(refAt(end));
+            table.append(variedRef(end));
+            model.push(variedRef(end));
             end += 2;
           }
         } else if (name === 'remove' || name === 'thin') {
@@ -138,7 +138,7 @@ test('a delivery heap yields its deliveries by due time and then by position', (
       const remove = ({ id }: { id: number }) => unsettled.remove(unsettled.get(id) as never);
       for (const [index, [name, number]] of steps.entries()) {
         if (name === 'add') {
-          const [ref, due_ms] = [{ ...refAt(100 - index), id: index + 1 }, number % 8];
+          const [ref, due_ms] = [{ ...variedRef(100 - index), id: index + 1 }, number % 8];
           unsettled.add(ref, DeliveryState.BACKOFF, due_ms);
           model.push({ due_ms, ...ref });
         } else for (const each of model.splice(number % model.length, 1)) remove(each);
@@ -202,8 +202,8 @@ test('delayed messages become due by time and then by position, without the remo
       for (const [index, [name, number]] of steps.entries()) {
         const time_ms = number % 10;
         if (name === 'add') {
-          delayed.add(refAt(index + 1, time_ms));
-          model.push(refAt(index + 1, time_ms));
+          delayed.add(variedRef(index + 1, time_ms));
+          model.push(variedRef(index + 1, time_ms));
           model.sort((one, other) => one.time_ms - other.time_ms || one.position - other.position);
         } else if (name === 'take') {
           equal(delayed.takeDue(time_ms), (model[0]?.time_ms ?? NEVER) <= time_ms ? model.shift() : undefined);
@@ -238,7 +238,7 @@ test('a search by id reads few references, although the ids do not follow the po
   const count = 50 * CHUNK_REFS_MAX;
   const idAt = (position: number) => 1 + ((position * 7_919) % count);
   const table = new MessageTable();
-  for (let position = 1; position <= count; position += 1) table.append({ ...refAt(position), id: idAt(position) });
+  for (let position = 1; position <= count; position += 1) table.append({ ...variedRef(position), id: idAt(position) });
   table.withId(count / 2);
   const { field } = RefChunk.prototype;
   let reads = 0;
@@ -257,14 +257,14 @@ test('a search by id reads few references, although the ids do not follow the po
   t.true(reads / 200 < 3 * CHUNK_REFS_MAX, `each search has read ${reads / 200} fields`);
   table.remove(5);
   t.deepEqual(table.withId(idAt(5)), []);
-  table.put({ ...refAt(5), id: idAt(9_000) });
+  table.put({ ...variedRef(5), id: idAt(9_000) });
   t.like(table.withId(idAt(9_000)), [{ position: 5 }, { position: 9_000 }]);
 });
 
 test('a table removes a range of several chunks, and finds the last position below another', (t) => {
   const table = new MessageTable();
   const refs = Array.from({ length: 4 * CHUNK_REFS_MAX }, (_, at) => ({
-    ...refAt(at + 1),
+    ...variedRef(at + 1),
     lane: at === 5_000 ? 7 : 0,
   }));
   for (const ref of refs) table.append(ref);

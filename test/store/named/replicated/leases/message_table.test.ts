@@ -4,22 +4,15 @@ import { PositionSet } from '../../../../../src/ts/store/named/replicated/leases
 import { type MessageRef, REF_BYTES } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
 import { MessageTable } from '../../../../../src/ts/store/named/replicated/leases/message_table.js';
 import { CHUNK_REFS_MAX, LANE_BYTES, RefChunk } from '../../../../../src/ts/store/named/replicated/leases/ref_chunk.js';
+import { refAt } from './stepped.js';
 
 /** The length of a table with three full chunks. */
 const COUNT = 3 * CHUNK_REFS_MAX;
 /** A search that visits no chunk reference by reference reads fewer fields than this. */
 const FEW_READS = CHUNK_REFS_MAX / 8;
 
-/** A reference whose id, time and instance equal its position. */
-function refAt(position: number, id = position, lane = 0): MessageRef {
-  // biome-ignore format: the fields share lines.
-  return {
-    position, id, lane, time_ms: position, instance: position, key_hash: 0, offset: 0, length: 1, checksum: 0, attempts: 0,
-  };
-}
-
-/** `make` gets the numbers from 1 on. */
-function tableOf(count: number, make: (number: number) => MessageRef = refAt): MessageTable {
+/** `make` gets the numbers from 1 on. By default, the id, time and instance of a reference equal its position. */
+function tableOf(count: number, make = (number: number) => refAt(number, { time_ms: number })): MessageTable {
   const table = new MessageTable();
   for (let number = 1; number <= count; number += 1) table.append(make(number));
   return table;
@@ -69,7 +62,7 @@ test('a lookup finds a reference in an earlier chunk than the last lookup', (t) 
 });
 
 test('lanes count against the state only while some reference has one', (t) => {
-  const table = tableOf(2, (number) => refAt(number, number, number - 1));
+  const table = tableOf(2, (number) => refAt(number, { lane: number - 1 }));
   t.is(table.state_bytes, 2 * (REF_BYTES + LANE_BYTES));
   table.clear();
   table.append(refAt(1));
@@ -170,7 +163,7 @@ test('the sum of all references reads none of them, although their positions hav
 });
 
 test('a search by id skips a chunk whose ids are scattered, and does not look beyond its last position', (t) => {
-  const table = tableOf(CHUNK_REFS_MAX, (number) => refAt(number, 10 * number));
+  const table = tableOf(CHUNK_REFS_MAX, (number) => refAt(number, { id: 10 * number }));
   t.true(readsOf(() => table.firstWithId(15, 1)) < FEW_READS);
   // The first search builds the chunk's filter.
   table.withId(10);

@@ -1,19 +1,11 @@
 /** One chunk of a message table: its links, its cached values, when it copies its buffers, and their size. */
 import test from 'ava';
-import {
-  type MessageRef,
-  REF_BYTES,
-  RefField,
-} from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
+import { REF_BYTES, RefField } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
 import { CHUNK_REFS_MAX, Link, RefChunk } from '../../../../../src/ts/store/named/replicated/leases/ref_chunk.js';
+import { refAt } from './stepped.js';
 
 /** The size of the two links of a reference, while all distances fit into 32 bits. */
 const LINK_BYTES = 8;
-
-function refAt(position: number, fields: Partial<MessageRef> = {}): MessageRef {
-  const rest = { key_hash: 0, time_ms: 0, offset: 0, length: 1, checksum: 0, attempts: 0, lane: 0 };
-  return { position, id: position, instance: position, ...rest, ...fields };
-}
 
 /** A chunk with the positions 10, 20 and so on. */
 function chunkOf(count: number, capacity = count): RefChunk {

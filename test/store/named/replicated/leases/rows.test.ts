@@ -7,9 +7,7 @@ import { DeliveryHeap } from '../../../../../src/ts/store/named/replicated/lease
 import { MessageTable } from '../../../../../src/ts/store/named/replicated/leases/message_table.js';
 import { Link } from '../../../../../src/ts/store/named/replicated/leases/ref_chunk.js';
 import { fc } from '../../../../support/seeded.js';
-
-const EMPTY = { key_hash: 0, time_ms: 0, instance: 1, offset: 0, length: 1, checksum: 0, attempts: 0, lane: 0 };
-const refAt = (position: number) => ({ position, id: position, ...EMPTY });
+import { refAt } from './stepped.js';
 
 test('a heap of deliveries yields the earliest one, whether they arrive in order or not', (t) => {
   const step = fc.record({ added: fc.nat(100), lease_ms: fc.nat(3), removed: fc.nat(100), stride: fc.nat(3) });
