@@ -10,14 +10,14 @@ const OUTAGE = new PhxQueueError('unreachable', 'no server answers', { retryable
 /** A receive that has lost one message. Its first searches, and then its first releases, fail with these errors. */
 function lostReceive(search_errors: Error[], release_errors: Error[] = []) {
   const counts = { searches: 0, released: 0 };
-  const settle = async (): Promise<void> => {
+  const releaseUnstarted = async (): Promise<void> => {
     if (release_errors.length > 0) throw release_errors.shift();
     counts.released += 1;
   };
   const repeat = async (): Promise<Lease[]> => {
     counts.searches += 1;
     if (search_errors.length > 0) throw search_errors.shift();
-    return [{ json: { id: 'm' }, settle } as unknown as Lease];
+    return [{ json: { id: 'm' }, releaseUnstarted } as unknown as Lease];
   };
   const receive: LostReceive = { request_id: 'request', messages_max: 1, repeat };
   return { receive, counts };
@@ -52,7 +52,7 @@ test.serial('a search that keeps finding messages ends at its time limit', async
   t.teardown(() => clock.mock.restore());
   const repeat = async (): Promise<Lease[]> => {
     now_ms += 3_000;
-    return [{ json: { id: `m${++searches}` }, settle: async () => undefined } as unknown as Lease];
+    return [{ json: { id: `m${++searches}` }, releaseUnstarted: async () => undefined } as unknown as Lease];
   };
   const lost = new LostDeliveries();
   const later = mock.method(lost, 'releaseLater', () => undefined);

@@ -63,7 +63,7 @@ async function search(receive: LostReceive): Promise<boolean> {
     do {
       if (now() >= until_ms) return false;
       const leases = await receive.repeat(receive.request_id, until_ms - now());
-      await Promise.all(leases.map((lease) => lease.settle('release').catch(ignoreLoss)));
+      await Promise.all(leases.map((lease) => lease.releaseUnstarted().catch(ignoreLoss)));
       // An id without a lost reply leases a ready message, which is usually one that has just been released.
       if (leases.every(({ json }) => released.has(json.id))) return true;
       for (const { json } of leases) released.add(json.id);

@@ -5,6 +5,7 @@ import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
 import { Lease } from '../../../src/ts/sdk/working/lease.js';
 import { LeaseKeeper } from '../../../src/ts/sdk/working/lease_keeper.js';
 import { type OnEnd, Settler } from '../../../src/ts/sdk/working/settler.js';
+import { until } from '../../support/waiting.js';
 import { gate } from './fixture.js';
 
 const LEASE_MS = 600_000;
@@ -128,7 +129,9 @@ function leaseThatGets(...codes: string[]) {
   const add = (_message: object, fields: unknown, onEnd: OnEnd): void => {
     const code = codes.shift();
     requests.push(fields);
-    queueMicrotask(() => onEnd(code === undefined ? undefined : new PhxQueueError(code, code)));
+    queueMicrotask(() =>
+      onEnd(code === undefined ? undefined : new PhxQueueError(code, code, { retryable: code === 'unreachable' })),
+    );
   };
   const settlers = { extend: { add }, release: { add } };
   return { requests, lease: new Lease(settlers as never, {} as never, LEASE_MS, performance.now()) };
@@ -152,6 +155,32 @@ test('a release drops the field unstarted only for a server that does not know i
   t.deepEqual(old.requests, [{ unstarted: true }, undefined]);
   await t.throwsAsync(down.lease.releaseUnstarted(), { code: 'unreachable' });
 });
+
+for (const has_started of [false, true]) {
+  test(`a lease that runs out in a worker is ${has_started ? 'left to its handler' : 'released at once if it waits'}`, async (t) => {
+    const { requests, lease } = leaseThatGets();
+    [lease.until_ms, lease.certain_until_ms] = [0, 0];
+    const keeper = new LeaseKeeper(LEASE_MS);
+    t.teardown(() => keeper.close());
+    const held = keeper.hold(lease);
+    if (has_started) keeper.start(held);
+    await until('the lease has run out', () => lease.abort_reason !== undefined);
+    t.deepEqual(requests, has_started ? [] : [{ unstarted: true }]);
+  });
+}
+
+for (const is_closing of [false, true]) {
+  test(`a worker that is ${is_closing ? 'closing gives up' : 'running repeats'} a release in an outage`, async (t) => {
+    const { requests, lease } = leaseThatGets('unreachable');
+    const keeper = new LeaseKeeper(LEASE_MS);
+    t.teardown(() => keeper.close());
+    keeper.workflows.is_closing = is_closing;
+    const released = keeper.giveBack(keeper.hold(lease)).catch(() => undefined);
+    lease.certain_until_ms = 0;
+    await released;
+    t.deepEqual(requests, is_closing ? [undefined] : [undefined, { unstarted: true }]);
+  });
+}
 
 test('a report of progress fails with its extension, and is dropped after a settlement', async (t) => {
   const { requests, lease } = leaseThatGets('unreachable');

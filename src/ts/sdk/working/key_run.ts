@@ -71,7 +71,7 @@ export class KeyRun<Body> implements Sequence<Body> {
     const previous = this.#previous;
     this.#host.onSettling(held);
     if (previous !== undefined) await new Promise((resolve) => previous.whenSettled(resolve));
-    await held.lease.releaseUnstarted().catch(() => {
+    await this.#host.runner.keeper.giveBack(held).catch(() => {
       this.#may_continue = false;
     });
     this.#onSettled(undefined, undefined);

@@ -1,6 +1,7 @@
 /** Extends the leases of one worker and times its handlers, with one timer for all of them. */
 import { now, startTimer, stopTimer } from '../clock.js';
-import { PhxQueueError } from '../errors.js';
+import { asPhxQueueError, isTransient, PhxQueueError } from '../errors.js';
+import { pause } from '../waiting.js';
 import type { WorkerState } from '../workflows/source.js';
 import { expiryError, type Lease } from './lease.js';
 import { OwnCalls } from './own_calls.js';
@@ -11,12 +12,16 @@ const DUE_SHARE = 2 / 3;
 const EARLY_SHARE = 5 / 6;
 /** `watchSoon` waits this long, so that a message that ends sooner costs no call. */
 const WATCH_AFTER_MS = 200;
+/** The pause before a release is repeated that no server has answered. */
+const RELEASE_PAUSE_MS = 250;
 /** The most messages of a worker whose acks wait for room, and the most characters in them and their sends. */
 const ASIDE_LIMITS = { messages_max: 1_000, size_max: 64 * 1024 * 1024 };
 
 /** A lease that a worker holds. */
 export interface Held {
   readonly lease: Lease;
+  /** Whether a handler has seen the message. */
+  has_started: boolean;
   /** When the handler's time is over, by `now()`. */
   timeout_at_ms: number;
   /** No extension starts before this time. It is Infinity while one is in progress. */
@@ -90,6 +95,7 @@ export class LeaseKeeper {
   hold(lease: Lease): Held {
     const held = {
       lease,
+      has_started: false,
       timeout_at_ms: Number.POSITIVE_INFINITY,
       extend_after_ms: 0,
       interrupt: undefined,
@@ -103,8 +109,25 @@ export class LeaseKeeper {
 
   /** Starts the handler's time. */
   start(held: Held, now_ms = now()): void {
+    held.has_started = true;
     held.timeout_at_ms = now_ms + this.#timeout_ms;
     this.#watch(held);
+  }
+
+  /**
+   * Releases a message that no handler has seen, and keeps trying until a server answers or the worker closes. The
+   * server's lease can outlast an outage, and its expiry could then make a dead letter of a message that has never run.
+   */
+  async giveBack({ lease }: Held): Promise<void> {
+    for (;;) {
+      try {
+        return await lease.releaseUnstarted();
+      } catch (error) {
+        if (!isTransient(asPhxQueueError(error))) throw error;
+        if (!this.workflows.is_closing) await pause(RELEASE_PAUSE_MS);
+        if (this.workflows.is_closing) throw error;
+      }
+    }
   }
 
   /** Stops extending a lease. */
@@ -168,6 +191,8 @@ export class LeaseKeeper {
         held.interrupt?.(new PhxQueueError('handler_timeout', problem));
       } else if (isLive(lease) && now_ms >= lease.until_ms) {
         lease.abort(expiryError());
+        // Nothing extends the lease any more, so its release cannot wait for the message's turn.
+        if (!held.has_started) this.giveBack(held).catch(() => undefined);
       } else if (
         isLive(lease) &&
         now_ms >= Math.max(held.extend_after_ms, lease.until_ms - lease.lease_ms * EARLY_SHARE)
