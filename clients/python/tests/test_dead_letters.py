@@ -1,11 +1,15 @@
 """What a worker does with its `on_dead_letter`. The conformance suite checks which failures reach the hook."""
 
+import pickle
 import threading
 
 import pytest
 from support import TIMEOUT_MS, TIMEOUT_S, until
 
+import phxqueue
 from phxqueue import NonRetryableError, PhxQueueError, _handling
+from phxqueue._errors import StepLimitError
+from phxqueue._message import to_reason
 from phxqueue._transport import Transport
 
 DECLINED = RuntimeError("declined")
@@ -87,3 +91,47 @@ def test_a_worker_that_may_not_read_the_status_tells_a_forced_abort_from_a_dead_
     until(lambda: (info := queue.group().info())["received"] > 0 and info["in_flight"] == 0)
     worker.close()
     assert dead == ([] if force else [sent.id])
+
+
+@pytest.mark.parametrize(("has_level_5", "extensions"), [(True, 1), (False, 3)])
+def test_only_an_older_cluster_is_asked_about_an_abort_before_each_final_failure(
+    queue, monkeypatch, has_level_5, extensions
+):
+    request, renew_all, checks, renewed, dead = Transport.request, _handling.renew_all, [], [], []
+
+    async def check_level(transport, method, path, *args, **options):
+        if not path.endswith("/workflow-support"):
+            return await request(transport, method, path, *args, **options)
+        checks.append(path)
+        if not has_level_5:
+            raise PhxQueueError("route_not_found", "there is no such route")
+        return {}
+
+    def note_renewal(leases):
+        renewed.extend(lease for lease in leases if lease.action == "nack")
+        return renew_all(leases)
+
+    monkeypatch.setattr(Transport, "request", check_level)
+    monkeypatch.setattr(_handling, "renew_all", note_renewal)
+    queue.work(decline, on_error=lambda *_: None, on_dead_letter=lambda _, message: dead.append(message.body))
+    for body in range(3):
+        queue.send(body, retry={"max_attempts": 1})
+        until(lambda body=body: body in dead)
+    assert (len(checks), len(renewed)) == (1, extensions)
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        PhxQueueError("code", "detail"),
+        NonRetryableError("declined"),
+        StepLimitError("code", "detail"),
+        phxqueue.SendBatchError("code", "detail"),
+        phxqueue.StepFailedError("step", "Exception", "declined"),
+        phxqueue.Suspended("waits"),
+    ],
+    ids=lambda error: type(error).__name__,
+)
+def test_a_reason_names_an_error_of_the_client_as_a_program_imports_it(error):
+    assert to_reason(error).startswith(f"phxqueue.{type(error).__name__}: ")
+    assert type(pickle.loads(pickle.dumps(error))) is getattr(phxqueue, type(error).__name__)

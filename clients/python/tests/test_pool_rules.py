@@ -11,7 +11,7 @@ import signal
 from unittest.mock import AsyncMock, Mock
 
 import pytest
-from support import TIMEOUT_MS, TIMEOUT_S, status
+from support import TIMEOUT_MS, TIMEOUT_S, status, until_state
 
 import phxqueue
 from phxqueue._command import add_flags, run_pool
@@ -281,45 +281,95 @@ async def test_healthz_closes_a_silent_connection(monkeypatch, limit, value):
 
 
 @pytest.fixture
-def fail_held(client, queue):
-    """Leases the next message as a process does. Returns its receipt, and a function that fails it as the parent."""
+def hold(client, queue):
+    """Leases the next message as a process does, and returns its entry."""
 
-    def hold():
+    def hold(request_id="held", call=1):
         path = f"/v1/queues/{queue.name}/receive"
-        [message] = client.request("POST", path, {"request_id": "held"})["messages"]
-        entry = Entry(1, 0, 0, 0, 10 * TIMEOUT_MS, "held", message["id"], message["receipt"], Kind.LEASE)
-        worker = {"server": 0, "queue": queue.name, "group": "default", "has_hook": True}
-
-        async def fail():
-            rescue = Rescue({"workers": [worker], "servers": [describe_server(client._settings)]}, options_of())
-            try:
-                return await rescue.fail([entry], phxqueue.PhxQueueError("handler_timeout", "killed"))
-            finally:
-                await rescue.close()
-
-        return message["receipt"], lambda: asyncio.run(fail())
+        [message] = client.request("POST", path, {"request_id": request_id})["messages"]
+        return Entry(call, 0, 0, 0, 10 * TIMEOUT_MS, request_id, message["id"], message["receipt"], Kind.LEASE)
 
     return hold
 
 
+@pytest.fixture
+def as_parent(client, queue):
+    """Calls a method of `Rescue`."""
+
+    async def call(method, *args):
+        worker = {"server": 0, "queue": queue.name, "group": "default", "has_hook": True}
+        rescue = Rescue({"workers": [worker], "servers": [describe_server(client._settings)]}, options_of())
+        try:
+            return await method(rescue, *args)
+        finally:
+            await rescue.close()
+
+    return lambda *args: asyncio.run(call(*args))
+
+
+@pytest.fixture
+def fail(as_parent):
+    return lambda *entries: as_parent(Rescue.fail, list(entries), phxqueue.PhxQueueError("handler_timeout", "killed"))
+
+
 @pytest.mark.parametrize(("max_attempts", "is_aborted", "count"), [(1, False, 1), (2, False, 0), (1, True, 0)])
 def test_the_parent_asks_for_a_hook_only_if_it_has_made_a_dead_letter(
-    queue, fail_held, max_attempts, is_aborted, count
+    queue, hold, fail, max_attempts, is_aborted, count
 ):
     sent = queue.send(1, retry={"max_attempts": max_attempts})
-    _, fail = fail_held()
+    entry = hold()
     if is_aborted:
         queue.abort(sent.id)
-    assert len(fail()) == count
+    assert len(fail(entry)) == count
 
 
-def test_the_parent_gives_back_another_message_that_it_leases_while_it_looks_for_a_body(client, queue, fail_held):
-    queue.send(1)
-    receipt, fail = fail_held()
-    client.request("POST", f"/v1/queues/{queue.name}/ack", {"receipts": [receipt]})
-    other = queue.send(2)
-    assert fail() == []
+def test_the_parent_asks_for_a_hook_if_a_pending_abort_has_not_prevented_the_dead_letter(client, queue, hold, fail):
+    sent = queue.send(1, retry={"max_attempts": 1})
+    entry = hold()
+    client.request(
+        "POST", f"/v1/queues/{queue.name}/steps", {"receipt": entry.receipt, "name": "a", "on_abort": "throw"}
+    )
+    queue.abort(sent.id)
+    assert (len(fail(entry)), status(queue, sent)["outcome"]) == (1, "dead_lettered")
+
+
+def test_below_level_5_the_parent_learns_of_an_abort_from_an_extension(queue, hold, fail, monkeypatch):
+    monkeypatch.setattr("phxqueue._lease.Lease._read_nack", Mock())
+    monkeypatch.setattr("phxqueue._pool.rescue.has_level_5", AsyncMock(return_value=False), raising=False)
+    sent = queue.send(1, retry={"max_attempts": 1})
+    entry = hold()
+    queue.abort(sent.id)
+    assert fail(entry) == []
+
+
+def test_the_parent_gives_back_another_message_that_it_leases_while_it_looks_for_a_body(client, queue, hold, fail):
+    queue.send_batch({"body": body, "retry": {"max_attempts": 1}} for body in (1, 2))
+    running, ended = hold("running"), hold("ended")
+    client.request("POST", f"/v1/queues/{queue.name}/ack", {"receipts": [ended.receipt]})
+    other = queue.send(3)
+    assert [letter["message"]["id"] for letter in fail(running, ended)] == [running.id]
     assert status(queue, other)["state"] == "ready"
+
+
+@pytest.mark.parametrize(("call", "attempts"), [(0, 0), (1, 1)])
+def test_the_parent_gets_the_attempt_of_an_expired_lease_back_unless_it_had_started(
+    client, queue, hold, as_parent, call, attempts
+):
+    sent = queue.send(1)
+    entry = hold(call=call)
+    client.request("POST", f"/v1/queues/{queue.name}/extend", {"receipts": [entry.receipt], "lease_ms": 1})
+    until_state(queue, sent, "ready")
+    as_parent(Rescue.release, [entry])
+    assert status(queue, sent)["attempts"] == attempts
+
+
+def test_a_message_that_was_given_up_before_its_batch_does_not_count_as_started(supervise, reader):
+    worker, leases = supervision.WorkerSupervisor(supervise(), 0, is_async=False), [lease_of("a"), lease_of("b")]
+    worker.begin_receive("first")
+    worker.end_receive(leases)
+    leases[0].choice, leases[1].choice = None, ("release", {})
+    worker.begin_call(Mock(leases=leases, due=0))
+    assert [entry.id for entry in reader.read() if entry.kind == Kind.LEASE and entry.call] == ["a"]
 
 
 def test_a_client_certificate_that_cannot_be_read_fails_the_start(capsys):

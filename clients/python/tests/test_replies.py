@@ -1,8 +1,10 @@
 """Replies that a healthy server rarely gives. The tests replace them between the client and its connections."""
 
+import asyncio
 import contextlib
 import json
 import threading
+from unittest.mock import Mock
 
 import pytest
 from support import PATIENT, TIMEOUT_MS, status, stored, until, until_state
@@ -315,6 +317,61 @@ def test_a_worker_repeats_an_ack_beyond_the_time_limit_of_a_call_while_the_lease
         )
         assert queue.result(sent.id, timeout_ms=TIMEOUT_MS) == 1
         worker.close()
+
+
+def run_out(lease):
+    """Lets the worker believe that a lease has expired. The server's lease continues, as after an outage."""
+    lease._until = 0
+    lease._expire()
+
+
+@pytest.mark.parametrize("is_waiting", [True, False], ids=["behind another message", "at its start"])
+def test_an_unstarted_message_is_released_after_an_outage_that_has_outlasted_its_lease(
+    client, queue, intercept, monkeypatch, is_waiting
+):
+    gate, errors, add = threading.Event(), [], phxqueue._settler.Settler.add
+
+    def fail_first_release(settler, path, *args):
+        if errors or not path.endswith("/release"):
+            return add(settler, path, *args)
+        errors.append(PhxQueueError("unreachable", "no server answers", retryable=True))
+        (outcome := client._session.io.loop.create_future()).set_result(errors[0])
+        return outcome
+
+    async def lose_second(leases):
+        await keep_all(leases)
+        for lease in leases:
+            if lease.json["id"] == sent.id and not errors:
+                lease.timer = None if is_waiting else Mock()
+                run_out(lease)
+
+    keep_all = phxqueue._handling.keep_all
+    monkeypatch.setattr(phxqueue._settler.Settler, "add", fail_first_release)
+    monkeypatch.setattr(phxqueue._handling, "keep_all", lose_second)
+    releases = intercept("/release", lambda *_: None)
+    *_, sent = queue.send_batch([{"body": 1, "key": "k"}] * (2 if is_waiting else 1))
+    queue.work(lambda _: gate.wait(), concurrency=2, per_key=2, on_error=lambda *_: None)
+    try:
+        until(lambda: releases)
+    finally:
+        gate.set()
+    assert until_state(queue, sent, "settled")["attempts"] == 1
+
+
+def test_a_message_that_a_closing_worker_gets_too_late_loses_no_attempt(client, queue, monkeypatch):
+    sent, lease = queue.send(1), phxqueue._session.Session.lease
+
+    async def expire_and_stop(session, path, fields):
+        [late] = await lease(session, path, fields)
+        await late.extend(1)
+        await asyncio.to_thread(until_state, queue, sent, "ready")
+        for each in session.workers:
+            each._is_stopped, each._poll = True, None
+        return [late]
+
+    monkeypatch.setattr(phxqueue._session.Session, "lease", expire_and_stop)
+    queue.work(print).join()
+    assert status(queue, sent)["attempts"] == 0
 
 
 @pytest.mark.parametrize("status_code", [404, 500])

@@ -2,7 +2,7 @@
 
 from ._bodies import BYTES, JSON, TEXT, BatchMessage, Codec, MessageOptions, RetryOptions, StoredMessage
 from ._client import AsyncClient, Client, ConnectOptions, connect, connect_async
-from ._errors import NonRetryableError, PhxQueueError, Suspended
+from ._errors import NonRetryableError, PhxQueueError, StepLimitError, Suspended
 from ._group import AsyncGroup, Group
 from ._handlers import Handlers
 from ._message import AsyncMessage, Message
@@ -44,6 +44,7 @@ __all__ = [
     "Step",
     "StepContext",
     "StepFailedError",
+    "StepLimitError",
     "StoredMessage",
     "Suspended",
     "Worker",

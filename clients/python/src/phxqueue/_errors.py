@@ -16,6 +16,9 @@ FULL_CODES = frozenset({"queue_full", "dedup_table_full", "store_full"})
 class PhxQueueError(Exception):
     """A failed call. Switch on its `code`; its text is for people."""
 
+    # Tracebacks, and with them the reasons of dead letters, name a class by this module.
+    __module__ = "phxqueue"
+
     code: str
     """A stable name for the failure, such as `queue_not_found`, `lease_lost` or `unreachable`."""
     retryable: bool
@@ -53,9 +56,13 @@ class PhxQueueError(Exception):
 class NonRetryableError(Exception):
     """A handler raises this error to make its message a dead letter at once, without the remaining attempts."""
 
+    __module__ = "phxqueue"
+
 
 class StepLimitError(PhxQueueError, NonRetryableError):
     """The outcome of a step cannot be recorded. Each retry would repeat the step's effects, and then fail again."""
+
+    __module__ = "phxqueue"
 
 
 class Suspended(BaseException):
@@ -65,6 +72,8 @@ class Suspended(BaseException):
     `continue_as_new`.
     `except Exception` does not catch it, but `finally` and `with` see it. Catch it only for a message from `receive`.
     """
+
+    __module__ = "phxqueue"
 
 
 def members_of(error: BaseException) -> list[BaseException]:

@@ -20,7 +20,7 @@ from ._lease import Lease, keep_all, renew_all
 from ._message import BaseMessage, result_fields, to_reason
 from ._room import WaitingAcks
 from ._runners import Abandoned, LoopRunner, Runner
-from ._session import Session
+from ._session import Session, has_level_5
 from ._starts import CallTimer, Stall
 from ._supervisor import Supervisor
 from ._workflow import Workflow
@@ -100,6 +100,7 @@ class Handling:
         self._changes = session.changes
         self._host = Host(runner, job.throws_on_abort, is_closing)
         self._is_closed = False
+        self._has_asked_for_level = False
         # The calls of hooks that have yet to start, each with the name of its option and what follows its end.
         self._waiting_reports: deque[tuple[str, Callable[[], object], Callable[[], object] | None]] = deque()
 
@@ -109,7 +110,7 @@ class Handling:
         held.message._report, held.message._host = self.report, self._host
         lease.is_unstarted = True
         lease.is_in_batch = self._job.batching is not None
-        lease.on_abort.append(lambda: self._report_loss(held))
+        lease.on_abort.append(lambda: self._note_loss(held))
         self.running.add(held)
         self.unsettled += 1
         return held
@@ -242,9 +243,21 @@ class Handling:
         timer = None if limit_s == math.inf else self._session.io.loop.call_later(limit_s, time_out)
         self._runner.start(call, done, self._context.copy())
 
-    def _report_loss(self, held: Held) -> None:
+    def _note_loss(self, held: Held) -> None:
         if held.lease.abort_reason is not None and held.lease.abort_reason.code == "lease_lost":
             self.report(held.lease.abort_reason, held.message)
+            # Nothing extends the lease any more, so its release cannot wait for the message's turn.
+            if held.lease.is_unstarted and held.lease.timer is None and held.lease.choice is None:
+                spawn(self._give_back(held.lease))
+
+    async def _give_back(self, lease: Lease) -> None:
+        """Releases a message until a server answers or the worker stops."""
+        for pause_s in backoff(0.25):
+            try:
+                return await lease.settle()
+            except PhxQueueError as error:
+                if not is_transient(error) or await any_done(pause_s, self._stopped):
+                    return
 
     def _may_start(self, held: Held) -> bool:
         return not self._is_closing() and held.lease.choice is None and held.message.abort_reason is None
@@ -454,14 +467,21 @@ class Handling:
     async def _settle_with_hook(self, held: Held) -> None:
         """Calls `on_dead_letter` once the server has stored a final failure."""
         lease = held.lease
-        if _is_dead_letter(held):
+        if _is_dead_letter(held) and held.message.queue not in self._session.level_5_queues:
             # The failure of an aborted message makes no dead letter. Below feature level 5, only an extension tells.
-            await any_done(_ABORT_CHECK_S, spawn(renew_all([lease])))
+            await any_done(_ABORT_CHECK_S, asyncio.gather(renew_all([lease]), self._ask_for_level(held.message.queue)))
         await self._settle(held)
         if _is_dead_letter(held) and lease.choice is not None and not lease.has_ended_aborted:
             reason = lease.choice[1].get("reason", "the handler has called nack")
             error = PhxQueueError("message_failed", reason) if lease.failure is None else lease.failure
             self.report_dead_letter(error, held.message)
+
+    async def _ask_for_level(self, queue: str) -> None:
+        """Asks only once, so that an older cluster does not get a further request for each dead letter."""
+        if not self._has_asked_for_level:
+            self._has_asked_for_level = True
+            if await has_level_5(self._session.transport, self._job.path):
+                self._session.level_5_queues.add(queue)
 
     async def _settle(self, held: Held) -> None:
         """Keeps trying while the sends of an ack have no room, or while no server answers and the lease lasts.
@@ -476,7 +496,9 @@ class Handling:
             except PhxQueueError as error:
                 # The lease keeps its choice, unless the server has refused the sends of an ack.
                 if lease.choice is not None:
-                    may_wait = is_transient(error) and now() < lease.until and self._free_slot(held)
+                    # The server's lease can outlast an outage, and must not cost an unstarted message an attempt.
+                    is_wanted = lease.is_unstarted or now() < lease.until
+                    may_wait = is_transient(error) and is_wanted and self._free_slot(held)
                     if not may_wait or await any_done(pause_s, self._stopped):
                         raise
                     if attempt == 0:

@@ -74,7 +74,7 @@ class Lease:
         # Whether the reply to a nack has said that the message has ended as aborted.
         self.has_ended_aborted = False
         self.is_in_batch = False
-        # Whether a worker holds the message, and has not passed it to a handler.
+        # Whether the client holds the message, and has not passed it to a handler.
         self.is_unstarted = False
         # Whether the application has called `nack`, `release` or `postpone`, even if that request has failed.
         self.is_given_back = False

@@ -71,5 +71,7 @@ class Recovery:
         except PhxQueueError as error:
             # A proxy may report an outage with a status that the client does not retry.
             return not error.retryable and not (error.code == "bad_reply" and error.outcome_unknown)
+        for lease in leases:
+            lease.is_unstarted = True
         outcomes = await asyncio.gather(*(lease.settle() for lease in leases), return_exceptions=True)
         return not any(isinstance(each, PhxQueueError) and each.retryable for each in outcomes)

@@ -42,6 +42,8 @@ class SentMessage:
 class SendBatchError(PhxQueueError):
     """Some messages of a `send_batch` have failed. The error has the code of the first failure."""
 
+    __module__ = "phxqueue"
+
     results: list[SentMessage | PhxQueueError]
     """The outcome of each message, in the order of the call."""
 

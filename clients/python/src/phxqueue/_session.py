@@ -271,6 +271,22 @@ async def release_all(leases: list[Lease]) -> None:
         lease.drop()
 
 
+async def release_unstarted(leases: list[Lease]) -> None:
+    """Like `release_all`, for messages that no handler has seen. An expired lease then costs no attempt either."""
+    for lease in leases:
+        lease.is_unstarted = True
+    await release_all(leases)
+
+
+async def has_level_5(transport: Transport, path: str) -> bool:
+    """Asks whether the queue with this path has feature level 5. Any failure counts as no."""
+    try:
+        await transport.request("GET", f"{path}/workflow-support", fail_fast=True)
+    except PhxQueueError:
+        return False
+    return True
+
+
 @atexit.register
 def _close_all() -> None:
     """The client's threads are daemons, which would otherwise end in the middle of their work."""

@@ -21,6 +21,8 @@ class StepFailedError(NonRetryableError):
     It has none of that error's other attributes.
     """
 
+    __module__ = "phxqueue"
+
     # These defaults hide the properties that the original class may have under the same names.
     step: str = ""
     """The name of the step."""

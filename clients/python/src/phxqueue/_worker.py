@@ -18,7 +18,7 @@ from ._lease import Lease, keep_all
 from ._limits import BATCH_MESSAGES_MAX
 from ._logs import flush_logs
 from ._runners import MakeRunner
-from ._session import CLOSE_GRACE_S, POLL_MS, POLL_S_MIN, Session, new_worker_name, release_all
+from ._session import CLOSE_GRACE_S, POLL_MS, POLL_S_MIN, Session, new_worker_name, release_all, release_unstarted
 
 # The longest time for which the workers stop receiving at a stretch, for a message that may crash the process.
 _PAUSE_S_MAX = 10
@@ -163,7 +163,7 @@ class WorkerLoop:
             # A crash would cost this message an attempt if it waited here for the one that is being isolated.
             self._awaits_isolation = isolates and self.session.is_isolating
             if self._awaits_isolation:
-                await release_all(leases)
+                await release_unstarted(leases)
                 return 0
             messages = list(map(self._handling.hold, leases))
             self._aborts.start()
@@ -211,7 +211,7 @@ class WorkerLoop:
                 is_wanted &= supervisor.end_receive(leases)
         if is_wanted:
             return leases
-        await release_all(leases)
+        await release_unstarted(leases)
         return []
 
     async def _fill(self, batch: list[Held], batching: Batching) -> None:
@@ -228,7 +228,7 @@ class WorkerLoop:
             began = now()
             leases = await self._lease(batching.size - len(batch), due - began)
             if any(lease.json["isolate"] for lease in leases):
-                return await release_all(leases)
+                return await release_unstarted(leases)
             batch += map(self._handling.hold, leases)
             if not leases:
                 await self._changes.until(must_end, min(began + POLL_S_MIN, due) - now())
@@ -288,7 +288,7 @@ class WorkerLoop:
 async def _keep(new: list[Lease], batch: list[Held]) -> None:
     """Extends new leases. A message whose lease has expired gets its attempt back before a receive can return it."""
     await keep_all(new)
-    if lost := [held.lease for held in batch if held.lease.abort_reason and held.lease.choice is None]:
+    if lost := [held.lease for held in batch if held.lease.abort_reason and held.lease.is_kept]:
         await release_all(lost)
 
 

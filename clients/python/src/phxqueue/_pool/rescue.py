@@ -10,7 +10,7 @@ from .._io import now, spawn
 from .._json import Json, to_json
 from .._lease import Lease, read_leases, renew_all
 from .._message import to_reason
-from .._session import release_all
+from .._session import has_level_5, release_all, release_unstarted
 from .._settler import Settler
 from .._transport import Settings, Transport, parse_urls
 from .files import certificate_files_of, read_authorities, with_certificate
@@ -69,7 +69,7 @@ class Rescue:
         """Gives back the messages of replies that the process has not read."""
 
         async def release(receive: Entry) -> None:
-            await release_all(await self._repeat_receive(receive))
+            await release_unstarted(await self._repeat_receive(receive))
 
         await asyncio.gather(*map(release, receives))
 
@@ -80,15 +80,16 @@ class Rescue:
         found: dict[str, Lease] = {}
         for receive in receives.values():
             leases = await self._repeat_receive(receive)
-            found |= {lease.json["receipt"]: lease for lease in leases}
-            if not any(entry.receipt in found for entry in entries):
+            repeated = {lease.json["receipt"]: lease for lease in leases}
+            found |= repeated
+            if not any(entry.receipt in repeated for entry in entries):
                 # The leases have ended, so the repetition may have leased other messages.
                 await release_all(leases)
 
         async def fail(entry: Entry) -> Json | None:
             lease = found.get(entry.receipt) or self._to_lease(entry)
             if is_last := lease.json.get("last_attempt"):
-                # The reply tells of an abort, after which a failure makes no dead letter.
+                # Below feature level 5, only this reply tells of an abort, after which a failure makes no dead letter.
                 await renew_all([lease])
             lease.choose("nack", {"reason": to_reason(error)})
             try:
@@ -97,8 +98,9 @@ class Rescue:
                 if failure.code != "lease_lost":
                     logger.warning("cannot fail the message %s: %s", entry.id, failure)
                 return None
-            letter = {"worker": entry.worker, "message": lease.json, "code": error.code, "detail": error.detail}
-            return letter if is_last and lease.abort_request is None and not lease.has_ended_aborted else None
+            if not is_last or await self._has_ended_aborted(entry, lease):
+                return None
+            return {"worker": entry.worker, "message": lease.json, "code": error.code, "detail": error.detail}
 
         return [letter for letter in await asyncio.gather(*map(fail, entries)) if letter is not None]
 
@@ -112,10 +114,19 @@ class Rescue:
         for transport in self._transports:
             await transport.close()
 
+    async def _has_ended_aborted(self, entry: Entry, lease: Lease) -> bool:
+        """From feature level 5 only the nack's reply counts, because an abort that a workflow catches stays pending."""
+        if lease.has_ended_aborted or lease.abort_request is None:
+            return lease.has_ended_aborted
+        worker = self._workers[entry.worker]
+        return not await has_level_5(self._transports[worker["server"]], f"/v1/queues/{worker['queue']}")
+
     def _to_lease(self, entry: Entry) -> Lease:
         worker = self._workers[entry.worker]
         settler, path = self._settlers[worker["server"]], f"/v1/queues/{worker['queue']}"
-        return Lease(settler, path, {"receipt": entry.receipt}, entry.lease_ms, asked_at=now() - entry.lease_ms / 1000)
+        lease = Lease(settler, path, {"receipt": entry.receipt}, entry.lease_ms, asked_at=now() - entry.lease_ms / 1000)
+        lease.is_unstarted = not entry.call
+        return lease
 
     async def _repeat_receive(self, entry: Entry) -> list[Lease]:
         worker = self._workers[entry.worker]

@@ -227,7 +227,8 @@ class WorkerSupervisor:
     def begin_call(self, timer: CallTimer) -> None:
         number = self._supervision.calls.begin(timer, is_async=self._is_async)
         for lease in timer.leases:
-            if (at := self._offsets.get(lease)) is not None:
+            # The handler will not get a message that has been given up, so the parent must not fail it.
+            if lease.choice is None and (at := self._offsets.get(lease)) is not None:
                 self._table.start_lease(at, number)
 
     def admit(self, count: int) -> bool:
