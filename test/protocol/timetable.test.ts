@@ -176,3 +176,16 @@ test('an invalid expression, one that never matches and an unknown zone are refu
     Date.UTC(2026, 1, 28),
   ]);
 });
+
+test('a step of 1 in the day or the weekday restricts nothing, so the other field decides', (t) => {
+  const runsInJanuary = (cron: string): number =>
+    timetableOf({ cron, timezone: 'UTC', every_ms: 0 }, 0).count(Date.UTC(2027, 0) - 1, Date.UTC(2027, 1) - 1).count;
+  const runs = {
+    '0 0 */1 * MON': 4,
+    '0 0 0 1 * */1': 1,
+    '0 0 */2 * MON': 18,
+    '0 0 */2 * +MON': 2,
+    '0 0 1-7 * +*/7': 1,
+  };
+  for (const [cron, count] of Object.entries(runs)) t.is(runsInJanuary(cron), count, cron);
+});

@@ -185,6 +185,8 @@ test('times that some people mean differently are accepted with a warning, and c
   const put = async (times: object) => (await api.call('PUT', path, { ...YEARLY, ...times })).body;
   t.regex((await put({ timezone: 'EST' })).warning, /America\/New_York/);
   t.regex((await put({ cron: '0 0 12 ? * 2' })).warning, /Quartz/);
+  t.regex((await put({ cron: '0 0 */2 * MON' })).warning, /write the weekday as \+MON/);
+  for (const cron of ['0 0 */2 * +MON', '0 0 */1 * MON', '0 0 */2 * *']) t.is((await put({ cron })).warning, undefined);
   for (const times of [{ timezone: 'CET' }, { cron: '0 0 12 * * ?' }, { cron: '0 0 12 ? * MON#2' }]) {
     t.like(await put(times), { name: 'a', warning: undefined });
   }

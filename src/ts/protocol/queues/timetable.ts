@@ -68,7 +68,7 @@ class CronTimetable implements Timetable {
 
   constructor(expression: string, zone: TimeZone) {
     const { hour, minute, second } = parse(expression);
-    this.#cron = new Cron(expression, { utcOffset: 0 });
+    this.#cron = new Cron(withoutStepsOfOneDay(expression), { utcOffset: 0 });
     this.#zone = zone;
     [this.#hours, this.#minutes, this.#seconds] = [matching(hour), matching(minute), matching(second)];
   }
@@ -144,6 +144,13 @@ function parse(expression: string): CronPattern {
     const cause = errorMessage(error).replace(/^CronPattern: /, '');
     throw new QueueError('invalid_argument', `cron ${JSON.stringify(expression)} is invalid: ${cause}`, false, 'cron');
   }
+}
+
+/** A step of 1 restricts nothing. `croner` takes it for a restriction, beside which the other day field has no effect. */
+function withoutStepsOfOneDay(expression: string): string {
+  const fields = expression.trim().split(/\s+/);
+  const day_fields = [fields.length - 3, fields.length - 1];
+  return fields.map((field, at) => (day_fields.includes(at) ? field.replace(/^[*?]\/0*1$/, '*') : field)).join(' ');
 }
 
 /** Converts the flags of a field to the values that match. */

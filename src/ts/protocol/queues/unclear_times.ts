@@ -46,7 +46,7 @@ export function warningOfTimes(times: ScheduleTimes): string | undefined {
 }
 
 function doubtsOf({ cron, timezone }: ScheduleTimes): Doubt[] {
-  return [doubtOfCron(cron), doubtOfZone(timezone)].flatMap((doubt) => doubt ?? []);
+  return [doubtOfCron(cron), doubtOfDays(cron), doubtOfZone(timezone)].flatMap((doubt) => doubt ?? []);
 }
 
 function doubtOfCron(cron: string): Doubt | undefined {
@@ -62,6 +62,16 @@ function doubtOfCron(cron: string): Doubt | undefined {
   if (day !== '?' || !/(?:^|[,-])\d/.test(weekday)) return undefined;
   const text = `in ${name}, weekday 1 is Monday, and not Sunday as in Quartz: write weekdays as names`;
   return { field: 'cron', text, is_refused: false };
+}
+
+/** Vixie cron needs both day fields to match if one of them begins with a star, as a step does. */
+function doubtOfDays(cron: string): Doubt | undefined {
+  const [day = '*', , weekday = '*'] = cron.trim().split(/\s+/).slice(-3);
+  const fields = [day, weekday];
+  const is_either = !weekday.startsWith('+') && !fields.some((field) => /^[*?](?:\/0*1)?$/.test(field));
+  if (!is_either || !fields.some((field) => field.startsWith('*/'))) return undefined;
+  const problem = `cron ${JSON.stringify(cron)} runs if either the day or the weekday matches, unlike in Vixie cron`;
+  return { field: 'cron', text: `${problem}: to require both, write the weekday as +${weekday}`, is_refused: false };
 }
 
 function doubtOfZone(timezone: string): Doubt | undefined {
