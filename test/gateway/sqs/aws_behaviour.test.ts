@@ -111,3 +111,34 @@ test('malformed requests get the codes of SQS', async (t) => {
   await refuses(t, 'InvalidParameterValue', sqs.createQueue({ QueueName: '' }));
   await refuses(t, 'InvalidAttributeName', sqs.setQueueAttributes({ QueueUrl, Attributes: { FifoQueue: 'true' } }));
 });
+
+test('a message group keeps its order when the delay of its queue is lowered, and other groups do not wait', async (t) => {
+  const { QueueUrl, name, send, next, counts } = await newQueue(sqs, { ...FIFO, DelaySeconds: '900' });
+  await send('first', 'a');
+  await sqs.setQueueAttributes({ QueueUrl, Attributes: { DelaySeconds: '0' } });
+  const { MessageId: second } = await send('second', 'a');
+  await send('other', 'b');
+  t.is((await next()).Body, 'other');
+  t.deepEqual(await counts(), [0, 1, 2]);
+  const { messages } = (await api.call('GET', `/v1/queues/${name}/messages?state=delayed`)).body;
+  t.is(messages.at(-1).id, second);
+});
+
+const callSqs = (operation: string, input: object, more: Record<string, string> = {}) =>
+  api.call('POST', '/', input, { headers: { 'x-amz-target': `AmazonSQS.${operation}`, ...more } });
+
+test('a member that is null counts as absent', async (t) => {
+  const { QueueUrl } = await newQueue(sqs);
+  const MessageAttributes = { a: { DataType: 'String', StringValue: 'x', BinaryValue: null } };
+  const Entries = [{ Id: '1', MessageBody: 'a', DelaySeconds: null, MessageAttributes }];
+  t.like(await callSqs('SendMessageBatch', { QueueUrl, Entries }), { body: { Successful: [{ Id: '1' }] } });
+  t.like(await callSqs('SendMessageBatch', { QueueUrl, Entries: [null] }), { status: 400 });
+});
+
+test("a queue's URL has the scheme that the first of several proxies has seen", async (t) => {
+  const { name: QueueName } = await newQueue(sqs);
+  for (const [forwarded, scheme] of Object.entries({ 'https, http': 'https', HTTPS: 'https', 'http,https': 'http' })) {
+    const { body } = await callSqs('GetQueueUrl', { QueueName }, { 'x-forwarded-proto': forwarded });
+    t.is(new URL(body.QueueUrl).protocol, `${scheme}:`, forwarded);
+  }
+});

@@ -134,13 +134,24 @@ async function parseInput(request: FastifyRequest, action: Action, bytes: Buffer
     if (!(error instanceof ApiError && error.field?.endsWith('MessageBody'))) throw error;
     throw new SqsError('InvalidMessageContents', error.message);
   }
+  dropNullMembers(input);
   validate(request, action.input, input, 'parameter');
   return input;
 }
 
+/** In the AWS JSON protocol, a member that is null is absent. */
+function dropNullMembers(value: unknown): void {
+  if (typeof value !== 'object' || value === null) return;
+  for (const [name, member] of Object.entries(value)) {
+    if (member === null && !Array.isArray(value)) Reflect.deleteProperty(value, name);
+    else dropNullMembers(member);
+  }
+}
+
 /** The JavaScript SDK sends its requests to the host in a queue's URL, so that must be the one which the client used. */
 function siteOf(request: FastifyRequest): Site {
-  const scheme = request.headers['x-forwarded-proto'] === 'https' ? 'https' : request.protocol;
+  // Each further proxy may append its own scheme to that of the client.
+  const scheme = /^https\s*(?:,|$)/i.test(String(request.headers['x-forwarded-proto'])) ? 'https' : request.protocol;
   return { origin: `${scheme}://${request.host}`, region: regionOf(request.raw) };
 }
 

@@ -1,12 +1,12 @@
 /** The actions that start, list and cancel the tasks which move messages out of a dead-letter queue. */
 import { hash } from 'node:crypto';
-import { DEFAULT_GROUP, isValidName } from '../../protocol/queues/settings.js';
+import { DEFAULT_GROUP, isFifo, isValidName } from '../../protocol/queues/settings.js';
 import { requireRight } from '../api/operation.js';
 import { Type } from '../api/schema.js';
 import { type Action, action, type SqsCall } from './action.js';
 import { checkParameter, required, SqsError } from './errors.js';
 import { isActive, MOVE_RATE_PER_S_MAX, tasksOf } from './move_runner.js';
-import { arnOf, isFifo, nameOfArn } from './names.js';
+import { arnOf, nameOfArn } from './names.js';
 import { findQueue } from './queue_actions.js';
 import type { MoveTask, QueueChange, SqsQueue } from './queues.js';
 

@@ -2,11 +2,12 @@
  * Decides which messages a move task returns under their own ids, as a redrive does. The others become new messages,
  * as they do in SQS.
  */
+
 import type { MessageOrigin, QueueEntry } from '../../protocol/messages.js';
 import { parseMessageId } from '../../protocol/queues/ids.js';
+import { isFifo } from '../../protocol/queues/settings.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
-import { isFifo } from './names.js';
 
 /** The messages of one task that would lose something as new messages. */
 export class MoveReturns {

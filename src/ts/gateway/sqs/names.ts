@@ -42,8 +42,3 @@ export function nameOfArn(parameter: string, arn: unknown): string {
   checkParameter(name !== undefined && isValidName(name), `${parameter} must be the ARN of a queue`);
   return name;
 }
-
-/** Whether SQS treats the queue with this name as a FIFO queue. */
-export function isFifo(name: string): boolean {
-  return name.endsWith('.fifo');
-}

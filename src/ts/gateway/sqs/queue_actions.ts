@@ -1,12 +1,12 @@
 /** The actions that create, find, change and delete queues. */
 import type { QueueEntry, Tag } from '../../protocol/messages.js';
 import { hasReason } from '../../protocol/queues/errors.js';
-import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
+import { DEFAULT_GROUP, isFifo } from '../../protocol/queues/settings.js';
 import { requireRight } from '../api/operation.js';
 import { Type } from '../api/schema.js';
 import { type Action, action, queueAction, type SqsCall, type Structure } from './action.js';
 import { checkParameter, quoted, required, SqsError } from './errors.js';
-import { existingName, isFifo, urlOf } from './names.js';
+import { existingName, urlOf } from './names.js';
 import {
   acceptsDeadLetters,
   attributesOf,

@@ -1,14 +1,14 @@
 /** Converts between the attributes of an SQS queue and the settings of a named queue. */
+
 import type { QueueSettings } from '../../protocol/messages.js';
 import { BODY_BYTES_MAX, LEASE_MS_MAX } from '../../protocol/queues/limits.js';
+import { DELAY_S_MAX, isFifo } from '../../protocol/queues/settings.js';
 import { checkParameter, quoted, SqsError } from './errors.js';
-import { arnOf, isFifo, nameOfArn, type Site } from './names.js';
+import { arnOf, nameOfArn, type Site } from './names.js';
 import type { SqsQueue } from './queues.js';
 
 /** The longest visibility timeout, and the longest time that a delivery can stay invisible. */
 export const VISIBILITY_S_MAX = LEASE_MS_MAX / 1_000;
-/** The longest delay of a message. */
-export const DELAY_S_MAX = 900;
 /** The longest wait of a receive. */
 export const WAIT_S_MAX = 20;
 

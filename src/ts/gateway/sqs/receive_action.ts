@@ -1,6 +1,8 @@
 /** The action that receives messages. */
+
 import { isUtf8 } from 'node:buffer';
 import type { MessageHeader } from '../../protocol/messages.js';
+import { isFifo } from '../../protocol/queues/settings.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
 import { type ReceiveInput, receiveMessages } from '../api/receive.js';
 import { Type } from '../api/schema.js';
@@ -8,7 +10,7 @@ import { type Action, queueAction, type SqsCall, type Structure } from './action
 import { ENTRIES_MAX } from './batch.js';
 import { checkToken, formatSequenceNumber, groupScope } from './fifo.js';
 import { attributesJson, md5OfAttributes, md5OfBody, SYSTEM_HEADERS, selectAttributes } from './message_attributes.js';
-import { ACCOUNT, arnOf, isFifo } from './names.js';
+import { ACCOUNT, arnOf } from './names.js';
 import { toLeaseMs, VISIBILITY_S_MAX, WAIT_S_MAX } from './queue_attributes.js';
 import { formatHandle } from './receipt_handle.js';
 

@@ -1,8 +1,10 @@
 /** The actions that send messages. */
+
 import { createHash } from 'node:crypto';
 import type { MessageHeader } from '../../protocol/messages.js';
 import { parseMessageId } from '../../protocol/queues/ids.js';
 import { BODY_BYTES_MAX, HEADER_OVERHEAD_BYTES, HEADERS_BYTES_MAX } from '../../protocol/queues/limits.js';
+import { DELAY_S_MAX, isFifo } from '../../protocol/queues/settings.js';
 import { Type } from '../api/schema.js';
 import { type ApiMessage, sendMessages, toApiMessage } from '../api/send.js';
 import { type Action, queueAction, type SqsCall, type Structure, structure } from './action.js';
@@ -18,8 +20,6 @@ import {
   SYSTEM_HEADERS,
   toHeader,
 } from './message_attributes.js';
-import { isFifo } from './names.js';
-import { DELAY_S_MAX } from './queue_attributes.js';
 import type { SqsQueue } from './queues.js';
 
 const MESSAGE = {

@@ -2,13 +2,12 @@
 import { hasReason } from '../../protocol/queues/errors.js';
 import { formatMessageId, parseReceipt } from '../../protocol/queues/ids.js';
 import type { MessageState } from '../../protocol/queues/methods.js';
-import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
+import { DEFAULT_GROUP, isFifo } from '../../protocol/queues/settings.js';
 import { Type } from '../api/schema.js';
 import { settle } from '../api/settle.js';
 import { type Action, queueAction, type SqsCall, type Structure, structure } from './action.js';
 import { type Outcome, onlyOutcome, runBatch, runValid } from './batch.js';
 import { checkParameter, required, SqsError } from './errors.js';
-import { isFifo } from './names.js';
 import { VISIBILITY_S_MAX } from './queue_attributes.js';
 import { type Handle, parseHandle } from './receipt_handle.js';
 

@@ -27,6 +27,13 @@ const PUSH_RETRIES = { max_attempts: 100, backoff_min_ms: 1_000, backoff_max_ms:
 
 /** The tag that holds a queue's SQS attributes. AWS reserves the prefix `aws:`, so no SQS client has such a tag. */
 export const SQS_TAG = 'aws:sqs';
+/** The longest delay of a message in SQS. */
+export const DELAY_S_MAX = 900;
+
+/** Whether SQS treats the queue with this name as a FIFO queue. */
+export function isFifo(name: string): boolean {
+  return name.endsWith('.fifo');
+}
 
 /** The settings that a group may override. */
 export type GroupSettings = Pick<QueueSettings, GroupSettingName>;

@@ -19,6 +19,7 @@ import { checkArgument, checkInteger, hasReason, QueueError } from '../../../../
 import { checkBatch, checkKey, DEFAULT_PRIORITY } from '../../../../protocol/queues/limits.js';
 import { hasManyHeaders } from '../../../../protocol/queues/many_headers.js';
 import { checkMessage, forwardedCopy, newestFeatureOf, newRecord } from '../../../../protocol/queues/message.js';
+import { DELAY_S_MAX, isFifo } from '../../../../protocol/queues/settings.js';
 import { RetCode } from '../../../../protocol/ret_code.js';
 import { refusal } from '../../../../replica/leadership/mastership.js';
 import { type QueueContext, RefusalError, targetOf } from '../../context.js';
@@ -261,6 +262,11 @@ export function prepareNew(
   const prepared = prepare(partition, message, sequence, newRecord(message, wall_ms));
   const delay_ms = message.delay_ms < 0 ? settings.delay_ms : message.delay_ms;
   prepared.due_ms = deliver_at_ms || (delay_ms === 0 ? 0 : wall_ms + delay_ms);
+  if (message.key !== '' && message.delay_ms < 0 && deliver_at_ms === 0 && isFifo(partition.queue.name)) {
+    // A message group keeps its order when the queue's delay is lowered. A longer delay is none that SQS has set.
+    const due_ms = partition.delayed.dueBehindKey(prepared.key_hash, prepared.due_ms);
+    if (due_ms <= wall_ms + 1_000 * DELAY_S_MAX) prepared.due_ms = due_ms;
+  }
   if (dedup_id !== '')
     prepared.dedup_digest = formerDigest(partition, message, wall_ms) ?? dedupDigest(partition, message);
   if (isDedupMode(dedup_mode)) prepared.dedup_mode = DedupMode[dedup_mode];

@@ -14,6 +14,11 @@ export class DelayedMessages {
   /** The number of messages of each lane except lane 0. */
   #lanes = new NumberMap();
 
+  /** No message is due later than this. */
+  #latest_due_ms = 0;
+  /** The same for each key. It is no replicated state, and exists only while `dueBehindKey` needs it. */
+  #latest_by_key: NumberMap | undefined;
+
   /** The number of different lanes except lane 0. Each may become a tenant in every group once its messages are due. */
   get lane_count(): number {
     return this.#lanes.size;
@@ -28,6 +33,21 @@ export class DelayedMessages {
     this.table.append(ref);
     this.#countLane(ref.lane, 1);
     this.#heap.push({ number: ref.position, due_ms: ref.time_ms });
+    this.#noteDue(ref.key_hash, ref.time_ms);
+  }
+
+  /** Returns the earliest time from `due_ms` on at which a new message overtakes no delayed one of its key. */
+  dueBehindKey(key_hash: number, due_ms: number): number {
+    if (due_ms >= this.#latest_due_ms) {
+      this.#latest_by_key = undefined;
+      return due_ms;
+    }
+    // The map keeps the keys of messages that have left, so it starts again once those are the majority.
+    if (this.#latest_by_key === undefined || this.#latest_by_key.size > 2 * this.table.count) {
+      this.#latest_by_key = new NumberMap();
+      for (const ref of this.table.from(0)) this.#noteDue(ref.key_hash, ref.time_ms);
+    }
+    return Math.max(due_ms, this.#latest_by_key.get(key_hash));
   }
 
   /** Removes and returns the message that is due first, if it is due at `wall_ms`. */
@@ -63,8 +83,18 @@ export class DelayedMessages {
     if (lane !== 0) this.#lanes.set(lane, this.#lanes.get(lane) + change);
   }
 
+  #noteDue(key_hash: number, due_ms: number): void {
+    this.#latest_due_ms = Math.max(this.#latest_due_ms, due_ms);
+    if (key_hash !== 0) this.#latest_by_key?.set(key_hash, Math.max(due_ms, this.#latest_by_key.get(key_hash)));
+  }
+
   #rebuildHeap(): void {
     this.#heap = new DueHeap();
-    for (const { position, time_ms } of this.table.from(0)) this.#heap.push({ number: position, due_ms: time_ms });
+    this.#latest_due_ms = 0;
+    this.#latest_by_key = undefined;
+    for (const { position, key_hash, time_ms } of this.table.from(0)) {
+      this.#heap.push({ number: position, due_ms: time_ms });
+      this.#noteDue(key_hash, time_ms);
+    }
   }
 }
