@@ -45,7 +45,11 @@ function traceSend(tracer: Tracer, { queue, url, headers, outcome }: SendEvent):
   const parent = trace.getActiveSpan() ? context.active() : propagation.extract(context.active(), headers);
   const options = { kind: SpanKind.PRODUCER, attributes: attributesOf('send', queue, url) };
   const span = tracer.startSpan(`send ${queue}`, options, parent);
-  propagation.inject(trace.setSpan(parent, span), headers);
+  const injected: Record<string, string> = {};
+  propagation.inject(trace.setSpan(parent, span), injected);
+  // A copied tracestate belongs to the traceparent that is being replaced.
+  if ('traceparent' in injected) delete headers['tracestate'];
+  Object.assign(headers, injected);
   outcome.then(
     ({ id }) => span.setAttributes({ 'messaging.message.id': id || undefined }).end(),
     (error: unknown) => markFailed(span, error).end(),

@@ -1,4 +1,7 @@
+import { once } from 'node:events';
+import { connect } from 'node:net';
 import test from 'ava';
+import { parseInstant } from '../../../src/ts/gateway/api/fields.js';
 import { ROUTES } from '../../../src/ts/gateway/api/routes.js';
 import { OPENAPI_ROUTE } from '../../../src/ts/gateway/http/openapi.js';
 import { shareGateway } from '../fixture.js';
@@ -60,7 +63,7 @@ const CASES: [request: string, json: unknown, field: string, code?: string][] = 
     'source',
   ],
   ['POST /messages', { ...second({}), source: { id: '..', first_sequence: 1 } }, 'source.id'],
-  ['POST /messages', second({ deliver_at: '2016-12-31T23:59:60Z' }), 'messages[1].deliver_at'],
+  ['POST /messages', second({ deliver_at: '2016-12-31T12:00:60Z' }), 'messages[1].deliver_at'],
   ['POST /messages/any/reschedule', {}, 'delay_ms'],
   ['POST /messages/any/reschedule', { delay_ms: 1, deliver_at: '2020-01-01T00:00:00Z' }, 'delay_ms'],
   ['POST /messages/any/reschedule', { delay_ms: 1, generation: 1 }, 'generation'],
@@ -184,4 +187,30 @@ test('an unknown path, method or encoding gets a problem document', async (t) =>
   t.like(await api.call('GET', '/v1/queues/%E0'), { status: 400, body: { code: 'invalid_request' } });
   const { status, headers, body } = await api.call('GET', '/v1/queues/q/receive');
   t.deepEqual([status, headers.get('allow'), body.code], [405, 'POST', 'method_not_allowed']);
+});
+
+/** Resolves to the status with which the gateway answers a request. */
+async function statusOf(line: string, headers: string, body = ''): Promise<number> {
+  const socket = connect(api.gateway.port, '127.0.0.1');
+  socket.write(`${line} HTTP/1.1\r\nHost: localhost\r\n${headers}\r\n\r\n${body}`);
+  const [reply] = await once(socket, 'data');
+  socket.destroy();
+  return Number(String(reply).split(' ')[1]);
+}
+
+test('a transfer coding that changes the body is refused, and the names of codings have any letter case', async (t) => {
+  const { path } = await openQueue(api);
+  const post = (headers: string) => statusOf(`POST ${path}/send`, headers, '1\r\na\r\n0\r\n\r\n');
+  t.is(await post('Transfer-Encoding: gzip, chunked'), 415);
+  t.is(await post('Transfer-Encoding: Chunked\r\nContent-Encoding: Identity'), 200);
+});
+
+test('the upgrade to a stream may have an absolute URL', async (t) => {
+  const key = `Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: ${Buffer.alloc(16).toString('base64')}`;
+  t.is(await statusOf(`GET ${api.url}/v1/stream`, `Connection: Upgrade\r\nUpgrade: websocket\r\n${key}`), 101);
+});
+
+test('a time may have a leap second, or a fraction of any length', (t) => {
+  t.is(parseInstant('2016-12-31T23:59:60Z', 'at'), Date.UTC(2017, 0, 1));
+  t.is(parseInstant('2017-01-01T01:00:00.0123456789+01:00', 'at'), Date.UTC(2017, 0, 1) + 12);
 });

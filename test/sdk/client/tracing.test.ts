@@ -162,3 +162,15 @@ test.serial('a subscriber that calls the handler later sees its suspension', asy
   queue.work(({ step }) => step.waitFor('never'));
   t.is(await returned, undefined);
 });
+
+test.serial('a copied tracestate stays only while its trace continues', async (t) => {
+  t.teardown(instrument());
+  const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
+  const headers = { traceparent: `00-${'1'.repeat(32)}-${'2'.repeat(16)}-01`, tracestate: 'a=b' };
+  await queue.send(1, { headers });
+  await trace
+    .getTracer('test')
+    .startActiveSpan('other', (span) => queue.send(2, { headers }).finally(() => span.end()));
+  const states = (await queue.receive({ max: 2 })).map((message) => message.headers['tracestate']);
+  t.deepEqual(states, ['a=b', undefined]);
+});

@@ -3,6 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
 import { diagnose } from '../../../src/ts/sdk/transport/connector.js';
+import { readReply } from '../../../src/ts/sdk/transport/reply.js';
 import { Transport, type TransportOptions } from '../../../src/ts/sdk/transport/transport.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { type Answer, fakeServer, problem, refusingUrl } from './fake_server.js';
@@ -213,4 +214,9 @@ test('an API key loses what a file adds to it, as on the server', async (t) => {
     seen.map(({ headers }) => headers.authorization),
     keys.map(() => 'Bearer secret'),
   );
+});
+
+test('reads a reply as JSON although a proxy has repeated its Content-Type', (t) => {
+  const headers = Object.fromEntries<string[]>([['content-type', ['application/json', 'application/json']]]);
+  t.deepEqual(readReply({ url: '', method: 'GET', status: 200, headers }, '{"ok":true}'), { ok: true });
 });

@@ -43,7 +43,12 @@ class _Tracer:
         span = self._tracer.start_span(
             f"send {queue}", parent, trace.SpanKind.PRODUCER, _attributes("send", queue, url)
         )
-        propagate.inject(headers, trace.set_span_in_context(span, parent))
+        injected: dict[str, str] = {}
+        propagate.inject(injected, trace.set_span_in_context(span, parent))
+        # A copied tracestate belongs to the traceparent that is being replaced.
+        if "traceparent" in injected:
+            headers.pop("tracestate", None)
+        headers.update(injected)
         return functools.partial(_end, span)
 
     def process(self, messages: Sequence[Delivery], url: Url, is_batch: bool) -> tracing.End:

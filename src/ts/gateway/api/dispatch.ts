@@ -48,7 +48,7 @@ export async function runRoute(
   if (route.query !== undefined || url.includes('?')) {
     validateLoosely(request, route.query ?? NO_FIELDS, query, 'query parameter');
   }
-  if ((headers['content-encoding'] ?? 'identity') !== 'identity') {
+  if ((headers['content-encoding']?.toLowerCase() || 'identity') !== 'identity') {
     throw new ApiError('unsupported_media_type', 'the body must not be compressed: remove Content-Encoding');
   }
   exchange.queue = Reflect.get(params, 'queue') ?? '';

@@ -64,9 +64,13 @@ export function formatInstant(at_ms: number): string {
   return last_instant.text;
 }
 
+const LEAP_SECOND = /(?<=\d\d:\d\d:)60/;
+
 /** Converts an RFC 3339 time to milliseconds since 1970; an earlier time gives 0. Throws ApiError. */
 export function parseInstant(text: string, field: string): number {
-  const at_ms = Date.parse(text);
+  // `Date.parse` misreads a long fraction, and refuses a leap second, which counts as the second after it.
+  const short = text.replace(/(?<=\.\d{3})\d+/, '');
+  const at_ms = LEAP_SECOND.test(short) ? Date.parse(short.replace(LEAP_SECOND, '59')) + 1_000 : Date.parse(short);
   if (Number.isNaN(at_ms)) throw invalidField(field, 'must be an RFC 3339 time, such as 2030-01-31T12:00:00Z');
   return Math.max(0, at_ms);
 }

@@ -11,6 +11,8 @@ import type { Traffic } from '../api/traffic.js';
 import { beginChange, checkStampedQueue } from './change.js';
 
 const NO_BYTES = Buffer.alloc(0);
+/** Node.js undoes only `chunked`, so another transfer coding would become a part of the body. */
+const PLAIN_TRANSFER = /^(?:[\s,]|identity|chunked)*$/i;
 /** The pipelined requests of each connection. Node.js does not close their responses when the connection breaks. */
 const PIPELINED = new WeakMap<Socket, Set<() => void>>();
 
@@ -37,6 +39,10 @@ export class HttpExchange extends Exchange {
     const request = this.#request;
     const { 'content-length': declared = '0', 'transfer-encoding': chunked } = request.headers;
     if (declared === '0' && chunked === undefined) return Promise.resolve(NO_BYTES);
+    if (chunked !== undefined && !PLAIN_TRANSFER.test(chunked)) {
+      const problem = 'the body must not be compressed: Transfer-Encoding may only be chunked';
+      return Promise.reject(new ApiError('unsupported_media_type', problem));
+    }
     return new Promise((resolve, reject) => {
       const chunks: Buffer[] = [];
       let length = 0;

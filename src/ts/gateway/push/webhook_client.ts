@@ -5,13 +5,13 @@ import Pool from 'undici/lib/dispatcher/pool.js';
 import { addressTimeout } from '../../common/net/address_timeout.js';
 import type { PushAssignment, PushSettings } from '../../protocol/messages.js';
 import type { AddressFilter } from './address_filter.js';
-import { skipContinueReplies } from './interim_replies.js';
+import { adaptParsers } from './reply_parser.js';
 import { sharedResolver } from './shared_resolver.js';
 import { hiddenTextsOf, ReplyReader, type WebhookReply } from './webhook_reply.js';
 import { type PushedMessage, WebhookHeaders } from './webhook_request.js';
 
 const CONNECT_MS_MAX = 10_000;
-const REPLY_HEADERS_BYTES_MAX = 16 * 1024;
+const REPLY_HEADERS_BYTES_MAX = 64 * 1024;
 
 /** All groups share it, because they share the thread pool of the process. */
 const SYSTEM_RESOLVER = sharedResolver((host, callback) => lookup(host, { all: true }, callback));
@@ -66,7 +66,7 @@ export class WebhookClient {
       headersTimeout: 0,
       bodyTimeout: 0,
     });
-    skipContinueReplies(this.#pool);
+    adaptParsers(this.#pool);
   }
 
   /** Starts a request, and returns the means to cancel it. `onEnd` is called once, and never before this returns. */

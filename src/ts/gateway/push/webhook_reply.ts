@@ -3,9 +3,11 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Dispatcher } from 'undici';
 import { cutToLength } from '../../common/error_text.js';
+import { parseHttpDate } from '../../common/net/http_date.js';
 import { errorMessage } from '../../errors.js';
 import type { PushSettings } from '../../protocol/messages.js';
 import { PUSH_HEADERS_BYTES_MAX, SECRET_PREFIX } from '../../protocol/queues/push.js';
+import { statusBefore } from './reply_parser.js';
 
 /** The longest wait that a `Retry-After` header can ask for. */
 export const RETRY_AFTER_MS_MAX = 3_600_000;
@@ -44,7 +46,7 @@ export function isSuccess(status: number): boolean {
 
 /** Converts a `Retry-After` header, which has seconds or a date, to a bounded wait. Anything else gives 0. */
 export function parseRetryAfter(text: string, now_ms: number): number {
-  const wait_ms = /^\d+$/.test(text) ? Number(text) * 1_000 : text.endsWith(' GMT') ? Date.parse(text) - now_ms : 0;
+  const wait_ms = /^\d+$/.test(text) ? Number(text) * 1_000 : parseHttpDate(text) - now_ms;
   return wait_ms > 0 ? Math.min(Math.ceil(wait_ms), RETRY_AFTER_MS_MAX) : 0;
 }
 
@@ -108,7 +110,7 @@ export class ReplyReader implements Dispatcher.DispatchHandler {
     this.#status = status;
     if (!isSuccess(status)) {
       // A date in Retry-After is on the receiver's clock.
-      const now_ms = Date.parse(String(headers['date'])) || performance.now() + this.#clock_offset_ms;
+      const now_ms = parseHttpDate(String(headers['date'])) || performance.now() + this.#clock_offset_ms;
       this.#retry_after_ms = parseRetryAfter(String(headers['retry-after']).trim(), now_ms);
     }
     if (status === 204 || headers['content-length'] === '0') return;
@@ -128,6 +130,7 @@ export class ReplyReader implements Dispatcher.DispatchHandler {
   }
 
   onResponseError(_controller: Dispatcher.DispatchController, error: Error): void {
+    this.#status ||= statusBefore(error);
     // Node.js reports the failures of several addresses as one error without a message.
     this.#end(errorMessage(error instanceof AggregateError ? error.errors[0] : error));
   }

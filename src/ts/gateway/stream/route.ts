@@ -37,7 +37,9 @@ export class ApiRequest extends IncomingMessage {
 
   get upgrade(): boolean {
     if (!this.offers_upgrade) return false;
-    return this.method === 'CONNECT' || (this.method === 'GET' && this.url?.split('?')[0] === STREAM_PATH);
+    // A request that has passed a proxy may have an absolute URL.
+    const path = this.url?.replace(/^https?:\/\/[^/]*/i, '').split('?')[0];
+    return this.method === 'CONNECT' || (this.method === 'GET' && path === STREAM_PATH);
   }
 
   set upgrade(value: boolean) {

@@ -2,6 +2,7 @@
 
 import type { IncomingHttpHeaders } from 'node:http';
 import { cutToLength } from '../../common/error_text.js';
+import { parseHttpDate } from '../../common/net/http_date.js';
 import { fromProblem, PhxQueueError, type Problem } from '../errors.js';
 
 /** The largest reply: 8 MiB of messages, if JSON escapes every byte, and their other fields. */
@@ -24,7 +25,8 @@ export function readReply(head: ReplyHead, text: string): unknown {
   const { headers } = head;
   let content: unknown = text === '' ? undefined : text;
   try {
-    if (text !== '' && headers['content-type']?.includes('json')) content = JSON.parse(text);
+    // A header that a proxy has repeated arrives as an array.
+    if (text !== '' && /json/i.test(String(headers['content-type']))) content = JSON.parse(text);
   } catch {
     return badReply(head, 'invalid JSON');
   }
@@ -72,7 +74,7 @@ function hintOf({ status, headers }: ReplyHead): string {
 function retryAfterMs({ headers }: ReplyHead): number | undefined {
   const text = headers['retry-after'] ?? '';
   // A date is on the clock of the reply's sender.
-  const sent_ms = Date.parse(headers.date ?? '') || Date.now();
-  const wait_ms = /^\d+$/.test(text) ? Number(text) * 1000 : Date.parse(text) - sent_ms;
+  const sent_ms = parseHttpDate(String(headers.date)) || Date.now();
+  const wait_ms = /^\d+$/.test(text) ? Number(text) * 1000 : parseHttpDate(String(text)) - sent_ms;
   return Number.isNaN(wait_ms) ? undefined : Math.max(0, wait_ms);
 }
