@@ -84,13 +84,14 @@ export async function ownPostgres(t: ExecutionContext, settings?: Record<string,
 }
 
 /** Creates an empty database on the file's server, and returns its URL. */
-export async function newDatabase(): Promise<string> {
+export async function newDatabase(encoding?: string): Promise<string> {
   const server = await sharedPostgres();
   databases += 1;
   const name = `test_${databases}`;
   const admin = new pg.Client(server.url());
   await admin.connect();
-  await admin.query(`create database ${name}`).finally(() => admin.end());
+  const options = encoding === undefined ? '' : `template template0 encoding '${encoding}'`;
+  await admin.query(`create database ${name} ${options}`).finally(() => admin.end());
   return server.url(name);
 }
 

@@ -1,4 +1,5 @@
 /** `inbox.once`. */
+import { randomUUID } from 'node:crypto';
 import type { ExecutionContext } from 'ava';
 import pg from 'pg';
 import type { Message } from '../../src/ts/index.js';
@@ -233,6 +234,57 @@ export function inboxCases(url: string): void {
       t.deepEqual((await pool.query('select number from bookings order by 1')).rows, [{ number: 1 }, { number: 2 }]);
     },
   );
+
+  postgresTest('a message that a handler sends on with copied headers is no repetition', async (t) => {
+    const { pool, client, queue } = await setUp(t);
+    const other = await client.createQueue<number>(newName(), SETTINGS);
+    const headers = { 'outbox-id': randomUUID(), shop: 'a' };
+    await queue.send(1, { headers });
+    await inbox.once<number, void>(pool, async (message) => {
+      const copy = { headers: { ...message.headers } };
+      await Promise.all([queue.send(1, copy), queue.sendBatch([{ body: 1, ...copy }]), other.send(1, copy)]);
+      message.sendOnAck(other, 1, copy);
+    })(await receiveOne(queue));
+    const received = [];
+    for (const from of [queue, queue, other, other]) received.push({ ...(await receiveOne(from)).headers });
+    t.deepEqual(received, [{ shop: 'a' }, { shop: 'a' }, headers, { shop: 'a' }]);
+  });
+
+  postgresTest('a handler can raise the durability of the commit, but cannot lower it', async (t) => {
+    const { pool, queue } = await setUp(t);
+    // A deferred trigger sees the setting with which the transaction commits.
+    await pool.query(`create table commits (setting text);
+      create function note() returns trigger language plpgsql as
+        $$ begin insert into commits values (current_setting('synchronous_commit')); return null; end $$;
+      create constraint trigger note after insert on bookings initially deferred for each row execute function note()`);
+    for (const setting of ['off', 'local', 'remote_apply']) {
+      await queue.send(1);
+      await inbox.once<number, void>(pool, async (message, tx) => {
+        await tx.query(`begin; set local synchronous_commit = ${setting}; commit`);
+        await book(message, tx);
+      })(await receiveOne(queue));
+    }
+    const { rows } = await pool.query('select setting from commits order by 1');
+    t.deepEqual(rows, [{ setting: 'on' }, { setting: 'on' }, { setting: 'remote_apply' }]);
+  });
+
+  postgresTest('a follow-up that is due too late fails the attempt before its commit', async (t) => {
+    const { pool, queue } = await setUp(t);
+    await queue.send(1);
+    const remind = inbox.once<number, void>(pool, async (message, tx) => {
+      await book(message, tx);
+      message.sendOnAck(queue, 2, { deliverAt: Date.now() + 400 * 86_400_000 });
+    });
+    await t.throwsAsync(remind(await receiveOne(queue)), { message: /366 days/ });
+    t.is(await countRows(pool, 'bookings'), 0);
+  });
+
+  postgresTest('the inbox gives its pool one listener for the loss of idle connections', async (t) => {
+    const pool = new pg.Pool();
+    inbox.once(pool, book);
+    inbox.once(pool, book);
+    t.is(pool.listenerCount('error'), 1);
+  });
 
   postgresTest('the inbox removes the rows whose time has passed, and no others', async (t) => {
     const { pool, queue } = await setUp(t);

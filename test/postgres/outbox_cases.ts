@@ -25,7 +25,7 @@ export function outboxCases(url: string): void {
     await outbox.send(await begin(t, pool), 'orders', 1);
     await outbox.install(pool);
     await pool.query(outbox.installSql);
-    t.is(await countRows(pool, 'phxqueue.version'), 1);
+    t.is(await countRows(pool, 'phxqueue.outbox'), 0);
   });
 
   postgresTest('outbox.send applies the codec, the schema and the subscribers of the send channel', async (t) => {

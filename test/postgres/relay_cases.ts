@@ -207,7 +207,9 @@ export function relayCases(url: string): void {
     for (const message of ['{"body": "1", "a\\u0000": 1}', 'null', nested])
       await pool.query(insert, [queue.name, message]);
     await sendNumbers(pool, queue.name, 31, 40);
-    await outbox.send(pool, queue, 0, { deliverAt: Date.now() + 400 * 24 * HOUR_MS });
+    const deliverAt = new Date(Date.now() + 400 * 24 * HOUR_MS);
+    await t.throwsAsync(outbox.send(pool, queue, 0, { deliverAt }), { code: 'invalid_argument', message: /366 days/ });
+    await pool.query(insert, [queue.name, JSON.stringify({ body: '0', deliver_at: deliverAt })]);
     const { codes } = startRelay(t, pool, client);
     await untilRelayed(pool);
     await assertNumbers(t, queue, 40);

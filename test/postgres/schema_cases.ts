@@ -6,6 +6,7 @@ import { assertEventually } from '../support/waiting.js';
 import {
   assertNumbers,
   countRows,
+  installedPool,
   newDatabase,
   openPool,
   postgresTest,
@@ -142,8 +143,59 @@ export function schemaCases(url: string): void {
     t.is(await countRows(pool, 'phxqueue.version where version = 1'), 1);
     await outbox.install(pool);
     await outbox.install(guest);
-    t.is(await countRows(pool, 'phxqueue.version where version = 3'), 1);
+    t.is(await countRows(pool, 'phxqueue.clusters'), 0);
     t.is(warnings.filter((code) => code === 'PHXQUEUE_SCHEMA_OUTDATED').length, 1);
+  });
+
+  for (const release of ['0.3.0', '0.4.0'] as const) {
+    postgresTest(`the schema of ${release} is migrated although a dump has left its rows out`, async (t) => {
+      const pool = openPool(t, await newDatabase());
+      await pool.query(`${releasedSchema(release)}; delete from phxqueue.version`);
+      await outbox.install(pool);
+      await pool.query(releasedSchema(release));
+      t.is(await countRows(pool, 'phxqueue.clusters'), 0);
+    });
+  }
+
+  postgresTest("an installation leaves no row that would conflict in a logical replica's first copy", async (t) => {
+    const pool = await installedPool(t);
+    const { rows } = await pool.query("select tablename from pg_tables where schemaname = 'phxqueue'");
+    for (const { tablename } of rows) t.is(await countRows(pool, `phxqueue.${tablename}`), 0, tablename);
+  });
+
+  postgresTest('a text that has no form in UTF-8 is refused, or set aside if it is already stored', async (t) => {
+    const [pool, client] = [openPool(t, await newDatabase('SQL_ASCII')), await open(t, url)];
+    const queue = await client.createQueue(newName(), SETTINGS);
+    const sendLatin1 = () => pool.query("select phxqueue.send($1, convert_from('\\xfc', 'SQL_ASCII'))", [queue.name]);
+    await pool.query(releasedSchema('0.4.0'));
+    await sendNumbers(pool, queue.name, 1, 1);
+    await sendLatin1();
+    await outbox.install(pool);
+    await t.throwsAsync(sendLatin1(), { message: /cannot be converted to UTF-8/ });
+    await sendNumbers(pool, queue.name, 2, 2);
+    const { codes } = startRelay(t, pool, client);
+    await untilRelayed(pool);
+    await assertNumbers(t, queue, 2);
+    t.deepEqual(codes, ['invalid_body']);
+    t.like(await outbox.failed(pool), [{ message: null, error: 'row 2 cannot be converted to UTF-8' }]);
+  });
+
+  postgresTest("bodies, results and follow-ups may have characters that the database's encoding lacks", async (t) => {
+    const [pool, client] = [await installedPool(t, await newDatabase('LATIN1')), await open(t, url)];
+    const queue = await client.createQueue<string>(newName(), { keepResults: true, ...SETTINGS });
+    const next = await client.createQueue<string>(newName(), SETTINGS);
+    await pool.query(`insert into phxqueue.outbox (queue, message) values ($1, '{"\\u20ac": 1}')`, [queue.name]);
+    await outbox.send(pool, queue, '5 € 🐢');
+    startRelay(t, pool, client);
+    await untilRelayed(pool);
+    const echo = inbox.once<string, string>(pool, (message) => {
+      message.sendOnAck(next, message.body);
+      return message.body;
+    });
+    for (const message of await queue.receive({ waitMs: 10_000 })) {
+      t.deepEqual([await echo(message), await echo(message)], ['5 € 🐢', '5 € 🐢']);
+    }
+    await assertEventually(t, () => readyBodies(next), ['5 € 🐢']);
   });
 
   postgresTest('installSql has nothing that a migration tool takes for a parameter', async (t) => {

@@ -1,8 +1,10 @@
 /** Sends numbered rows to a queue, for the relay and for the inbox's follow-ups. */
+import { DELAY_MS_MAX } from '../common/api_limits.js';
 import { FrameKind } from '../common/stream_frames.js';
-import { fromProblem, PhxQueueError } from '../sdk/errors.js';
+import { argumentError, fromProblem, PhxQueueError } from '../sdk/errors.js';
 import type { Session } from '../sdk/session.js';
 import type { ResultJson } from '../sdk/wire.js';
+import { toAscii } from './database.js';
 
 /** Messages with consecutive numbers of the source `id`. `previous` is the last number of the batch before. */
 export interface NumberedBatch {
@@ -42,7 +44,11 @@ export function isAboutRows({ code, status, field }: PhxQueueError): boolean {
   return status === 400 && field?.startsWith('messages') === true;
 }
 
-/** An error may quote a message, and PostgreSQL's text cannot hold this character. */
-export function withoutNul(text: string): string {
-  return text.replaceAll('\0', '');
+/** Returns the JSON of a row. Throws for a time that the cluster would refuse only after the commit. */
+export function toRowText(message: { readonly deliver_at?: string | undefined }): string {
+  const { deliver_at } = message;
+  if (deliver_at !== undefined && Date.parse(deliver_at) > Date.now() + DELAY_MS_MAX) {
+    throw argumentError(`deliverAt must be at most 366 days ahead, not ${deliver_at}`);
+  }
+  return toAscii(JSON.stringify(message));
 }

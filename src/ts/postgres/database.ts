@@ -70,6 +70,17 @@ export function codeOf(error: unknown): unknown {
   return error instanceof Error && 'code' in error ? error.code : undefined;
 }
 
+/** Whether PostgreSQL could not convert a text between the database's encoding and that of the connection. */
+export function isEncodingError(error: unknown): boolean {
+  return codeOf(error) === '22021' || codeOf(error) === '22P05';
+}
+
+/** Escapes as in JSON the characters that a database may be unable to store: NUL, and those that its encoding may lack. */
+export function toAscii(text: string): string {
+  const escapeUnit = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
+  return text.replace(/[\0\u0080-\uffff]/g, escapeUnit);
+}
+
 /** Throws the error of one of our own statements, and says what to do if the schema is missing. */
 export function rethrowWithRemedy(error: unknown): never {
   if (error instanceof Error && MISSING_CODES.includes(codeOf(error))) {

@@ -6,8 +6,8 @@ import { Source } from '../sdk/sending/source.js';
 import type { Session } from '../sdk/session.js';
 import { pause } from '../sdk/waiting.js';
 import { pathOf } from '../sdk/wire.js';
-import { isAboutRows, type NumberedBatch, postBatch, withoutNul } from './batch.js';
-import { ignoreError, type Queryable, runQuery, selectRows } from './database.js';
+import { isAboutRows, type NumberedBatch, postBatch, toRowText } from './batch.js';
+import { ignoreError, type Queryable, runQuery, selectRows, toAscii } from './database.js';
 import {
   CHANGE_SOURCE,
   type Cluster,
@@ -65,7 +65,7 @@ export class FollowUps {
   async store(tx: Queryable, row: string[], sends: readonly object[], keep_ms: number): Promise<string[]> {
     const parts = (sends as readonly { queue: string }[]).map(({ queue, ...message }) => ({ queue, message }));
     const queues = parts.map(({ queue }) => queue);
-    await tx.query(this.#sql.insert, [...row, keep_ms, queues, parts.map(({ message }) => JSON.stringify(message))]);
+    await tx.query(this.#sql.insert, [...row, keep_ms, queues, parts.map(({ message }) => toRowText(message))]);
     this.#stored_rows += sends.length;
     return [...new Set(queues)];
   }
@@ -141,7 +141,7 @@ export class FollowUps {
       } else if (messages.length > 1 && (isAboutRows(error) || error.code.endsWith('_full'))) {
         rows_max = Math.ceil(messages.length / 2);
       } else if (isAboutRows(error)) {
-        await runQuery(this.#pool, this.#sql.set_aside, [queue, id, first, error.code, withoutNul(error.message)]);
+        await runQuery(this.#pool, this.#sql.set_aside, [queue, id, first, error.code, toAscii(error.message)]);
         this.#session.logger.warn({ queue, error: error.message }, 'follow-up is set aside');
       } else {
         throw error;

@@ -5,6 +5,7 @@ import { now } from '../sdk/clock.js';
 import { argumentError, PhxQueueError, warnOnce } from '../sdk/errors.js';
 import { checkRange } from '../sdk/limits.js';
 import { OptionReader } from '../sdk/options.js';
+import { inbox_messages, OUTBOX_ID_HEADER } from '../sdk/outbox_ids.js';
 import { onAbort } from '../sdk/waiting.js';
 import type { Action } from '../sdk/workflows/actions.js';
 import { checkingArguments, mistake } from '../sdk/workflows/errors.js';
@@ -22,13 +23,13 @@ import {
   type Queryable,
   rethrowWithRemedy,
   selectRows,
+  toAscii,
 } from './database.js';
 import { FollowUpSenders } from './follow_up_senders.js';
 import type { FollowUps } from './follow_ups.js';
 import { InboxConnection } from './inbox_connection.js';
 import { install } from './install.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
-import { OUTBOX_ID_HEADER } from './schema.js';
 
 /** The shortest time between two searches for old rows by one handler. */
 const CLEANUP_MS = 60_000;
@@ -40,14 +41,22 @@ const UNFINISHED = '{"unfinished":true}';
 const CLAIM = `insert into phxqueue.inbox (message_id, queue, group_name, expires_at, ack)
   values ($1, $2, $3, now() + $4 * interval '1 ms', '${UNFINISHED}') on conflict do nothing
   returning current_setting('role') as role, txid_current()::text as xid,
-    current_setting('standard_conforming_strings') as standard_strings`;
+    current_setting('standard_conforming_strings') as standard_strings,
+    current_setting('synchronous_commit') as durability`;
 /** Sets the role for the rest of the transaction, and returns the one before. */
 const SWAP_ROLE = `with old as materialized (select current_setting('role') as role)
   select role, set_config('role', $1, true) from old`;
-/** Updates the claimed row. A plain update would search the table, which makes serializable handlers fail each other. */
+/** The values of `synchronous_commit`, weakest first. */
+const DURABILITIES = "array['off', 'local', 'remote_write', 'on', 'remote_apply']";
+/**
+ * Updates the claimed row. A plain update would search the table, which makes serializable handlers fail each other.
+ * It also undoes a weaker `synchronous_commit`, which the handler may have meant for just one of its transactions.
+ */
 const FINISH = `insert into phxqueue.inbox (message_id, queue, group_name, expires_at)
   select $1::text, $2::text, $3::text, now() where txid_current()::text = $5
-  on conflict (message_id, queue, group_name) do update set ack = nullif($4::text, '{}')::json`;
+  on conflict (message_id, queue, group_name) do update set ack = nullif($4::text, '{}')::json
+  returning case when array_position(${DURABILITIES}, current_setting('synchronous_commit'))
+    < array_position(${DURABILITIES}, $6::text) then set_config('synchronous_commit', $6::text, true) end`;
 /** PostgreSQL's code for a statement in a transaction that has failed. */
 const IN_FAILED_TRANSACTION = '25P02';
 const SERIALIZATION_FAILURE = '40001';
@@ -110,6 +119,7 @@ interface Claim {
   readonly role: string;
   readonly xid: string;
   readonly standard_strings: string;
+  readonly durability: string;
 }
 
 /** The end of a transaction. */
@@ -122,6 +132,8 @@ interface Handled<Result> extends Pick<StoredAck, 'follow_ups'> {
 /** The transactions that have ended in each delivery. */
 const ROW_USERS = new WeakMap<Lease, { pool: Pool; step: Action | undefined; handler: unknown }[]>();
 
+const GUARDED_POOLS = new WeakSet<Pool>();
+
 const INBOX_OPTIONS = new OptionReader<InboxOptions>('inbox', { keepMs: 'number' });
 
 function once<Body, Result>(
@@ -133,6 +145,8 @@ function once<Body, Result>(
   checkPool('inbox.once', pool);
   if (typeof handler !== 'function') throw argumentError('the second argument of inbox.once must be the handler');
   checkRange('keepMs', keepMs, 1, KEEP_MS_MAX);
+  // The pool reports the loss of an idle connection as an event, which would end the process.
+  if (!GUARDED_POOLS.has(pool)) GUARDED_POOLS.add(pool.on('error', ignoreError));
   let cleanup_at_ms = 0;
   const handle = async (message: Message<Body>): Promise<Result> => {
     if (!(message instanceof Message)) {
@@ -217,9 +231,11 @@ async function callHandler<Body, Result>(
     if ((lease.execution?.actions.current ?? step) === step) return;
     throw mistake('a step that uses tx would stay recorded after a rollback: call inbox.once inside the step');
   };
+  inbox_messages.add(message);
   try {
     return await connection.lend((tx) => handler(message, tx), checkStep);
   } finally {
+    inbox_messages.delete(message);
     if (lease.cannot_wait_in === 'inbox.once') lease.cannot_wait_in = undefined;
     Reflect.deleteProperty(message, 'ack');
   }
@@ -292,8 +308,8 @@ async function transact<Body, Result>(
   const follow_ups = sends && (await sender?.store(connection, row, sends, keep_ms));
   if (follow_ups !== undefined) lease.sends = undefined;
   const stored = follow_ups === undefined ? { sends } : { follow_ups };
-  const ack = JSON.stringify({ ...stored, ...kept });
-  const finished = await connection.query(FINISH, [...row, ack, claimed.xid]);
+  const ack = toAscii(JSON.stringify({ ...stored, ...kept }));
+  const finished = await connection.query(FINISH, [...row, ack, claimed.xid, claimed.durability]);
   if (finished.rowCount === 0) throw new PhxQueueError('rolled_back', 'the handler has rolled its transaction back');
   // Deferred triggers run at the commit.
   if (handler_role !== claimed.role) await connection.query(SWAP_ROLE, [handler_role]);

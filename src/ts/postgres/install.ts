@@ -1,7 +1,7 @@
 /** Creates and migrates the schema `phxqueue`. docs/internals/outbox.md explains the migrations. */
 import { checkQueryable, codeOf, type Queryable, runQuery, selectRows } from './database.js';
 import { CLUSTER_COLUMNS, FOLLOW_UP_FUNCTIONS, FOLLOW_UP_TABLE } from './follow_up_functions.js';
-import { LOCK_CLASS, RELAY_FUNCTIONS } from './relay_functions.js';
+import { ENCODING_FUNCTIONS, LOCK_CLASS, RELAY_FUNCTIONS } from './relay_functions.js';
 import {
   INSERT_FUNCTIONS,
   JOB_FUNCTIONS,
@@ -14,8 +14,6 @@ import {
   WAKE_TRIGGER,
 } from './schema.js';
 
-/** The number in the table `version` once every migration has run. */
-const SCHEMA_VERSION = 3;
 /** A migration waits this long for a table's lock, and then as long again before its next try. */
 const LOCK_WAIT_MS = 200;
 const LOCK_TRIES_MAX = 50;
@@ -61,7 +59,7 @@ const VERSION_1 = `${TABLES}${WAKE_FUNCTION}${WAKE_TRIGGER}${SEND_FUNCTIONS}${ST
 
 /**
  * Under a publication, PostgreSQL updates and deletes no rows of a table without a primary key. An operator may have
- * added one to `failed` already. The key of `version` stops an installer whose snapshot still shows version 1.
+ * added one to `failed` already. The key of `version` stops a second installer.
  */
 const MIGRATION_TO_2 = `
 ${lockTables('phxqueue.version, phxqueue.failed')}
@@ -74,10 +72,12 @@ if not exists (select from pg_index where indrelid = 'phxqueue.failed'::regclass
 end if;
 ${FOLLOW_UP_TABLE}${MESSAGE_IDS}${JOB_FUNCTIONS}
 ${copyGrants('inbox', 'follow_ups')}${copyGrants('sent', 'message_ids')}
-update phxqueue.version set version = 2;
 `;
 
-/** The new table stops an installer whose snapshot still shows version 2. */
+/**
+ * The new table stops a second installer. The table `version` ends up empty, because its row would conflict with itself
+ * in a logical replica's first copy. The installers of earlier releases then find nothing to do.
+ */
 const MIGRATION_TO_3 = `
 begin
 create table phxqueue.clusters (
@@ -87,9 +87,9 @@ create table phxqueue.clusters (
 exception when duplicate_table then return;
 end;
 ${lockTables('phxqueue.follow_ups, phxqueue.failed, phxqueue.message_ids')}
-${CLUSTER_COLUMNS}${FOLLOW_UP_FUNCTIONS}${RETRY_FUNCTION}${WAKE_FUNCTION}${INSERT_FUNCTIONS}
+${CLUSTER_COLUMNS}${FOLLOW_UP_FUNCTIONS}${ENCODING_FUNCTIONS}${RETRY_FUNCTION}${WAKE_FUNCTION}${INSERT_FUNCTIONS}
 ${copyGrants('follow_ups', 'clusters')}
-update phxqueue.version set version = 3;
+delete from phxqueue.version;
 `;
 
 /** The names of the tables, views, functions and types that the installation creates. */
@@ -127,7 +127,8 @@ end;
 
 /**
  * The statement that `outbox.install` runs, for a migration tool. It creates version 1 unless the schema exists, and
- * migrates from there. It must have no question mark, which some tools take for a parameter.
+ * migrates from there. Each migration's new table shows whether it has run, also in a dump without rows. The statement
+ * must have no question mark, which some tools take for a parameter.
  */
 export const INSTALL_SQL: string = `do $install$ declare is_new boolean := true; begin
 perform pg_advisory_xact_lock(${LOCK_CLASS}, 0);
@@ -139,10 +140,10 @@ end;
 if is_new then
 ${VERSION_1}
 end if;
-if exists (select from phxqueue.version where version = 1) then
+if to_regclass('phxqueue.follow_ups') is null then
 ${MIGRATION_TO_2}
 end if;
-if exists (select from phxqueue.version where version = 2) then
+if to_regclass('phxqueue.clusters') is null then
 ${MIGRATION_TO_3}${GIVE_TO_OWNER}
 end if;
 end $install$`;
@@ -154,15 +155,13 @@ export async function install(database: Queryable): Promise<void> {
     from pg_tables where schemaname = 'phxqueue' and tablename ${IS_OURS}`;
   const tables = await selectRows<{ name: string; owner: string; is_owner: boolean }>(database, select);
   if (!tables.some(({ name }) => name === 'version')) return void (await runQuery(database, INSTALL_SQL));
+  // The last migration has added this table.
+  if (tables.some(({ name }) => name === 'clusters')) return;
   const foreign = tables.find(({ is_owner }) => !is_owner);
   if (foreign !== undefined) {
-    // The role may lack the right to read the version, so this looks for the table that the last migration has added.
-    if (tables.some(({ name }) => name === 'clusters')) return;
     const remedy = `run outbox.install or outbox.installSql as its owner "${foreign.owner}"`;
     return warnOfOlderSchema(`this role cannot migrate it: ${remedy}`);
   }
-  const older = `select 1 from phxqueue.version where version < ${SCHEMA_VERSION}`;
-  if ((await selectRows(database, older)).length === 0) return;
   try {
     await runQuery(database, INSTALL_SQL);
   } catch (error) {

@@ -2,9 +2,8 @@
 import { describeValue } from '../common/describe.js';
 import { Client } from '../sdk/client.js';
 import { argumentError } from '../sdk/errors.js';
-import { OUTBOX_ID, outbox_lookups } from '../sdk/outbox_ids.js';
+import { OUTBOX_ID, OUTBOX_ID_HEADER, outbox_lookups } from '../sdk/outbox_ids.js';
 import { checkQueryable, type Queryable, selectRows } from './database.js';
-import { OUTBOX_ID_HEADER } from './schema.js';
 
 /** The most batches whose ids one statement deletes. */
 const DELETED_BATCHES_MAX = 1_000;

@@ -5,14 +5,16 @@ import { BodyFormat } from '../sdk/body.js';
 import type { Client } from '../sdk/client.js';
 import { newId } from '../sdk/ids.js';
 import { optionsObject } from '../sdk/options.js';
+import { OUTBOX_ID_HEADER } from '../sdk/outbox_ids.js';
 import { Queue } from '../sdk/queue.js';
 import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing } from '../sdk/sending/outgoing.js';
 import { sendOne } from '../sdk/sending/send_calls.js';
+import { toRowText } from './batch.js';
 import { checkQueryable, type Queryable, rethrowWithRemedy } from './database.js';
 import { INSTALL_SQL, install } from './install.js';
 import { attach, messageId } from './message_ids.js';
 import { OutboxRelay, type Relay, type RelayOptions } from './relay.js';
-import { checkQueueName, OUTBOX_ID_HEADER } from './schema.js';
+import { checkQueueName } from './schema.js';
 import { type FailedOptions, type FailedRow, failed, type OutboxStatus, retry, status } from './status.js';
 
 const JSON_FORMAT = new BodyFormat<unknown, unknown>({});
@@ -88,7 +90,7 @@ async function send<Input, Body>(
   checkQueueName(queue);
   const outboxId = newId();
   const insert = async ({ json }: Outgoing) => {
-    const values = [queue, JSON.stringify(json)];
+    const values = [queue, toRowText(json)];
     await tx.query(INSERT, values).catch(rethrowWithRemedy);
     return { id: outboxId, duplicate: false };
   };

@@ -3,8 +3,8 @@ import { BATCH_MESSAGES_MAX } from '../common/api_limits.js';
 import { PhxQueueError } from '../sdk/errors.js';
 import type { Session } from '../sdk/session.js';
 import { pathOf } from '../sdk/wire.js';
-import { isAboutRows, type NumberedBatch, postBatch, withoutNul } from './batch.js';
-import { mayInsert, type Queryable, selectRows } from './database.js';
+import { isAboutRows, type NumberedBatch, postBatch } from './batch.js';
+import { isEncodingError, mayInsert, type Queryable, selectRows, toAscii } from './database.js';
 import { deleteOldIds, recordIds } from './message_ids.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
 
@@ -72,6 +72,7 @@ export class QueueRelay {
     } catch (error) {
       this.needs_check = true;
       if (error instanceof PhxQueueError && QUEUE_REFUSALS.includes(error.code)) return this.#setQueueAside(error);
+      if (isEncodingError(error) && (await this.#setUnreadableAside())) return true;
       throw error;
     }
   }
@@ -127,7 +128,7 @@ export class QueueRelay {
       // Halving finds the row at fault, or the part for which the queue has room.
       this.#rows_max = Math.ceil(messages.length / 2);
     } else if (isAboutRows(error)) {
-      await this.#call('fail_row', source, first, error.code, withoutNul(error.message));
+      await this.#call('fail_row', source, first, error.code, toAscii(error.message));
       this.#context.report(error, this.name, 'outbox row is set aside');
     } else {
       throw error;
@@ -141,6 +142,14 @@ export class QueueRelay {
     if (error.code !== 'queue_not_found') return count > 0;
     await this.#deleteOldRows(false);
     return count > 0 || this.#has_old_rows;
+  }
+
+  /** Resolves to whether it has found a row that makes PostgreSQL fail to return its batch. */
+  async #setUnreadableAside(): Promise<boolean> {
+    const problem = await this.#call<string | null>('fail_unreadable', this.name);
+    if (problem === null) return false;
+    this.#context.report(new PhxQueueError('invalid_body', problem), this.name, 'outbox row is set aside');
+    return true;
   }
 
   async #deleteOldRows(has_queue: boolean): Promise<void> {

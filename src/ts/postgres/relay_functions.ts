@@ -177,3 +177,28 @@ create function phxqueue.delete_sources(name text, has_queue boolean) returns se
   returning id
 $$;
 `;
+
+/** The SQL that creates the functions for a database in another encoding, which can hold bytes that UTF-8 cannot. */
+export const ENCODING_FUNCTIONS: string = `
+create function phxqueue.is_utf8(value text) returns boolean language plpgsql stable as $$
+begin
+  perform convert_to(value, 'UTF8');
+  return true;
+exception when character_not_in_repertoire or untranslatable_character then return false;
+end $$;
+
+-- Sets those of a queue's next rows aside that cannot be converted. It returns one's error, or null if there are none.
+create function phxqueue.fail_unreadable(name text) returns text language sql ${BY_INDEX} as $$
+  with taken as (
+    delete from phxqueue.outbox where ctid = any(array(
+      select ctid from phxqueue.outbox where queue = name order by id limit ${CHUNK_ROWS_MAX}))
+      and not phxqueue.is_utf8(message::text)
+    returning *
+  )
+  insert into phxqueue.failed (id, queue, message, created_at, code, error)
+  select id, queue, message, created_at, 'invalid_body', format('row %s cannot be converted to UTF-8', id) from taken
+  returning error
+$$;
+
+grant execute on function phxqueue.is_utf8, phxqueue.fail_unreadable to public;
+`;

@@ -10,10 +10,9 @@ import {
 import { describeValue } from '../common/describe.js';
 import { DedupMode, RETRY_FIELDS } from '../common/message_fields.js';
 import { argumentError } from '../sdk/errors.js';
+import { OUTBOX_ID_HEADER } from '../sdk/outbox_ids.js';
 import { LOCK_CLASS } from './relay_functions.js';
 
-/** The header that identifies a row of the outbox. Unlike a message's id, it survives a repetition after a restore. */
-export const OUTBOX_ID_HEADER = 'outbox-id';
 /** The channel on which a commit wakes the relay. The payload is a queue's name. */
 export const WAKE_CHANNEL = 'phxqueue_outbox';
 
@@ -146,6 +145,11 @@ declare
     when jsonb_exists(headers, '') then 'every header needs a name'${checks}
   end;
 begin
+  if problem is null and getdatabaseencoding() <> 'UTF8' then
+    if not phxqueue.is_utf8(concat_ws(' ', body, key, headers, dedup_id, tenant)) then
+      problem := 'a text cannot be converted to UTF-8: pass such a body as bytea';
+    end if;
+  end if;
   if problem is null and headers is not null then
     select 'the headers may have ${HEADERS_BYTES_MAX} bytes' into problem from jsonb_each_text(all_headers) as h(name, value)
     having sum(${HEADER_OVERHEAD_BYTES} + octet_length(h.name) + octet_length(h.value)) > ${HEADERS_BYTES_MAX};

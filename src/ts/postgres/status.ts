@@ -2,7 +2,7 @@
 
 import { checkRange } from '../sdk/limits.js';
 import { OptionReader } from '../sdk/options.js';
-import { checkQueryable, type Queryable, selectRows } from './database.js';
+import { checkQueryable, isEncodingError, type Queryable, selectRows } from './database.js';
 import { checkQueueName } from './schema.js';
 
 const LISTED_ROWS_MAX = 1_000;
@@ -21,7 +21,7 @@ export interface OutboxStatus {
 /** A row that the relay has set aside in the table `phxqueue.failed`. */
 export interface FailedRow {
   readonly queue: string;
-  /** The message as the HTTP API takes it. It is null if the code is `no_longer_kept`. */
+  /** The message as the HTTP API takes it. It is null if the code is `no_longer_kept`, or if it is not valid text. */
   readonly message: Readonly<Record<string, unknown>> | null;
   /** The code of the cluster's refusal, such as `queue_not_found` or `message_too_large`. */
   readonly code: string;
@@ -55,9 +55,15 @@ export async function failed(database: Queryable, options: FailedOptions = {}): 
   // An object, such as a `Queue`, would match no row, as if nothing had failed.
   if (typeof queue === 'object') checkQueueName(queue);
   checkRange('max', max, 1, LISTED_ROWS_MAX);
-  const select = `select queue, message, code, error, failed_at as "failedAt" from phxqueue.failed
-    where $1::text is null or queue = $1 order by created_at, id limit $2`;
-  const rows = await selectRows<FailedRow>(database, select, [queue ?? null, max]);
+  const list = (message: string): Promise<FailedRow[]> => {
+    const select = `select queue, ${message} as message, code, error, failed_at as "failedAt" from phxqueue.failed
+      where $1::text is null or queue = $1 order by created_at, id limit $2`;
+    return selectRows(database, select, [queue ?? null, max]);
+  };
+  // An older schema lacks the function, so only a listing that has failed uses it.
+  const rows = await list('message').catch((error: unknown) =>
+    isEncodingError(error) ? list('case when phxqueue.is_utf8(message::text) then message end') : Promise.reject(error),
+  );
   return rows.map((row) => ({ ...row, failedAt: new Date(row.failedAt) }));
 }
 

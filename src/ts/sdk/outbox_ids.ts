@@ -1,12 +1,27 @@
-/** Lets the calls that name a message take the id of its outbox row, which only the database can translate. */
+/** The ids of outbox rows. Calls that name a message take one, which only the database can translate. */
 import { PhxQueueError } from './errors.js';
 import type { Session } from './session.js';
 
+/** The header that identifies a row of the outbox. Unlike a message's id, it survives a repetition after a restore. */
+export const OUTBOX_ID_HEADER = 'outbox-id';
 /** An `outboxId` is a UUID of version 4, while a message id has version 8. */
 export const OUTBOX_ID: RegExp = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/;
 
 /** By client: for each of its databases, a function that finds the message id of an outbox row. */
 export const outbox_lookups: WeakMap<Session, Map<object, (id: string) => Promise<string | undefined>>> = new WeakMap();
+
+/** The messages whose handlers an inbox of this process is running. */
+export const inbox_messages: Set<{ readonly queue: string; readonly headers: Readonly<Record<string, string>> }> =
+  new Set();
+
+/** Removes the id that a handler has copied into a send to its own queue, where the inbox would skip the new message. */
+export function removeHandledId(headers: Record<string, string>, queue: string): void {
+  const id = headers[OUTBOX_ID_HEADER];
+  if (id === undefined) return;
+  for (const handled of inbox_messages) {
+    if (handled.queue === queue && handled.headers[OUTBOX_ID_HEADER] === id) delete headers[OUTBOX_ID_HEADER];
+  }
+}
 
 /**
  * Resolves to the message id for an `outboxId`, or to undefined while the relay has recorded none. Any other value is

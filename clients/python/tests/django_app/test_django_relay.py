@@ -1,12 +1,14 @@
 """The relay, which sends each committed row of the outbox once."""
 
+from importlib import resources
+
 import pytest
-from django.db import connection, transaction
+from django.db import OperationalError, connection, transaction
 from django.db.backends.signals import connection_created
-from postgres_server import drop_connections
+from postgres_server import connect, drop_connections
 from support import stored, until
 
-from phxqueue.django import _relay, send
+from phxqueue.django import _relay, _relay_connection, send
 from phxqueue.django._relay import running_relay
 from phxqueue.django._relay_connection import RelayConnection
 
@@ -174,3 +176,31 @@ def test_the_relay_keeps_no_connection_that_a_signal_has_taken_from_the_pool(adm
     database.close()
     connection_created.disconnect(use_pool)
     assert connection.connection is None
+
+
+def test_a_statement_that_gets_no_answer_fails_and_the_next_one_connects_again(admin, monkeypatch):
+    database = RelayConnection("default")
+    assert database.execute("show statement_timeout") == "30s"
+    with monkeypatch.context() as patch, admin.transaction():
+        patch.setattr(_relay_connection, "_REPLY_S_MAX", 0.05)
+        admin.execute("lock table phxqueue.relay")
+        with pytest.raises(OperationalError, match=r"closed|EOF"):
+            database.execute("select count(*) from phxqueue.relay")
+    assert database.execute("select 1") == 1
+    database.close()
+
+
+def test_a_row_that_has_no_form_in_utf_8_is_set_aside(admin, postgres, client, queue, monkeypatch):
+    send(queue.name, "5 €")
+    message = one(admin, "select message::text from phxqueue.outbox")
+    admin.execute("create database legacy template template0 encoding 'WIN1252' locale 'C'")
+    with connect({**postgres, "PGDATABASE": "legacy"}) as legacy:
+        legacy.execute(resources.files("phxqueue.django").joinpath("outbox.sql").read_text("utf-8"))
+        insert = "insert into phxqueue.outbox (queue, message) values (%s, convert_from(%s, 'WIN1252')::json)"
+        for row in (b'{"body": "\x81"}', message.encode("ascii")):
+            legacy.execute(insert, [queue.name, row])
+        monkeypatch.setitem(connection.settings_dict, "NAME", "legacy")
+        with running_relay(client):
+            until_relayed(legacy)
+        assert one(legacy, "select code from phxqueue.failed") == "invalid_body"
+    assert stored(client, queue) == ['"5 €"']

@@ -4,6 +4,7 @@ import { NameCheck } from '../../common/option_check.js';
 import type { EncodedBody } from '../body.js';
 import { queue_events } from '../events.js';
 import { optionsObject } from '../options.js';
+import { OUTBOX_ID, OUTBOX_ID_HEADER, removeHandledId } from '../outbox_ids.js';
 import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
 import type { SendDestination } from './send_calls.js';
 
@@ -37,6 +38,10 @@ export function toForwarded<Input>(
   // The copy keeps later changes of the options out of a message whose schema is still running.
   const options = copyOptions(given);
   const { key, headers } = options;
+  // With the id of another message's outbox row, an inbox would take this message for a repetition.
+  const outbox_id = headers[OUTBOX_ID_HEADER];
+  if (typeof outbox_id === 'string' && OUTBOX_ID.test(outbox_id)) delete headers[OUTBOX_ID_HEADER];
+  removeHandledId(headers, queue);
   if (queue_events.send.active) queue_events.send.publish({ queue, url, key, headers, outcome: OUTCOME });
   const sent = Object.keys(headers).length > 0 ? options : { ...options, headers: undefined };
   const finish = (encoded: EncodedBody): Outgoing => toOutgoing(encoded, sent);

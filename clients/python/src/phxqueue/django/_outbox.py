@@ -10,7 +10,7 @@ from typing import Any
 from django.core.exceptions import ImproperlyConfigured
 from django.db import ProgrammingError, connections
 
-from .._json import Json, to_json
+from .._json import Json
 
 ID_HEADER = "outbox-id"
 """The header that identifies a row. Unlike a message's id, it survives a repetition after a restore."""
@@ -56,14 +56,19 @@ def insert(alias: str, queue: str, message: Json) -> None:
     """Adds a message in the form of the HTTP API to the transaction that is open on a database."""
     with open_cursor(alias) as cursor:
         statement = "insert into phxqueue.outbox (queue, message) values (%s, %s::text::json)"
-        cursor.execute(statement, [queue, to_json(message).decode()])
+        cursor.execute(statement, [queue, _to_row_text(message)])
+
+
+def _to_row_text(message: Json) -> str:
+    """Escapes every character beyond ASCII, because the database's encoding may lack it."""
+    return json.dumps(message, separators=(",", ":"))
 
 
 def find_unsent(alias: str, queue: str, dedup_id: str) -> UnsentRow | None:
     """Finds a row that `insert` has added. It reads all unsent rows of the queue, which are few while a relay runs."""
     with open_cursor(alias) as cursor:
         # A body cannot contain this text, because its quotes are escaped.
-        cursor.execute(_FIND, [queue, to_json({"dedup_id": dedup_id}).decode()[1:-1]])
+        cursor.execute(_FIND, [queue, _to_row_text({"dedup_id": dedup_id})[1:-1]])
         if (row := cursor.fetchone()) is None:
             return None
     message, is_numbered, code, error = row
@@ -83,8 +88,13 @@ def explaining_missing_schema() -> Generator[None]:
     try:
         yield
     except ProgrammingError as error:
-        # The second name is that of psycopg2.
-        if (getattr(error.__cause__, "sqlstate", None) or getattr(error.__cause__, "pgcode", None)) in _MISSING_CODES:
+        if sqlstate_of(error) in _MISSING_CODES:
             remedy = 'add "phxqueue.django" to INSTALLED_APPS, and run "manage.py migrate"'
             raise ImproperlyConfigured(f"the database has no outbox: {remedy}") from error
         raise
+
+
+def sqlstate_of(error: Exception) -> str | None:
+    """Returns PostgreSQL's code for an error that Django has wrapped."""
+    # The second name is that of psycopg2.
+    return getattr(error.__cause__, "sqlstate", None) or getattr(error.__cause__, "pgcode", None)

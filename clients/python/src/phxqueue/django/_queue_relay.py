@@ -15,7 +15,7 @@ from .._errors import PhxQueueError, from_problem, logger
 from .._json import Json
 from .._limits import BATCH_MESSAGES_MAX
 from .._session import Session
-from ._outbox import ID_HEADER, QUEUE_REFUSALS
+from ._outbox import ID_HEADER, QUEUE_REFUSALS, sqlstate_of
 from ._relay_connection import RelayConnection
 
 Result = TypeVar("Result")
@@ -26,6 +26,8 @@ Step = Generator[Future[Json], None, Result]
 _CHUNK_ROWS_MAX = 5_000
 # The most batches whose message ids one statement deletes.
 _DELETED_BATCHES_MAX = 1_000
+# PostgreSQL's codes for a text that it cannot convert to the encoding of the connection.
+_ENCODING_CODES = ("22021", "22P05")
 _OUTBOX_ID = re.compile(r"[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}")
 
 
@@ -68,6 +70,9 @@ class QueueRelay:
             self.needs_check = True
             if isinstance(error, PhxQueueError) and error.code in QUEUE_REFUSALS:
                 return self._set_queue_aside(error)
+            if sqlstate_of(error) in _ENCODING_CODES and (problem := self._database.call("fail_unreadable", self.name)):
+                logger.error("an outbox row of queue %s is set aside: %s", self.name, problem)
+                return True
             raise
 
     def _request(self, method: str, route: str, body: Json | None = None) -> Step[Json]:
@@ -111,7 +116,7 @@ class QueueRelay:
                 # Halving finds the row at fault, or the part for which the queue has room.
                 self._rows_max = math.ceil(len(messages) / 2)
             elif _is_about_rows(error):
-                self._database.call("fail_row", batch["source"], batch["first"], error.code, _without_nul(error.detail))
+                self._database.call("fail_row", batch["source"], batch["first"], error.code, _to_ascii(error.detail))
                 logger.error("an outbox row of queue %s is set aside: %s", self.name, error)
             else:
                 raise
@@ -170,6 +175,6 @@ def _is_about_rows(error: PhxQueueError) -> bool:
     return error.status == 400 and (error.field or "").startswith("messages")
 
 
-def _without_nul(text: str) -> str:
-    """An error may quote a message, and PostgreSQL's text cannot hold this character."""
-    return text.replace("\0", "")
+def _to_ascii(text: str) -> str:
+    """An error may quote a message. PostgreSQL's text cannot hold NUL, and its encoding may lack other characters."""
+    return text.replace("\0", "\\u0000").encode("ascii", "backslashreplace").decode()

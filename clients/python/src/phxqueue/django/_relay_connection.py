@@ -2,6 +2,9 @@
 
 import contextlib
 import json
+import socket
+import threading
+from collections.abc import Generator
 from typing import Any
 
 from django.db import connections
@@ -13,6 +16,10 @@ _WAKE_CHANNEL = "phxqueue_outbox"
 _TIME_LIMITS = {"connect_timeout": 10, "keepalives_idle": 10, "keepalives_interval": 5, "tcp_user_timeout": 30_000}
 # At a higher level, a relay that reads the outbox would conflict with each transaction that sends.
 _ISOLATION = "set transaction isolation level read committed"
+# Without this limit, a statement that the relay has given up would keep waiting for a lock.
+_STATEMENT_LIMIT = "set local statement_timeout = '30s'"
+# A frozen server applies no limit, although its kernel may keep the connection alive.
+_REPLY_S_MAX = 35
 
 
 class RelayConnection:
@@ -61,10 +68,11 @@ class RelayConnection:
         """Runs a statement. Returns the first value of a query, and otherwise the number of changed rows."""
         try:
             with explaining_missing_schema(), self._wrapper.wrap_database_errors, self._connect().cursor() as cursor:
-                cursor.execute(f"{_ISOLATION}; {statement}", values)
+                with _limiting_wait(self._wrapper.connection.fileno()):
+                    cursor.execute(f"{_ISOLATION}; {_STATEMENT_LIMIT}; {statement}", values)
                 # psycopg 3 begins at the result of the first statement, and psycopg2 has only the last.
-                if cursor.statusmessage == "SET":
-                    cursor.nextset()
+                while cursor.statusmessage == "SET" and cursor.nextset():
+                    pass
                 return cursor.fetchone()[0] if cursor.description else cursor.rowcount
         except Exception:
             self.close()
@@ -87,3 +95,23 @@ class RelayConnection:
             else:
                 raw.notifies = self._notifications
         return self._wrapper.connection
+
+
+@contextlib.contextmanager
+def _limiting_wait(descriptor: int) -> Generator[None]:
+    """Shuts a socket down if the block takes too long, which makes the statement that waits on it fail."""
+
+    def shut_down() -> None:
+        with contextlib.suppress(OSError):
+            own.shutdown(socket.SHUT_RDWR)
+
+    # The driver may close its descriptor meanwhile, and another socket may get that number.
+    with socket.socket(fileno=socket.dup(descriptor)) as own:
+        timer = threading.Timer(_REPLY_S_MAX, shut_down)
+        timer.daemon = True
+        timer.start()
+        try:
+            yield
+        finally:
+            timer.cancel()
+            timer.join()

@@ -104,6 +104,11 @@ declare
     when jsonb_exists(headers, '') then 'every header needs a name'
   end;
 begin
+  if problem is null and getdatabaseencoding() <> 'UTF8' then
+    if not phxqueue.is_utf8(concat_ws(' ', body, key, headers, dedup_id, tenant)) then
+      problem := 'a text cannot be converted to UTF-8: pass such a body as bytea';
+    end if;
+  end if;
   if problem is null and headers is not null then
     select 'the headers may have 65536 bytes' into problem from jsonb_each_text(all_headers) as h(name, value)
     having sum(8 + octet_length(h.name) + octet_length(h.value)) > 65536;
@@ -308,7 +313,7 @@ create function phxqueue.delete_sources(name text, has_queue boolean) returns se
 $$;
 
 end if;
-if exists (select from phxqueue.version where version = 1) then
+if to_regclass('phxqueue.follow_ups') is null then
 
 
 declare own_limit text := current_setting('lock_timeout');
@@ -406,6 +411,11 @@ declare
       where (substring(value #>> '{}' from '^ *([+]{0,1}[0-9]+)([.]0+){0,1} *$')::numeric between lowest and highest) is not true limit 1)
   end;
 begin
+  if problem is null and getdatabaseencoding() <> 'UTF8' then
+    if not phxqueue.is_utf8(concat_ws(' ', body, key, headers, dedup_id, tenant)) then
+      problem := 'a text cannot be converted to UTF-8: pass such a body as bytea';
+    end if;
+  end if;
   if problem is null and headers is not null then
     select 'the headers may have 65536 bytes' into problem from jsonb_each_text(all_headers) as h(name, value)
     having sum(8 + octet_length(h.name) + octet_length(h.value)) > 65536;
@@ -479,10 +489,9 @@ begin
   loop execute statement; end loop;
 end;
 
-update phxqueue.version set version = 2;
 
 end if;
-if exists (select from phxqueue.version where version = 2) then
+if to_regclass('phxqueue.clusters') is null then
 
 begin
 create table phxqueue.clusters (
@@ -578,6 +587,28 @@ $$;
 grant execute on function phxqueue.next_follow_ups(text, integer),
   phxqueue.next_follow_ups(text, integer, integer, text), phxqueue.epoch to public;
 
+create function phxqueue.is_utf8(value text) returns boolean language plpgsql stable as $$
+begin
+  perform convert_to(value, 'UTF8');
+  return true;
+exception when character_not_in_repertoire or untranslatable_character then return false;
+end $$;
+
+-- Sets those of a queue's next rows aside that cannot be converted. It returns one's error, or null if there are none.
+create function phxqueue.fail_unreadable(name text) returns text language sql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+  with taken as (
+    delete from phxqueue.outbox where ctid = any(array(
+      select ctid from phxqueue.outbox where queue = name order by id limit 5000))
+      and not phxqueue.is_utf8(message::text)
+    returning *
+  )
+  insert into phxqueue.failed (id, queue, message, created_at, code, error)
+  select id, queue, message, created_at, 'invalid_body', format('row %s cannot be converted to UTF-8', id) from taken
+  returning error
+$$;
+
+grant execute on function phxqueue.is_utf8, phxqueue.fail_unreadable to public;
+
 create or replace function phxqueue.retry(queue text, codes text[] default null, rows_max integer default null)
 returns bigint language plpgsql as $$
 declare
@@ -635,6 +666,11 @@ declare
     when jsonb_exists(headers, '') then 'every header needs a name'
   end;
 begin
+  if problem is null and getdatabaseencoding() <> 'UTF8' then
+    if not phxqueue.is_utf8(concat_ws(' ', body, key, headers, dedup_id, tenant)) then
+      problem := 'a text cannot be converted to UTF-8: pass such a body as bytea';
+    end if;
+  end if;
   if problem is null and headers is not null then
     select 'the headers may have 65536 bytes' into problem from jsonb_each_text(all_headers) as h(name, value)
     having sum(8 + octet_length(h.name) + octet_length(h.value)) > 65536;
@@ -686,6 +722,11 @@ declare
       where (substring(value #>> '{}' from '^ *([+]{0,1}[0-9]+)([.]0+){0,1} *$')::numeric between lowest and highest) is not true limit 1)
   end;
 begin
+  if problem is null and getdatabaseencoding() <> 'UTF8' then
+    if not phxqueue.is_utf8(concat_ws(' ', body, key, headers, dedup_id, tenant)) then
+      problem := 'a text cannot be converted to UTF-8: pass such a body as bytea';
+    end if;
+  end if;
   if problem is null and headers is not null then
     select 'the headers may have 65536 bytes' into problem from jsonb_each_text(all_headers) as h(name, value)
     having sum(8 + octet_length(h.name) + octet_length(h.value)) > 65536;
@@ -712,7 +753,7 @@ begin
   loop execute statement; end loop;
 end;
 
-update phxqueue.version set version = 3;
+delete from phxqueue.version;
 
 declare
   schema_id oid := 'phxqueue'::regnamespace;
@@ -722,13 +763,13 @@ declare
 begin
   for object in
     select 'table ' || oid::regclass from pg_class
-    where relnamespace = schema_id and relkind in ('r', 'v') and relowner <> owner_id and relname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,hold_lease,waiting_queues,epoch,next_batch,confirm,rewind,fail_row,fail_queue,delete_sent,delete_sources,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,retry,version}')
+    where relnamespace = schema_id and relkind in ('r', 'v') and relowner <> owner_id and relname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,hold_lease,waiting_queues,epoch,next_batch,confirm,rewind,fail_row,fail_queue,delete_sent,delete_sources,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,fail_unreadable,retry,version}')
     union all
     select 'function ' || oid::regprocedure from pg_proc
-    where pronamespace = schema_id and proowner <> owner_id and proname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,hold_lease,waiting_queues,epoch,next_batch,confirm,rewind,fail_row,fail_queue,delete_sent,delete_sources,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,retry,version}')
+    where pronamespace = schema_id and proowner <> owner_id and proname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,hold_lease,waiting_queues,epoch,next_batch,confirm,rewind,fail_row,fail_queue,delete_sent,delete_sources,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,fail_unreadable,retry,version}')
     union all
     select 'domain ' || oid::regtype from pg_type
-    where typnamespace = schema_id and typtype = 'd' and typowner <> owner_id and typname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,hold_lease,waiting_queues,epoch,next_batch,confirm,rewind,fail_row,fail_queue,delete_sent,delete_sources,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,retry,version}')
+    where typnamespace = schema_id and typtype = 'd' and typowner <> owner_id and typname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,hold_lease,waiting_queues,epoch,next_batch,confirm,rewind,fail_row,fail_queue,delete_sent,delete_sources,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,fail_unreadable,retry,version}')
   loop
     exit when not pg_has_role(owner_id, 'usage');
     execute format('alter %s owner to %s', object, owner_id::regrole);
