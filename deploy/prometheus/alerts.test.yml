@@ -53,6 +53,8 @@ tests:
     input_series:
       - { series: 'up{job="phxqueue", instance="db1"}', values: 1x30 }
       - { series: 'up{job="phxqueue", instance="db2"}', values: 0x30 }
+      - { series: 'phxqueue_node_info{job="phxqueue", instance="db1", store_id="1"}', values: 1x30 }
+      - { series: 'phxqueue_node_info{job="phxqueue", instance="db2", store_id="1"}', values: 1 stale }
       - { series: 'phxqueue_paxos_applied_instance{job="phxqueue", instance="db1", group="0"}', values: 500000x30 }
       - { series: 'phxqueue_paxos_applied_instance{job="phxqueue", instance="db2", group="0"}', values: 10x30 }
       - { series: 'phxqueue_store_master{job="phxqueue", instance="db1", group="0"}', values: 0x30 }
@@ -188,6 +190,23 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples: []
+
+  - name: each store has its own majority, and relays have none
+    interval: 1m
+    input_series:
+      - { series: 'up{job="phxqueue", instance="db1"}', values: 1x30 }
+      - { series: 'up{job="phxqueue", instance="db2"}', values: 1x30 }
+      - { series: 'up{job="phxqueue", instance="db4"}', values: 1 0x29 }
+      - { series: 'up{job="phxqueue-relay", instance="relay1"}', values: 1x30 }
+      - { series: 'up{job="phxqueue-relay", instance="relay2"}', values: 0x30 }
+      - { series: 'phxqueue_node_info{job="phxqueue", instance="db1", store_id="1"}', values: 1x30 }
+      - { series: 'phxqueue_node_info{job="phxqueue", instance="db2", store_id="1"}', values: 1x30 }
+      - { series: 'phxqueue_node_info{job="phxqueue", instance="db4", store_id="2"}', values: 1 stale }
+    promql_expr_test:
+      - expr: count by (job, store_id) (ALERTS{alertname="PhxQueueMajorityDown", alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{job="phxqueue", store_id="2"}', value: 1 }
 
   - name: a node that is cut off raises its own alert, and none for its outdated counts
     interval: 1m

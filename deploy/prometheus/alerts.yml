@@ -17,12 +17,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} knows no master, so it probably cannot reach a majority."
           runbook: docs/operations/recovery.md#no-master
+      # A node that is down reports no store, so this rule uses its last report. Gateways and relays never report one.
       - alert: PhxQueueMajorityDown
-        expr: avg by (job) (up{job=~"phxqueue.*"}) <= 0.5
+        expr: |
+          avg by (job, store_id) (
+            up{job=~"phxqueue.*"} * on (job, instance) group_left (store_id)
+              topk by (job, instance) (1, last_over_time(phxqueue_node_info[1d]))
+          ) <= 0.5
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "No majority of the nodes of {{ $labels.job }} answers."
+          summary: "No majority of the nodes of store {{ $labels.store_id }} of {{ $labels.job }} answers."
           runbook: docs/operations/recovery.md#no-master
       # What a node without a master reports about others may be out of date, so this rule and some later ones omit it.
       - alert: PhxQueueStoreDown

@@ -1,9 +1,11 @@
+import { once } from 'node:events';
+import { PassThrough } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { formatLine, type Logger, lineLogger } from '../../src/ts/common/logger.js';
 import { printableLines } from '../../src/ts/common/printable.js';
 import { ThrottledLogger } from '../../src/ts/common/throttled_logger.js';
-import { consoleLogger } from '../../src/ts/serve/console_logger.js';
+import { consoleLogger, UNREAD_LOG_BYTES_MAX } from '../../src/ts/serve/console_logger.js';
 
 function recordingLogger(): { logger: Logger; lines: string[] } {
   const lines: string[] = [];
@@ -64,6 +66,32 @@ test('the log of serve escapes them too, and its JSON keeps the value', (t) => {
     [true, true],
   );
   t.is(JSON.parse(lines[1] ?? '').key, HOSTILE);
+});
+
+test('the log of serve drops and counts the lines that its reader has no room for', async (t) => {
+  const output = new PassThrough();
+  const logger = consoleLogger('info', 'json', output);
+  output.write(Buffer.alloc(UNREAD_LOG_BYTES_MAX));
+  for (const line of ['one', 'two']) logger.info(line);
+  const chunks: Buffer[] = [];
+  await once(
+    output.on('data', (chunk) => chunks.push(chunk)),
+    'drain',
+  );
+  logger.info('three');
+  await once(output.end(), 'end');
+  const lines = Buffer.concat(chunks).subarray(UNREAD_LOG_BYTES_MAX).toString().trim().split('\n');
+  t.like(
+    lines.map((line) => JSON.parse(line)),
+    [{ level: 'error', lines: 2 }, { msg: 'three' }],
+  );
+});
+
+test('the log of serve does not wait for a terminal', (t) => {
+  const modes: boolean[] = [];
+  const terminal = { isTTY: true, _handle: { setBlocking: (on: boolean) => modes.push(on) } };
+  consoleLogger('info', 'text', Object.assign(new PassThrough(), terminal));
+  t.deepEqual(modes, [false]);
 });
 
 test('printableLines keeps line ends and tabs, but no single carriage return', (t) => {

@@ -82,6 +82,7 @@ export class Cluster {
   limits = DEFAULT_LIMITS;
   /** The highest feature level that a replica supports when it next starts. */
   level_max = 0;
+  initial_level_max: number | undefined;
   /** Whether a replica repairs damage in its log while it runs. */
   repairs = false;
   /** Lets a test wrap a replica's log. */
@@ -124,6 +125,7 @@ export class Cluster {
         checkpoints: this.checkpoints,
         limits: this.limits,
         level_max: this.level_max,
+        initial_level_max: this.initial_level_max,
         isPreferredLeader: this.isPreferredLeader,
         propose_timeout_ms: 20_000,
         runtime: { ...PROCESS_RUNTIME, wall_ms: () => Date.now() + this.wall_ahead_ms },

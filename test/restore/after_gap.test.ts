@@ -7,10 +7,10 @@ import { assert } from '../../src/ts/errors.js';
 import { NO_BALLOT } from '../../src/ts/paxos/core/ballot.js';
 import { batchValue } from '../../src/ts/paxos/core/value.js';
 import { commandsIn } from '../../src/ts/paxos/driver/recovery.js';
-import { LeveledStateMachine } from '../../src/ts/paxos/features/levels.js';
+import { encodeLevelRecord, LeveledStateMachine } from '../../src/ts/paxos/features/levels.js';
 import { encode } from '../../src/ts/protocol/messages.js';
 import { Rebuilder } from '../../src/ts/restore/rebuild.js';
-import { newClusterId, serveTarget } from '../../src/ts/restore/target.js';
+import { asOneOfSeveralStores, newClusterId, serveTarget } from '../../src/ts/restore/target.js';
 import { encodeCatalogCommand } from '../../src/ts/store/named/replicated/catalog/feature.js';
 import { encodeDelay } from '../../src/ts/store/numbered/delayed/command.js';
 import { encodeAdd, encodeCursors, encodeRelease } from '../../src/ts/store/state/command.js';
@@ -112,4 +112,19 @@ test('the messages of a durable source after a gap are stored, and its number hi
   const { ids, partitions } = await recoverWithout(2, commandsOf(queue));
   t.deepEqual([...ids.keys()], ['a', 'c']);
   t.deepEqual([...([...partitions.values()][0]?.durable_sources.sequences ?? [])], [['db', 1]]);
+});
+
+test('one store of several gets a warning if its feature level rises', async (t) => {
+  const alone = serveTarget({ data: 'unused', cluster_id: newClusterId(START_MS), peers: [], self: 'localhost:1' });
+  const target = asOneOfSeveralStores(alone, { cluster: 'c0', store_id: 2, generation: alone.cluster_id });
+  const warningsAt = async (level: number): Promise<string> => {
+    const rebuilder = new Rebuilder(target);
+    for (let group = 0; group < target.identity.groups; group += 1) {
+      const values = Readable.from([batchValue(NO_BALLOT, [[encodeLevelRecord(level)]])]);
+      await rebuilder.rebuild({ group, checkpoint: null, values });
+    }
+    return rebuilder.finish().warnings.join();
+  };
+  t.regex(await warningsAt(4), /rises from feature level 4/);
+  t.is(await warningsAt(FEATURE_LEVEL_MAX), '');
 });

@@ -1,7 +1,8 @@
 // Tests the decisions about a member list, and the checks of a node's options.
 import test from 'ava';
+import { secondAddresses } from '../../src/ts/gateway/cluster/health.js';
 import type { MemberChange, MemberList, MemberListReply } from '../../src/ts/protocol/member_list.js';
-import { applyChange, initialList, withMember } from '../../src/ts/serve/changes.js';
+import { applyChange, checkNewAddress, initialList, withMember } from '../../src/ts/serve/changes.js';
 import { isSettled, nextList } from '../../src/ts/serve/members.js';
 import { type NodeOptions, settingsOf } from '../../src/ts/serve/options.js';
 
@@ -41,6 +42,8 @@ for (const [changes, down, message] of [
   [['add d:1'], 'c:1', /would lose the majority.*c:1/],
   [['remove a:1'], 'c:1', /would lose the majority.*c:1/],
   [['replace a:1 d:1'], 'c:1', /would lose the majority.*c:1/],
+  [['replace d:1 a:1'], '', /not_found: d:1 is not a member/],
+  [['replace a:1 d:1', 'replace e:1 d:1'], '', /not_found: e:1 is not a member/],
   [['replace a:1 b:1'], '', /already a member/],
   [['remove a:1', 'remove b:1'], '', /a:1 is still leaving/],
   [['remove a:1', 'add a:1'], '', /a:1 is still leaving/],
@@ -64,6 +67,31 @@ test('added nodes join one at a time, once they answer', (t) => {
   t.regex(summary(joining), /d:1 joining, 5 e:1 added$/);
   t.is(nextList(joining, waiting), null);
   t.regex(summary(nextList(joining, waiting.set('d:1', reply({})))), /d:1 member, 5 e:1 added$/);
+});
+
+test('a joining node does not become a member while the Paxos groups lack it', (t) => {
+  const replies = new Map([['d:1', reply({ replicas: [1, 2, 3] })]]);
+  const joining = nextList(changed(THREE, ['add d:1']), replies);
+  t.is(joining && nextList(joining, replies), null);
+  t.regex(summary(joining), /d:1 joining$/);
+});
+
+test('a second address of a member is refused, unless it replaces the first', (t) => {
+  const check = (change: MemberChange) => checkNewAddress(THREE, change, reply({ self: 'b:1' }))?.detail ?? '';
+  t.regex(check({ action: 'add', address: 'd:1' }), /^d:1 is another address of the member b:1/);
+  t.regex(check({ action: 'replace', address: 'c:1', by: 'd:1' }), /^d:1 is another address of the member b:1/);
+  t.is(check({ action: 'replace', address: 'B:1', by: 'd:1' }), '');
+});
+
+test('the status names two addresses that reach one replica', (t) => {
+  const nodes = [1, 2, 2].map((replica, index) => ({ address: `n:${index}`, replica, state: 'ready' as const }));
+  t.deepEqual(secondAddresses(nodes), ['n:1 and n:2 are the same node, which has only one vote.']);
+});
+
+test('only a node with less than 512 MiB lowers the limit for requests in flight', (t) => {
+  const limitOf = (mib: number) =>
+    settingsOf({ data: 'x', listen: '127.0.0.1:0', memory_bytes: mib * 2 ** 20 }).limits.in_flight_bytes_max;
+  t.deepEqual([128, 384, 512].map(limitOf), [32 * 2 ** 20, 48 * 2 ** 20, undefined]);
 });
 
 test('a leaving node stays listed until a majority of the others has removed it from every Paxos group', (t) => {

@@ -12,7 +12,7 @@ import {
 import { listOfAddresses, type MemberListReply } from '../../src/ts/protocol/member_list.js';
 import { STORES_MAX, type StoreChange, type StoreList } from '../../src/ts/protocol/store_list.js';
 import { mayBootstrap, whyStoreEnded } from '../../src/ts/serve/discovery.js';
-import { applyStoreChange, nextStoreChange } from '../../src/ts/serve/store_changes.js';
+import { applyStoreChange, initialLevelOf, nextStoreChange } from '../../src/ts/serve/store_changes.js';
 import { storesForQueue } from '../../src/ts/store/named/master/catalog/placement.js';
 import { encodeStoreListCommand } from '../../src/ts/store/named/replicated/catalog/store_list.js';
 import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
@@ -46,6 +46,16 @@ test('a new store gets the next id and a member list, and repeating the change h
   }
   const again = changed(changed(ACTIVE, { action: 'remove', id: 2 }), { action: 'add', addresses: ['d:1'] });
   t.like(again.member_lists, [{ cluster: 'c0' }, { cluster: 'c0-3' }]);
+});
+
+test("a new store starts at the catalog's feature level, also if that rises before the store runs", (t) => {
+  const list = applyStoreChange(ALONE, { action: 'add', addresses: ['d:1'] }, () => [], 3);
+  const added = withList(ALONE, 'code' in list ? undefined : list);
+  const next = (level: number) => nextStoreChange(added, () => undefined, level);
+  t.is(initialLevelOf(added, 2), 3);
+  t.is(next(3), null);
+  t.is(initialLevelOf(withList(added, next(5)?.list), 2), 5);
+  t.is(initialLevelOf(added, 1), undefined);
 });
 
 test('invalid changes are refused with their reason', (t) => {

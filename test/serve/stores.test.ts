@@ -123,6 +123,14 @@ test.serial('status, metrics, members, reconciliation and upgrades cover both st
   t.like(upgraded.stores, [{ outcome: 'unchanged' }, { outcome: 'unchanged' }]);
 });
 
+test.serial('a second address of a running node is refused', async (t) => {
+  const address = first.address.replace('127.0.0.1', 'localhost');
+  await t.throwsAsync(request([first], 'POST', '/v1/cluster/members', { address }), {
+    code: 'conflict',
+    message: /another address of the member/,
+  });
+});
+
 test.serial('a change of members goes to the store that has the address', async (t) => {
   const rpc = new RpcClient();
   t.teardown(() => rpc.close());

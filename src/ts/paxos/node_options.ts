@@ -64,6 +64,11 @@ export interface PaxosNodeOptions
    */
   readonly level_max?: number;
   /**
+   * The highest feature level at which a new cluster may start.
+   * @default `level_max`
+   */
+  readonly initial_level_max?: number | undefined;
+  /**
    * Bootstraps a new cluster with only a majority of its replicas. docs/internals/bootstrap.md explains the risk.
    * @default false
    */

@@ -25,6 +25,8 @@ export interface ListedMember {
   /** The `host:port` of the peer port. Empty for a single node that has none. */
   readonly address: string;
   readonly state: (typeof MEMBER_STATES)[number];
+  /** The address of the node whose place this one has taken. Releases before 0.5.0 do not record it. */
+  readonly replaced?: string;
 }
 
 /** The fields by which a replicated list recognizes a change that it has made before. */
@@ -66,6 +68,8 @@ export interface MemberListReply {
   readonly acted_on: number;
   /** The replica numbers in the node's Paxos groups. Null while one of the groups is changing its members. */
   readonly replicas: readonly number[] | null;
+  /** The address under which the node is a member. Releases before 0.5.0 do not send it. */
+  readonly self?: string;
   /** The node's `--site`. */
   readonly site?: string;
   /** The node's cluster map and its digest. Both are absent while the cluster has never changed its stores. */
@@ -103,6 +107,11 @@ export function canonicalNodeAddress(text: string): string | null {
   const address = parseAddress(text.trim());
   if (address === null || address.port === 0 || ['0.0.0.0', '::'].includes(address.host)) return null;
   return formatAddress(address.host, address.port);
+}
+
+/** Whether the reply to a call of `address` came from a node that is a member under another address. */
+export function isOtherNode({ self }: MemberListReply, address: string): boolean {
+  return self !== undefined && self !== address;
 }
 
 /** Encodes a request, a reply or a list. */

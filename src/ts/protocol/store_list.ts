@@ -37,6 +37,8 @@ export interface ListedStore extends StoreSettings {
   readonly state: (typeof STORE_STATES)[number];
   /** The initial members, while the store is `added`. Afterwards the store replicates its own member list. */
   readonly addresses?: readonly string[];
+  /** The feature level at which the store starts, while it is `added`. Releases before 0.5.0 do not record it. */
+  readonly initial_level?: number;
   /** The last restore or recovery of this store that the catalog has caught up with. */
   readonly generation?: string;
 }

@@ -65,6 +65,8 @@ export interface ProcessOptions {
   readonly form_with_majority?: boolean;
   /** Forbids bootstrapping, because the cluster is known to exist. */
   readonly joins_only?: boolean;
+  /** The highest feature level at which a new cluster may start. */
+  readonly initial_level_max?: number | undefined;
   /** Says that the operator cannot configure the master's lease, so no log line should advise that. */
   readonly has_fixed_lease?: boolean;
   /** The port to listen on, if the peers reach it under another number, as through a container's port mapping. */
@@ -350,7 +352,7 @@ export class ReplicaServer<Machine extends StateMachine> {
   async #join(log: LogEngine): Promise<Running<Machine>> {
     const parts = this.#parts;
     const { identity, replicas, conf, core, checkpoints, newMachine, contentsOf } = parts;
-    const { logger, form_with_majority = false, joins_only } = this.#options;
+    const { logger, form_with_majority = false, joins_only, initial_level_max } = this.#options;
     const machine = newMachine();
     const began_ms = performance.now();
     const node = await PaxosNode.start({
@@ -373,6 +375,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       form_with_majority,
       runningReplicas: () => runningReplicas(parts.rpc_addresses),
       joins_only,
+      initial_level_max,
       isPreferredLeader: (group, replica) => parts.mastership().rank(group, replica) === 0,
       onNoMaster: (groups, connected_peers, reason) => this.#logNoMaster(groups, connected_peers, reason),
       onFailure: (error) => this.fail(error),
@@ -474,7 +477,8 @@ export class ReplicaServer<Machine extends StateMachine> {
       this.#options.logger.error(
         { data_dir: resolve(conf.data_dir), method },
         'disk is full: transferring leadership to replicas with space. While a majority of the disks is full, new data ' +
-          'is refused with store_full or -10319. Free some space; the replica then recovers by itself',
+          'is refused with store_full or -10319. Free some space; the replica then recovers by itself. ' +
+          'If the disk has space, check whether the process has run out of file descriptors (EMFILE)',
       );
     } else {
       this.#options.logger.info({ method }, 'disk has space again: accepting new data');

@@ -57,6 +57,9 @@ export class Rebuilder {
   readonly #counts: Record<string, number> = {};
   readonly #missing: Set<number>;
 
+  /** The highest feature level in the old data. */
+  #old_level = 0;
+
   /** Throws PhxError CONFIG. */
   constructor(target: Target) {
     this.#target = target;
@@ -102,6 +105,7 @@ export class Rebuilder {
       if (service instanceof StoreStateMachine) this.#renewal.adoptCatalog(service.group(group));
       return null;
     }
+    this.#old_level = Math.max(this.#old_level, machine.levelOf(group));
     machine.apply(group, instance, [{ bytes: encodeLevelRecord(FEATURE_LEVEL_MAX), offset: 0 }]);
     this.#renew(service, group);
     this.#missing.delete(group);
@@ -115,9 +119,17 @@ export class Rebuilder {
     if (this.#missing.size > 0) throw new PhxError('LOG_CORRUPT', `Paxos groups ${[...this.#missing]} are missing`);
     return {
       counts: this.#counts,
-      warnings: [...this.#renewal.warnings],
+      warnings: [...this.#renewal.warnings, ...this.#levelWarnings()],
       ...(this.#pause && { paused: this.#pause.list }),
     };
+  }
+
+  /** One store of several may join stores that can still be rolled back. Their level is not known here. */
+  #levelWarnings(): string[] {
+    const list = this.#target.node_record?.list;
+    if (list === undefined || replicaSetOf(list).generation === '' || this.#old_level >= FEATURE_LEVEL_MAX) return [];
+    const change = `The store rises from feature level ${this.#old_level} to ${FEATURE_LEVEL_MAX}`;
+    return [`${change}. If you may still roll back, run this command with the older release instead.`];
   }
 
   #newMachine(

@@ -11,6 +11,7 @@ import {
   listOfAddresses,
   type MemberChange,
   type MemberList,
+  type MemberListReply,
 } from '../protocol/member_list.js';
 
 /** Whether a node is running, votes and has caught up. */
@@ -51,6 +52,25 @@ export function applyChange(list: MemberList, change: MemberChange, isReady: IsR
     default:
       return { code: 'invalid_argument', detail: 'the action must be add, replace or remove' };
   }
+}
+
+/** Returns the address that a change brings into the list. Returns null for a removal or a malformed address. */
+export function newAddressOf(change: MemberChange): string | null {
+  if (change.action === 'remove') return null;
+  return canonicalNodeAddress(String(change.action === 'replace' ? change.by : change.address));
+}
+
+/** Refuses a new address that reaches a node which stays on the list. `reply` is the answer from that address. */
+export function checkNewAddress(
+  list: MemberList,
+  change: MemberChange,
+  reply: MemberListReply | null,
+): ChangeRefusal | null {
+  const address = newAddressOf(change);
+  if (address === null || find(list, address) !== undefined || reply?.list?.cluster !== list.cluster) return null;
+  const member = list.members.find((listed) => listed.address === reply.self);
+  if (member === undefined || member.address === canonicalNodeAddress(String(change.address))) return null;
+  return refused(`${address} is another address of the member ${member.address}: give the address of a new node`);
 }
 
 function add(list: MemberList, address: string, isReady: IsReady): MemberList | ChangeRefusal {
@@ -97,7 +117,7 @@ function remove(list: MemberList, address: string, isReady: IsReady): MemberList
 /** The new node takes over the replica number, and the Paxos groups treat it like a node that has lost its disk. */
 function replace(list: MemberList, address: string, by: string, isReady: IsReady): MemberList | ChangeRefusal {
   const member = find(list, address);
-  if (member === undefined) return find(list, by) === undefined ? notFound(list, address) : list;
+  if (member === undefined) return find(list, by)?.replaced === address ? list : notFound(list, address);
   if (find(list, by) !== undefined) {
     return refused(`${by} is already a member; a node that has lost its data rejoins under its address by itself`);
   }
@@ -114,7 +134,7 @@ function replace(list: MemberList, address: string, by: string, isReady: IsReady
       return noMajority(`replacing ${address}`, others, isReady);
     }
   }
-  return withMember(list, member, { address: by });
+  return withMember(list, member, { address: by, replaced: address });
 }
 
 function find({ members }: MemberList, address: string): ListedMember | undefined {

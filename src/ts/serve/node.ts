@@ -38,6 +38,9 @@ export async function startNode(options: NodeOptions): Promise<ServeNode> {
   const settings = settingsOf(options);
   // Invalid files must not leave a data folder behind.
   if (settings.tls !== undefined) Credentials.mutual(settings.tls, settings.logger);
+  if (settings.limits.in_flight_bytes_max !== undefined) {
+    settings.logger.warn('the node has less than 512 MiB of memory, which large requests can exceed');
+  }
   const node = new ServeNode(settings, await DataFolder.open(settings.data));
   await node.start();
   return node;

@@ -20,6 +20,7 @@ import { MapExchange } from './map_exchange.js';
 import { Members } from './members.js';
 import { clusterMetrics } from './metrics.js';
 import type { NodeSettings } from './options.js';
+import { initialLevelOf } from './store_changes.js';
 import { type ClusterView, identityOf, ListedConfig, storeConf } from './store_config.js';
 import { Stores } from './stores.js';
 
@@ -158,6 +159,7 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
     signal,
     has_fixed_lease: true,
     joins_only: !mayBootstrap(record),
+    initial_level_max: initialLevelOf(exchange.map, store_id),
     onFatal,
   }).catch(async (error: unknown) => {
     await closeLists();

@@ -19,6 +19,7 @@ import { checkAllowList } from '../gateway/push/address_filter.js';
 import { REPLICAS_MAX } from '../paxos/core/member_ids.js';
 import { canonicalNodeAddress } from '../protocol/member_list.js';
 import { isSiteName, SITE_RULE } from '../protocol/store_list.js';
+import { machineMemoryBytes, smallNodeLimits } from '../store/named/memory/limits.js';
 
 /** Options of `startNode`. An address is `host:port` or `[IPv6]:port`. */
 export interface NodeOptions extends ApiProtection, TlsChoices {
@@ -84,7 +85,7 @@ export interface NodeSettings extends Pick<NodeOptions, 'registry' | 'memory_byt
   readonly data: string;
   readonly listen: ListenAddress;
   /** The limits of the gateway that differ from its defaults. */
-  readonly limits: { readonly keep_alive_ms?: number };
+  readonly limits: { readonly keep_alive_ms?: number; readonly in_flight_bytes_max?: number };
   readonly self: string | null;
   readonly peer_listen: ListenAddress | null;
   readonly peers: readonly string[];
@@ -133,7 +134,10 @@ export function settingsOf(options: NodeOptions): NodeSettings {
   const settings = {
     data: resolve(data),
     listen,
-    limits: keep_alive_ms === undefined ? {} : { keep_alive_ms },
+    limits: {
+      ...(keep_alive_ms !== undefined && { keep_alive_ms }),
+      ...smallNodeLimits(options.memory_bytes ?? machineMemoryBytes()),
+    },
     self,
     peer_listen,
     peers,

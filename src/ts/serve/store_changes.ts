@@ -22,14 +22,24 @@ import { invalidAddress, refused } from './changes.js';
 
 /** The most queues that the refusal of a removal names. */
 const NAMED_QUEUES_MAX = 20;
+/** The highest feature level of the releases that record no `initial_level`. */
+const UNRECORDED_LEVEL = 4;
 
 /** Returns the names of the queues that have a partition in a store, except those that are being deleted. */
 export type QueuesIn = (store_id: number) => readonly string[];
 
-/** Returns the list after an operator's change, the same list if the change has been made before, or a refusal. */
-export function applyStoreChange(map: ClusterMap, change: StoreChange, queuesIn: QueuesIn): StoreList | ChangeRefusal {
+/**
+ * Returns the list after an operator's change, the same list if the change has been made before, or a refusal. `level`
+ * is the feature level of the catalog, at which a new store starts.
+ */
+export function applyStoreChange(
+  map: ClusterMap,
+  change: StoreChange,
+  queuesIn: QueuesIn,
+  level = UNRECORDED_LEVEL,
+): StoreList | ChangeRefusal {
   const { store_list: list } = map;
-  if (change.action === 'add') return add(map, change.addresses, change);
+  if (change.action === 'add') return add(map, change.addresses, change, level);
   if (change.action !== 'update' && change.action !== 'remove') return invalid('the action is unknown');
   const store = findListedStore(list, change.id);
   if (store === undefined) {
@@ -45,11 +55,13 @@ export function applyStoreChange(map: ClusterMap, change: StoreChange, queuesIn:
 
 /**
  * Returns the change that the catalog's master makes by itself, or null. It activates a store once all of its nodes are
- * ready, and installs the queues again after a store has been restored. `replyOf` returns a node's latest reply.
+ * ready, and installs the queues again after a store has been restored. `replyOf` returns a node's latest reply. A store
+ * that has not started follows the catalog's feature `level`.
  */
 export function nextStoreChange(
   map: ClusterMap,
   replyOf: (address: string) => MemberListReply | undefined,
+  level = 0,
 ): Omit<StoreListChange, 'based_on'> | null {
   const { store_list: list } = map;
   for (const store of list.stores) {
@@ -62,11 +74,20 @@ export function nextStoreChange(
     const replies = member_list.members.map(({ address }) => replyOf(address));
     const is_ready = replies.every((reply) => reply?.list?.cluster === member_list.cluster && reply.reason === '');
     if (store.state === 'added' && is_ready) {
-      const { addresses: _initial, ...rest } = store;
+      const { addresses: _initial, initial_level: _level, ...rest } = store;
       return { list: withStore(list, store, { ...rest, state: 'active' }), restored_store: 0 };
+    }
+    if (store.state === 'added' && level > (store.initial_level ?? UNRECORDED_LEVEL)) {
+      return { list: withStore(list, store, { ...store, initial_level: level }), restored_store: 0 };
     }
   }
   return null;
+}
+
+/** Returns the feature level above which an added store must not start, so that its nodes can be rolled back too. */
+export function initialLevelOf(map: ClusterMap, store_id: number): number | undefined {
+  const store = findListedStore(map.store_list, store_id);
+  return store?.state === 'added' ? (store.initial_level ?? UNRECORDED_LEVEL) : undefined;
 }
 
 /** Returns the list for a cluster that is restored on other machines, which must not call the old addresses. */
@@ -76,7 +97,12 @@ export function withoutAddedStores(list: StoreList): StoreList {
   return { ...list, stores: active.map(({ generation: _old, ...store }) => store) };
 }
 
-function add(map: ClusterMap, given: readonly string[], wanted: Partial<StoreSettings>): StoreList | ChangeRefusal {
+function add(
+  map: ClusterMap,
+  given: readonly string[],
+  wanted: Partial<StoreSettings>,
+  initial_level: number,
+): StoreList | ChangeRefusal {
   const { store_list: list } = map;
   if (!Array.isArray(given) || !STORE_SIZES.includes(given.length)) {
     return invalid('a new store needs the addresses of one, three or five nodes');
@@ -107,7 +133,7 @@ function add(map: ClusterMap, given: readonly string[], wanted: Partial<StoreSet
     return refused('this node has no peer port: restart it with --self HOST:PORT, then add the store');
   }
   if (list.stores.length >= STORES_MAX) return refused(`a cluster has at most ${STORES_MAX} stores`);
-  const added: ListedStore = { id: list.last_id + 1, state: 'added', ...settings, addresses };
+  const added: ListedStore = { id: list.last_id + 1, state: 'added', ...settings, addresses, initial_level };
   return { ...list, version: list.version + 1, last_id: added.id, stores: [...list.stores, added] };
 }
 

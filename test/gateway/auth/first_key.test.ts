@@ -1,8 +1,9 @@
 /** How a cluster gets its first admin key, and another one after that is lost. */
 
 import { existsSync } from 'node:fs';
-import { chmod, mkdir, readdir, readFile, rename, stat, writeFile } from 'node:fs/promises';
+import { chmod, type FileHandle, mkdir, open, readdir, readFile, rename, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { mock } from 'node:test';
 import test from 'ava';
 import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { type FirstKeyContext, type KeyOptions, offerFirstKey } from '../../../src/ts/gateway/auth/first_key.js';
@@ -87,6 +88,15 @@ test.serial('access to a data folder gives a new admin key, but only by a privat
   const { id, secret } = await requestAdminKey(folder, TEST_TIMEOUT_MS);
   t.like((await api.call(secret, 'GET /v1/keys')).body.keys, [{ state: 'revoked' }, { id, state: 'active' }]);
   t.true(store.lines.some((line) => line.includes(`audit action=recoverKey subject=${id}`)));
+
+  const file = await open(folder);
+  await file.close();
+  const noSpace = () => Promise.reject(Object.assign(new Error('no space left on device'), { code: 'ENOSPC' }));
+  const full = mock.method(Object.getPrototypeOf(file) as FileHandle, 'writeFile', noSpace);
+  t.teardown(() => full.mock.restore());
+  const later = await requestAdminKey(folder, TEST_TIMEOUT_MS);
+  t.is((await api.call(later.secret, 'GET /v1/keys')).status, 200, 'a full disk does not prevent it');
+  t.is(full.mock.callCount(), 2, 'neither the request nor the answer could be a file');
 });
 
 /** Makes one attempt against a catalog that must get no offer. `key` is what it has under every id. Returns the log. */

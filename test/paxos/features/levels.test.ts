@@ -73,6 +73,13 @@ test('a new cluster starts at the lowest level that its initial members support'
   t.deepEqual(levelsOf(three), [2, 2, 2, 2, 2, 2]);
 });
 
+test('a new cluster starts no higher than it is told to', async (t) => {
+  const three = Object.assign(await cluster(t), { level_max: 3, initial_level_max: 2 });
+  for (const replica of [1, 2, 3]) await three.start(replica);
+  await until('every group has a level', () => levelsOf(three).every((level) => level > 0));
+  t.deepEqual(levelsOf(three), [2, 2, 2, 2, 2, 2]);
+});
+
 test('a new cluster reaches its initial level although it was stopped right after bootstrap', async (t) => {
   const three = await cluster(t);
   three.level_max = 1;

@@ -11,6 +11,7 @@ import {
 import {
   type ChangeRefusal,
   encodeJson,
+  isOtherNode,
   MEMBER_STATES,
   type MemberList,
   type MemberListReply,
@@ -95,7 +96,7 @@ export class ClusterLists {
     const members = list.members.map(async ({ address, state }) => {
       const [target] = address === '' ? this.nodesOf(replicaSetOf(list).store_id) : [address];
       const reply = target === undefined ? null : await askMember(this.rpc, target, request, LIST_TIMEOUT_MS);
-      const reason = whyNotReady(list, reply);
+      const reason = whyNotReady(list, address, reply);
       const site = reply?.site;
       return {
         address: address || null,
@@ -165,9 +166,12 @@ async function mapOfReplies(
   throw new ApiError('unavailable', 'no node answered');
 }
 
-function whyNotReady(list: MemberList, reply: MemberListReply | null): string {
+function whyNotReady(list: MemberList, address: string, reply: MemberListReply | null): string {
   if (reply === null) return 'it does not answer';
-  if (reply.list === null || reply.list.cluster === list.cluster) return reply.reason;
+  if (reply.list === null) return reply.reason;
+  if (reply.list.cluster === list.cluster) {
+    return isOtherNode(reply, address) ? `it is another address of the node ${reply.self}` : reply.reason;
+  }
   const is_same_cluster = replicaSetOf(reply.list).cluster === replicaSetOf(list).cluster;
   return is_same_cluster ? 'it has the data of another store' : 'it belongs to another cluster';
 }

@@ -59,6 +59,15 @@ export function webhookWarnings({ down_receivers, down_receiver_count }: CheckQu
   return summarize(sentences, down_receiver_count, 'push receivers are down');
 }
 
+/** Describes the addresses among the nodes of one store that reach the same replica as an earlier address. */
+export function secondAddresses(nodes: readonly Pick<NodeJson, 'address' | 'replica' | 'state'>[]): string[] {
+  const answering = nodes.filter(({ state, replica }) => state !== 'unreachable' && replica !== null);
+  return answering.flatMap((node) => {
+    const first = answering.find(({ replica }) => replica === node.replica) ?? node;
+    return first === node ? [] : `${first.address} and ${node.address} are the same node, which has only one vote.`;
+  });
+}
+
 /** Adds sentences about things that need attention to a verdict. */
 export function withProblems(health: Health, problems: readonly string[]): Health {
   if (problems.length === 0 || health.status === 'unavailable') return health;

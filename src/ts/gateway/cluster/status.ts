@@ -4,7 +4,7 @@ import { type Addr, type CheckQueuesResponse, decode, encode, type StoppedCopy }
 import { callReplica } from '../../store_client/operator/replica_call.js';
 import { fetchStatus, type ReplicaStatus, type StoreTarget } from '../../store_client/operator/status.js';
 import { clockProblems } from './clocks.js';
-import { failedStores, healthOf, webhookWarnings, withProblems, withQueues } from './health.js';
+import { failedStores, healthOf, secondAddresses, webhookWarnings, withProblems, withQueues } from './health.js';
 import type { ClusterJson, NodeJson, StoreJson } from './schemas.js';
 import { siteWarnings } from './sites.js';
 import { REPORT_TIMEOUT_MS, type Stores, storeTargets } from './stores.js';
@@ -99,7 +99,11 @@ async function readStore(target: StoreTarget): Promise<StoreReport> {
     target,
     nodes,
     store,
-    problems: [...running.flatMap(({ catalog_problem }) => catalog_problem || []), ...clockProblems(store, nodes)],
+    problems: [
+      ...running.flatMap(({ catalog_problem }) => catalog_problem || []),
+      ...secondAddresses(nodes),
+      ...clockProblems(store, nodes),
+    ],
     stopped_copies: running.flatMap(({ stopped_copies }) => stopped_copies),
     catalog_master: target.addresses[replicas.findIndex(({ leads_catalog }) => leads_catalog)],
   };

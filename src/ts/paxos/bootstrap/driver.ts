@@ -32,7 +32,7 @@ interface BootstrapDriverOptions {
   readonly runningReplicas?: (() => Promise<readonly number[]>) | undefined;
   /** Forbids bootstrapping, because the cluster is known to exist. */
   readonly joins_only?: boolean | undefined;
-  /** The highest feature level that this replica supports. */
+  /** The highest feature level at which this replica starts a new cluster. */
   readonly level_max: number;
   readonly logger: Logger;
   /**

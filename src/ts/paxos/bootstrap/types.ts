@@ -48,7 +48,7 @@ export interface BootstrapConfig {
   /** The cluster is known to exist, so this replica must never bootstrap a new one. */
   readonly joins_only?: boolean;
   readonly boot_id: string;
-  /** The highest feature level that this replica supports; 0 by default. */
+  /** The highest feature level at which this replica starts a new cluster; 0 by default. */
   readonly level_max?: number;
   /** Formats a replica number for messages. */
   readonly nameOf: (replica: number) => string;

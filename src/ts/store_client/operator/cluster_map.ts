@@ -19,7 +19,8 @@ export function topologyOfMap(map: ClusterMap, local?: RpcAddress): Topology {
     return { store_id: id, addrs: addresses.map(peerAddr), scale: weight };
   });
   const removed_stores = removedStores(map.store_list);
-  return { topic_id: SERVE_IDS.topic_id, stores, catalog_store: CATALOG_STORE, removed_stores };
+  const catalog_replica_set = memberListOf(map, CATALOG_STORE)?.cluster;
+  return { topic_id: SERVE_IDS.topic_id, stores, catalog_store: CATALOG_STORE, catalog_replica_set, removed_stores };
 }
 
 /** Returns the topology of a process that knows nothing but some addresses, which it takes for the first store. */

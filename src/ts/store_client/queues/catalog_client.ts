@@ -274,7 +274,7 @@ export class CatalogClient {
     const cached = this.#cache.get(name);
     const { environment } = this.#connection;
     const began_ms = environment.monotonic_ms();
-    if (cached !== undefined && cached.until_ms > began_ms) {
+    if (cached !== undefined && cached.until_ms > began_ms && !this.#connection.predatesRestore(cached.queue)) {
       try {
         return await run(cached.queue);
       } catch (error) {

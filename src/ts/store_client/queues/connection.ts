@@ -40,6 +40,8 @@ export interface Topology {
   readonly stores: readonly StoreEntry[];
   /** The store that holds the catalog. Without it, the stores are asked. */
   readonly catalog_store?: number | undefined;
+  /** The name of the replica set that holds the catalog, if it is known. A restore or a recovery changes it. */
+  readonly catalog_replica_set?: string | undefined;
   /** Set if stores are added at run time. An id that is in neither list is then a store that will be listed soon. */
   readonly removed_stores?: readonly number[] | undefined;
   /** Set on the nodes of the stores that do not hold the catalog. */
@@ -115,6 +117,8 @@ const LONG_ATTEMPT_MS = 10_000;
 /** How long a reply of the catalog waits for the topology to list a new store, and how often it looks. */
 const NEW_STORE_WAIT = { longest_ms: 5_000, poll_ms: 50 };
 const RETRY_BACKOFF = { first_ms: 10, longest_ms: 200 };
+/** The `catalog_replica_set` at the time when an entry was read. The connections of a client share their entries. */
+const ORIGINS = new WeakMap<QueueEntry, string>();
 
 /**
  * Calls the methods of named queues on the right master, and retries them through failovers as far as that is safe.
@@ -246,8 +250,16 @@ export class QueueConnection {
   /** Asks the catalog in the background whether a queue has left a store that does not answer. */
   lookForMoves(queue: QueueEntry): void {
     const { stores, catalog_store, removed_stores = [] } = this.topology();
-    if (catalog_store === undefined || stores.length + removed_stores.length < 2 || queue.queue_uid === 0) return;
-    void this.placements.refresh(queue);
+    if (catalog_store === undefined || queue.queue_uid === 0) return;
+    // A restored cluster may lack the store to which a partition had moved.
+    if (stores.length + removed_stores.length > 1 || this.placements.hasMoved(queue))
+      void this.placements.refresh(queue);
+  }
+
+  /** Whether a restore or a recovery may have replaced the catalog since an entry was read from it. */
+  predatesRestore(queue: QueueEntry): boolean {
+    const origin = ORIGINS.get(queue);
+    return origin !== undefined && origin !== (this.topology().catalog_replica_set ?? '');
   }
 
   /** Calls the master of the catalog. `expected` makes the call fail if the queue or group has been replaced. */
@@ -261,8 +273,10 @@ export class QueueConnection {
       const { store_id } = await this.findCatalog(options);
       const target = { ...this.#catalogTarget(store_id), ...expected };
       const attempt_ms = QUEUE_METHODS[method].kind === 'read' ? ATTEMPT_MS : LONG_ATTEMPT_MS;
+      const { catalog_replica_set = '' } = this.topology();
       const response = await this.#call(method, target, fields, options, attempt_ms);
       const { queue } = response as { queue?: QueueEntry };
+      if (queue !== undefined) ORIGINS.set(queue, catalog_replica_set);
       if (queue?.partitions.some(({ store_id }) => this.#isNewStore(store_id))) await this.#awaitStores(queue);
       return response;
     };
@@ -315,6 +329,23 @@ export class QueueConnection {
     if (failure instanceof MovedError) this.placements.learn(queue, failure.moved_to);
     else if (!(await this.placements.refresh(queue))) return failure;
     return new QueueError('unavailable', failure.message);
+  }
+
+  /** A restored store takes a queue or group that is newer than its backup for one that is still being created. */
+  async #afterRestore(
+    { queue, group_id }: PartitionTarget,
+    failure: QueueError,
+    until_ms: number,
+  ): Promise<QueueError> {
+    const timeout_ms = Math.min(ATTEMPT_MS, Math.max(0, until_ms - this.environment.monotonic_ms()));
+    try {
+      const { queue: current } = await this.callCatalog('GetQueue', { name: queue.name }, { timeout_ms });
+      if (current?.queue_uid !== queue.queue_uid) return new QueueError('queue_not_found', 'a restore has removed it');
+      if (!group_id || current.groups.some((group) => group.group_id === group_id)) return failure;
+      return new QueueError('group_not_found', `a restore has removed this group of queue "${queue.name}"`);
+    } catch (error) {
+      return hasReason(error, 'queue_not_found') ? error : failure;
+    }
   }
 
   async #hasOutageEnded(store_id: number): Promise<boolean> {
@@ -431,6 +462,9 @@ export class QueueConnection {
         const is_removed = this.topology().removed_stores?.includes(target.store_id);
         if (outcome instanceof MovedError || is_removed) outcome = await this.#afterMove(partition.queue, outcome);
         else if (outcome.reason === 'unavailable') this.lookForMoves(partition.queue);
+        if (outcome.reason === 'unavailable' && this.predatesRestore(partition.queue)) {
+          outcome = await this.#afterRestore(partition, outcome, until_ms);
+        }
         const current = this.targetOf(partition);
         if (outcome.reason === 'unavailable' && !isSameAddress(current, target)) {
           [target, request, first_body, backoff] = [current, { ...request, target: current }, undefined, undefined];

@@ -20,8 +20,10 @@ type LevelReply = Pick<ListQueuesResponse, 'feature_level' | 'has_control_level'
 export class StoreLevels {
   readonly #topology: () => Topology;
   readonly #ask: (store_id: number, options: CallOptions) => Promise<LevelReply>;
-  /** The last level that each store has reported. A level never falls. */
+  /** The last level that each store has reported. Only a restore by an older release lowers a level. */
   readonly #reported = new Map<number, number>();
+  /** The `catalog_replica_set` of the cluster that has reported those levels. */
+  #reported_in: string | undefined;
 
   constructor(topology: () => Topology, ask: (store_id: number, options: CallOptions) => Promise<LevelReply>) {
     this.#topology = topology;
@@ -59,7 +61,11 @@ export class StoreLevels {
   }
 
   #knownLevel(store_id: number): number {
-    const { stores, catalog_store, removed_stores } = this.#topology();
+    const { stores, catalog_store, catalog_replica_set, removed_stores } = this.#topology();
+    if (catalog_replica_set !== this.#reported_in) {
+      if (this.#reported_in !== undefined) this.#reported.clear();
+      this.#reported_in = catalog_replica_set;
+    }
     // An outdated entry may name a store that has left. The call then follows the partition to its new store.
     if (removed_stores?.includes(store_id)) return Number.POSITIVE_INFINITY;
     // A cluster with several stores has that feature everywhere, so a store that is down need not be asked.

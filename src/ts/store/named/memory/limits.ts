@@ -10,6 +10,17 @@ const STATE_COPIES = 3;
 /** A node that is too small for these rules may still use this share of its memory for state. */
 const STATE_SHARE_MIN = 1 / 16;
 
+/** Below this, the usual budget for requests in flight does not fit. */
+const SMALL_NODE_BYTES = 512 * 1024 * 1024;
+/** Leaves room for the largest request and the largest reply. */
+const IN_FLIGHT_BYTES_MIN = 32 * 1024 * 1024;
+
+/** The gateway's lower limit for the requests and replies in flight on a small node. It is empty for other nodes. */
+export function smallNodeLimits(memory_bytes: number): { in_flight_bytes_max?: number } {
+  if (memory_bytes >= SMALL_NODE_BYTES) return {};
+  return { in_flight_bytes_max: Math.max(IN_FLIGHT_BYTES_MIN, Math.floor(memory_bytes / 8)) };
+}
+
 /** The memory of the container, or else of the machine. */
 export function machineMemoryBytes(): number {
   // Without a limit, Node.js reports 0, undefined or a huge number, depending on its version.

@@ -193,10 +193,10 @@ export class VirtualStore {
   backUp() {
     const { machine } = this;
     const { snapshot, retention } = this.#capture(0);
-    return (pause?: RestorePause) => {
+    return (pause?: RestorePause, rejoins = true) => {
       machine.restore(0, snapshot, retention);
       machine.restored(0);
-      new StoreRenewal(this.store_id, 1, (counter) => counter + 2 ** 33, pause).renew(machine.group(0), true);
+      new StoreRenewal(this.store_id, 1, (counter) => counter + 2 ** 33, pause).renew(machine.group(0), rejoins);
       this.checkpoint();
       this.log.corrupt.clear();
       this.restart();
@@ -272,7 +272,9 @@ export class VirtualCluster {
   pubs: PubView[] = [];
   history_bytes_max = 0;
   /** Set to the fields that the topology of `phxqueue serve` has. */
-  serve_topology: { catalog_store: number; removed_stores: number[] } | undefined;
+  serve_topology:
+    | { catalog_store: number; removed_stores: number[]; catalog_replica_set?: string | undefined }
+    | undefined;
   /** Starts the process of a store. A test may replace it, to change the options. */
   createQueues = (_store: VirtualStore, options: NamedQueuesOptions) => new NamedQueues(options);
   readonly rpc: Pick<RpcClient, 'call'> = {
