@@ -160,3 +160,20 @@ def test_the_end_of_one_message_costs_the_rest_of_its_batch_no_attempt(queue, wa
     outcome = until(lambda: status(queue, other).get("outcome"))
     worker.close()
     assert (outcome, other.id in blamed) == (("dead_lettered", True) if way == "unrelated" else ("acknowledged", False))
+
+
+@pytest.mark.parametrize("has_sends", [False, True])
+def test_a_cancel_does_not_repeat_the_later_messages_of_its_key_that_the_batch_has_handled(client, queue, has_sends):
+    first, *_ = queue.send_batch({"body": number, "key": "k"} for number in range(3))
+    batches, log = [], client.create_queue(f"{queue.name}-log")
+
+    def handle(messages):
+        batches.append(bodies_of(messages))
+        if messages[0].id == first.id:
+            queue.cancel(first.id)
+            with contextlib.suppress(PhxQueueError):
+                messages[0].send_on_ack(log, 0) if has_sends else messages[0].extend()
+
+    queue.work_batch(handle, per_key=3, on_error=lambda *_: None)
+    until_acknowledged(queue, 2)
+    assert batches == [[0, 1, 2]]

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import math
 import threading
 from unittest.mock import Mock
 
@@ -12,6 +13,7 @@ from support import PATIENT, TIMEOUT_MS, status, stored, until, until_state
 import phxqueue
 from phxqueue import PhxQueueError
 from phxqueue._http import Connection, Reply
+from phxqueue.testing import until_idle
 
 UNAVAILABLE = {"code": "unavailable", "detail": "no master", "retryable": True, "outcome_unknown": False}
 
@@ -117,6 +119,60 @@ def test_a_worker_keeps_its_message_while_the_sends_of_the_ack_have_no_room(clie
     worker.close()
     assert errors == ["queue_full"]
     assert until(lambda: stored(client, other)) == ['"next"']
+
+
+def test_an_ack_that_a_handler_calls_waits_for_room_and_stops_the_time_limit(client, queue, intercept):
+    other, errors, limits = client.create_queue(f"{queue.name}-other"), [], []
+    held = []
+
+    def answer(_, number):
+        limits.append(held[0]._lease.timer.due)
+        return number <= 2 and results({"error": {**UNAVAILABLE, "code": "queue_full"}})
+
+    def handle(messages):
+        held.extend(messages)
+        messages[0].send_on_ack(other, "next")
+        messages[0].ack(len(held))
+
+    intercept("/ack", answer)
+    worker = queue.work_batch(handle, on_error=lambda error, _: errors.append(error.code))
+    assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == 1
+    worker.close()
+    assert errors == ["queue_full"]
+    assert [limit == math.inf for limit in limits] == [False, True, True]
+
+
+def test_close_releases_a_batch_whose_handler_waits_for_room(queue, intercept):
+    sent, refused = queue.send_batch([{"body": 1}, {"body": 2}]), threading.Event()
+    intercept("/ack", lambda *_: results({"error": {**UNAVAILABLE, "code": "queue_full"}}))
+
+    def handle(messages):
+        messages[0].send_on_ack(queue, "next")
+        messages[0].ack()
+
+    worker = queue.work_batch(handle, on_error=lambda *_: refused.set())
+    until(refused.is_set)
+    worker.close()
+    assert [(each.id, each.attempt) for each in queue.receive(2)] == [(each.id, 1) for each in sent]
+
+
+def test_until_idle_waits_for_a_hook(client, queue, intercept):
+    started, gate, ended = threading.Event(), threading.Event(), []
+
+    def answer(_, number):
+        if number == 2:
+            gate.set()
+        return reply_with(200, json={"idle": True})
+
+    queue.send(1)
+    queue.work(
+        lambda message: message.nack(dead=True),
+        on_dead_letter=lambda *_: (started.set(), gate.wait(), ended.append(True)),
+    )
+    intercept("/v1/idle", answer)
+    until(started.is_set)
+    until_idle(client, timeout_ms=TIMEOUT_MS)
+    assert ended == [True]
 
 
 def test_connect_waits_for_a_server_that_is_slower_than_failover_ms(url, monkeypatch):

@@ -14,6 +14,7 @@ import type { Lease } from '../sdk/working/lease.js';
 import { Message } from '../sdk/working/message.js';
 import { resultFields } from '../sdk/working/outcome.js';
 import { work_listeners } from '../sdk/working/worker.js';
+import { checkNotGenerator } from '../sdk/working/worker_options.js';
 import { takeConnection } from './connections.js';
 import {
   checkPool,
@@ -144,6 +145,7 @@ function once<Body, Result>(
   const { keepMs = 14 * 24 * 3_600_000 } = INBOX_OPTIONS.read(options);
   checkPool('inbox.once', pool);
   if (typeof handler !== 'function') throw argumentError('the second argument of inbox.once must be the handler');
+  checkNotGenerator('inbox.once', handler);
   checkRange('keepMs', keepMs, 1, KEEP_MS_MAX);
   // The pool reports the loss of an idle connection as an event, which would end the process.
   if (!GUARDED_POOLS.has(pool)) GUARDED_POOLS.add(pool.on('error', ignoreError));

@@ -60,8 +60,10 @@ export interface EncodedBody extends BodyJson {
   readonly bytes: number;
 }
 
-/** A received body, or the reason why the codec or the schema has refused it. */
-export type DecodedBody<Body> = { readonly body: Body; readonly error?: undefined } | { readonly error: PhxQueueError };
+/** A received body, or why there is none. With `is_unchecked` the schema has given no verdict, so a retry may help. */
+export type DecodedBody<Body> =
+  | { readonly body: Body; readonly error?: undefined }
+  | { readonly error: PhxQueueError; readonly is_unchecked?: true };
 
 /** Applies the codec and the schema of one queue. It returns a promise only if the schema does. */
 export class BodyFormat<Input, Body> {
@@ -138,7 +140,10 @@ export class BodyFormat<Input, Body> {
     if (this.#schema === undefined) return { body: value as Body };
     const result = this.#schema['~standard'].validate(value);
     if (!('then' in result)) return fromValidation(result);
-    return Promise.resolve(result).then(fromValidation, (cause) => ({ error: bodyError('cannot be checked', cause) }));
+    return Promise.resolve(result).then(fromValidation, (cause) => ({
+      error: bodyError('cannot be checked', cause),
+      is_unchecked: true,
+    }));
   }
 }
 

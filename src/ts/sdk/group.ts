@@ -80,7 +80,7 @@ export class Group {
    * to their number.
    */
   async purge(filter?: PurgeFilter): Promise<number> {
-    // A filter whose variable is unset by mistake must not discard the messages of all tenants.
+    // A tenant without its object, or a filter whose variable is unset by mistake, must not discard all messages.
     const fields = ['tenant', 'key'] as const;
     const is_filter = typeof filter === 'object' && filter !== null;
     // A send takes an integer as its tenant too.
@@ -88,7 +88,7 @@ export class Group {
     const is_valid = is_filter
       ? fields.some((name) => name in filter) &&
         fields.every((name) => !(name in filter) || typeof texts[name] === 'string')
-      : typeof filter !== 'string';
+      : filter === undefined || filter === null || typeof filter === 'boolean';
     if (!is_valid) throw argumentError('the filter of a purge needs a tenant or a key, and both must be strings');
     // JSON would leave out inherited fields, and the purge would then discard everything.
     const options = is_filter ? { body: { ...filter, ...texts } } : {};

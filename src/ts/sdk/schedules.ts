@@ -2,7 +2,8 @@
 import { type BodyFormat, bytesOf } from './body.js';
 import { argumentError } from './errors.js';
 import { checkFinite, OptionReader, optionsObject } from './options.js';
-import { type MessageOptions, toOutgoing } from './sending/outgoing.js';
+import type { MessageOptions } from './sending/outgoing.js';
+import { toOutgoingLater } from './sending/send_calls.js';
 import { type MessageJson, type Outcome, toCamelCase } from './wire.js';
 
 /** A schedule, as `Queue.schedule` declares it. It needs either `cron` or `everyMs`. */
@@ -101,9 +102,9 @@ export async function scheduleRequest<Input, Body>(
   if (body === undefined && (kept.body ?? kept.body_base64) === undefined) {
     throw argumentError('a schedule needs a body, such as null or {}');
   }
-  const encoded = body === undefined ? { bytes: bytesOf(kept).length, ...kept } : await format.encode(body);
-  const { json } = toOutgoing(encoded, { ...stored, ...options });
+  const encoded = body === undefined ? { bytes: bytesOf(kept).length, ...kept } : format.encode(body);
   const headers_base64 = options.headers === undefined ? stored.headersBase64 : undefined;
+  const { json } = await toOutgoingLater(encoded, { ...stored, ...options });
   return { cron, timezone, every_ms, missed, overlap, paused, message: { headers_base64, ...json } };
 }
 

@@ -31,6 +31,8 @@ interface Received {
 export interface SessionWorker {
   /** Absent if `stop` waits for no function of the application. */
   readonly own_calls?: OwnCalls;
+  /** Absent in a relay. `ended` counts the messages with which the worker has finished, including their hooks. */
+  readonly activity?: { readonly queue: string; readonly unfinished: number; readonly ended: number };
   /** Like `Worker.close`, but it always waits. */
   stop(options: CloseOptions): Promise<void>;
 }

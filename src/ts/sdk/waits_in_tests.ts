@@ -5,13 +5,16 @@ import { now } from './clock.js';
 import { abortError, argumentError, PhxQueueError } from './errors.js';
 import { OptionReader, readTimeout } from './options.js';
 import { Queue } from './queue.js';
-import { onAbort } from './waiting.js';
+import type { Session } from './session.js';
+import { onAbort, pause } from './waiting.js';
 import { pathOf } from './wire.js';
 
 /** The default of `IdleOptions.timeoutMs`. */
 const IDLE_TIMEOUT_MS = 30_000;
 /** The duration of a long poll. It is below the idle timeouts of common proxies. */
 const POLL_MS = 10_000;
+/** The pause before the next question while only the client's own workers are busy. */
+const WORKERS_CHECK_MS = 10;
 
 /** Options of {@link untilIdle}. */
 export interface IdleOptions {
@@ -37,25 +40,30 @@ const IDLE_OPTIONS = new OptionReader<IdleOptions>('untilIdle', {
 
 /**
  * Resolves once no message of any queue is ready, in flight or being forwarded to another queue. What remains waits for a
- * time, a signal or its children, or is behind such a message of its key. It rejects with `timeout`, and then names a
- * queue that has work. It covers the queues on which the API key has the right `monitor`.
+ * time, a signal or its children, or is behind such a message of its key. It also waits for the handlers and the
+ * `onDeadLetter` of this client's workers. It rejects with `timeout`, and then names a queue that has work. It covers the
+ * queues on which the API key has the right `monitor`.
  */
 export async function untilIdle(client: Client, options: IdleOptions = {}): Promise<void> {
   if (!(client instanceof Client)) throw argumentError(`untilIdle needs a client, not ${describeValue(client)}`);
   const { ignore = [], timeoutMs, signal } = IDLE_OPTIONS.read(options);
   const timeout_ms = readTimeout('timeoutMs', timeoutMs, IDLE_TIMEOUT_MS);
-  const [ignored, until_ms] = [namesOf(ignore).join(',') || undefined, now() + timeout_ms];
+  const [session, ignored, until_ms] = [Client.sessionOf(client), namesOf(ignore), now() + timeout_ms];
   if (signal?.aborted) throw abortError(signal);
   const poll = new AbortController();
   const forgetSignal = signal && onAbort(signal, () => poll.abort(signal.reason));
   try {
     for (;;) {
       const wait_ms = Math.max(0, Math.min(POLL_MS, Math.ceil(until_ms - now())));
-      const request = { query: { wait_ms, ignore: ignored }, waitMs: wait_ms };
-      const reply = await Client.sessionOf(client).poll<IdleJson>('', '/v1/idle', request, poll);
-      if (reply.idle) return;
+      const request = { query: { wait_ms, ignore: ignored.join(',') || undefined }, waitMs: wait_ms };
+      const findBusyWorker = watchWorkers(session, ignored);
+      const reply = await session.poll<IdleJson>('', '/v1/idle', request, poll);
+      const busy = reply.idle ? findBusyWorker() : reply;
+      if (busy === undefined) return;
+      if (reply.idle) await pause(WORKERS_CHECK_MS, signal);
+      if (signal?.aborted) throw abortError(signal);
       if (now() < until_ms) continue;
-      const problem = `the queues are not idle after ${timeout_ms} ms: in queue "${reply.queue}", ${reply.reason}`;
+      const problem = `the queues are not idle after ${timeout_ms} ms: in queue "${busy.queue}", ${busy.reason}`;
       throw new PhxQueueError('timeout', problem, { retryable: true });
     }
   } finally {
@@ -77,6 +85,23 @@ interface IdleJson {
   readonly idle: boolean;
   readonly queue?: string;
   readonly reason?: string;
+}
+
+/**
+ * Returns a function that finds a worker that is busy, or has been since this call. The server knows nothing of a hook,
+ * and may have answered just before the hook sent a message.
+ */
+function watchWorkers(session: Session, ignored: readonly string[]): () => IdleJson | undefined {
+  const before = new Map([...session.workers].map((worker) => [worker, worker.activity?.ended]));
+  return () => {
+    for (const worker of new Set([...before.keys(), ...session.workers])) {
+      const { activity } = worker;
+      if (activity === undefined || ignored.includes(activity.queue)) continue;
+      if (activity.unfinished === 0 && activity.ended === (before.get(worker) ?? 0)) continue;
+      return { idle: false, queue: activity.queue, reason: 'a handler or a hook of this client is running' };
+    }
+    return undefined;
+  };
 }
 
 function namesOf(queues: NonNullable<IdleOptions['ignore']>): string[] {

@@ -1,5 +1,6 @@
 /** A batch worker with several messages of one key, against a scripted server. */
 import test from 'ava';
+import { gate } from './fixture.js';
 import { scripted } from './scripted_worker.js';
 
 const OF_ONE_KEY = ['a', 'b', 'c'].map((id) => ({ id, key: 'k' }));
@@ -33,3 +34,26 @@ for (const [refused, expected] of [
     t.deepEqual(batches, [...expected]);
   });
 }
+
+test('onError gets every message of a key in a batch that fails', async (t) => {
+  const { client, offer, sees, errors, onError } = await scripted(t);
+  offer('q', ...OF_ONE_KEY);
+  client.queue('q').workBatch(() => Promise.reject({ code: 'down' }), { ...OPTIONS, onError });
+  await sees('release c');
+  t.deepEqual(errors, ['down a', 'down b', 'down c']);
+});
+
+test('a worker that closes during a batch calls onDeadLetter for a later message of a key', async (t) => {
+  const { client, offer } = await scripted(t);
+  const [closing, dead] = [gate<Promise<void>>(), [] as string[]];
+  offer('q', ...OF_ONE_KEY);
+  const worker = client.queue('q').workBatch(
+    ([, second]) => {
+      closing.open(worker.close());
+      return second?.nack({ dead: true });
+    },
+    { ...OPTIONS, onDeadLetter: (_, { id }) => dead.push(id) },
+  );
+  await closing.opened;
+  t.deepEqual(dead, ['b']);
+});

@@ -1,7 +1,9 @@
 /** What a worker does with its `onDeadLetter`. The conformance suite checks which failures reach the hook. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
-import { until } from '../../support/waiting.js';
+import { untilIdle } from '../../../src/ts/testing.js';
+import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { newName, open, SETTINGS, sharedServer } from './fixture.js';
 
 const url = await sharedServer();
@@ -17,6 +19,21 @@ async function queueWithMessage(t: ExecutionContext) {
   await queue.send(1);
   return { client, queue, lines };
 }
+
+// It is serial, because `untilIdle` looks at all queues.
+test.serial('untilIdle waits for the hook, and for the messages that the hook sends', async (t) => {
+  const { client, queue } = await queueWithMessage(t);
+  const dead: number[] = [];
+  queue.work(decline, {
+    async onDeadLetter(_, { body }) {
+      await sleep(100);
+      if (body === 1) await queue.send(2);
+      dead.push(body);
+    },
+  });
+  await untilIdle(client, { timeoutMs: TEST_TIMEOUT_MS });
+  t.deepEqual(dead, [1, 2]);
+});
 
 test('close waits for the hook, which gets the error itself and may still use the client', async (t) => {
   const { client, queue } = await queueWithMessage(t);

@@ -40,7 +40,7 @@ export async function scripted(t: ExecutionContext, judge: Judge = () => undefin
       }));
       return { body: { messages, lease_ms: body.lease_ms ?? LEASE_MS } };
     }
-    const receipts: string[] = body.receipts;
+    const receipts: string[] = body.receipts ?? body.acks.map(({ receipt }: { receipt: string }) => receipt);
     actions.push(...receipts.map((id) => `${action} ${id}`));
     const codes = await Promise.all(receipts.map((id) => judge(action, id)));
     return { body: { results: codes.map((code) => (code === undefined ? { ok: true } : { error: { code } })) } };

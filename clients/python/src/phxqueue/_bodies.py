@@ -12,6 +12,7 @@ from . import _limits as limits
 from ._errors import PhxQueueError, argument_error
 from ._json import Json, to_json
 from ._options import as_mapping, as_tenant, as_text, read_choice, read_integer, to_instant
+from ._schemas import Converter
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
@@ -55,44 +56,15 @@ def choose_codec(codec: Codec[Any], schema: Any) -> Codec[Any]:
         return codec
     if codec is not JSON:
         raise argument_error("a schema describes JSON, so set either codec or schema")
-    adapter = load_schema(schema)
+    converter = Converter(schema)
 
     def encode(body: object) -> bytes:
-        data = to_json(to_jsonable(body))
+        data = converter.to_json(body)
         # A body that a worker would refuse must fail here, and not become a dead letter.
-        adapter.validate_json(data)
+        converter.validate_json(data)
         return data
 
-    return Codec(encode, adapter.validate_json)
-
-
-def load_schema(schema: Any) -> _Adapter[Any]:
-    """Returns the object with which pydantic checks a type."""
-    try:
-        from pydantic import TypeAdapter
-    except ImportError as cause:
-        raise argument_error("a schema needs the package pydantic, in version 2 or newer") from cause
-    if isinstance(schema, TypeAdapter):
-        return schema
-    try:
-        # Each run of a workflow names the schemas of its steps again.
-        return _adapter_of_class(schema) if type(schema) is type else TypeAdapter(schema)
-    except Exception as cause:
-        raise argument_error(f"schema must be a type that pydantic can check, not {schema!r}") from cause
-
-
-@functools.lru_cache(maxsize=256)
-def _adapter_of_class(schema: type) -> _Adapter[Any]:
-    from pydantic import TypeAdapter
-
-    return TypeAdapter(schema)
-
-
-def to_jsonable(value: object) -> object:
-    """Converts a value that has a schema to the types of JSON."""
-    from pydantic_core import to_jsonable_python
-
-    return to_jsonable_python(value, by_alias=True, round_trip=True)
+    return Codec(encode, converter.validate_json)
 
 
 class RetryOptions(TypedDict, total=False):

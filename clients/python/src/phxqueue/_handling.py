@@ -79,6 +79,23 @@ class Held:
         self.timed_out_step: str | None = None
 
 
+@dataclass(frozen=True)
+class _Settlement:
+    """The settlement of a message for which the later ones of its key wait."""
+
+    lease: Lease
+    # The task of `Handling._finish`.
+    task: asyncio.Task[bool]
+
+    @property
+    def has_lost_ack(self) -> bool:
+        """Whether the handler has succeeded, but the lease is gone. Only the server knows if the later leases are too.
+
+        They outlast a cancel, so their acks are sent. After an expiry, the server refuses those.
+        """
+        return self.lease.action == "ack" and self.lease.loss is not None
+
+
 class Handling:
     """Calls the functions that an application has given to one worker: its codec, its handler and its hooks."""
 
@@ -89,6 +106,8 @@ class Handling:
         self.running: set[Held] = set()
         self.unsettled = 0
         self.reports = 0
+        # The number of messages and calls of hooks that have ended.
+        self.ended = 0
         self.waiting_acks = WaitingAcks()
         self.stall = Stall(session, runner, is_closing)
         self._stopped: asyncio.Future[None] = session.io.loop.create_future()
@@ -144,12 +163,12 @@ class Handling:
         if turn is not None:
             await turn
         # By key: the last settlement that may be something other than an ack.
-        doubts: dict[object, asyncio.Task[bool]] = {}
+        doubts: dict[object, _Settlement] = {}
         stopped_keys: set[object] = set()
         confirmed_index = 0
         for index, call in enumerate(calls):
             for held in call:
-                if held.key in doubts and not await self._may_follow(held, doubts[held.key]):
+                if held.key in doubts and not await self._may_follow(held, doubts[held.key].task):
                     held.lease.choose("release")
             if any(held.lease.needs_confirmation(self.unsettled) for held in call):
                 # One request also covers the calls that are likely to start before its reply is out of date.
@@ -160,10 +179,11 @@ class Handling:
             for held in call:
                 self.running.remove(held)
                 settling = spawn(self._finish(held, doubts.get(held.key)))
-                is_failure = held.lease.action != "ack" or held.lease.abort_reason is not None
+                is_failure = held.lease.action != "ack"
+                is_doubtful = is_failure or held.lease.sends or held.lease.abort_reason is not None
                 # The messages behind a failure all wait for that one, so that their releases share a request.
-                if (is_failure or held.lease.sends) and held.key not in stopped_keys:
-                    doubts[held.key] = settling
+                if is_doubtful and held.key not in stopped_keys:
+                    doubts[held.key] = _Settlement(held.lease, settling)
                 if is_failure:
                     stopped_keys.add(held.key)
             self._changes.notify()
@@ -225,6 +245,7 @@ class Handling:
             if on_end is not None and has_run:
                 on_end()
             self.reports -= 1
+            self.ended += 1
             self._start_reports()
             self._changes.notify()
 
@@ -442,11 +463,11 @@ class Handling:
         if messages:
             self.report(error, *messages)
 
-    async def _finish(self, held: Held, earlier: asyncio.Task[bool] | None) -> bool:
+    async def _finish(self, held: Held, earlier: _Settlement | None) -> bool:
         """Settles a message after an earlier one of its key, and returns whether the later ones may follow."""
         lease, is_in_order = held.lease, True
         try:
-            is_in_order = earlier is None or await earlier
+            is_in_order = earlier is None or await earlier.task or earlier.has_lost_ack
             if not is_in_order:
                 lease.withdraw()
             elif held.timed_out_step is not None and held.message._workflow is not None:
@@ -462,6 +483,7 @@ class Handling:
             lease.drop()
             self.waiting_acks.discard(lease)
             self.unsettled -= 1
+            self.ended += 1
             self._changes.notify()
 
     async def _settle_with_hook(self, held: Held) -> None:

@@ -3,14 +3,22 @@
 import dataclasses
 import enum
 import json
+from collections.abc import Collection, Iterator, Mapping
 from datetime import date, time
 from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
+from ._errors import logger
+
 Json = dict[str, Any]
 
+MASKED_SECRET = (
+    "pydantic writes a secret as asterisks: give its field a serializer that reveals it, or exclude the field"
+)
+
 _TEXT_TYPES = (date, time, UUID, Decimal)
+_MASK = b'"**********"'
 
 
 def _convert(value: Any) -> object:
@@ -49,7 +57,33 @@ def to_json(value: object) -> bytes:
             raise
         text = _ENCODER.encode(_convert_with_keys(value))
     # JSON can hold an unpaired surrogate only as an escape.
-    return text.encode(errors="backslashreplace")
+    data = text.encode(errors="backslashreplace")
+    if _MASK in data and masks_secret(value, data):
+        logger.warning(MASKED_SECRET)
+    return data
+
+
+def masks_secret(value: object, data: bytes) -> bool:
+    """Whether `data`, the JSON of `value`, has asterisks in the place of a secret such as pydantic's `SecretStr`."""
+    return _MASK in data and any(to_json(secret) not in data for secret in _secrets_in(value, set()))
+
+
+def _secrets_in(value: Any, seen: set[int]) -> Iterator[str]:
+    parts: Collection[object] = ()
+    if hasattr(type(value), "get_secret_value"):
+        secret = value.get_secret_value()
+        yield secret.decode(errors="replace") if isinstance(secret, bytes) else str(secret)
+    elif dataclasses.is_dataclass(type(value)):
+        parts = [getattr(value, field.name, None) for field in dataclasses.fields(value)]
+    elif hasattr(type(value), "__pydantic_serializer__"):
+        parts = [*vars(value).values(), getattr(value, "__pydantic_extra__", None)]
+    elif isinstance(value, Collection) and not isinstance(value, str | bytes):
+        parts = value.values() if isinstance(value, Mapping) else value
+    for part in parts:
+        # A field that is excluded from the JSON may refer to its owner.
+        if id(part) not in seen:
+            seen.add(id(part))
+            yield from _secrets_in(part, seen)
 
 
 def well_formed(text: str) -> str:

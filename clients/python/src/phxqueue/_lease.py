@@ -3,8 +3,8 @@
 import asyncio
 import math
 import threading
-from collections.abc import Callable
-from typing import Protocol
+from collections.abc import Callable, Coroutine
+from typing import Any, Protocol
 
 from ._errors import PhxQueueError, argument_error, is_transient
 from ._io import now, spawn
@@ -24,6 +24,9 @@ _CONFIRMED_S = 0.1
 # That time grows with each message that the worker holds, or a busy worker would spend its time on asking.
 _CONFIRMED_S_PER_MESSAGE = 0.001
 _CONFIRMED_MESSAGES_MAX = 900
+
+Repeat = Callable[[Callable[[], Outcome]], Coroutine[Any, Any, PhxQueueError | None]]
+"""Sends a settlement through its argument as often as it sees fit, and returns the last outcome."""
 
 
 class TimeLimit(Protocol):
@@ -148,7 +151,7 @@ class Lease:
                 raise argument_error(f"an ack may send at most {ACK_SENDS_MAX} messages")
             self.sends.append(message)
 
-    async def settle(self) -> None:
+    async def settle(self, repeat: Repeat | None = None) -> None:
         """Carries out the choice, or repeats it after a failure. Nobody may cancel this."""
         action, fields = self.choice or (self.choose("release"), {})
         if action == "suspend":
@@ -158,7 +161,11 @@ class Lease:
                 self._settling = spawn(self._release_unstarted())
             else:
                 on_result = self._read_nack if action == "nack" else None
-                self._settling = self._settler.add(f"{self._path}/{action}", self.json["receipt"], fields, on_result)
+                path, receipt = f"{self._path}/{action}", self.json["receipt"]
+                if repeat is None:
+                    self._settling = self._settler.add(path, receipt, fields, on_result)
+                else:
+                    self._settling = spawn(repeat(lambda: self._settler.add(path, receipt, fields, on_result)))
         settling = self._settling
         error = await settling
         if error is None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import threading
 import traceback
 from collections.abc import Callable
@@ -21,6 +22,7 @@ from ._journal import UNFINISHED_KINDS
 from ._json import Json, to_json, well_formed
 from ._lease import Lease
 from ._options import read_flag, read_integer
+from ._room import ack_in_handler
 from ._session import Session
 from ._steps import AsyncStep, Step
 from ._tracing import SendSpans
@@ -131,7 +133,10 @@ class BaseMessage(Delivery, Generic[Body]):
 
     @eager_operation
     def ack(self, result: object = None) -> Future[None]:
-        """Reports that the message is handled. A result is stored as JSON, even if the queue has no `keep_results`."""
+        """Reports that the message is handled. A result is stored as JSON, even if the queue has no `keep_results`.
+
+        In a worker, it waits while the messages of `send_on_ack` have no room.
+        """
         return self._settle("ack", result_fields(result, self._report_omission))
 
     @eager_operation
@@ -189,6 +194,8 @@ class BaseMessage(Delivery, Generic[Body]):
         if (chosen := self._lease.choose(action, fields, error)) != action:
             raise PhxQueueError("lease_lost", f"{chosen}() has already ended the lease")
         self._lease.is_given_back = action != "ack"
+        if action == "ack" and self._lease.sends and (host := self._host) and (report := self._report):
+            return self._session.call(lambda: ack_in_handler(self._lease, host.is_closing, lambda e: report(e, self)))
         return self._session.call(self._lease.settle)
 
 
@@ -247,12 +254,24 @@ def to_reason(error: object) -> str:
     half = limits.ERROR_BYTES_MAX // 2
     # The text of a group only counts its members.
     errors = [error, *(member for member in members_of(error) if member is not error)]
-    lines = (line for each in errors for line in traceback.format_exception_only(each))
-    summary = _cut("".join(lines).strip(), half - len(STACK_HEADING))
+    summary = _cut("".join(map(_summarize, errors)).strip(), half - len(STACK_HEADING))
     if error.__traceback__ is None:
         return summary
-    stack = "".join(_cut(part, half // 4) for part in traceback.format_exception(error))
+    try:
+        parts = traceback.format_exception(error)
+    except Exception:
+        parts = [*traceback.format_tb(error.__traceback__), _summarize(error)]
+    stack = "".join(_cut(part, half // 4) for part in parts)
     return summary + STACK_HEADING + stack.encode()[-half:].decode(errors="ignore")
+
+
+def _summarize(error: BaseException) -> str:
+    """The methods of an application's error may raise, such as a `__getattr__` that reads a dictionary."""
+    with contextlib.suppress(Exception):
+        return "".join(traceback.format_exception_only(error))
+    with contextlib.suppress(Exception):
+        return f"{type(error).__qualname__}: {error}\n"
+    return f"{type(error).__qualname__}\n"
 
 
 def _cut(text: str, bytes_max: int) -> str:

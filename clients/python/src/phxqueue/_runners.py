@@ -9,6 +9,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from contextvars import Context
 from typing import Any, Protocol
 
+from ._errors import logger
 from ._io import Channel, mailbox_of
 
 Call = Callable[[], Any]
@@ -24,6 +25,22 @@ _thread = threading.local()
 
 class Abandoned(Exception):
     """The handler has not run to its end, through no fault of its message."""
+
+
+class Finally:
+    """Calls a function at the end of a `with` around an application's code.
+
+    `contextlib.contextmanager` assigns to an error's `__traceback__`, which fails if the error is a frozen dataclass.
+    """
+
+    def __init__(self, on_exit: Callable[[], object]) -> None:
+        self._on_exit = on_exit
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, *_: object) -> None:
+        self._on_exit()
 
 
 class Runner(Protocol):
@@ -82,7 +99,11 @@ class ThreadRunner:
             except BaseException as error:
                 failure = error
             self._idle.append(None)
-            done(result, failure)
+            try:
+                done(result, failure)
+            except Exception:
+                # The thread counts as idle, so it must take the next call.
+                logger.exception("cannot finish a call of a handler or a hook")
 
 
 class LoopRunner:
@@ -117,7 +138,8 @@ class LoopRunner:
             elif isinstance(task.exception(), KeyboardInterrupt) and _gets_ctrl_c():
                 done(None, Abandoned())
             else:
-                done(None if task.exception() else task.result(), task.exception())
+                # An exception may be false, such as an empty collection of errors.
+                done(task.result() if task.exception() is None else None, task.exception())
 
         if not self._post(begin):
             self._on_loop_end()

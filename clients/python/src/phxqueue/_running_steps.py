@@ -1,13 +1,14 @@
 """Tells the server which step each message is running, so that its status can name it."""
 
 import contextlib
-from collections.abc import Generator
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
 from ._errors import PhxQueueError
 from ._io import IoThread, now, spawn
 from ._json import Json, to_json
 from ._limits import BATCH_MESSAGES_MAX
+from ._runners import Finally
 from ._transport import Transport
 
 # A step is reported at its second tick, so a fast one costs no request.
@@ -35,16 +36,12 @@ class RunningSteps:
         self._steps: dict[_Step, None] = {}
         self._is_ticking = False
 
-    @contextlib.contextmanager
-    def track(self, queue: str, receipt: str, name: str) -> Generator[None]:
+    def track(self, queue: str, receipt: str, name: str) -> AbstractContextManager[object]:
         """Encloses an action."""
         self._steps[step := _Step(queue, receipt, name)] = None
         if not self._is_ticking:
             self._io.post(self._tick_later)
-        try:
-            yield
-        finally:
-            del self._steps[step]
+        return Finally(lambda: self._steps.pop(step))
 
     def _tick_later(self) -> None:
         if not self._is_ticking:

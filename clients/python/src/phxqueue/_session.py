@@ -16,7 +16,7 @@ import uuid
 import weakref
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
-from typing import Any, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeVar
 from urllib.parse import quote
 
 from ._errors import PhxQueueError, closed_error, logger
@@ -52,6 +52,15 @@ def new_worker_name() -> str:
     return f"{socket.gethostname()[:64]}-{os.getpid()}-{uuid.uuid4().hex[:8]}"
 
 
+class Activity(NamedTuple):
+    """Counts the messages and the calls of hooks of one worker."""
+
+    # The path of its queue.
+    path: str
+    unfinished: int
+    ended: int
+
+
 class SessionWorker(Protocol):
     """What a session and the other workers know of a worker."""
 
@@ -62,6 +71,10 @@ class SessionWorker(Protocol):
     @property
     def load(self) -> int:
         """The number of its unsettled messages, plus one for a receive in progress."""
+
+    @property
+    def activity(self) -> Activity:
+        """What it is doing, and has done."""
 
     def end_poll(self) -> None:
         """Ends its receive in progress."""

@@ -147,6 +147,9 @@ class Action:
         if message._host is None:
             post(runner.close)
         if concurrent.futures.wait([ended], self.timeout_s).done:
+            # `result` would overlook an exception that is false.
+            if (error := ended.exception()) is not None:
+                raise error
             return ended.result()
         raise self._time_out(name, action)
 

@@ -10,12 +10,13 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, NoReturn, TypedDict, TypeVar, overload
 
 from . import _limits as limits
-from ._bodies import BatchMessage, ChildOptions, RetryOptions, Schema, encode_retry, load_schema, to_jsonable
+from ._bodies import BatchMessage, ChildOptions, RetryOptions, Schema, encode_retry
 from ._delivery import QueueRef
 from ._errors import argument_error, checking_arguments, mistake
 from ._journal import decode_value, encode_value
 from ._json import Json
 from ._options import as_number, as_text, read_flag, read_integer, to_instant, to_seconds
+from ._schemas import Converter
 from ._step_actions import Action, Retry
 from ._step_calls import StepCall, StepContext
 from ._step_children import AsyncJoined, BaseJoined, Joined, invoke_child, read_invoke, spawn_children
@@ -75,8 +76,11 @@ class BaseStep:
             retry = None if (given := options.get("retry")) is None else Retry(**encode_retry(given))
             timeout_s = to_seconds("timeout_ms", options.get("timeout_ms"))
             is_abortable = options.get("abortable") is None or read_flag("abortable", options["abortable"])
-            read = decode_value if schema is None else functools.partial(_validate, name, load_schema(schema))
-        action = Action(self._workflow, function, retry, timeout_s, None if schema is None else to_jsonable)
+            converter = None if schema is None else Converter(schema)
+            read = decode_value if converter is None else functools.partial(_validate, name, converter)
+        action = Action(
+            self._workflow, function, retry, timeout_s, None if converter is None else converter.to_jsonable
+        )
         backoff_ms = None if retry is None else retry.backoff_ms
         call = StepCall(name, "run", read, action.perform, backoff_ms=backoff_ms, needs_level_5=retry is not None)
         call.is_abortable = is_abortable
@@ -335,10 +339,10 @@ def _finish(coroutine: Coroutine[Any, Any, Value]) -> Value:
     raise AssertionError("a blocking step has yielded")
 
 
-def _validate(name: str, adapter: Any, text: str | None) -> Any:
+def _validate(name: str, converter: Converter, text: str | None) -> Any:
     """The value is recorded even if it does not match, because its function has run."""
     try:
-        return adapter.validate_json("null" if text is None else text)
+        return converter.validate_json("null" if text is None else text)
     except ValueError as cause:
         raise mistake(argument_error(f'the value of step "{name}" does not match its schema: {cause}')) from cause
 

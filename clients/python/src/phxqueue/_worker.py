@@ -18,7 +18,16 @@ from ._lease import Lease, keep_all
 from ._limits import BATCH_MESSAGES_MAX
 from ._logs import flush_logs
 from ._runners import MakeRunner
-from ._session import CLOSE_GRACE_S, POLL_MS, POLL_S_MIN, Session, new_worker_name, release_all, release_unstarted
+from ._session import (
+    CLOSE_GRACE_S,
+    POLL_MS,
+    POLL_S_MIN,
+    Activity,
+    Session,
+    new_worker_name,
+    release_all,
+    release_unstarted,
+)
 
 # The longest time for which the workers stop receiving at a stretch, for a message that may crash the process.
 _PAUSE_S_MAX = 10
@@ -65,6 +74,11 @@ class WorkerLoop:
     def load(self) -> int:
         """The number of unsettled messages, plus one for a receive in progress."""
         return self._handling.unsettled + self._is_receiving
+
+    @property
+    def activity(self) -> Activity:
+        """What the worker is doing, and has done."""
+        return Activity(self._job.path, self._handling.unsettled + self._handling.reports, self._handling.ended)
 
     @property
     def _is_paused(self) -> bool:

@@ -6,6 +6,7 @@ With `pytest_plugins = ["phxqueue.testing"]` in `conftest.py`, pytest gets the f
 
 from __future__ import annotations
 
+import asyncio
 import importlib.util
 import math
 import os
@@ -24,7 +25,7 @@ from ._io import now
 from ._limits import check_name
 from ._options import read_integer, to_seconds
 from ._queue import AsyncQueue, BaseQueue, Queue
-from ._session import POLL_MS
+from ._session import POLL_MS, Session
 
 __all__ = ["Server", "skip_waits", "start_server", "until_idle"]
 
@@ -32,6 +33,8 @@ _Result = TypeVar("_Result")
 _Queues = Iterable[BaseQueue[Any] | str]
 _Timeout = float | timedelta | None
 
+# The pause before the next question while only the client's own workers are busy.
+_WORKERS_CHECK_S = 0.01
 # The program finds the npm package from one of several files. Its input also ends if the tests are killed.
 _PROGRAM = """
 const { createRequire } = require('node:module');
@@ -99,6 +102,7 @@ def until_idle(
 def until_idle(client: BaseClient, *, ignore: _Queues = (), timeout_ms: _Timeout = 30_000) -> object:
     """Returns once no message of any queue is ready, in flight or on its way to another queue. Await it in asyncio.
 
+    It also waits for the handlers and hooks of this client's workers.
     `ignore` lists the queues that have no worker, because the test inspects their messages. After `timeout_ms`, it
     raises `timeout` and names a queue that has work. It covers the queues on which the API key has the right `monitor`.
     """
@@ -113,9 +117,13 @@ def until_idle(client: BaseClient, *, ignore: _Queues = (), timeout_ms: _Timeout
         while True:
             wait_ms = math.ceil(max(0, min(POLL_MS, (until - now()) * 1000)))
             query = urlencode({"wait_ms": wait_ms, **({"ignore": ",".join(names)} if names else {})})
+            find_busy_queue = _watch_workers(session, names)
             reply = await session.transport.request("GET", f"/v1/idle?{query}", wait_s=wait_ms / 1000)
             if reply["idle"]:
-                return
+                if (busy := find_busy_queue()) is None:
+                    return
+                reply = {"queue": busy, "reason": "a handler or a hook of this client is running"}
+                await asyncio.sleep(_WORKERS_CHECK_S)
             if now() >= until:
                 problem = f'in queue "{reply["queue"]}", {reply["reason"]}'
                 detail = f"the queues are not idle after {limit_s * 1000:.0f} ms: {problem}"
@@ -141,6 +149,23 @@ def skip_waits(queue: BaseQueue[Any]) -> object:
         return int((await session.transport.request("POST", f"{queue._path}/skip-waits"))["count"])
 
     return _in_form_of(queue, lambda: session.call(skip))
+
+
+def _watch_workers(session: Session, ignored: list[str]) -> Callable[[], str | None]:
+    """Returns a function that finds the queue of a worker that is busy, or has been since this call.
+
+    The server knows nothing of a hook, and may have answered just before the hook sent a message.
+    """
+    before = {worker: worker.activity.ended for worker in session.workers}
+
+    def find() -> str | None:
+        for worker in {*before, *session.workers}:
+            path, unfinished, ended = worker.activity
+            if (name := path.rpartition("/")[2]) not in ignored and (unfinished or ended != before.get(worker, 0)):
+                return name
+        return None
+
+    return find
 
 
 def _in_form_of(owner: object, start: Callable[[], Future[_Result]]) -> _Result | Coroutine[Any, Any, _Result]:

@@ -134,7 +134,9 @@ export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: M
  * as the getters of a class, and the entries of a `Map`.
  */
 export function copyOptions(options: MessageOptions): MessageOptions & { readonly headers: Record<string, string> } {
-  const { key, delayMs, deliverAt, dedupId, dedupMode, maxDelayMs, retry, priority, tenant } = options;
+  const { key, delayMs, dedupId, dedupMode, maxDelayMs, priority, tenant } = options;
+  const deliverAt = options.deliverAt instanceof Date ? new Date(options.deliverAt) : options.deliverAt;
+  const retry = copyRetry(options.retry);
   const headers = headersOf(options) ?? {};
   const copy = { key, headers, delayMs, deliverAt, dedupId, dedupMode, maxDelayMs, retry, priority, tenant };
   return copy satisfies Record<keyof MessageOptions, unknown>;
@@ -183,6 +185,14 @@ function maxDelayOf(options: MessageOptions): unknown {
   if (delay === '') return undefined;
   const is_meant = delay === undefined || typeof delay === 'number' || typeof delay === 'string';
   return is_meant ? delay : ignoreOption('maxDelayMs', delay, 'a number');
+}
+
+/** The copy keeps unknown names, so that `retryOf` refuses them. */
+function copyRetry(given: MessageOptions['retry']): MessageOptions['retry'] {
+  const retry = asRecord(given);
+  if (!isRecord(retry)) return given;
+  const { maxAttempts, backoffMinMs, backoffMaxMs } = retry as NonNullable<MessageOptions['retry']>;
+  return { maxAttempts, backoffMinMs, backoffMaxMs, ...retry };
 }
 
 function retryOf(options: MessageOptions): UncheckedFields['retry'] {

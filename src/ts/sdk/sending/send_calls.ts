@@ -59,7 +59,7 @@ export function sendOne<Input>(to: SendDestination<Input>, body: Input, given: S
   else {
     const encoded = to.encode(body);
     if (!(encoded instanceof Promise)) return sender.addOne(toOutgoing(encoded, options), signal);
-    const checking = encoded.then((each) => [toOutgoing(each, options)]);
+    const checking = toOutgoingLater(encoded, options).then((message) => [message]);
     outcomes = sender.add(checking, signal);
   }
   return outcomes instanceof Promise ? outcomes.then(onlyOutcome) : onlyOutcome(outcomes);
@@ -84,6 +84,15 @@ export async function sendMany<Input>(
     const [first] = results.filter((result) => result instanceof PhxQueueError);
     throw first && new SendBatchError(first, results);
   }
+}
+
+/** Like `toOutgoing`, for a body whose schema may still be running. The caller may change its options meanwhile. */
+export async function toOutgoingLater(
+  encoded: EncodedBody | Promise<EncodedBody>,
+  options: MessageOptions,
+): Promise<Outgoing> {
+  const { headers, ...rest } = copyOptions(options);
+  return toOutgoing(await encoded, Object.keys(headers).length > 0 ? { headers, ...rest } : rest);
 }
 
 /** Hands the messages to the sender, and tells the subscribers of the send channel. */
@@ -119,9 +128,9 @@ function prepare<Input>(
   for (const [at, body] of bodies.entries()) {
     const encoded = encode(body);
     if (encoded instanceof Promise) {
-      const rest = bodies.slice(at + 1).map(async (each) => encode(each));
-      const finish = (each: EncodedBody, offset: number): Outgoing => toOutgoing(each, options[at + offset] ?? {});
-      return Promise.all([encoded, ...rest]).then((all) => ready.concat(all.map(finish)));
+      const encodings = [encoded, ...bodies.slice(at + 1).map(async (each) => encode(each))];
+      const rest = encodings.map((each, offset) => toOutgoingLater(each, options[at + offset] ?? {}));
+      return Promise.all(rest).then((all) => ready.concat(all));
     }
     ready.push(toOutgoing(encoded, options[at] ?? {}));
   }

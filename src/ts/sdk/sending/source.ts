@@ -7,8 +7,8 @@ import { checkRange, KEY_BYTES_MAX } from '../limits.js';
 import { OptionReader } from '../options.js';
 import type { Session } from '../session.js';
 import { pathOf, type ResultJson, resultsOf, toCamelCase } from '../wire.js';
-import { MESSAGE_NAMES, toOutgoing } from './outgoing.js';
-import type { BatchMessage } from './send_calls.js';
+import { MESSAGE_NAMES } from './outgoing.js';
+import { type BatchMessage, toOutgoingLater } from './send_calls.js';
 
 /** Options of `Source.send`. */
 export interface SourceSendOptions {
@@ -90,7 +90,7 @@ export class Source<Input = unknown> {
     const body = { messages: await Promise.all(messages.map((message, at) => this.#toJson(message, at))), source };
     const call = { kind: FrameKind.SEND, queue: this.#queue };
     const reply = await this.#session.call<{ results?: ResultJson[] }>(call, { body, signal, repeatable: true });
-    return resultsOf(reply, messages.length, 'id').map(({ id = '', duplicate = false, error }) =>
+    return resultsOf(reply, body.messages.length, 'id').map(({ id = '', duplicate = false, error }) =>
       error === undefined ? { id, duplicate } : { error: fromProblem(error) },
     );
   }
@@ -124,7 +124,7 @@ export class Source<Input = unknown> {
   async #toJson(message: BatchMessage<Input>, at: number): Promise<object> {
     try {
       MESSAGE_CHECK.check(message);
-      return toOutgoing(await this.#encode(message.body), message).json;
+      return (await toOutgoingLater(this.#encode(message.body), message)).json;
     } catch (error) {
       if (!(error instanceof PhxQueueError)) throw error;
       const field = `messages[${at}]`;

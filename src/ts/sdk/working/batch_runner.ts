@@ -46,6 +46,8 @@ export async function runBatch<Body>(
   if (batch.length === 0) return;
   let settle = (delivery: Delivery<Body>, { isWanted }: KeyRun<Body>): Promise<unknown> | undefined =>
     runner.acknowledge(delivery, undefined, isWanted)?.catch((error) => runner.fail(delivery, error, false));
+  /** Gets the messages that are released, because an earlier one of their key is not acknowledged. */
+  let skip = (_: Delivery<Body>): void => undefined;
   try {
     const step_clock = new StepClock();
     for (const { held } of batch) {
@@ -61,19 +63,22 @@ export async function runBatch<Body>(
     const is_dead = batch.length === 1 && batch.every(({ held }) => isLasting(held.lease, error));
     settle = (delivery) => void runner.fail(delivery, error, is_dead, delivery === batch[0]);
     // The signal of an aborted or lost message has stopped the handler, which is no failure of the others.
-    if (batch.some((delivery) => isStoppedBy(delivery, error))) {
+    const is_stopped = batch.some((delivery) => isStoppedBy(delivery, error));
+    if (is_stopped) {
       settle = (each) =>
         void (isStoppedBy(each, error) ? runner.fail(each, error, false) : each.held.lease.beginToFinish('release'));
     }
-    // A step has given one message back, which is no failure of the others.
+    // A step or an ack has given one message back, which is no failure of the others.
     if (error instanceof PhxQueueError && error.code === 'suspended') {
       settle = ({ held }) => void held.lease.beginToFinish('release');
-    }
+    } else if (!is_stopped) skip = (delivery) => runner.reportFailure(delivery, error, false);
   }
   const settleInOrder = async (run: KeyRun<Body>, started: readonly Delivery<Body>[]): Promise<void> => {
+    let is_in_order = true;
     for (const delivery of started) {
-      await settle(delivery, run);
-      if (delivery.held.lease.settlement !== 'ack') break;
+      if (is_in_order) await settle(delivery, run);
+      else skip(delivery);
+      is_in_order &&= delivery.held.lease.settlement === 'ack';
     }
     run.resolve(started);
   };
@@ -125,10 +130,10 @@ function selectStarted<Body>(
   if (count === -1 || first === undefined) return deliveries;
   if (count > 0) return deliveries.slice(0, count);
   const { abort_reason } = first.held.lease;
-  const is_refused = abort_reason === undefined && first.body_error !== undefined;
-  if (is_refused) runner.fail(first, first.body_error, true);
+  const has_failed = abort_reason === undefined && first.body_error !== undefined;
+  if (has_failed) runner.fail(first, first.body_error, first.is_refused);
   else if (abort_reason !== undefined && isWanted()) runner.report(abort_reason, first);
-  resolve(is_refused ? [first] : []);
+  resolve(has_failed ? [first] : []);
   return [];
 }
 

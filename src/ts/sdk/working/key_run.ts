@@ -43,7 +43,8 @@ export class KeyRun<Body> implements Sequence<Body> {
   continue(): void {
     for (let held = this.#helds[this.#next]; held !== undefined; held = this.#helds[this.#next]) {
       this.#next += 1;
-      if (this.is_wanted) {
+      // A message that was nacked in the batch of an earlier one starts no handler, and may need `onDeadLetter`.
+      if (this.is_wanted || held.lease.nack !== undefined) {
         this.#host.runner.run(held, this);
         return;
       }

@@ -110,6 +110,11 @@ export class LeaseKeeper {
   /** Starts the handler's time. */
   start(held: Held, now_ms = now()): void {
     held.has_started = true;
+    this.startTime(held, now_ms);
+  }
+
+  /** Starts the time limit of a message anew, and makes sure that the timer will extend its lease. */
+  startTime(held: Held, now_ms = now()): void {
     held.timeout_at_ms = now_ms + this.#timeout_ms;
     this.#watch(held);
   }

@@ -62,6 +62,9 @@ export interface Receiver {
   readonly worker?: WorkerState;
 }
 
+/** Sends the ack of a worker's message that has sends. */
+type AckWithSends = (fields: object | undefined) => Promise<void>;
+
 const ACK_OPTIONS = new OptionReader<AckOptions>('ack', { result: 'exact' });
 const NACK_OPTIONS = new OptionReader<NackOptions>('nack', { delayMs: 'number', reason: 'value', dead: 'boolean' });
 
@@ -140,6 +143,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   readonly #lease: Lease;
   readonly #from: Receiver;
   readonly #onFailure: ((error: unknown) => void) | undefined;
+  readonly #ackWithSends: AckWithSends | undefined;
   #step: Step | undefined;
 
   static {
@@ -147,7 +151,13 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   }
 
   /** @internal */
-  constructor(lease: Lease, from: Receiver, decoded: DecodedBody<Body>, onFailure?: (error: unknown) => void) {
+  constructor(
+    lease: Lease,
+    from: Receiver,
+    decoded: DecodedBody<Body>,
+    onFailure?: (error: unknown) => void,
+    ackWithSends?: AckWithSends,
+  ) {
     super(lease.json, decoded);
     this.queue = from.queue;
     this.group = from.group ?? 'default';
@@ -156,6 +166,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     this.#lease = lease;
     this.#from = from;
     this.#onFailure = onFailure;
+    this.#ackWithSends = ackWithSends;
   }
 
   /** @internal */
@@ -199,11 +210,15 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     return this.#lease.signal;
   }
 
-  /** Reports that the message is handled. It rejects after any call of `nack` or `release`, even a failed one. */
+  /**
+   * Reports that the message is handled. It rejects after any call of `nack` or `release`, even a failed one. In a worker,
+   * it waits while the messages of `sendOnAck` have no room.
+   */
   ack(options?: AckOptions): Promise<void> {
     const result = options === undefined ? undefined : ACK_OPTIONS.read(options).result;
     const fields = result === undefined ? undefined : resultFields(result, (error) => this.#reportOmission(error));
-    return this.#watch(this.#lease.settle('ack', fields));
+    const sending = this.#lease.sends === undefined ? undefined : this.#ackWithSends?.(fields);
+    return this.#watch(sending ?? this.#lease.settle('ack', fields));
   }
 
   /**

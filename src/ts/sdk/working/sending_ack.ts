@@ -1,7 +1,8 @@
 import { Backoff, type BackoffLimits } from '../../common/backoff.js';
 import { now } from '../clock.js';
-import { asPhxQueueError } from '../errors.js';
+import { asPhxQueueError, PhxQueueError } from '../errors.js';
 import { pause } from '../waiting.js';
+import { StepClock } from '../workflows/source.js';
 import type { Held, LeaseKeeper } from './lease_keeper.js';
 
 /** The pauses between the attempts of an ack whose messages have no room. */
@@ -10,6 +11,16 @@ const FULL_BACKOFF: BackoffLimits = { first_ms: 20, longest_ms: 1_000 };
 const PAUSE_SHARE = 1 / 8;
 /** How long a message is postponed if its worker already holds too many whose acks wait. */
 const POSTPONE_MS = 30_000;
+
+/** The end of the latest ack that waits in a call of a handler, by the clock of that call. */
+const LATEST_WAITS = new WeakMap<StepClock, Promise<unknown>>();
+
+/** A message whose handler may call `ack`. */
+export interface Acking {
+  readonly held: Held;
+  /** The worker's own `ackWithSends`, which takes over once the handler has returned. */
+  readonly worker_ack: Promise<unknown> | undefined;
+}
 
 /**
  * Acknowledges a message that has sends, for a worker. While they have no room, it keeps the lease and tries again, so
@@ -29,7 +40,7 @@ export async function ackWithSends(
     try {
       return await lease.finish('ack', fields);
     } catch (error) {
-      if (!['queue_full', 'store_full'].includes(asPhxQueueError(error).code)) throw error;
+      if (!lacksRoom(error)) throw error;
       if (attempts === 1) onFull(error);
     }
     if (attempts === 1 && !keeper.setAside(held)) return lease.finish('release', { delay_ms: POSTPONE_MS });
@@ -39,4 +50,62 @@ export async function ackWithSends(
     // A lost lease shows in the next attempt.
     if (lease.until_ms - now() < lease.lease_ms * (2 / 3)) await lease.renew().catch(() => undefined);
   }
+}
+
+/**
+ * Like `ackWithSends`, for a handler that calls `ack` itself. The handler is still running, so it keeps its slot, but its
+ * time stops. If the worker closes meanwhile, this releases the message and rejects with `suspended`.
+ */
+export async function ackInHandler(
+  acking: Acking,
+  keeper: LeaseKeeper,
+  fields: object | undefined,
+  onFull: (error: unknown) => void,
+): Promise<void> {
+  const { lease } = acking.held;
+  try {
+    return await lease.settle('ack', fields);
+  } catch (error) {
+    if (!lacksRoom(error)) throw error;
+    if (acking.worker_ack === undefined) onFull(error);
+  }
+  lease.step_clock ??= new StepClock();
+  const clock = lease.step_clock;
+  // The acks of a batch take turns, so that the follow-ups of a key keep their order.
+  const waiting = repeatAck(acking, keeper, fields, LATEST_WAITS.get(clock));
+  LATEST_WAITS.set(clock, Promise.allSettled([waiting]));
+  clock.stop();
+  return waiting.finally(() => clock.restart());
+}
+
+async function repeatAck(
+  acking: Acking,
+  keeper: LeaseKeeper,
+  fields: object | undefined,
+  earlier: Promise<unknown> | undefined,
+): Promise<void> {
+  const { held } = acking;
+  const { lease } = held;
+  // The keeper's timer skips a lease while its ack is in flight.
+  const keep = (): void => void (keeper.held.has(held) && !keeper.isAside(held) && keeper.startTime(held));
+  keep();
+  const backoff = new Backoff(FULL_BACKOFF);
+  await (earlier ?? pause(backoff.next()));
+  while (acking.worker_ack === undefined && !keeper.workflows.is_closing) {
+    if (lease.abort_reason !== undefined) throw lease.abort_reason;
+    try {
+      return await lease.settle('ack', fields);
+    } catch (error) {
+      if (!lacksRoom(error)) throw error;
+    }
+    keep();
+    await pause(backoff.next());
+  }
+  await (acking.worker_ack ?? lease.finish('release'));
+  if (lease.settlement === 'ack') return;
+  throw new PhxQueueError('suspended', 'the worker has given the message back, because its follow-ups have no room');
+}
+
+function lacksRoom(error: unknown): boolean {
+  return ['queue_full', 'store_full'].includes(asPhxQueueError(error).code);
 }

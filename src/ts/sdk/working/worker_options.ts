@@ -32,7 +32,7 @@ export interface LeaseOptions {
   readonly leaseMs?: number | undefined;
   /**
    * The most messages with the same key in one receive. They must be handled in order up to the first failure, which a
-   * worker does. A higher value speeds up a queue with few keys.
+   * worker does. A higher value speeds up a queue with few keys, if `concurrency`, `size` or `max` leaves room for them.
    * @default 1
    */
   readonly perKey?: number | undefined;
@@ -103,6 +103,13 @@ export interface CloseOptions {
    * @default no limit besides each worker's `timeoutMs`
    */
   readonly timeoutMs?: number | undefined;
+}
+
+/** Throws `invalid_argument` for a generator function. Calling it runs none of its code, which would look like success. */
+export function checkNotGenerator(call: string, handler: object): void {
+  // Unlike `util.types`, the tag also identifies a bound function.
+  if (!Object.prototype.toString.call(handler).endsWith('GeneratorFunction]')) return;
+  throw argumentError(`the handler of ${call} is a generator function, so it would never run: remove the *`);
 }
 
 const CLOSE_OPTIONS = new OptionReader<CloseOptions>('close', { timeoutMs: 'number' });

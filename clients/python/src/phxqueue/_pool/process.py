@@ -14,7 +14,7 @@ import socket
 import sys
 import threading
 import traceback
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import Future
 from multiprocessing import resource_tracker
 from typing import Any, NoReturn
@@ -179,16 +179,11 @@ class _Workers:
         worker.close(math.inf)
         raise Abandoned
 
-    @contextlib.contextmanager
-    def _around(self) -> Iterator[None]:
-        with (self._setup.around or contextlib.nullcontext)(), _ExitInFork(self._pid):
-            yield
+    def _around(self) -> "_Enclosure":
+        return _Enclosure(self._pid, (self._setup.around or contextlib.nullcontext)())
 
-    @contextlib.asynccontextmanager
-    async def _around_async(self) -> AsyncIterator[None]:
-        async with (self._setup.around_async or contextlib.nullcontext)():
-            with _ExitInFork(self._pid):
-                yield
+    def _around_async(self) -> "_Enclosure":
+        return _Enclosure(self._pid, (self._setup.around_async or contextlib.nullcontext)())
 
 
 def _needs_loop(handler: Callable[[Any], object], error: RuntimeError) -> bool:
@@ -198,16 +193,29 @@ def _needs_loop(handler: Callable[[Any], object], error: RuntimeError) -> bool:
     return lacks_loop and not has_run and inspect.iscoroutinefunction(inspect.unwrap(handler))
 
 
-class _ExitInFork:
-    """Ends a forked process that leaves its handler. It would otherwise wait for messages for ever."""
+class _Enclosure:
+    """Encloses a call in a context manager. It is a class for the same reason as `Finally`."""
 
-    def __init__(self, pid: int) -> None:
+    def __init__(self, pid: int, inner: Any) -> None:
         self._pid = pid
+        self._inner = inner
 
     def __enter__(self) -> None:
-        pass
+        self._inner.__enter__()
 
-    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        self._exit_in_fork(error)
+        self._inner.__exit__(kind, error, trace)
+
+    async def __aenter__(self) -> None:
+        await self._inner.__aenter__()
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        self._exit_in_fork(error)
+        await self._inner.__aexit__(kind, error, trace)
+
+    def _exit_in_fork(self, error: BaseException | None) -> None:
+        """Ends a forked process that leaves its handler. It would otherwise wait for messages for ever."""
         if os.getpid() == self._pid:
             return
         if isinstance(error, SystemExit) and isinstance(error.code, int | None):

@@ -1,10 +1,10 @@
 """Gives each call of a handler the database connections that a request gets."""
 
 import asyncio
-import contextlib
 import functools
 import inspect
-from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Any, TypeVar, cast
 
 from asgiref.sync import ThreadSensitiveContext, sync_to_async
@@ -12,6 +12,7 @@ from django.db import connections, reset_queries
 from django.db.backends.signals import connection_created
 
 from .._errors import logger
+from .._runners import Finally
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
@@ -39,25 +40,32 @@ def manage_connections(handler: Function) -> Function:
     return cast(Function, functools.wraps(handler)(awaiting if inspect.iscoroutinefunction(handler) else blocking))
 
 
-@contextlib.contextmanager
-def around() -> Generator[None]:
+def around() -> AbstractContextManager[object]:
     """Encloses a call of a blocking handler, whose thread will make further calls."""
     _release(_keep_if_usable)
-    try:
-        yield
-    finally:
-        _release(_keep_if_usable)
+    return Finally(lambda: _release(_keep_if_usable))
 
 
-@contextlib.asynccontextmanager
-async def around_async() -> AsyncGenerator[None]:
+def around_async() -> AbstractAsyncContextManager[object]:
     """Runs the queries of an async handler in a thread of their own. By default, all would share one connection."""
-    async with ThreadSensitiveContext():  # type: ignore[no-untyped-call]
+    return _OwnThread()
+
+
+class _OwnThread:
+    """It is a class for the same reason as `Finally`."""
+
+    def __init__(self) -> None:
+        self._context: Any = ThreadSensitiveContext()  # type: ignore[no-untyped-call]
+
+    async def __aenter__(self) -> None:
+        await self._context.__aenter__()
+
+    async def __aexit__(self, *outcome: object) -> None:
         try:
-            yield
-        finally:
             # The thread ends here. After a cancellation, this waits for the query that it may still be running.
             await asyncio.shield(sync_to_async(_release)(lambda connection: connection.close()))
+        finally:
+            await self._context.__aexit__(*outcome)
 
 
 def check_pooled_connections() -> None:

@@ -1,0 +1,134 @@
+"""Converts the bodies and the values of steps that have a `schema`, so that pydantic reads back what was given."""
+
+import functools
+import json
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from ._errors import argument_error
+from ._json import MASKED_SECRET, Json, masks_secret, to_json
+
+# The keys and indexes that lead to a value in JSON.
+_Path = list[str | int]
+
+
+@dataclass(frozen=True)
+class _Field:
+    """A field of a model or a dataclass."""
+
+    name: str
+    # Pydantic writes the field under this alias, except in a plain dataclass that is not part of a model.
+    alias: str
+    # Where pydantic looks for the field.
+    paths: list[_Path]
+
+
+class Converter:
+    """Converts between the values of one schema and JSON."""
+
+    def __init__(self, schema: Any) -> None:
+        self._adapter = _load_adapter(schema)
+        self.validate_json = self._adapter.validate_json
+
+    def to_json(self, value: object) -> bytes:
+        """Encodes a value. Raises ValueError if a part of it would be lost."""
+        from pydantic_core import to_jsonable_python
+
+        jsonable = to_jsonable_python(value, by_alias=True, round_trip=True)
+        if self._fields_by_class:
+            self._add_read_names(value, jsonable)
+        data = to_json(jsonable)
+        if masks_secret(value, data):
+            raise ValueError(MASKED_SECRET)
+        return data
+
+    def to_jsonable(self, value: object) -> object:
+        """Like `to_json`, but returns the types of JSON."""
+        return json.loads(self.to_json(value))
+
+    @functools.cached_property
+    def _fields_by_class(self) -> dict[type, list[_Field]]:
+        """Is empty if no field has an alias."""
+        nodes = [node for node in _nodes_of(self._adapter.core_schema) if node.get("type") in ("model", "dataclass")]
+        found = {node["cls"]: _fields_of(node) for node in nodes}
+        is_plain = all(
+            [each.name] in each.paths and [each.alias] in each.paths for fields in found.values() for each in fields
+        )
+        return {} if is_plain else found
+
+    def _add_read_names(self, value: Any, jsonable: object) -> None:
+        """Copies each field to where pydantic looks for it. Other programs may rely on the name that it has written."""
+        fields = next(filter(None, map(self._fields_by_class.get, type(value).__mro__)), None)
+        if getattr(type(value), "__pydantic_root_model__", False):
+            self._add_read_names(value.root, jsonable)
+        elif fields is not None and isinstance(jsonable, dict):
+            written = dict(jsonable)
+            for field in fields:
+                if (key := field.alias if field.alias in written else field.name) in written:
+                    self._add_read_names(getattr(value, field.name, None), written[key])
+                    if not any(path[0] in written for path in field.paths):
+                        _put(jsonable, field, written[key])
+        elif isinstance(value, Mapping) and isinstance(jsonable, dict):
+            self._add_read_names(list(value.values()), list(jsonable.values()))
+        elif isinstance(jsonable, list) and hasattr(value, "__len__") and len(value) == len(jsonable):
+            for each, converted in zip(value, jsonable, strict=True):
+                self._add_read_names(each, converted)
+
+
+def _load_adapter(schema: Any) -> Any:
+    try:
+        from pydantic import TypeAdapter
+    except ImportError as cause:
+        raise argument_error("a schema needs the package pydantic, in version 2 or newer") from cause
+    if isinstance(schema, TypeAdapter):
+        return schema
+    try:
+        # Each run of a workflow names the schemas of its steps again.
+        return _adapter_of_class(schema) if type(schema) is type else TypeAdapter(schema)
+    except Exception as cause:
+        raise argument_error(f"schema must be a type that pydantic can check, not {schema!r}") from cause
+
+
+@functools.lru_cache(maxsize=256)
+def _adapter_of_class(schema: type) -> Any:
+    from pydantic import TypeAdapter
+
+    return TypeAdapter(schema)
+
+
+def _nodes_of(part: object) -> Iterator[Mapping[str, Any]]:
+    """Yields the dictionaries in a core schema, which is pydantic's description of a type. Outer ones come first."""
+    if isinstance(part, Mapping):
+        yield part
+        # Unlike a node, a dictionary of fields may have any keys.
+        is_node = isinstance(part.get("type"), str)
+        part = [each for key, each in part.items() if not (is_node and key in ("default", "metadata"))]
+    if isinstance(part, list | tuple):
+        for each in part:
+            yield from _nodes_of(each)
+
+
+def _fields_of(node: Mapping[str, Any]) -> list[_Field]:
+    config, inner = node.get("config", {}), node["schema"]
+    # The validators of the class enclose its fields.
+    while inner["type"].startswith("function-") and "schema" in inner:
+        inner = inner["schema"]
+    listed = inner["fields"] if inner["type"] in ("model-fields", "dataclass-args") else {}
+    fields = []
+    for name, field in listed.items() if isinstance(listed, dict) else ((each["name"], each) for each in listed):
+        read = field.get("validation_alias", name) if config.get("validate_by_alias", True) else name
+        paths: list[_Path] = [[read]] if isinstance(read, str) else list(read) if isinstance(read[0], list) else [read]
+        if config.get("validate_by_name") or config.get("populate_by_name"):
+            paths.append([name])
+        fields.append(_Field(name, field.get("serialization_alias", name), paths))
+    return fields
+
+
+def _put(target: Json, field: _Field, value: object) -> None:
+    keys = next((path for path in field.paths if all(isinstance(key, str) for key in path)), None)
+    if keys is None:
+        raise ValueError(f"the field {field.name} would be lost, because its validation_alias has an index")
+    for key in keys[:-1]:
+        target = target.setdefault(str(key), {})
+    target[str(keys[-1])] = value
