@@ -367,7 +367,8 @@ test('workBatch refuses invalid options at once', async (t) => {
     t.throws(() => queue.workBatch(() => undefined, options), { code: 'invalid_argument' });
   }
   t.throws(() => queue.workBatch({} as never), { message: /must be the handler/ });
-  const handler = inbox.once({ connect() {}, query() {}, totalCount: 0, options: {} } as never, () => undefined);
+  const pool = { connect() {}, query() {}, on: (): object => pool, totalCount: 0, options: {} };
+  const handler = inbox.once(pool as never, () => undefined);
   t.throws(() => queue.workBatch(handler as never), { message: /pass it to work/ });
 });
 
