@@ -4,8 +4,10 @@ import asyncio
 import contextlib
 import dataclasses
 import pickle
+import sys
 import threading
 import urllib.error
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 
@@ -550,3 +552,192 @@ def test_an_abort_fails_the_call_that_the_handler_awaits(flow, body):
     flow.run(lambda message: body(message.step, "children"), on_abort="throw")
     flow.queue.abort(flow.sent.id)
     assert flow.settle().get("outcome") == "aborted"
+
+
+has_groups = pytest.mark.skipif(sys.version_info < (3, 11), reason="groups of tasks and errors need Python 3.11")
+
+
+@both_forms
+def test_a_final_failure_that_the_handler_wraps_is_tried_again_only_after_a_redrive(flow, form):
+    calls = []
+
+    async def handler(message):
+        try:
+            retry = {"max_attempts": 2, **NO_BACKOFF}
+            await done(message.step.run("charge", lambda: calls.append(1) or fail(OSError()), retry=retry))
+        except OSError as error:
+            raise RuntimeError("the order has failed") from error
+
+    assert (flow.run(handler, form, attempts=3)["state"], len(calls)) == ("dead", 2)
+    flow.queue.redrive_dead_letters(all=True)
+    assert (flow.settle()["state"], len(calls)) == ("dead", 4)
+
+
+def test_a_recorded_failure_has_every_class_of_its_path_or_else_a_base():
+    first, second = (type("NotFound", (LookupError,), {}) for _ in range(2))
+    record = to_record(first())
+    assert [isinstance(from_record("step", record), kind) for kind in (first, second)] == [True, True]
+    assert isinstance(from_record("step", {**record, "type": record["type"].replace("NotFound", "New")}), LookupError)
+
+
+@has_groups
+def test_a_recorded_group_has_its_members_in_every_run(flow):
+    caught = []
+
+    def handler(message):
+        group = ExceptionGroup("tasks", [CardDeclined("4242", "ING")])  # noqa: F821
+        try:
+            message.step.run("charge", lambda: fail(group))
+        except type(group) as error:
+            caught.append(str(error.subgroup(CardDeclined).exceptions[0]))
+        message.step.sleep("nap", DAY_MS)
+
+    flow.run(handler, "blocking")
+    assert (flow.skip()["outcome"], caught) == ("acknowledged", ["ING declines 4242"] * 2)
+
+
+@has_groups
+@pytest.mark.parametrize("fails_in_body", [False, True])
+def test_a_task_group_lets_a_running_step_be_recorded_when_another_one_fails(flow, fails_in_body):
+    payments, errors = [], [OSError()]
+
+    async def handler(message):
+        async def pay():
+            payments.append(1)
+            while not paying.cancelling():
+                await asyncio.sleep(0.001)
+
+        async with asyncio.TaskGroup() as group:
+            paying = group.create_task(message.step.run("pay", pay))
+            mail = message.step.run("mail", lambda: fail(errors.pop()) if errors else None)
+            if fails_in_body:
+                await mail
+            else:
+                group.create_task(mail)
+
+    assert (flow.run(handler)["outcome"], payments) == ("acknowledged", [1])
+
+
+@has_groups
+def test_a_cancellation_from_outside_a_task_group_reaches_its_actions(flow):
+    async def handler(message):
+        async def hang():
+            limit.reschedule(0)
+            await asyncio.Future()
+
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(None) as limit, asyncio.TaskGroup() as group:
+                group.create_task(message.step.run("hang", hang))
+
+    assert flow.run(handler)["outcome"] == "acknowledged"
+
+
+def test_an_abort_fails_every_pending_call_and_none_of_the_clean_up(flow):
+    calls = []
+
+    async def handler(message):
+        step = message.step
+        bookings = [step.run(name, lambda: calls.append("book") or fail(OSError()), retry=SLOW_RETRY) for name in "ab"]
+        errors = await asyncio.gather(*bookings, step.wait_for("paid"), return_exceptions=True)
+        await step.run("undo", lambda: calls.append([error.code for error in errors]))
+        raise errors[0]
+
+    flow.run(handler, on_abort="throw")
+    flow.queue.abort(flow.sent.id)
+    assert (flow.settle().get("outcome"), calls) == ("aborted", ["book", "book", ["abort_requested"] * 3])
+
+
+def test_a_child_that_fails_before_the_handler_awaits_it_does_not_fail_a_wait(flow):
+    async def handler(message):
+        child = asyncio.create_task(message.step.invoke("reserve", "children", 1))
+        await asyncio.sleep(0)
+        await message.step.wait_for("paid")
+        with contextlib.suppress(StepFailedError):
+            await child
+
+    flow.client.create_queue("children").work(lambda child: child.nack(dead=True))
+    assert flow.run(handler).get("waiting_step") == "paid"
+    flow.queue.signal(flow.sent.id, "paid")
+    assert flow.settle()["outcome"] == "acknowledged"
+
+
+def test_the_time_of_a_wait_starts_while_an_action_beside_it_still_runs(flow):
+    async def handler(message):
+        def bid_late():
+            until(lambda: not message._workflow.scheduler._requests)
+            deadline = datetime.now() + timedelta(milliseconds=20)
+            until(lambda: datetime.now() > deadline)
+            return flow.queue.signal(message.id, "bid", 1)["late"]
+
+        async def action():
+            return await asyncio.to_thread(bid_late)
+
+        return await asyncio.gather(message.step.wait_for("bid", timeout_ms=0), message.step.run("slow", action))
+
+    assert flow.run(handler)["result"] == "[null,true]"
+
+
+def test_a_task_that_a_suspension_cancels_is_named_in_a_warning(flow, caplog):
+    async def ask():
+        await asyncio.Future()
+
+    flow.run(lambda message: asyncio.gather(message.step.wait_for("approved"), ask()))
+    flow.close()
+    assert '.ask while its message waits at step "approved"' in caplog.text
+
+
+def test_a_step_that_comes_too_late_for_a_suspension_is_reported(flow):
+    def handler(message):
+        try:
+            message.step.wait_for("approved")
+        finally:
+            with ThreadPoolExecutor() as pool:
+                pool.submit(message.step.run, "ask", pytest.fail)
+
+    flow.run(handler, "blocking")
+    flow.close()
+    assert ['has called step "ask" while its message waits' in str(error) for error in flow.errors] == [True]
+
+
+@both_forms
+def test_a_thread_of_an_action_cannot_call_send_on_ack(flow, form):
+    async def handler(message):
+        def action():
+            with ThreadPoolExecutor() as pool:
+                return str(pool.submit(message.send_on_ack, "flows", 1).exception())
+
+        return await done(message.step.run("a", action))
+
+    assert "outside of steps" in flow.run(handler, form)["result"]
+
+
+def test_a_redrive_from_a_step_repeats_the_steps_inside_it(flow):
+    prices = ["good", "bad"]
+
+    def handler(message):
+        price = message.step.run("quote", lambda: message.step.run("fetch", prices.pop))
+        return price if price == "good" else fail(NonRetryableError())
+
+    flow.run(handler, "blocking")
+    flow.queue.redrive_dead_letters(all=True, from_step="quote")
+    assert flow.settle().get("result") == '"good"'
+
+
+def test_a_child_has_the_body_that_it_had_at_the_call(flow):
+    async def handler(message):
+        body, calls = {}, []
+        for body["account"] in ("ada", "bob"):
+            calls.append(message.step.invoke(body["account"], "children", body))
+        return await asyncio.gather(*calls)
+
+    flow.client.create_queue("children").work(lambda child: child.body["account"])
+    assert flow.run(handler)["result"] == '["ada","bob"]'
+
+
+def test_a_long_minimum_of_a_backoff_and_an_infinite_timeout_hold(flow):
+    async def handler(message):
+        retried = message.step.run("a", lambda: 1 / 0, retry={"backoff_min_ms": DAY_MS})
+        await asyncio.gather(retried, message.step.wait_for("paid", timeout_ms=float("inf")))
+
+    due_at = datetime.fromisoformat(flow.run(handler)["due_at"].replace("Z", "+00:00"))
+    assert due_at > datetime.now(timezone.utc) + timedelta(hours=23)

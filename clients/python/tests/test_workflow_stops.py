@@ -53,6 +53,25 @@ def test_a_close_with_a_time_limit_hands_a_workflow_over_between_two_steps(flow,
     assert calls == ["first", "second"]
 
 
+def test_a_hand_over_lets_the_threads_of_an_action_run_its_steps(flow):
+    started = threading.Event()
+
+    def handler(message):
+        def outer():
+            started.set()
+            until(lambda: message._lease.is_winding_down)
+            with ThreadPoolExecutor() as pool:
+                pool.submit(message.step.run, "inner", int).result()
+
+        message.step.run("outer", outer)
+        message.step.run("next", pytest.fail)
+
+    close = flow.start(handler, "blocking")
+    started.wait(TIMEOUT_S)
+    close(TIMEOUT_MS)
+    assert entries(status(flow.queue, flow.sent)) == ["run inner", "run outer"]
+
+
 @pytest.mark.parametrize("reason", ["close", "no room"])
 @pytest.mark.parametrize("is_caught", [True, False])
 def test_a_hand_over_records_a_final_failure_only_if_it_is_caught(flow, refusals, monkeypatch, reason, is_caught):

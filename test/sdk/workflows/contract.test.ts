@@ -548,3 +548,143 @@ check('continueAsNew lets an earlier step start that had to ask for the level', 
 check('continueAsNew lets all earlier spawns take their turn', 'spawn a, spawn b, continue', null, ({ step }, queue) =>
   Promise.all([step.spawn('a', queue, [{ body: 1 }]), step.spawn('b', queue, [{ body: 1 }]), step.continueAsNew()]),
 );
+
+test('a child has the body that it had at the call', async (t) => {
+  const { bodies } = await handle(t, ({ step }, queue) => {
+    const body = { account: '' };
+    const calls = ['ada', 'bob'].flatMap((account) => {
+      body.account = account;
+      return [step.invoke(`invoke ${account}`, queue, body), step.spawn(`spawn ${account}`, queue, [{ body }])];
+    });
+    return Promise.all(calls);
+  });
+  const accounts = bodies('spawn').map(({ messages: [{ body }] }) => JSON.parse(body).account);
+  t.deepEqual(accounts, ['ada', 'ada', 'bob', 'bob']);
+});
+
+const wrapped = (cause: unknown) => Promise.reject(new Error('the order has failed', { cause }));
+
+test('a final failure is kept for the next run if the handler ends with another error', async (t) => {
+  const { calls, bodies } = await handle(t, ({ step }) => step.run('a', fail, RETRY).catch(wrapped), {
+    message: { steps: [{ name: 'a', kind: 'retry', attempts: 1 }] },
+    answer: (call) => (call === 'suspend' ? { body: { due: ['a'] } } : undefined),
+  });
+  t.deepEqual(calls, ['suspend', 'retry a', 'nack']);
+  t.like(bodies('step-failures')[0], { final: true, attempt: 2, error: { message: 'declined' } });
+});
+
+const KEPT = {
+  steps: [{ name: 'a', kind: 'retry', attempts: 1, value: '{"name":"E","message":"kept","final":true}' }],
+};
+check(
+  'a kept failure fails its step without a call',
+  'nack',
+  /order has failed/,
+  ({ step }) => step.run('a', slow).catch(wrapped),
+  { message: KEPT },
+);
+check(
+  'a kept failure is recorded if the handler continues',
+  'failure a, steps undo, ack',
+  null,
+  ({ step }) => step.run('a', slow).catch(() => step.run('undo', slow)),
+  { message: KEPT },
+);
+
+test('an abort fails every call that the handler has made by then, and none of the clean-up', async (t) => {
+  const steps = [
+    ...ABORTED.steps,
+    { name: 'backoff', kind: 'retry', attempts: 1 },
+    { name: 'child', kind: 'open_invoke' },
+  ];
+  const handler: Handler = async ({ step }, queue) => {
+    const started = [step.run('backoff', slow, RETRY), step.invoke('child', queue, 1), step.waitFor('paid')];
+    const ends = await Promise.allSettled([...started, step.run('first', slow), step.run('second', slow)]);
+    t.deepEqual(
+      ends.map((end) => end.status === 'rejected' && end.reason.code),
+      Array(5).fill('abort_requested'),
+    );
+    await step.run('undo', slow);
+  };
+  const { calls } = await handle(t, handler, { message: { steps } });
+  t.deepEqual(
+    calls.filter((call) => !call.startsWith('failure')),
+    ['steps undo', 'ack'],
+  );
+});
+
+check(
+  'a handler that has caught an abort need not await its other failures',
+  'ack',
+  null,
+  ({ step }, queue) => {
+    void step.invoke('held', queue, 1);
+    return Promise.all([step.run('a', slow), step.run('b', slow)]).catch(ignore);
+  },
+  { message: ABORTED },
+);
+
+const FAILED_CHILD = { message: { steps: [invoked('child', 'dead_lettered')] } };
+const holdingChild =
+  (next: Handler): Handler =>
+  (message, queue) => {
+    void message.step.invoke('child', queue, 1);
+    return next(message, queue);
+  };
+check(
+  'a failed child that the handler may await later does not fail a wait',
+  'suspend paid',
+  null,
+  holdingChild(({ step }) => step.waitFor('paid')),
+  FAILED_CHILD,
+);
+check(
+  'continueAsNew does not hide a failed child that nothing awaits',
+  'dead',
+  /dead_lettered/,
+  holdingChild(({ step }) => step.continueAsNew()),
+  FAILED_CHILD,
+);
+
+test('the time of a wait starts while an action beside it still runs', async (t) => {
+  const started = gate();
+  const { bodies } = await handle(
+    t,
+    ({ step }) => Promise.all([step.waitFor('bid', { timeoutMs: 7 }), step.run('a', () => started.opened)]),
+    { answer: (_, { body }) => void (body?.start_only && started.open()) },
+  );
+  t.like(bodies('suspend'), [{ start_only: true, name: 'bid', timeout_ms: 7 }, { start_only: undefined }]);
+});
+
+check('a wait may have an infinite timeout', 'suspend paid', null, ({ step }) =>
+  step.waitFor('paid', { timeoutMs: Number.POSITIVE_INFINITY }),
+);
+
+test('the default maximum of a backoff does not cut its minimum', async (t) => {
+  const { bodies } = await handle(t, ({ step }) => step.run('a', fail, { retry: { backoffMinMs: 3_600_000 } }));
+  t.like(bodies('step-failures'), [{ delay_ms: 3_600_000 }]);
+});
+
+test('a nested step names its outermost step, unless the server is too old for that', async (t) => {
+  const { bodies } = await handle(t, ({ step }) => step.run('a', () => step.run('b', () => step.run('c', ignore))), {
+    answer: (_, { body }) => (body?.name === 'b' && body.outer ? problem(409, 'upgrade_required') : undefined),
+  });
+  t.deepEqual(
+    bodies('steps').map(({ name, outer = '-' }) => name + outer),
+    ['ca', 'ba', 'b-', 'a-'],
+  );
+});
+
+test('a pending abort hides no dead letter just after continueAsNew', async (t) => {
+  const dead: string[] = [];
+  const answers = {
+    extend: { body: { results: [{ ok: true, abort_requested: true }] } },
+    messages: problem(403, 'forbidden'),
+  };
+  await handle(t, (message) => message.extend().then(() => message.step.carried ?? refuse()), {
+    message: { steps: [{ name: '', kind: 'start', generation: 1 }] },
+    options: { onAbort: 'throw', onDeadLetter: (_, { id }) => void dead.push(id) },
+    answer: (call) => answers[call as keyof typeof answers],
+  });
+  t.deepEqual(dead, ['id']);
+});

@@ -136,7 +136,7 @@ test('code that a step has left behind after its timeout takes no name from the 
   t.deepEqual(calls, ['steps b', 'ack']);
 });
 
-test('an abort that has failed one call spares a pending child, although a later reply still reports it', async (t) => {
+test('an abort that has failed one call also fails a pending child, but not a running action', async (t) => {
   const thrown = gate();
   const handler: Handler = async ({ step }, queue) => {
     const others = [step.invoke('child', queue, 1), step.run('slower', () => thrown.opened)];
@@ -149,7 +149,7 @@ test('an abort that has failed one call spares a pending child, although a later
     options: { onAbort: 'throw' },
     answer: (call) => (call.startsWith('steps') ? { body: { abort_requested: true } } : undefined),
   });
-  t.deepEqual(calls, ['steps a', 'steps slower', 'failure b', 'suspend']);
+  t.deepEqual(calls, ['steps a', 'steps slower', 'nack']);
 });
 
 test('the time limit of a handler is paused while its message is released', async (t) => {

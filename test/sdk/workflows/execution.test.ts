@@ -204,7 +204,8 @@ for (const suspended of [true, false]) {
       await Promise.all([nap, late, message.progress(1).finally(crossed.open)]);
     };
     const { errors } = await handle(t, handler, { answer });
-    t.deepEqual([has_run, has_fired, errors], [!suspended, false, []]);
+    t.deepEqual([has_run, has_fired], [!suspended, false]);
+    t.regex(errors.join(), suspended ? /called step "late".*put the I\/O beside it into a step/ : /^$/);
   });
 }
 

@@ -37,7 +37,8 @@ export async function start(t: ExecutionContext, handler: Handler, script: Scrip
     if (route === undefined) return { body: { queues: [] } };
     if (route === 'receive') return { body: { messages: messages.splice(0), lease_ms: SETTINGS.leaseMs } };
     const call = `${body?.dead ? 'dead' : (FAILURE_CALLS[body?.then] ?? route)} ${body?.name ?? ''}`.trim();
-    if (calls.at(-1) !== call && body?.then !== 'end' && !UNLISTED_ROUTES.includes(route)) calls.push(call);
+    const is_listed = body?.then !== 'end' && !body?.start_only && !UNLISTED_ROUTES.includes(route);
+    if (calls.at(-1) !== call && is_listed) calls.push(call);
     const count = body?.first_index + body?.messages?.length;
     const usual = { results: [{ ok: true }], value: body?.value, suspended: true, count };
     return (await script.answer?.(call, request)) ?? { body: usual };

@@ -54,6 +54,8 @@ class Delivery:
 
     # A message from `receive` has none.
     _host: Host | None = None
+    # A worker sets this, so that its `on_error` learns of a problem that fails no call.
+    _report: Callable[[BaseException, Any], None] | None = None
     # The worker sets this once the handler has returned.
     _on_late_call: Callable[[BaseException, Any], None] | None = None
 

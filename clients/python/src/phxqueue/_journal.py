@@ -44,6 +44,12 @@ class Journal:
         failures = (entry for _, entry in self.finished.values() if entry["kind"] == "failure")
         return any(decode_value(entry["value"]).get("code") == "abort_requested" for entry in failures)
 
+    def find_final_error(self, name: str) -> Json | None:
+        """Returns the record of a final failure in an earlier run, which then ended with another error."""
+        entry = self.unfinished.get(name, {})
+        record: Json = decode_value(entry.get("value"), {}) if entry.get("kind") == "retry" else {}
+        return record if record.get("final") else None
+
     def check_kind(self, name: str, kind: str) -> None:
         """Refuses a step whose name belongs to another kind of step."""
         recorded = self.finished[name][1]["kind"] if name in self.finished else kind

@@ -42,8 +42,6 @@ class BaseMessage(Delivery, Generic[Body]):
 
     # It exists once the application has used `step`.
     _workflow: Workflow | None = None
-    # A worker sets this, so that its `on_error` learns of a result that is not stored.
-    _report: Callable[[BaseException, BaseMessage[Body]], None] | None = None
 
     def __init__(self, queue: QueueRef[Body], session: Session, group: str, lease: Lease) -> None:
         super().__init__(queue, session, group, lease)

@@ -20,6 +20,7 @@ from ._step_errors import from_record, to_record
 from ._workflow import Workflow
 
 _JITTER_FACTOR = 1.5
+_BACKOFF_MAX_MS = 300_000
 # How long the handler's time limit waits for the value of an action that has returned to be encoded and sent.
 _VALUE_S = 5
 
@@ -30,11 +31,13 @@ class Retry:
 
     max_attempts: int = 5
     backoff_min_ms: int = 1_000
-    backoff_max_ms: int = 300_000
+    # Without it, the limit is five minutes or the minimum, whichever is longer.
+    backoff_max_ms: int | None = None
 
     def backoff_ms(self, failed_attempts: int) -> int:
         """Computes a backoff as the server does for a message."""
-        longest_ms = min(self.backoff_max_ms, self.backoff_min_ms * 2 ** min(failed_attempts - 1, 52) * _JITTER_FACTOR)
+        max_ms = max(_BACKOFF_MAX_MS, self.backoff_min_ms) if self.backoff_max_ms is None else self.backoff_max_ms
+        longest_ms = min(max_ms, self.backoff_min_ms * 2 ** min(failed_attempts - 1, 52) * _JITTER_FACTOR)
         shortest_ms = min(longest_ms, max(self.backoff_min_ms, longest_ms / _JITTER_FACTOR))
         return round(jitter.uniform(shortest_ms, longest_ms))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import threading
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from typing import Any, Literal
@@ -87,13 +87,16 @@ class StepCall:
     # Converts the value of its entry.
     read: Callable[[str | None], Any]
     # Carries out the action of a run, a spawn or an invoke. The other kinds have the fields of their request.
-    perform: Callable[[StepCall], Awaitable[None]] | None = None
+    perform: Callable[[StepCall], Coroutine[Any, Any, None]] | None = None
     fields: Json = field(default_factory=dict)
     # With `retry`, the backoff in milliseconds after a number of failed attempts.
     backoff_ms: Callable[[int], int] | None = None
     needs_level_5: bool = False
     # False for a step with `abortable=False`, and for the steps inside it.
     is_abortable: bool = True
+
+    # Whether a thread of the application's own has made the call. It cannot tell in which action it runs.
+    is_foreign: bool = False
 
     # Counts the calls of the run, and the failures that came before this one.
     number: int = 0
@@ -109,6 +112,8 @@ class StepCall:
     # A request continues after its caller has been cancelled.
     is_writing: bool = False
     is_closed: bool = False
+    # Whether the server has been asked to fix the deadline of this wait.
+    is_started: bool = False
     # Whether the handler may leave this wait behind, because a step beside it has finally failed.
     is_optional: bool = False
     # Whether something awaited the task of this invoke when the handler got the outcome of another call.
@@ -123,6 +128,12 @@ class StepCall:
     def is_nested(self) -> bool:
         """Whether the action of another step has made the call."""
         return self.scope.call is not None
+
+    @property
+    def outer_fields(self) -> Json:
+        """Names the outermost step around the call, so that a redrive from that step removes this one too."""
+        names = [scope.call.name for scope in self.scope.outwards() if scope.call is not None]
+        return {"outer": names[-1]} if names else {}
 
     @property
     def is_awaited(self) -> bool:

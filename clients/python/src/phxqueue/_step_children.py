@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import copy
 import functools
-from collections.abc import AsyncIterable, AsyncIterator, Iterator
+from collections.abc import AsyncIterable, AsyncIterator, Iterator, Sequence
 from concurrent.futures import Future
 from dataclasses import InitVar, dataclass
 from typing import Any
 from urllib.parse import urlencode
 
 from . import _limits as limits
-from ._bodies import BatchMessage, decode_result, encode_message, split_message
+from ._bodies import BYTES, BatchMessage, decode_result, encode_message, split_message
 from ._calls import await_pages, block_on_pages
 from ._delivery import Delivery, QueueRef
 from ._errors import PhxQueueError, argument_error, checking_arguments
@@ -23,7 +24,13 @@ from ._workflow import Workflow
 
 # The size of a request of a spawn that has several children. It is below the default limit of nginx.
 _PART_BYTES = 512 * 1024
+# So many children of a list are encoded at the call. The others wait for their part, which bounds the memory.
+_EARLY_CHILDREN_MAX = 10_000
 _END: Any = object()
+
+
+class _Encoded(bytes):
+    """A body that has passed the codec of its queue."""
 
 
 @dataclass(frozen=True)
@@ -79,6 +86,23 @@ class AsyncJoined(BaseJoined):
     def children(self) -> AsyncIterator[Child]:
         """Lists, by index, the children that had failed or had a result when the join ended."""
         return (_to_child(child) async for child in await_pages(self._read, "children"))
+
+
+def freeze(workflow: Workflow, name: str, queue: QueueRef[Any], messages: Sequence[Any]) -> Sequence[Any]:
+    """Copies children. An async spawn may have to wait for its turn, and the handler may change them meanwhile."""
+    if not workflow.is_async or name in workflow.journal.finished:
+        return messages
+
+    def freeze_one(message: Any) -> Any:
+        try:
+            body, options = split_message(message)
+            frozen = _Encoded(memoryview(queue._codec.encode(body)))
+            return {**{option: copy.copy(value) for option, value in options.items()}, "body": frozen}
+        except Exception:
+            # The spawn reports this in its turn.
+            return message
+
+    return [*map(freeze_one, messages[:_EARLY_CHILDREN_MAX]), *messages[_EARLY_CHILDREN_MAX:]]
 
 
 async def spawn_children(workflow: Workflow, queue: QueueRef[Any], group: str, messages: Any, call: StepCall) -> None:
@@ -147,7 +171,7 @@ def _encode_child(queue: QueueRef[Any], message: BatchMessage, spans: SendSpans)
         body, options = split_message(message)
         if options.get("dedup_id") is not None:
             raise argument_error("a child cannot have a dedup_id, because spawn already stores it exactly once")
-        return encode_message(queue._codec, body, spans.start(options))
+        return encode_message(BYTES if isinstance(body, _Encoded) else queue._codec, body, spans.start(options))
 
 
 def _to_child(child: Json) -> Child:

@@ -6,12 +6,13 @@ import math
 import traceback
 from typing import Any
 
-from ._errors import NonRetryableError, PhxQueueError
+from ._errors import NonRetryableError, PhxQueueError, members_of
 from ._json import Json, well_formed
 from ._limits import ERROR_BYTES_MAX
 from ._options import as_text
 
 _LABEL_LENGTH_MAX = 256
+_MEMBERS_MAX = 10
 
 
 class StepFailedError(NonRetryableError):
@@ -51,7 +52,7 @@ class StepFailedError(NonRetryableError):
 def to_record(error: BaseException) -> Json:
     """Describes an error within the limits of the server."""
     kind = type(error)
-    name, path = (error.name, error._type) if isinstance(error, StepFailedError) else (kind.__name__, _path_of(kind))
+    name, path = (error.name, error._type) if isinstance(error, StepFailedError) else (kind.__name__, _paths_of(kind))
     record: Json = {"name": name[:_LABEL_LENGTH_MAX], "message": ""}
     if path is not None and len(path) <= _LABEL_LENGTH_MAX:
         record["type"] = path
@@ -64,6 +65,11 @@ def to_record(error: BaseException) -> Json:
             record["code"] = well_formed(code[: _LABEL_LENGTH_MAX // 2])
         elif isinstance(code, int | float) and not isinstance(code, bool) and math.isfinite(code):
             record["code"] = code
+    if (members := members_of(error))[0] is not error:
+        # `except*` goes by classes, so the first member of each class comes before the others.
+        firsts = {id(each) for each in {type(each): each for each in reversed(members)}.values()}
+        records = map(to_record, sorted(members, key=lambda each: id(each) not in firsts)[:_MEMBERS_MAX])
+        record["members"] = [{**each, "message": each["message"][: _LABEL_LENGTH_MAX // 2]} for each in records]
     return record
 
 
@@ -73,12 +79,14 @@ def from_record(step: str, record: Json) -> StepFailedError:
     error = StepFailedError(*fields)
     # The server and other clients name no class.
     default = PhxQueueError if record["name"] == "PhxQueueError" else Exception
-    for base in (_find_class(record.get("type")) or default).__mro__:
-        if issubclass(StepFailedError, base):
+    classes = _find_classes(record.get("type")) or (default,)
+    members = [from_record(step, each) for each in record.get("members", [])]
+    for bases in (classes, *((base,) for base in classes[0].__mro__)):
+        if issubclass(StepFailedError, bases[0]):
             break
         with contextlib.suppress(Exception):
-            kind = _combine(base)
-            combined = kind.__new__(kind)
+            kind = _combine(bases)
+            combined = kind.__new__(kind, *((record["message"], members) if members else ()))
             StepFailedError.__init__(combined, *fields)
             # Some classes cannot be printed without the attributes that their own constructor sets.
             traceback.format_exception_only(combined)
@@ -105,18 +113,28 @@ def _path_of(kind: type) -> str:
     return f"{kind.__module__}:{kind.__qualname__}"
 
 
-def _find_class(path: str | None) -> type | None:
-    """Searches the classes that exist. A record must not make a worker import a module."""
-    found = None
-    classes: list[type] = [] if path is None else [Exception]
-    # A class that was defined again, as by a reload, comes after its earlier copy.
+def _paths_of(kind: type) -> str:
+    """Names a class, and as many of its bases as fit. Another process may not have created the class itself yet."""
+    paths = [_path_of(base) for base in kind.__mro__ if base is kind or base not in Exception.__mro__]
+    while len(paths) > 1 and len(" ".join(paths)) > _LABEL_LENGTH_MAX:
+        paths.pop()
+    return " ".join(paths)
+
+
+def _find_classes(paths: str | None) -> tuple[type, ...]:
+    """Returns all classes of the first path that has any, newest first. No record makes a worker import a module.
+
+    A reload defines a class again, and botocore creates one of the same path for each service.
+    """
+    found: dict[str, dict[type, None]] = {path: {} for path in (paths or "").split()}
+    classes: list[type] = [Exception] if found else []
     for kind in classes:
-        if _path_of(kind) == path:
-            found = kind
+        if (path := _path_of(kind)) in found:
+            found[path][kind] = None
         classes += type.__subclasses__(kind)
-    return found
+    return next((tuple(reversed(each)) for each in found.values() if each), ())
 
 
 @functools.lru_cache(maxsize=256)
-def _combine(base: type) -> type[StepFailedError]:
-    return type("StepFailedError", (StepFailedError, base), {"__module__": "phxqueue"})
+def _combine(bases: tuple[type, ...]) -> type[StepFailedError]:
+    return type("StepFailedError", (StepFailedError, *bases), {"__module__": "phxqueue"})

@@ -2,9 +2,10 @@
 
 from dataclasses import dataclass
 
-from ._errors import PhxQueueError, argument_error, is_mistake, logger, members_of
+from ._errors import PhxQueueError, argument_error, is_final, is_mistake, logger, members_of
 from ._json import Json
 from ._step_calls import Scope, StepCall
+from ._step_errors import StepFailedError, is_abort
 
 
 @dataclass(eq=False)
@@ -80,13 +81,30 @@ class Failures:
             for each in self._all
         )
 
-    def find_unseen(self) -> BaseException | None:
-        """Returns the error of a task whose step has failed, and that nobody has awaited."""
+    def list_lasting(self) -> list[Failure]:
+        """Returns the unrecorded failures of actions that no retry of the message may repeat."""
+        runs = [each for each in self._unrecorded if each.call.kind == "run"]
+        return [each for each in runs if is_final(each.error) and not is_abort(each.error)]
+
+    def silence_recorded(self) -> None:
+        """Keeps asyncio from logging an abort, or a failure that the handler may await in a later run."""
+        for each in self._all:
+            if (each.is_recorded or is_abort(each.error)) and each.call.task is not None and _is_unseen(each):
+                each.call.task.exception()
+
+    def find_unseen(self, *, is_waiting: bool = False) -> BaseException | None:
+        """Returns the error of a task whose step has failed, and that nobody has awaited.
+
+        The journal keeps a `StepFailedError`, so a handler that `is_waiting` may still await that afterwards.
+        """
+        # An abort fails several calls, and the handler need await only one of them.
+        has_seen_abort = any(is_abort(each.error) and not _is_unseen(each) for each in self._all)
         for task, failure in {each.call.task: each for each in self._all}.items():
-            # asyncio keeps this flag for its warning "exception was never retrieved", and has no public form of it.
-            if task is not None and getattr(task, "_log_traceback", False):
+            if is_waiting and isinstance(failure.error, StepFailedError) and not is_abort(failure.error):
+                continue
+            if task is not None and _is_unseen(failure):
                 error = task.exception()
-                if not failure.may_stay_unseen:
+                if not failure.may_stay_unseen and not (has_seen_abort and is_abort(failure.error)):
                     return error
                 if error is not failure.error:
                     logger.warning("a task has failed after its handler had left it behind", exc_info=error)
@@ -109,3 +127,8 @@ class Failures:
         """Whether later runs get a `StepFailedError` in place of this error, or of each error of this group."""
         recorded = {id(failure.error) for failure in self._all if failure.is_recorded}
         return all(id(member) in recorded for member in members_of(error))
+
+
+def _is_unseen(failure: Failure) -> bool:
+    # asyncio keeps this flag for its warning "exception was never retrieved", and has no public form of it.
+    return getattr(failure.call.task, "_log_traceback", False)

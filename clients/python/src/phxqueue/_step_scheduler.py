@@ -22,7 +22,7 @@ from ._journal import Journal
 from ._json import Json
 from ._step_awaits import Awaits
 from ._step_calls import Scope, StepCall
-from ._step_errors import abort_error, from_record
+from ._step_errors import abort_error, from_record, is_abort
 from ._step_failures import Failure, Failures
 from ._step_grace import Grace
 from ._step_order import ReadyCalls
@@ -77,12 +77,16 @@ class Scheduler:
         self.has_recorded = False
         self.has_thrown_abort = self.throws_on_abort and journal.has_caught_abort()
         self._is_abort_pending = journal.has_pending_abort
+        # The number of the first failure with the abort's error. It is infinite until the handler has got that.
+        self._first_abort: float = -1
         self._has_no_room = False
         self._needs_new_lease = False
         self._grace = Grace(self._io, self.writer)
         self._timer_at = math.inf
         # Whether a single wait has suspended the message, with no backoff or child beside it.
         self.has_lone_wait = False
+        # The calls that were open when the server suspended the message. The first one is named in its status.
+        self.suspended_calls: Calls = {}
         # A wait that the handler has not awaited before it returned.
         self.skipped_wait: StepCall | None = None
         self._has_returned = False
@@ -102,6 +106,8 @@ class Scheduler:
             unfinished = self._journal.unfinished.get(call.name, {})
             if call.name in self._journal.finished:
                 self._ready.add_recorded(call, *self._journal.finished[call.name])
+            elif call.kind == "run" and (record := self._journal.find_final_error(call.name)):
+                self._ready.add_error(call, from_record(call.name, record))
             elif unfinished.get("kind") == "retry" and call.backoff_ms is not None:
                 call.failed_attempts = unfinished["attempts"]
                 self._make_pending(call, call.backoff_ms(call.failed_attempts))
@@ -135,6 +141,11 @@ class Scheduler:
         """Whether a task awaits one of the calls itself."""
         with self.lock:
             return any(call.task is task for call in self._open)
+
+    def list_own_actions(self) -> list[Scope]:
+        """Returns the actions that run on the handler's own thread. A foreign thread probably works for them."""
+        with self.lock:
+            return [call.action for call in self._running if call.action is not None and not call.is_foreign]
 
     def find_running_step(self) -> str | None:
         """Returns the name of the step whose action has run longest."""
@@ -194,6 +205,8 @@ class Scheduler:
             if failure.is_recorded and failure.call.kind == "invoke":
                 has_lost_race = failure.call.was_awaited and not failure.call.is_awaited
                 failure.may_stay_unseen = has_lost_race or self._has_returned
+            if is_abort(failure.error) and not failure.call.is_nested:
+                self._first_abort = min(self._first_abort, len(self._failures))
             self._failures.add(failure)
             if not failure.call.is_nested:
                 # Only other calls could suspend the message before the handler has reacted.
@@ -291,9 +304,13 @@ class Scheduler:
             for call in [*self._admitted, *self._pending]:
                 if (error := self.find_lease_error(call)) or not call.is_nested:
                     self._reject(call, error or Suspended())
+        if self._first_abort >= 0 and self._spread_abort():
+            return True
         self._end_backoffs()
         if self._start_admitted():
             return True
+        if self._running:
+            self._start_wait()
         return not self._running and not self._requests and self._end_lease()
 
     def _hand_over(self) -> bool:
@@ -315,6 +332,21 @@ class Scheduler:
             complete(call.turn, outcome)
         return True
 
+    def _spread_abort(self) -> bool:
+        """Fails the calls from before the abort's error, so that `gather` with `return_exceptions` stops them too."""
+        calls = [call for call in (*self._pending, *self._admitted) if call.earlier_failures <= self._first_abort]
+        covered = [call for call in calls if call.is_abortable and not call.is_nested and call.kind != "continue"]
+        for call in covered:
+            self._throw_abort(call)
+        return bool(covered)
+
+    def _start_wait(self) -> None:
+        """Fixes the deadline of a wait beside running actions. Below feature level 5, only the suspension does that."""
+        for call in self._pending:
+            if call.is_wait and "timeout_ms" in call.fields and not call.is_started:
+                call.is_started = True
+                self._request(self._poster("suspend", {**_fields_of(call), "start_only": True}), lambda _: None)
+
     def _end_backoffs(self) -> None:
         """A backoff ends in the worker while other actions keep the message there."""
         time = now()
@@ -332,7 +364,7 @@ class Scheduler:
         is_spawning = any(call.is_spawn for call in self._running)
         for call in list(self._admitted):
             is_late = call.number > last_number or (call.failed_attempts > 0 and last_number < math.inf)
-            if not call.is_nested and (self._has_no_room or is_late):
+            if (self._has_no_room or is_late) and not self._is_awaited_by_action(call):
                 continue
             if failure := self._failures.next_to_record(call.scope):
                 # A call that waits for the release does not show that the handler has caught the failure.
@@ -368,6 +400,8 @@ class Scheduler:
         return call.is_abortable and not call.is_nested and call.kind != "continue"
 
     def _throw_abort(self, call: StepCall) -> bool:
+        if self._is_abort_due:
+            self._first_abort = math.inf
         self._is_abort_pending, self.has_thrown_abort = False, True
         return self._refuse([call], abort_error(call.name))
 
@@ -386,9 +420,12 @@ class Scheduler:
 
     def _must_stop_before(self, call: StepCall) -> bool:
         """Whether the message goes back instead, because its worker is stopping or could not record the value."""
-        if call.is_nested or self._lease.is_in_batch:
-            return False
-        return self._lease.is_winding_down or self.writer.has_lost_slot or self._lacks_room
+        must_stop = self._lease.is_winding_down or self.writer.has_lost_slot or self._lacks_room
+        return must_stop and not self._lease.is_in_batch and not self._is_awaited_by_action(call)
+
+    def _is_awaited_by_action(self, call: StepCall) -> bool:
+        """Whether a running action may need this call in order to finish."""
+        return call.is_nested or (call.is_foreign and call.kind == "run" and bool(self.list_own_actions()))
 
     @property
     def _lacks_room(self) -> bool:
@@ -407,7 +444,7 @@ class Scheduler:
         if not self._pending and not must_release:
             return False
         wait = next((call for call in reversed(self._pending) if call.is_wait and not must_release), None)
-        if wait and (error := self._failures.find_beside(wait) or self._failures.find_unseen()):
+        if wait and (error := self._failures.find_beside(wait) or self._failures.find_unseen(is_waiting=True)):
             return self._refuse([wait], error)
         if now() < self._grace.until:
             self._wake_at(self._grace.until)
@@ -421,11 +458,7 @@ class Scheduler:
         # Failing another call could end the handler, and so the retries of a step that the abort must not fail.
         if unabortable := [call for call in self._pending if not call.is_abortable]:
             return self._suspend(None, unabortable)
-        return self._throw_abort(max(self._pending, key=self._rank_for_abort))
-
-    def _rank_for_abort(self, call: StepCall) -> tuple[bool, bool, int]:
-        """The handler would miss an abort in a call that it has left behind, such as the loser of an earlier race."""
-        return call.is_wait and not call.is_optional, call.task is self._lease.task or call.is_awaited, call.number
+        return self._throw_abort(wait or next(iter(self._pending)))
 
     def _drop_pending(self) -> None:
         """A handler that has returned leaves its children running, but a step with attempts left gets them."""
@@ -438,7 +471,8 @@ class Scheduler:
     def _suspend(self, wait: StepCall | None, others: list[StepCall]) -> bool:
         others = sorted(others, key=lambda call: call.due)[: limits.PENDING_STEPS_MAX]
         calls = {call.name: call for call in ([wait] if wait else []) + others}
-        fields: Json = {} if wait is None else {"name": wait.name, "for": _WAITS_FOR[wait.kind], **wait.fields}
+        fields: Json = {} if wait is None else _fields_of(wait)
+        open_calls = {**dict.fromkeys(calls.values()), **self._open}
         if others:
             fields["pending"] = [
                 {"name": call.name, **({"attempt": call.failed_attempts} if call.failed_attempts else {})}
@@ -452,6 +486,7 @@ class Scheduler:
             self._is_abort_pending |= is_aborted
             self.has_lone_wait = bool(reply.get("suspended")) and not others
             if reply.get("suspended"):
+                self.suspended_calls = open_calls
                 return
             if wait and not others and wait.kind != "any_signal" and ("index" in reply or not is_aborted):
                 entries = [{"name": wait.name, **reply}]
@@ -589,6 +624,10 @@ class Scheduler:
         self._admitted.pop(call, None)
         self._pending.pop(call, None)
         complete(call.turn, error)
+
+
+def _fields_of(wait: StepCall) -> Json:
+    return {"name": wait.name, "for": _WAITS_FOR[wait.kind], **wait.fields}
 
 
 def _tell_to_stop(call: StepCall, reason: PhxQueueError) -> None:

@@ -19,7 +19,7 @@ from ._options import as_number, as_text, read_flag, read_integer, to_instant, t
 from ._schemas import Converter
 from ._step_actions import Action, Retry
 from ._step_calls import StepCall, StepContext
-from ._step_children import AsyncJoined, BaseJoined, Joined, invoke_child, read_invoke, spawn_children
+from ._step_children import AsyncJoined, BaseJoined, Joined, freeze, invoke_child, read_invoke, spawn_children
 from ._workflow import Workflow
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ class RunOptions(TypedDict, total=False):
 
     retry: RetryOptions | None
     """Gives the step attempts of its own, and shows the handler only its final failure, as a `StepFailedError`.
-    The defaults are 5 attempts, and backoffs from 1 s to 5 minutes."""
+    The defaults are 5 attempts, and backoffs from 1 s to 5 minutes, or to `backoff_min_ms` if that is longer."""
     timeout_ms: Duration | None
     """Fails an attempt with `step_timeout` after this long, and discards its later value. An async function is
     cancelled. A blocking one runs in another thread, which should check the `signal` of its context."""
@@ -120,6 +120,8 @@ class BaseStep:
         workflow = self._workflow
         with checking_arguments():
             queue, group = workflow.message._target(given, "spawn"), limits.check_group(group)
+            if isinstance(messages, list | tuple):
+                messages = freeze(workflow, name, queue, messages)
             perform = functools.partial(spawn_children, workflow, queue, group, messages)
             call = StepCall(limits.check_step_name(name), "spawn", decode_value, perform)
             is_async = workflow.is_async and isinstance(messages, AsyncIterable)
@@ -148,7 +150,7 @@ class BaseStep:
         with checking_arguments():
             queue = workflow.message._target(given, "invoke")
             fields = {"group": limits.check_group(group), **_to_timeout(timeout_ms)}
-            perform = functools.partial(invoke_child, workflow, queue, fields, child)
+            perform = functools.partial(invoke_child, workflow, queue, fields, *freeze(workflow, name, queue, [child]))
             read = functools.partial(read_invoke, name)
             call = StepCall(limits.check_step_name(name), "invoke", read, perform, needs_level_5=True)
         return workflow.step(call)
@@ -348,7 +350,9 @@ def _validate(name: str, converter: Converter, text: str | None) -> Any:
 
 
 def _to_timeout(timeout_ms: Duration | None) -> Json:
-    return {} if timeout_ms is None else {"timeout_ms": _to_duration("timeout_ms", timeout_ms)}
+    return (
+        {} if timeout_ms is None or timeout_ms == math.inf else {"timeout_ms": _to_duration("timeout_ms", timeout_ms)}
+    )
 
 
 def _to_duration(name: str, given_ms: Any) -> int:

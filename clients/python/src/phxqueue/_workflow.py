@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import threading
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from typing import Any, TypeVar
@@ -21,6 +22,7 @@ from ._errors import (
     is_final,
     is_mistake,
     is_suspension,
+    is_too_old,
     logger,
     members_of,
     mistake,
@@ -28,11 +30,13 @@ from ._errors import (
 from ._io import complete, now
 from ._journal import Journal, decode_value
 from ._json import Json
+from ._runners import is_runner_thread
 from ._step_awaits import Awaits
 from ._step_calls import Scope, StepCall
 from ._step_errors import from_record, is_abort, to_record
 from ._step_failures import Failure, Failures
 from ._step_scheduler import Scheduler
+from ._step_tasks import Tasks
 from ._step_writer import NoRoom
 
 Result = TypeVar("Result")
@@ -45,6 +49,8 @@ _REPORT_S_MAX = 3
 # The attempts of actions in which the current code runs, outermost first. They may belong to several messages.
 _actions: contextvars.ContextVar[tuple[tuple[Workflow, Scope], ...]]
 _actions = contextvars.ContextVar("phxqueue_steps", default=())
+# Set in the context of async code that has called a step. `to_thread` passes it on, but an executor does not.
+_has_steps = contextvars.ContextVar("phxqueue_has_steps", default=False)
 
 
 class Workflow:
@@ -57,6 +63,7 @@ class Workflow:
         self._lease = message._lease
         self._failures = Failures()
         self._awaits = Awaits()
+        self._tasks = Tasks(self._lease)
         self.scheduler = Scheduler(message, self.journal, self._failures, self._awaits)
         self._names: set[str] = set()
         self._call_count = 0
@@ -66,6 +73,9 @@ class Workflow:
         # The error to report instead of CancelledError after a suspension has cancelled the handler.
         self._cancellation: BaseException | None = None
         self._has_ignored_suspension = False
+        # The tasks and threads that have got `Suspended`. Their further calls come from `finally` blocks.
+        self._stopped_callers: set[object] = set()
+        self._has_reported_skip = False
         # Whether the handler has ended with the error of an abort.
         self.ends_aborted = False
 
@@ -77,14 +87,22 @@ class Workflow:
 
     @property
     def is_in_action(self) -> bool:
-        """Whether the caller is the function or the iterable of a step."""
-        return self._find_scope().call is not None
+        """Whether the caller is the function or the iterable of a step, or a thread that works for it."""
+        return self._find_scope().call is not None or (self._is_foreign and bool(self.scheduler.list_own_actions()))
+
+    @property
+    def _is_foreign(self) -> bool:
+        """Whether the caller is a thread of the application's own, which inherits no context variables."""
+        if self.is_async:
+            return asyncio._get_running_loop() is None and not _has_steps.get()
+        return not is_runner_thread() and threading.current_thread() is not threading.main_thread()
 
     @property
     def is_aborted(self) -> bool:
         """Whether a nack gives the outcome `aborted`."""
         # The journal of a handler that catches aborts keeps one pending, and the nack then counts as usual.
-        is_catching = self.scheduler.has_thrown_abort or (self.scheduler.throws_on_abort and self.journal.finished)
+        has_journal = self.journal.finished or self._lease.json.get("steps")
+        is_catching = self.scheduler.has_thrown_abort or (self.scheduler.throws_on_abort and has_journal)
         return self.ends_aborted or (self._lease.abort_request is not None and not is_catching)
 
     def step(self, call: StepCall) -> Coroutine[Any, Any, Any]:
@@ -99,7 +117,9 @@ class Workflow:
         coroutine = self._step(call)
         # Python shows this name when it warns of a missing await.
         coroutine.__qualname__ = f"step {call.name or 'continue_as_new'}"  # type: ignore[attr-defined]
+        call.is_foreign = self._is_foreign
         if self.is_async:
+            _has_steps.set(True)
             if asyncio._get_running_loop() and (task := asyncio.current_task()) and not self.is_in_action:
                 self._awaits.add_task(task, call.name)
             if call.name not in self.journal.finished:
@@ -110,6 +130,16 @@ class Workflow:
         """Makes a request for a running call. `on_reply` runs on the I/O thread, even if the caller is cancelled."""
         if timeout := call.scope.find_timeout():
             raise timeout
+        if route == "steps" and call.is_nested:
+            try:
+                return await self._write(call, route, {**fields, **call.outer_fields}, on_reply)
+            except PhxQueueError as error:
+                # Below feature level 5, a server refuses `outer`, and has no redrive that needs it.
+                if not is_too_old(error):
+                    raise
+        return await self._write(call, route, fields, on_reply)
+
+    async def _write(self, call: StepCall, route: str, fields: Json, on_reply: Callable[[Json], None]) -> Json:
         body = self.scheduler.writer.encode({"name": call.name, **fields})
         try:
             return await self._await(self.scheduler.write(call, route, body, on_reply))
@@ -160,16 +190,21 @@ class Workflow:
         """
         self.ends_aborted = all(map(self.is_abort, members_of(error)))
         name, drained = self._failures.find_step(error), self.scheduler.drain(has_failed=True)
-        if self._lease.choice is not None or not (name or self.ends_aborted):
+        self._failures.silence_recorded()
+        requests = self._list_final_attempts(error)
+        if name or self.ends_aborted:
+            fields = {"name": name, "then": "end", "aborted": self.ends_aborted}
+            requests.append({field: value for field, value in fields.items() if value})
+        if self._lease.choice is not None or not requests:
             return drained
-        fields = {"name": name, "then": "end", "aborted": self.ends_aborted}
-        body = self.scheduler.writer.encode({field: value for field, value in fields.items() if value})
+        bodies = list(map(self.scheduler.writer.encode, requests))
         session, reported = self.message._session, Future[None]()
 
         async def report() -> None:
-            # Without the report, the status lacks `failed_step`, or the next attempt gets the abort again.
-            with contextlib.suppress(PhxQueueError, NoRoom):
-                await self.scheduler.writer.post("step-failures", body, is_optional=True)
+            # Without a report, the status lacks `failed_step`, or the next attempt gets the abort or the step again.
+            for body in bodies:
+                with contextlib.suppress(PhxQueueError, NoRoom):
+                    await self.scheduler.writer.post("step-failures", body, is_optional=True)
             complete(reported, None)
 
         drained.add_done_callback(lambda _: session.io.post(lambda: session.start(report())))
@@ -182,6 +217,20 @@ class Workflow:
         with contextlib.suppress(PhxQueueError):
             await self.message._session.transport.request("POST", path, body, until=now() + _REPORT_S_MAX)
 
+    def _list_final_attempts(self, error: BaseException) -> list[Json]:
+        """Returns the requests that keep the next run from trying the finally failed steps again.
+
+        They are stored as failed attempts, which a redrive drops.
+        """
+        is_dead = not self._lease.is_in_batch and (is_final(error) or self.is_final(error))
+        if is_dead or self.ends_aborted or self.message._is_last_attempt:
+            return []
+        return [
+            {"name": call.name, "then": "retry", "final": True, "attempt": call.failed_attempts + 1, "error": record}
+            for call, record in ((each.call, to_record(each.error)) for each in self._failures.list_lasting())
+            if not self.journal.find_final_error(call.name)
+        ]
+
     def _find_scope(self) -> Scope:
         for workflow, scope in reversed(_actions.get()):
             if workflow is self and (not scope.has_ended or scope.timeout is not None):
@@ -193,6 +242,8 @@ class Workflow:
         call.scope = self._find_scope()
         call.is_abortable &= call.scope.call is None or call.scope.call.is_abortable
         call.task = asyncio.current_task() if self.is_async else None
+        if call.task is not None:
+            self._tasks.add(call.task)
         entry: Json | None = None
         try:
             self._claim(call)
@@ -205,6 +256,7 @@ class Workflow:
                 call.scope.last_attempt = None
             return value
         except Suspended:
+            self._report_skipped(call)
             await self._end_tasks(call)
             raise
         except Exception as error:
@@ -232,7 +284,8 @@ class Workflow:
                     raise argument_error(f"{problem}: to try a step again, give it a retry")
                 raise mistake(argument_error(f"{problem}: give each step its own"))
             self._names.add(name)
-            for scope in call.scope.outwards():
+            own_actions = self.scheduler.list_own_actions() if call.is_foreign else []
+            for scope in (*call.scope.outwards(), *own_actions):
                 if scope.call is not None:
                     scope.names.append(name)
         if (failed := self._passing_failure) and outer is None and not self._has_warned:
@@ -258,7 +311,11 @@ class Workflow:
         outer, call.action = _actions.get(), Scope(call)
         _actions.set((*outer, (self, call.action)))
         try:
-            await call.perform(call)
+            if call.task is not None:
+                # A task that was started eagerly has joined its group only after its call.
+                self._tasks.add(call.task)
+            action = call.perform(call)
+            await (self._tasks.outlast_failures(action) if self.is_async and self._tasks.has_groups else action)
         except Exception as error:
             if not self.scheduler.fail(call, error):
                 raise
@@ -279,10 +336,35 @@ class Workflow:
             failure.is_final = True
             failure.fields = {"name": call.name, "then": "continue", "kind": call.kind, "error": to_record(error)}
             failure.fields |= {"last_attempt": was_last, **({"aborted": True} if self.is_abort(error) else {})}
+            failure.fields |= call.outer_fields
         elif not call.is_nested:
             self._passing_failure = self._passing_failure or call
         call.scope.last_attempt = (was_last, self._call_count) if failure.is_final else None
         self.scheduler.note_failure(failure)
+
+    def _report_skipped(self, call: StepCall) -> None:
+        """Reports the code beside a wait that the suspension has cut off. The wait may depend on its steps."""
+        caller, suspended = call.task or threading.get_ident(), self.scheduler.suspended_calls
+        is_first, is_known = not self._stopped_callers, caller in self._stopped_callers
+        self._stopped_callers.add(caller)
+        if not suspended or is_known or self._has_reported_skip:
+            return
+        waiting = f"while its message waits at {next(iter(suspended)).label}"
+        remedy = "only steps delay a wait, so put the I/O beside it into a step"
+        if call not in suspended:
+            # After the worker has cancelled the handler, such a call comes from a `finally` block.
+            if self._cancellation is None:
+                self._has_reported_skip = True
+                error = argument_error(f"the handler has called {call.label} {waiting}: {remedy}")
+                if self.message._report is None:
+                    logger.warning("%r: %s", self.message, error)
+                else:
+                    self.message._session.io.post(self.message._report, error, self.message)
+        elif is_first and self._lease.task is not None:
+            callers = {each.task for each in suspended}
+            if busy := self._tasks.find_busy(self._lease.task, callers.__contains__):
+                name = getattr(busy.get_coro(), "__qualname__", busy.get_name())
+                logger.warning("%r cancels its task %s %s: %s", self.message, name, waiting, remedy)
 
     async def _end_tasks(self, call: StepCall) -> None:
         """Cancels a handler whose message another task has suspended, because it would continue without a lease."""

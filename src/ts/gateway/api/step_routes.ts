@@ -44,6 +44,9 @@ const WRITE = {
   }),
 };
 const StepName = shortText('Identifies the step within its message and group.');
+const OuterName = shortText(
+  'For a step inside others: the outermost one. A redrive from that step removes this one too.',
+);
 const ABORT = {
   abort_requested: Type.Optional(
     Type.Boolean({ description: 'With `on_abort`: set if the next call that is not recorded must fail.' }),
@@ -74,7 +77,12 @@ const recordStep = route({
   summary: "Record the value of a step in a leased message's journal",
   ...ON_LEASE,
   body_bytes_max: VALUE_BODY_BYTES_MAX,
-  body: Type.Object({ ...WRITE, name: StepName, value: jsonText('The value of up to 1 MiB, if the step has one.') }),
+  body: Type.Object({
+    ...WRITE,
+    name: StepName,
+    value: jsonText('The value of up to 1 MiB, if the step has one.'),
+    outer: Type.Optional(OuterName),
+  }),
   replies: { 200: Type.Object({ value: jsonText('The first value that was recorded under this name.'), ...PROGRESS }) },
   async handle(call) {
     checkValue(call.body.name, call.body.value);
@@ -85,6 +93,11 @@ const recordStep = route({
 });
 
 const ErrorText = Type.String({ maxLength: KEY_BYTES_MAX });
+const ERROR_LABELS = Type.AllOptional({ code: Type.Union([ErrorText, Type.Number()]), type: ErrorText });
+const ErrorMembers = Type.Array(
+  Type.Object({ name: ErrorText, message: ErrorText, ...ERROR_LABELS }, { title: 'ErrorMember' }),
+  { maxItems: 10, description: "The errors in a group, such as Python's `ExceptionGroup`." },
+);
 
 const failStep = route({
   url: '/v1/queues/:queue/step-failures',
@@ -105,7 +118,8 @@ const failStep = route({
         {
           name: ErrorText,
           message: Type.String({ description: 'It is cut to 8 KiB.' }),
-          ...Type.AllOptional({ code: Type.Union([ErrorText, Type.Number()]), type: ErrorText }),
+          ...ERROR_LABELS,
+          members: Type.Optional(ErrorMembers),
         },
         {
           description: 'Required with `name`, except for `end`. Later runs get these fields as the value of the entry.',
@@ -116,6 +130,7 @@ const failStep = route({
         default: 'run',
         description: 'The kind of the call that has failed.',
       }),
+      outer: OuterName,
       before: shortText('The finished entry before which the handler has seen this failure.'),
       aborted: Type.Boolean({ description: 'The error is that of an abort. After `end`, a nack gives that outcome.' }),
       attempt: Type.Integer({
@@ -124,17 +139,23 @@ const failStep = route({
         description: 'For `retry`: the attempt that has failed.',
       }),
       delay_ms: duration('For `retry`: the backoff.'),
+      final: Type.Boolean({
+        description:
+          'For `retry`: the step gets no further attempt until a redrive. The value of its entry then has `final`, and ' +
+          'a later run must fail the step with that error.',
+      }),
     }),
   }),
   replies: { 200: Type.Object({ step: Type.Optional(Step), ...ABORT }) },
   async handle(call) {
-    const { then: after, error, last_attempt = false, ...fields } = call.body;
+    const { then: after, error, last_attempt = false, final, ...fields } = call.body;
     if (after !== 'end' && (fields.name === undefined || error === undefined))
       throw invalidField(error ? 'name' : 'error', `is required with then "${after}"`);
     if (after === 'retry' && fields.attempt === undefined)
       throw invalidField('attempt', 'is required with then "retry"');
     await requireLease(call);
-    const value = error && JSON.stringify({ ...error, message: cutText(error.message, ERROR_BYTES_MAX), last_attempt });
+    const value =
+      error && JSON.stringify({ ...error, message: cutText(error.message, ERROR_BYTES_MAX), last_attempt, final });
     const { steps, abort_requested } = await call.client.workflows.fail(call.params.queue, { after, value, ...fields });
     return { step: steps[0] && stepJson(steps[0]), abort_requested: abort_requested || undefined };
   },
@@ -158,6 +179,9 @@ const suspend = route({
         until: instant('For `time`: the end of the wait.'),
         signals: Type.Array(shortText('The name of a signal.'), { minItems: 1, maxItems: AWAITED_SIGNALS_MAX }),
         spawn: shortText('For `children`: waits only for those of this spawn.'),
+        start_only: Type.Boolean({
+          description: 'Only fixes the deadline of the wait, because actions still run beside it. The lease continues.',
+        }),
         pending: Type.Array(
           Type.Object(
             {

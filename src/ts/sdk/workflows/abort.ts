@@ -1,5 +1,6 @@
 /** An abort that a workflow gets as the failure of a step. */
 import type { Lease } from '../working/lease.js';
+import type { Call } from './call.js';
 import { StepFailedError } from './errors.js';
 
 const ABORT = { name: 'PhxQueueError', message: 'an abort of the message was requested', code: 'abort_requested' };
@@ -11,13 +12,15 @@ export function isAbortError(error: unknown): boolean {
   return code === ABORT.code || (name === 'AbortError' && Object(cause).code === ABORT.code);
 }
 
-/** Throws each abort of a message once. */
+/** Throws each abort of a message into the calls that the handler has made before it learns of that abort. */
 export class Abort {
   /** Whether this run gets aborts as failures. Otherwise only `message.signal` fires. */
   readonly is_enabled: boolean;
   readonly #lease: Lease;
   /** The server keeps reporting a thrown abort until its failure is recorded. */
   #state: 'none' | 'reported' | 'thrown';
+  /** The number of the first failure with the abort's error. It is Infinity until the handler has got that. */
+  #first_failure = -1;
 
   /** `is_pending` says that the delivery has come with an abort, which an earlier worker has asked to get. */
   constructor(lease: Lease, throws_abort: boolean, is_pending: boolean) {
@@ -29,6 +32,21 @@ export class Abort {
   /** Whether the next unrecorded call must fail. */
   get is_due(): boolean {
     return this.#state === 'reported' || (this.is_enabled && this.#lease.abort_request !== undefined);
+  }
+
+  /** Whether a call has failed with an abort in this run. */
+  get was_thrown(): boolean {
+    return this.#first_failure >= 0;
+  }
+
+  /** Whether a call must fail together with the one that has taken the abort. Any later call belongs to the clean-up. */
+  covers({ is_abortable, parent, earlier_failures }: Call): boolean {
+    return is_abortable && parent === undefined && earlier_failures <= this.#first_failure;
+  }
+
+  /** Notes that the handler gets the abort's error, as the failure with this number. */
+  noteDelivered(number: number): void {
+    this.#first_failure = Math.min(this.#first_failure, number);
   }
 
   /** Takes the server's word that an abort is still to be thrown. */
@@ -45,6 +63,7 @@ export class Abort {
 
   /** Returns the error with which a step fails. Later steps run as if there had been no abort. */
   takeFor(step: string): StepFailedError {
+    if (this.is_due) this.#first_failure = Number.POSITIVE_INFINITY;
     this.#state = 'thrown';
     this.#lease.forgetAbortRequest();
     return new StepFailedError(step, ABORT);

@@ -27,9 +27,16 @@ export interface Call {
   readonly earlier_failures: number;
   /** False for a step with `abortable: false`, and for the steps inside it. */
   is_abortable: boolean;
+  /** The failed attempts of a step with `retry` that the journal has. */
+  failed_attempts: number;
   readonly promise: { readonly is_awaited: boolean };
   /** Without `may_end_process`, the rejection is harmless even if nothing awaits the promise. */
   reject(error: unknown, may_end_process: boolean): void;
+}
+
+/** The name of the outermost step around a call, if there is one. */
+export function outerOf({ parent }: Call): string | undefined {
+  return parent && (outerOf(parent.call) ?? parent.call.name);
 }
 
 /** A call, with the promise that its caller gets. */
@@ -39,6 +46,7 @@ export class StepCall<Value> implements Call {
   readonly parent: Action | undefined;
   readonly earlier_failures: number;
   is_abortable: boolean;
+  failed_attempts = 0;
   readonly promise: StepPromise<Value>;
   resolve!: (value: Value) => void;
   #reject!: (error: unknown) => void;

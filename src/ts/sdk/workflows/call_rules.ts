@@ -4,7 +4,7 @@ import { argumentError, type PhxQueueError } from '../errors.js';
 import type { Lease } from '../working/lease.js';
 import type { Call } from './call.js';
 import { checkingArguments, isMistake, mistake } from './errors.js';
-import type { FailureLog } from './failure_log.js';
+import { type FailureLog, isKept } from './failure_log.js';
 import type { Entry, Journal } from './journal.js';
 import type { StepSource } from './source.js';
 import { checkName } from './values.js';
@@ -30,7 +30,7 @@ export class CallRules {
   /** Set once the ack is allowed. A later wait cannot fail the attempt, so it is only reported. */
   #has_succeeded = false;
   /** Reports that the handler has continued after its suspension. */
-  #reportLate: ((cause?: unknown) => void) | undefined;
+  #reportLate: ((call: Call | undefined, cause?: unknown) => void) | undefined;
   /** The number of failures that `warnOfUnrecordedFailure` has looked at. */
   #checked_failures = 0;
 
@@ -55,7 +55,7 @@ export class CallRules {
     if (this.#lease.has_inbox_row) {
       throw mistake(`step "${name}" cannot follow inbox.once outside a step: call inbox.once inside step.run`);
     }
-    this.#reportLate?.();
+    this.reportIfLate(call);
     if (kind === 'continue') return undefined;
     const earlier = this.#names.get(name);
     if (earlier !== undefined) throw this.#secondUseError(call, earlier);
@@ -102,7 +102,7 @@ export class CallRules {
    * depend on the failed step. A handler that has caught the error looks like one that is still in a `finally` block.
    */
   findFailureBeside(wait: Call): Problem | undefined {
-    const unawaited = this.#failures.findUnawaited();
+    const unawaited = this.#failures.unawaited().find((each) => wait.kind === 'continue' || !isKept(each));
     const failure = unawaited ?? this.#failures.since(wait.earlier_failures).find(({ is_final }) => !is_final);
     if (failure === undefined) return undefined;
     this.#refused.add(wait);
@@ -151,13 +151,22 @@ export class CallRules {
 
   /** Reports it once if the handler ends or calls a step after the suspension at this call. */
   noteSuspension({ name }: Call): void {
-    this.#reportLate = (cause) => {
+    this.#reportLate = (call, cause) => {
       this.#reportLate = undefined;
-      const problem = `the handler has continued while its message waits at step "${name}"`;
-      this.#source.onFailure?.(argumentError(`${problem}: await the wait, and do not race it`, cause));
+      const event = call === undefined ? 'the handler has continued' : `the handler has called step "${call.name}"`;
+      const remedy =
+        call === undefined
+          ? 'await the wait, and do not race it'
+          : 'only steps delay a wait, so put the I/O beside it into a step, and do not race the wait';
+      this.#source.onFailure?.(argumentError(`${event} while its message waits at step "${name}": ${remedy}`, cause));
     };
-    const report = (cause?: unknown): void => this.#reportLate?.(cause);
+    const report = (cause?: unknown): void => this.#reportLate?.(undefined, cause);
     Promise.resolve(this.#lease.handling).then(() => report(), report);
+  }
+
+  /** Reports a call that has come too late to prevent a suspension. */
+  reportIfLate(call: Call): void {
+    this.#reportLate?.(call);
   }
 
   /** A final failure beside a wait, as in `Promise.all`, may have taken the handler to a `catch` block. */

@@ -17,6 +17,8 @@ import { decodeValue } from './values.js';
 
 /** The size of a part of a spawn that has several messages. It is below the default limit of nginx. */
 const PART_BYTES_MAX = 512 * 1024;
+/** So many children of an array are encoded at the call. The others wait for their part, which bounds the memory. */
+const EARLY_CHILDREN_MAX = 10_000;
 const CHILD_CHECK = new NameCheck('field of a child', { body: true, ...MESSAGE_NAMES });
 
 /** One message of `Step.spawn`. */
@@ -58,7 +60,7 @@ interface SpawnFields {
   readonly timeout_ms?: number | undefined;
 }
 
-/** Records a spawn in parts, and resolves to the reply to the last one. It holds one part in memory. */
+/** Records a spawn in parts, and resolves to the reply to the last one. It holds one part of an iterator in memory. */
 export function spawnChildren<Input, Body>(
   execution: Execution,
   call: Call,
@@ -73,6 +75,10 @@ export function spawnChildren<Input, Body>(
     throw mistake(`spawn needs an array or another iterable of messages, not ${describeValue(children)}`);
   }
   const destination = checkingArguments(() => queue.forwardingFrom(execution.source.session, call.kind));
+  // The spawn may have to wait for its turn, and the handler may change its objects meanwhile.
+  const copy: BatchMessage<Input>[] | undefined = Array.isArray(children) ? [...children] : undefined;
+  const early = copy?.slice(0, EARLY_CHILDREN_MAX).map((child) => encodeChild(destination, child)) ?? [];
+  for (const encoding of early) encoding.catch(() => undefined);
   let messages: object[] = [];
   let [seen, stored, bytes] = [0, 0, 0];
   const store = async (done: boolean): Promise<WriteReply> => {
@@ -82,10 +88,10 @@ export function spawnChildren<Input, Body>(
     return reply;
   };
   return execution.spawnInTurn(call, async () => {
-    for await (const child of children) {
+    for await (const child of copy ?? children) {
       seen += 1;
       if (seen <= stored) continue;
-      const outgoing = await encodeChild(destination, child);
+      const outgoing = await (early[seen - 1] ?? encodeChild(destination, child));
       const is_full = messages.length === BATCH_MESSAGES_MAX || (bytes > 0 && bytes + outgoing.bytes > PART_BYTES_MAX);
       if (is_full) await store(false);
       // The reply may show that an earlier attempt has stored this child too.

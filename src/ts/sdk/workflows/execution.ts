@@ -1,4 +1,5 @@
 /** One run of a workflow's handler: it admits calls, hands over their outcomes one at a time, and ends the lease when idle. */
+import { isNonRetryable } from '../errors.js';
 import { ConditionVariable, endOfTurn, oncePerTurn } from '../waiting.js';
 import type { Lease } from '../working/lease.js';
 import { Abort, isAbortError } from './abort.js';
@@ -6,7 +7,7 @@ import { type Action, Actions } from './actions.js';
 import { type Call, type CallKind, StepCall } from './call.js';
 import { CallRules } from './call_rules.js';
 import { type ErrorSummary, isMistake, StepFailedError } from './errors.js';
-import { FailureLog, isFinal } from './failure_log.js';
+import { FailureLog, isFinal, isKept } from './failure_log.js';
 import { type Entry, type EntryJson, Journal } from './journal.js';
 import { checkLevel, checkNotSettled, isFull, JournalWriter, type Route, type WriteReply } from './journal_writer.js';
 import { OutcomeOrder } from './outcome_order.js';
@@ -75,7 +76,7 @@ export class Execution {
 
   /** Whether the journal keeps an abort until a call takes it. A nack then counts as usual. */
   get keeps_abort_pending(): boolean {
-    return this.#abort.is_enabled && this.journal.size > 0;
+    return this.#abort.is_enabled && (this.journal.size > 0 || Boolean(this.#lease.json.steps?.length));
   }
 
   /** The message's attempt, which a new entry resets. */
@@ -210,6 +211,7 @@ export class Execution {
     if (lease.settlement !== undefined || (lease.abort_reason !== undefined && !is_timeout)) return;
     const call = is_timeout ? this.actions.oldest?.call : this.#failures.findBehind(error)?.call;
     const [step, is_aborted] = [call?.kind === 'continue' ? undefined : call?.name, this.isAbort(error)];
+    if (!is_timeout && !is_aborted && this.#isRetriedAfter(error)) await this.#failures.keepFinal();
     if (step !== undefined || is_aborted) await this.#writer.writeEnd(step, is_aborted);
   }
 
@@ -221,6 +223,12 @@ export class Execution {
   /** Whether every later run would end with this error too, so that a retry is useless. */
   isLasting(error: unknown): boolean {
     return isMistake(error) || this.#failures.since(0).some((each) => each.is_recorded && each.error === error);
+  }
+
+  /** The error of a batch may leave all of its messages their attempts. */
+  #isRetriedAfter(error: unknown): boolean {
+    if (this.#is_last_attempt) return false;
+    return this.#lease.cannot_wait_in === 'workBatch' || !(isNonRetryable(error) || this.isLasting(error));
   }
 
   async #carryOut<Value>(call: StepCall<Value>, perform: Perform, read: (text?: string) => Value): Promise<void> {
@@ -264,6 +272,7 @@ export class Execution {
     if (wait !== undefined && wait === this.#waits.wait) this.#rules.noteActionBeside(wait.call);
     // An action that started during a suspension could not be recorded.
     while (this.#is_leaving) await this.#changes.until(() => !this.#is_leaving);
+    if (call.failed_attempts === 0) this.#rules.reportIfLate(call);
     return work(this.#admit(call));
   }
 
@@ -286,6 +295,7 @@ export class Execution {
       const last_attempt = this.#is_last_attempt;
       const may_record = (abort_reason ?? settlement) === undefined && may_ack && !this.#rules.isRefused(call);
       const is_final = may_record && isFinal(error, last_attempt);
+      if (is_abort) this.#abort.noteDelivered(this.#failures.count);
       this.#failures.add(call, error, { is_final, last_attempt, is_recorded: false });
       if (is_final) this.#awaitReaction(call);
       call.reject(error, !this.#lease.is_kept);
@@ -321,8 +331,26 @@ export class Execution {
 
   /** The handler runs until it blocks between two turns. */
   #takeTurn(): void {
+    if (this.#abort.was_thrown) this.#spreadAbort();
     if (this.#order.deliverNext(this.#writer.is_busy)) this.#scheduleIfNeeded();
-    else if (!this.#writer.is_busy && !this.#is_leaving && this.#open.size === this.#waits.size) this.#whenIdle();
+    else if (this.#is_leaving) return;
+    else if (this.#open.size > this.#waits.size) this.#startWait();
+    else if (!this.#writer.is_busy && this.#open.size === this.#waits.size) this.#whenIdle();
+  }
+
+  /** A handler that awaits all of its calls, as with `Promise.allSettled`, would otherwise carry on with the others. */
+  #spreadAbort(): void {
+    for (const pending of this.#waits.all) {
+      if (this.#abort.covers(pending.call)) this.#waits.fail(pending, this.#abort.takeFor(pending.call.name));
+    }
+  }
+
+  /** Fixes the deadline of a wait beside running actions. If that fails, as below feature level 5, the suspension does it. */
+  #startWait(): void {
+    const may_start = this.#ending === undefined && this.#stop.error === undefined;
+    const wait = may_start ? this.#waits.takeUnstarted() : undefined;
+    if (wait === undefined) return;
+    this.#writer.write('suspend', { start_only: true, ...toSuspension([wait]) }).catch(() => undefined);
   }
 
   /** Decides what happens once no action runs and no outcome is left to deliver. */
@@ -337,7 +365,8 @@ export class Execution {
     const has_finished = has_failed || (ending !== undefined && first === undefined);
     if (has_finished || this.#stop.error !== undefined) return void this.#abandonCalls();
     if (first === undefined) return;
-    if (this.#abort.is_due && first.call.is_abortable) return void this.#throwAbort(asked, first);
+    if (this.#abort.is_due && first.call.is_abortable)
+      return void this.#waits.fail(first, this.#abort.takeFor(first.call.name));
     const hidden = first.wait && this.#rules.findFailureBeside(first.call);
     if (hidden !== undefined) this.#waits.fail(first, hidden.error);
     else if (!this.#reaction.is_running) void this.#leave(() => this.#suspend(asked, first));
@@ -348,16 +377,6 @@ export class Execution {
     const all = this.#waits.select(this.#ending !== undefined);
     const unabortable = this.#abort.is_due ? all.filter(({ call }) => !call.is_abortable) : [];
     return unabortable.length > 0 ? unabortable : all;
-  }
-
-  /** The handler would miss an abort in a call that it has left behind, such as the loser of an earlier race. */
-  #throwAbort(asked: readonly Pending[], first: Pending): void {
-    const is_needed_wait = first.wait !== undefined && !this.#rules.isInterrupted(first.call);
-    const newest = [...this.#open].findLast(
-      (call) => call.promise.is_awaited && asked.some((each) => each.call === call),
-    );
-    const target = is_needed_wait ? first : (asked.find(({ call }) => call === newest) ?? first);
-    this.#waits.fail(target, this.#abort.takeFor(target.call.name));
   }
 
   async #leave(endLease: () => Promise<void>): Promise<void> {
@@ -428,7 +447,7 @@ export class Execution {
     if (stop.error !== undefined && !precedes_restart) throw stop.error;
     if (this.#ending?.has_thrown) throw stop.begin('the handler has failed, so no further step starts');
     this.checkLease();
-    if (this.#abort.is_due && call.is_abortable) throw this.#abort.takeFor(call.name);
+    if ((this.#abort.is_due && call.is_abortable) || this.#abort.covers(call)) throw this.#abort.takeFor(call.name);
     if (precedes_restart || worker === undefined || this.#lease.cannot_wait_in !== undefined) return;
     if (worker.writes_without_space > 0) throw stop.postpone();
     if (worker.is_handing_over || this.#writer.has_lost_slot) throw stop.handOver();
@@ -459,8 +478,9 @@ export class Execution {
     // A child that has lost a race may still be running, so its failure must not count either.
     const later = this.#failures
       .since(earlier_failures)
+      .filter(({ error }) => !(isAbortError(error) && this.#failures.hasSeenAbort(earlier_failures)))
       .find((each) => !each.is_recorded || each.call.kind !== 'invoke');
-    const unseen = this.#failures.findUnawaited() ?? later;
+    const unseen = this.#failures.unawaited().find((each) => this.#stop.error === undefined || !isKept(each)) ?? later;
     if (unseen !== undefined || this.#stop.error !== undefined) return unseen;
     return this.#rules.findSkipped(this.#waits.all.map(({ call }) => call));
   }

@@ -2,7 +2,7 @@
 import { isNonRetryable, PhxQueueError } from '../errors.js';
 import { type Abort, isAbortError } from './abort.js';
 import type { Action } from './actions.js';
-import type { Call } from './call.js';
+import { type Call, outerOf } from './call.js';
 import { isMistake, isTooOld, StepFailedError, summarize } from './errors.js';
 import type { Journal } from './journal.js';
 import type { JournalWriter } from './journal_writer.js';
@@ -46,6 +46,11 @@ export function isFinal(error: unknown, last_attempt: boolean): boolean {
   return isMistake(error) ? error.code === 'workflow_limit' : last_attempt || isNonRetryable(error);
 }
 
+/** Whether the journal keeps a failure for later runs although nothing awaits it, so that the handler may await it there. */
+export function isKept({ error }: Failure): boolean {
+  return error instanceof StepFailedError && !isAbortError(error);
+}
+
 /** Lists the failures of a run in the order in which their callers got them. */
 export class FailureLog {
   readonly #parts: Parts;
@@ -86,9 +91,17 @@ export class FailureLog {
     return this.#failures.slice(number).filter(({ call }) => call.parent === undefined);
   }
 
-  /** Finds a failure whose promise nothing awaits. */
-  findUnawaited(): Failure | undefined {
-    return this.#failures.find(({ call }) => !call.promise.is_awaited && call.parent?.timeout === undefined);
+  /** The failures whose promises nothing awaits. An abort fails several calls, and the handler need await only one of them. */
+  unawaited(): Failure[] {
+    const all = this.#failures.filter(({ call }) => !call.promise.is_awaited && call.parent?.timeout === undefined);
+    return all.length > 0 && this.hasSeenAbort() ? all.filter(({ error }) => !isAbortError(error)) : all;
+  }
+
+  /** Whether the handler has awaited a call that an abort has failed, among the first `count` failures. */
+  hasSeenAbort(count = this.count): boolean {
+    return this.since(0).some(
+      ({ call, error, number }) => number < count && call.promise.is_awaited && isAbortError(error),
+    );
   }
 
   /** Finds the failure whose error is `thrown`, or one of its causes. */
@@ -123,6 +136,23 @@ export class FailureLog {
     recording.catch(() => undefined);
   }
 
+  /**
+   * Keeps the next run from trying the finally failed steps again, after the handler has ended with another error. They
+   * are stored as failed attempts, which a redrive drops.
+   */
+  async keepFinal(): Promise<void> {
+    const { journal, writer } = this.#parts;
+    for (const { call, error, is_final } of this.#failures) {
+      const { name, kind, failed_attempts } = call;
+      if (kind !== 'run' || !is_final || !isNonRetryable(error) || isAbortError(error)) continue;
+      if (journal.get(name) !== undefined || journal.finalErrorOf(name) !== undefined) continue;
+      // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
+      const fields = { name, then: 'retry', final: true, attempt: failed_attempts + 1, error: summarize(error) };
+      // The nack that follows reports a server that fails.
+      await writer.write('step-failures', fields).catch(() => undefined);
+    }
+  }
+
   async #record(failure: Failure): Promise<void> {
     const { journal, writer, order, abort } = this.#parts;
     const { call, error, last_attempt, earlier_entries } = failure;
@@ -130,6 +160,7 @@ export class FailureLog {
     const fields = {
       name: call.name,
       kind: call.kind,
+      outer: outerOf(call),
       // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
       then: 'continue',
       error: summarize(error),

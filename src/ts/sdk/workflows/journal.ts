@@ -2,7 +2,8 @@
 import { PhxQueueError } from '../errors.js';
 import { JOURNAL_BYTES_MAX, JOURNAL_ENTRIES_MAX } from '../limits.js';
 import type { StepJson } from '../wire.js';
-import { asMistake } from './errors.js';
+import { asMistake, type ErrorSummary } from './errors.js';
+import { decodeValue } from './values.js';
 
 /** A finished entry as a reply has it. Its value is JSON text. Servers below feature level 5 give no index. */
 export interface EntryJson {
@@ -28,6 +29,8 @@ export class Journal {
   readonly #entries = new Map<string, Entry>();
   /** The unfinished steps that have a `retry`, with the number of their failed attempts. */
   readonly #attempts = new Map<string, number>();
+  /** The errors of the unfinished steps that get no further attempt. */
+  readonly #final_errors = new Map<string, ErrorSummary>();
   /** The unfinished calls of `invoke` whose children are stored. */
   readonly #invoked = new Set<string>();
   /** The unfinished steps that have begun, each of which needs an entry. */
@@ -38,6 +41,8 @@ export class Journal {
     for (const entry of delivered) {
       if (entry.kind === 'retry') {
         this.#attempts.set(entry.name, entry.attempts ?? 0);
+        const error = decodeValue<(ErrorSummary & { final?: boolean }) | undefined>(entry.value);
+        if (error?.final === true) this.#final_errors.set(entry.name, error);
         this.#reserved.add(entry.name);
       } else if (entry.kind === 'open_invoke') {
         this.#invoked.add(entry.name);
@@ -65,6 +70,11 @@ export class Journal {
   /** How many attempts of a step with `retry` had failed before this delivery. */
   failedAttempts(name: string): number {
     return this.#attempts.get(name) ?? 0;
+  }
+
+  /** The error of a step that has failed for good in an earlier run, which then ended with another error. */
+  finalErrorOf(name: string): ErrorSummary | undefined {
+    return this.#final_errors.get(name);
   }
 
   /** Whether an earlier run has stored the child of an `invoke`. */

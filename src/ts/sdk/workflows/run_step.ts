@@ -3,15 +3,16 @@ import { hash } from 'node:crypto';
 import { describeValue } from '../../common/describe.js';
 import { RETRY_FIELDS } from '../../common/message_fields.js';
 import { errorMessage } from '../../errors.js';
-import { argumentError, isNonRetryable, NonRetryableError } from '../errors.js';
+import { argumentError, isNonRetryable, NonRetryableError, PhxQueueError } from '../errors.js';
 import { checkRange, DELAY_MS_MAX } from '../limits.js';
 import { OptionReader, readTimeout } from '../options.js';
 import { isAbortError } from './abort.js';
 import type { Action } from './actions.js';
-import type { Call } from './call.js';
-import { checkingArguments, isMistake, mistake, summarize, toStepFailure } from './errors.js';
+import { type Call, outerOf } from './call.js';
+import { checkingArguments, isMistake, mistake, StepFailedError, summarize, toStepFailure } from './errors.js';
 import type { Execution } from './execution.js';
 import type { EntryJson } from './journal.js';
+import type { WriteReply } from './journal_writer.js';
 import type { RunOptions, StepContext, StepRetry } from './step.js';
 import { encodeValue } from './values.js';
 
@@ -43,6 +44,9 @@ export async function runStep(
   const { retry, timeout_ms, abortable } =
     options === undefined ? NO_OPTIONS : checkingArguments(() => readOptions(options));
   call.is_abortable &&= abortable;
+  call.failed_attempts = execution.journal.failedAttempts(name);
+  const final_error = execution.journal.finalErrorOf(name);
+  if (final_error !== undefined) throw new StepFailedError(name, final_error);
   const attempt = (action: Action, number: number): Promise<unknown> =>
     execution.actions.run(action, () => work(newContext(execution, action, number)), timeout_ms);
   const returned = await (retry === undefined
@@ -56,8 +60,17 @@ export async function runStep(
     const failure = new NonRetryableError(errorMessage(error));
     throw retry === undefined ? failure : toStepFailure(name, failure);
   }
-  const { value, index } = await execution.write('steps', { name, value: text });
+  const { value, index } = await record(execution, { name, value: text }, outerOf(call));
   return { name, kind: 'run', value, index };
+}
+
+/** Below feature level 5, a server refuses `outer`, and has no redrive that needs it. */
+function record(execution: Execution, fields: object, outer: string | undefined): Promise<WriteReply> {
+  if (outer === undefined) return execution.write('steps', fields);
+  return execution.write('steps', { outer, ...fields }).catch((error: unknown) => {
+    if (error instanceof PhxQueueError && error.code === 'upgrade_required') return execution.write('steps', fields);
+    throw error;
+  });
 }
 
 async function withRetries(
@@ -68,11 +81,10 @@ async function withRetries(
 ): Promise<unknown> {
   const { name } = call;
   execution.checkMayWait(call, 'have the option retry');
-  let failures = execution.journal.failedAttempts(name);
+  const failures = call.failed_attempts;
   // Only the server knows how much of an earlier run's backoff is left, and it is asked once no action runs.
   if (failures > 0) await execution.backOff(call, failures, backoffMs(retry, failures));
-  for (; ; failures += 1) {
-    const number = failures + 1;
+  for (let number = failures + 1; ; number += 1) {
     const run = (action: Action) =>
       attempt(action, number).then(
         (value) => ({ value }),
@@ -87,6 +99,7 @@ async function withRetries(
     const delay_ms = backoffMs(retry, number);
     // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
     await execution.write('step-failures', { name, then: 'retry', error: summarize(error), attempt: number, delay_ms });
+    call.failed_attempts = number;
     await execution.freeNamesOf(action);
     await execution.backOff(call, number, delay_ms);
   }
@@ -99,7 +112,9 @@ function readOptions(options: RunOptions): { retry: Retry | undefined; timeout_m
   if (typeof abortable !== 'boolean')
     throw argumentError(`abortable must be true or false, not ${describeValue(abortable)}`);
   if (read.retry === undefined) return { retry: undefined, timeout_ms, abortable };
-  const retry = { ...RETRY_DEFAULTS, ...RETRY_OPTIONS.read(read.retry) } as Retry;
+  const given = RETRY_OPTIONS.read(read.retry);
+  const backoffMaxMs = Math.max(RETRY_DEFAULTS.backoffMaxMs, given.backoffMinMs ?? 0);
+  const retry = { ...RETRY_DEFAULTS, backoffMaxMs, ...given } as Retry;
   checkRange('retry.maxAttempts', retry.maxAttempts, 1, RETRY_FIELDS.max_attempts.maximum);
   checkRange('retry.backoffMinMs', retry.backoffMinMs, 0, DELAY_MS_MAX);
   checkRange('retry.backoffMaxMs', retry.backoffMaxMs, 0, DELAY_MS_MAX);

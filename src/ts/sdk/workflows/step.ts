@@ -55,7 +55,7 @@ export interface StepRetry {
   readonly backoffMinMs?: number | undefined;
   /**
    * The longest wait before a retry.
-   * @default 300000
+   * @default 300000, or `backoffMinMs` if that is longer
    */
   readonly backoffMaxMs?: number | undefined;
 }
@@ -85,6 +85,7 @@ export interface RunOptions {
 export interface WaitOptions {
   /**
    * How long to wait, up to 366 days from the first time that the handler reaches the wait. 0 or less does not wait.
+   * `Infinity` means no limit.
    * @default no limit
    */
   readonly timeoutMs?: number | undefined;

@@ -106,7 +106,7 @@ function toSignals(names: readonly string[]): string[] {
 }
 
 function timeoutOf({ timeoutMs }: WaitOptions): number | undefined {
-  return toDuration('timeoutMs', timeoutMs);
+  return timeoutMs === Number.POSITIVE_INFINITY ? undefined : toDuration('timeoutMs', timeoutMs);
 }
 
 /** A handler that waits until a date computes a negative duration when it wakes. */

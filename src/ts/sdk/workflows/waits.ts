@@ -29,6 +29,7 @@ export interface Pending {
 /** The pending calls of one run. */
 export class Waits {
   readonly #pending = new Map<string, Pending>();
+  readonly #started = new WeakSet<Pending>();
   /** The pending sleeps, joins and waits for signals. There are several only if a failure has interrupted one. */
   #waits: Pending[] = [];
 
@@ -61,6 +62,14 @@ export class Waits {
       const timer = startTimer(() => this.#take(call.name)?.resolve(call), delay_ms);
       this.#pending.set(call.name, { call, attempt, timer, resolve: () => resolve(), reject });
     });
+  }
+
+  /** Returns the present wait if it has a duration, but only once. */
+  takeUnstarted(): Pending | undefined {
+    const { wait } = this;
+    if (wait?.wait?.timeout_ms === undefined || this.#started.has(wait)) return undefined;
+    this.#started.add(wait);
+    return wait;
   }
 
   /** Makes a pending call fail. */

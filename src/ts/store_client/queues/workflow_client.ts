@@ -46,12 +46,14 @@ export interface Wait extends JournalWrite {
   /** The only spawn whose children count. */
   readonly spawn?: string | undefined;
   readonly pending?: readonly { readonly name: string; readonly attempt?: number }[] | undefined;
+  /** Only fixes the deadline of the wait, and keeps the lease. */
+  readonly start_only?: boolean | undefined;
 }
 
 /** The failure of a step. The fields are those of `FailStepRequest`. */
 export interface StepFailure
   extends JournalWrite,
-    Pick<ArgumentsOf<'FailStep'>, 'name' | 'value' | 'attempt' | 'delay_ms' | 'before'> {
+    Pick<ArgumentsOf<'FailStep'>, 'name' | 'value' | 'attempt' | 'delay_ms' | 'before' | 'outer'> {
   readonly after: keyof typeof AfterFailure;
   /** @default 'run' */
   readonly kind?: keyof typeof StepKind;
@@ -123,10 +125,10 @@ export class WorkflowClient {
   /** Records the value of a step. The reply has the first value that was recorded under its name. */
   async record(
     queue: string,
-    step: StepName & { readonly value?: string },
+    step: StepName & Pick<ArgumentsOf<'RecordStep'>, 'value' | 'outer'>,
     options?: CallOptions,
   ): Promise<StepResponse> {
-    const { name, value = '' } = step;
+    const { name, value = '', outer } = step;
     checkEntry(name, value);
     const lease = await this.#leaseOf(queue, step, options);
     // A store of release 0.4.0 would refuse the request for its size, and not name the limit.
@@ -135,12 +137,12 @@ export class WorkflowClient {
       if (!(await this.#connection.levels.has('workflow_control', options, stores)))
         checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
     }
-    return this.#step(lease, { name, value }, options);
+    return this.#step(lease, { name, value, outer }, options);
   }
 
   /** Records a final failure or a failed attempt of a step, or names the step whose error has ended the handler. */
   async fail(queue: string, failure: StepFailure, options?: CallOptions): Promise<StepResponse> {
-    const { name, value, attempt, delay_ms, before, after, kind = 'run', aborted: is_abort } = failure;
+    const { name, value, attempt, delay_ms, before, outer, after, kind = 'run', aborted: is_abort } = failure;
     const { partition, fields } = await this.#leaseOf(queue, failure, options);
     await this.#checkLevel(partition, 'workflow_control', options);
     const request = {
@@ -149,6 +151,7 @@ export class WorkflowClient {
       attempt,
       delay_ms,
       before,
+      outer,
       is_abort,
       after: AfterFailure[after],
       kind: StepKind[kind],
@@ -158,10 +161,10 @@ export class WorkflowClient {
 
   /** Ends the lease until the wait or a pending step is over, or records the ends of those that are over. */
   async suspend(queue: string, wait: Wait, options?: CallOptions): Promise<StepResponse> {
-    const { name = '', for: what = 'time', timeout_ms, until_ms, signals, spawn, pending } = wait;
+    const { name = '', for: what = 'time', timeout_ms, until_ms, signals, spawn, pending, start_only } = wait;
     if (name !== '' || !pending?.length) checkEntry(name, '');
     const awaited = spawn === undefined ? signals : [spawn];
-    const fields = { kind: WAIT_KINDS[what], name, timeout_ms, until_ms, awaited, pending };
+    const fields = { kind: WAIT_KINDS[what], name, timeout_ms, until_ms, awaited, pending, start_only };
     return this.#step(await this.#leaseOf(queue, wait, options), fields, options);
   }
 

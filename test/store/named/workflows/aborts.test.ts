@@ -1,5 +1,6 @@
 /** The aborts that a handler catches. */
 import test, { type ExecutionContext } from 'ava';
+import { message } from '../fixture.js';
 import { assertRefused } from '../shared_store.js';
 import { HOUR_MS, startWorkflows } from './fixture.js';
 
@@ -206,4 +207,23 @@ test('a worker that does not catch aborts cannot take a pending one for the end 
   await order.suspend(PAID);
   await abort();
   await assertRefused(t, handle(await next()).suspend(PAID), 'invalid_argument', /catches aborts/);
+});
+
+test('an abort reaches the earlier children, but not those of the clean-up', async (t) => {
+  const { order, abort, next, clock, poll } = await startCatching(t);
+  await order.spawn('work', [message('work')]);
+  await order.spawn('unfinished', [message('first part')], { done: false });
+  await abort();
+  await order.nack();
+  const cleaning = await next();
+  await cleaning.fail('paid', { aborted: true });
+  await cleaning.spawn('unfinished', [message('second part')], { first_index: 1 });
+  await cleaning.spawn('refund', [message('refund')]);
+  await cleaning.fail('paid', { after: 'end', aborted: true });
+  await cleaning.nack();
+  await clock.advance(15_000);
+  t.deepEqual(
+    (await poll('parts')).map(({ body }) => String(Buffer.from(body))),
+    ['refund'],
+  );
 });

@@ -183,3 +183,17 @@ test('a late signal is not stored in a place that the journal needs for its entr
   await say(order.id, 'approved', 2);
   t.is(journals.entries.signalsOf(journal).length, 2);
 });
+
+test('the master logs an ack that leaves a signal unread', async (t) => {
+  const { begin, signal, store, clock } = await startWorkflows(t);
+  const [reader, other] = [await begin(), await begin()];
+  for (const { id } of [reader, other]) await signal(id, 'approved');
+  await reader.wait('approved', 'signal');
+  for (const each of [reader, other]) await each.ack();
+  await clock.advance(15_000);
+  const lines = store.lines.filter((line) => line.includes('signals that no wait has read'));
+  t.deepEqual(
+    lines.map((line) => line.includes(other.id)),
+    [true],
+  );
+});

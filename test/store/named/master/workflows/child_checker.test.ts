@@ -107,7 +107,7 @@ async function examinedParts(t: ExecutionContext, parts: number, limit: number, 
   const parent = { key: 1, id: 1, group_id: 1, journal: 1, detail_bytes: 0, is_aborted: 0, ...NO_CHILDREN };
   const child = { queue_uid: 7, queue: 'parts', partition: 0 };
   for (let number = 1; number <= parts; number += 1) {
-    const part = { first_number: number, first_index: number - 1, spawn_hash: 0 };
+    const part = { first_number: number, first_index: number - 1, spawn_hash: 0, is_clean_up: 0 };
     // A part that is not listed needs no children, which would take long to add.
     if (is_listed) spawned.add(parent, part, [child], false);
     else spawned.parts.put({ key: number, parent: 2, unfinished: 1, ...part });

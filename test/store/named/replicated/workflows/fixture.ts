@@ -54,8 +54,8 @@ export class Handler {
     this.generation = start === undefined ? 0 : flows.build(start).generation;
   }
 
-  step(name: string, value = '1'): StepResult {
-    return this.#write(name, { record: recordOf(name, value) });
+  step(name: string, value = '1', fields: Init<StepCommand> = {}): StepResult {
+    return this.#write(name, { record: recordOf(name, value), ...fields });
   }
 
   /** Returns the entries that the command has finished, or null if it has suspended the message. */

@@ -233,3 +233,49 @@ test('a second redrive without a step does not cancel the removal that the first
   flows.redrive();
   t.deepEqual(flows.delivered(order.id), ['start']);
 });
+
+for (const is_recorded of [true, false]) {
+  test(`a redrive from a step that ${is_recorded ? 'has ended' : 'has failed'} removes only its own nested steps`, (t) => {
+    const flows = new Flows();
+    const order = flows.begin();
+    const inside = { outer_hash: hashOf('quote') };
+    order.fail('cache', inside);
+    order.step('fetch', '1', inside);
+    order.step('charge');
+    if (is_recorded) order.step('quote');
+    order.die();
+    flows.redriveFrom('quote');
+    const second = flows.next();
+    t.like(second.step('fetch', '2'), { entries: [{ rank: 2 }] });
+    t.deepEqual(flows.delivered(order.id), ['start', 'run charge 1', 'run fetch 2']);
+  });
+}
+
+for (const level of [4, 5]) {
+  test(`after continueAsNew, a child from level ${level} counts for no join, but an abort reaches it`, (t) => {
+    const flows = new Flows({}, undefined, level4Replica());
+    flows.replica.level = level;
+    const order = flows.begin();
+    const [ended = 0, running = 0] = order.spawn('parts', 2);
+    flows.replica.level = 5;
+    order.continueAsNew();
+    const second = flows.next();
+    const own = second.spawn('parts', 1);
+    flows.endChildren([ended], { failed: true });
+    flows.endChildren(own);
+    t.deepEqual(second.wait('all', 'join'), [joinEntry('all', 1, 1)]);
+    second.wait('go', 'signal');
+    flows.abort(order.id);
+    t.is(flows.workflows.spawned.ownerOf(running).parent?.is_aborted, 1);
+  });
+}
+
+test('an abort reaches the children whose only spawn a redrive has removed', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  const [child = 0] = order.spawn('parts', 1);
+  order.die();
+  flows.redriveFrom('parts');
+  flows.abort(order.id);
+  t.is(flows.workflows.spawned.ownerOf(child).parent?.is_aborted, 1);
+});

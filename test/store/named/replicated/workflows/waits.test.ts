@@ -260,3 +260,23 @@ test('at level 4, a wait stays on the monotonic clock when ticks visit its journ
   flows.wall_ms += 9_000;
   t.deepEqual(flows.receive(), []);
 });
+
+test('a wait that is only started keeps its lease, and fixes the deadline after which a signal is late', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  const start = () =>
+    flows.entriesIn(order.step('bid', '', { kind: StepKind.signal, timeout_ms: 100, start_only: true }));
+  t.deepEqual(start(), []);
+  flows.advance(200);
+  t.deepEqual(start(), [], 'a repetition does not end the wait');
+  t.true(flows.signal(order.id, 'bid').is_late);
+  t.deepEqual(order.wait('bid', 'signal', { timeout_ms: 100 }), ['signal bid']);
+});
+
+test('a wait that is only started stays open although its signal has come', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  flows.signal(order.id, 'bid');
+  t.deepEqual(flows.entriesIn(order.step('bid', '', { kind: StepKind.signal, timeout_ms: 0, start_only: true })), []);
+  t.deepEqual(order.wait('bid', 'signal', { timeout_ms: 0 }), ['signal bid 1']);
+});

@@ -130,7 +130,7 @@ export class ChildChecker {
         if (numbers.length === context.limits.checked_children_max) break;
         next = number + 1;
         if (number > owner.part.key) owner = spawned.ownerOf(number);
-        const is_aborted = owner.parent?.is_aborted === 1;
+        const is_aborted = owner.parent?.is_aborted === 1 && owner.part.is_clean_up === 0;
         // An abort concerns only the children of aborted parents.
         if (!is_due && !is_aborted) continue;
         if (waiting?.has(number)) {

@@ -1,5 +1,7 @@
 /** This folder holds a master's work for workflows (docs/internals/workflows.md). This file assembles its parts. */
+import { formatMessageId } from '../../../../protocol/queues/ids.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueContext } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import type { Handlers } from '../../service.js';
 import type { BacklogTools } from '../forwarding/backlog.js';
@@ -9,6 +11,9 @@ import { reportSteps } from './current_steps.js';
 import { JournalReleaser, oldestTime } from './journal_releaser.js';
 import { signalMessage } from './signal_method.js';
 import { continueAsNew, failStep, recordStep } from './step_methods.js';
+
+/** A new master leaves older acks out of its log, because the previous master has reported them. */
+const REPORTED_AGE_MS_MAX = 60_000;
 
 /** The RPC methods of workflows. */
 export type WorkflowMethod =
@@ -25,11 +30,13 @@ export type WorkflowMethod =
 /** Serves these methods, and does the background work of workflows. */
 export class WorkflowService {
   readonly handlers: Pick<Handlers, WorkflowMethod>;
+  readonly #context: QueueContext;
   readonly #checker: ChildChecker;
   readonly #releaser: JournalReleaser;
 
   constructor(tools: BacklogTools, connection: QueueConnection) {
     const { context, reader } = tools;
+    this.#context = context;
     this.#checker = new ChildChecker(tools, connection);
     this.#releaser = new JournalReleaser(tools, connection);
     this.handlers = {
@@ -56,5 +63,15 @@ export class WorkflowService {
   sweep(partition: Partition): void {
     this.#checker.sweep(partition);
     this.#releaser.sweep(partition);
+    this.#reportUnreadSignals(partition);
+  }
+
+  /** The sender of such a signal has got a confirmation, because only the handler knows which wait is its last. */
+  #reportUnreadSignals({ control, queue, index, wall_ms: now_ms }: Partition): void {
+    for (const { id, group, signals, wall_ms } of control?.workflows?.takeUnreadEnds() ?? []) {
+      if (now_ms - wall_ms > REPORTED_AGE_MS_MAX) continue;
+      const fields = { queue: queue.name, group, id: formatMessageId(queue, { index, id }), signals };
+      this.#context.options.logger.warn(fields, 'a message was acknowledged with signals that no wait has read');
+    }
   }
 }

@@ -62,6 +62,7 @@ export async function recordStep(
   const partition = context.partition(target);
   const paxos_group = context.paxosGroupOf(target);
   context.checkFeature(paxos_group, needsControl(request) ? 'workflow_control' : 'workflows');
+  command.outer_hash = optionalHash(context, target, 'outer', request.outer);
   if (value !== '' && !context.hasFeature(paxos_group, 'workflow_control'))
     checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
   // The replicas check again. This check keeps refused and repeated steps out of the log.
@@ -114,6 +115,7 @@ export async function failStep(
     id, lease, kind, after, attempt, delay_ms, is_abort, generation, catches_abort,
     name_hash: name === '' ? 0 : hashOf(name), record: encode('JournalEntry', { name, value }),
     before_hash: optionalHash(context, target, 'before', request.before),
+    outer_hash: optionalHash(context, target, 'outer', request.outer),
   };
   const step = checkFailure(partition.group(target.group_id), command, momentOf(context, target));
   context.unconfirmed.confirm(target, [lease]);
@@ -171,6 +173,7 @@ function commandOf(request: StepRequest): StepCommand {
   const awaited_max = is_any ? AWAITED_SIGNALS_MAX : Number(kind === StepKind.join);
   checkInteger('the number of awaited names', awaited.length, Number(is_any), awaited_max);
   checkInteger('the number of pending steps', pending.length, 0, isWait(kind) ? PENDING_STEPS_MAX : 0);
+  checkArgument(!request.start_only || pending.length === 0, 'start_only takes no pending steps', 'start_only');
   for (const each of awaited) checkStepName(each, is_any ? 'signals' : 'spawn');
   for (const each of pending) checkStepName(each.name, 'pending');
   const is_unique = pending.length < 2 || new Set(pending.map((each) => each.name)).size === pending.length;
@@ -178,6 +181,7 @@ function commandOf(request: StepRequest): StepCommand {
   // biome-ignore format: the fields share lines.
   return {
     id, lease, kind, timeout_ms, until_ms, first_index, done, sends, is_recursive: false,
+    start_only: request.start_only, outer_hash: 0,
     name_hash: has_wait ? hashOfStep(name) : 0, record: encode('JournalEntry', { name, value }),
     generation: request.generation, catches_abort: request.catches_abort, awaited_hashes: awaited.map(hashOf),
     open_record: is_any ? encode('JournalEntry', { name, value: JSON.stringify(awaited) }) : NO_RECORD,

@@ -38,6 +38,14 @@ export class CaughtAborts {
     return this.#journals.sections.abort.get(journal)?.state === AbortState.pending;
   }
 
+  /** Whether the handler had caught an abort when a step began. The step may have no entry yet. */
+  precedes(journal: JournalNumber, name_hash: number): boolean {
+    const row = this.#journals.sections.abort.get(journal);
+    if (row?.state !== AbortState.caught) return false;
+    const [failure, step] = [this.#journals.find(journal, row.name_hash), this.#journals.find(journal, name_hash)];
+    return step === undefined || step.position > (failure?.position ?? 0);
+  }
+
   /** Notes that a handler catches aborts. That includes an abort that came before the handler's first write. */
   startCatching(group: LeaseGroup, journal: Journal): void {
     if (this.#journals.sections.abort.get(journal) !== undefined) return;

@@ -8,6 +8,7 @@ import {
   JOURNAL_ENTRIES_MAX,
   SIGNAL_IDS_KEPT,
 } from '../../../../protocol/queues/limits.js';
+import { StepKind } from '../../../../protocol/queues/workflows.js';
 import type { MessageRef, RecordLocation } from '../leases/message_ref.js';
 import type { MessageTable } from '../leases/message_table.js';
 import { LOCATION, type Row, RowTable } from '../leases/row_table.js';
@@ -108,8 +109,12 @@ const RESTART = { from_step_hash: 'key_hash' } as const;
 /** The number of signals that the group has missed, and of the ids that it has ever remembered. */
 const SIGNAL_COUNTS = { missed: 'id', ids: 'key_hash' } as const;
 
-/** The number of unfinished children whose spawns a redrive has removed. The parent's counts leave them out. */
-const REMOVED_CHILDREN = { unfinished: 'id' } as const;
+/** The children whose spawns a redrive or `continueAsNew` has removed. The parent's counts leave them out. */
+const REMOVED_CHILDREN = {
+  unfinished: 'id',
+  /** 1 if they include those from below feature level 5, whose spawns have no rows. */
+  includes_unnamed: 'attempts',
+} as const;
 
 /** The id of a signal. The rows form a ring. */
 const SIGNAL_ID = { id_hash: 'key_hash', is_late: 'attempts' } as const;
@@ -170,6 +175,8 @@ export interface Entry extends RecordLocation {
   /** For a join or an invoke: the children that had ended. */
   readonly acknowledged: number;
   readonly failed: number;
+  /** For a run inside other steps: the name of the outermost one. It is 0 otherwise, and below feature level 5. */
+  readonly outer_hash: number;
   /** The order in which the entries were finished, from 1. It is 0 for an open one, and below feature level 5. */
   readonly rank: number;
   /** Set if the entry records a final failure. Its value is the error, or is empty if a wait has reached a missed signal. */
@@ -204,8 +211,8 @@ const ENTRY = {
   flags: 'attempts',
   time_ms: 'time_ms',
   total: 'id',
-  /** `acknowledged` times `JOURNAL_POSITIONS`, plus `failed`. */
-  ended_children: 'lane',
+  /** `acknowledged` times `JOURNAL_POSITIONS`, plus `failed`. A run has its `outer_hash` instead. */
+  detail: 'lane',
   ...LOCATION,
 } as const;
 
@@ -249,8 +256,9 @@ export class EntrySection extends Section<typeof ENTRY> {
     const marks =
       (entry.is_open ? Flag.open : 0) + (entry.is_failure ? Flag.failure : 0) + (entry.is_pending ? Flag.pending : 0);
     const flags = entry.kind + marks + entry.rank * RANK_UNIT;
-    const ended_children = entry.acknowledged * JOURNAL_POSITIONS + entry.failed;
-    this.put({ key, name_hash, flags, time_ms, total, ended_children, instance, offset, length, checksum });
+    const detail =
+      entry.kind === StepKind.run ? entry.outer_hash : entry.acknowledged * JOURNAL_POSITIONS + entry.failed;
+    this.put({ key, name_hash, flags, time_ms, total, detail, instance, offset, length, checksum });
   }
 
   putSignal(signal: Signal): void {
@@ -287,13 +295,15 @@ export function inFinishedOrder<Each extends Entry>(entries: readonly Each[]): E
 }
 
 function toEntry(row: Row<typeof ENTRY>): Entry {
-  const { key, name_hash, flags, time_ms, total, ended_children, instance, offset, length, checksum } = row;
+  const { key, name_hash, flags, time_ms, total, detail, instance, offset, length, checksum } = row;
+  const outer_hash = (flags & KIND_BITS) === StepKind.run ? detail : 0;
+  const ended_children = detail - outer_hash;
   // biome-ignore format: the fields share lines.
   return {
     position: key, kind: flags & KIND_BITS, name_hash, is_open: (flags & Flag.open) !== 0, time_ms,
     total, acknowledged: Math.floor(ended_children / JOURNAL_POSITIONS), failed: ended_children % JOURNAL_POSITIONS,
     rank: Math.floor(flags / RANK_UNIT), is_failure: (flags & Flag.failure) !== 0, is_pending: (flags & Flag.pending) !== 0,
-    instance, offset, length, checksum,
+    outer_hash, instance, offset, length, checksum,
   };
 }
 

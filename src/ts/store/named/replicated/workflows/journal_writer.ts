@@ -45,7 +45,7 @@ export interface Admitted {
 
 /** The fields of an entry that depend on what it records. */
 export type EntryContent = Pick<Entry, 'kind' | 'name_hash' | 'is_open' | 'time_ms'> &
-  Partial<Pick<Entry, 'total' | 'acknowledged' | 'failed' | 'is_failure'>>;
+  Partial<Pick<Entry, 'total' | 'acknowledged' | 'failed' | 'is_failure' | 'outer_hash'>>;
 
 /** The message of a command, or undefined if the command's lease has ended. Throws QueueError. */
 export function findLeased(group: LeaseGroup, { id, lease, generation }: WriteCommand): Admitted | undefined {
@@ -135,6 +135,7 @@ export class JournalWriter {
     const entry = {
       position: earlier?.position ?? entries.nextKey(journal), kind, name_hash, is_open, time_ms, total, acknowledged,
       failed, rank: is_ranked ? journal.finished : 0, is_failure, is_pending: false, instance, offset, length, checksum,
+      outer_hash: content.outer_hash ?? 0,
     };
     entries.putEntry(entry);
     journal.entries += Number(earlier === undefined);

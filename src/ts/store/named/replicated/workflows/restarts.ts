@@ -15,6 +15,7 @@ import { AbortState } from './aborts.js';
 import { type ChildRow, type Entry, inFinishedOrder, isUnread, type Signal } from './journal_rows.js';
 import { type Admitted, type Answered, findLeased, JournalWriter, leaseLost } from './journal_writer.js';
 import type { Journal } from './journals.js';
+import { NO_CHILDREN } from './spawned.js';
 import type { Workflows } from './state.js';
 
 /** The cost in steps that each entry adds to a restart. */
@@ -93,7 +94,9 @@ export function finishRestart(group: LeaseGroup, id: number): void {
   const { journals, aborts } = workflows;
   const [entries, signals] = [journals.entries.entriesOf(journal), journals.entries.signalsOf(journal)];
   const removed = removedFrom(entries, request.from_step_hash);
-  const kept = entries.filter((each) => !removed.has(each.name_hash) && !(each.is_open && each.kind === StepKind.run));
+  const kept = withoutRankGaps(
+    entries.filter((each) => !removed.has(each.name_hash) && !(each.is_open && each.kind === StepKind.run)),
+  );
   const rows = removed.size === 0 ? signals : unreadAgain(entries, signals, removed);
   const waits_at = journals.entries.entryAt(journal, journal.wait)?.name_hash;
   journals.entries.rewrite(journal, [...kept, ...rows]);
@@ -116,16 +119,24 @@ export function finishRestart(group: LeaseGroup, id: number): void {
   journals.save(group, journal);
 }
 
-/** The names of an entry, of the entries that were finished after it, and of the open ones that began after it. */
+/** The names of an entry, of the steps inside it, of the entries that were finished after it, and of the open ones that began after it. */
 function removedFrom(entries: readonly Entry[], name_hash: number): Set<number> {
   const first = entries.find((each) => each.name_hash === name_hash);
+  const nested = entries.filter(({ outer_hash }) => outer_hash !== 0 && outer_hash === name_hash);
   // A step that has only failed attempts is not recorded.
-  if (first === undefined || (first.is_open && first.kind === StepKind.run)) return new Set();
+  if (first === undefined || (first.is_open && first.kind === StepKind.run))
+    return new Set(nested.map((each) => each.name_hash));
   const order = inFinishedOrder(entries);
   const later = first.is_open ? order.filter((each) => each.position > first.position).at(0) : first;
   const finished = later === undefined ? [] : order.slice(order.indexOf(later));
   const open = entries.filter(({ is_open, position }) => is_open && position >= first.position);
-  return new Set([...finished, ...open].map((each) => each.name_hash));
+  return new Set([...nested, ...finished, ...open].map((each) => each.name_hash));
+}
+
+/** Nested steps may have been finished before entries that stay. The next entry's rank follows from the number of entries. */
+function withoutRankGaps(entries: readonly Entry[]): Entry[] {
+  const finished = inFinishedOrder(entries).map((each, at) => (each.rank > at + 1 ? { ...each, rank: at + 1 } : each));
+  return [...finished, ...entries.filter(({ is_open }) => is_open)];
 }
 
 /** The signals of a journal after some entries have been removed. A gap that a removed wait has reached is forgotten. */
@@ -195,12 +206,20 @@ function lowerRanks({ journals }: Workflows, journal: Journal, rank: number): vo
   for (const row of above) children.put({ ...row, rank });
 }
 
-/** Lets all children of a journal run on without it. */
+/** Stops counting all children of a journal. While some of them run, it keeps its parent's row, so that an abort reaches them. */
 function detachChildren(workflows: Workflows, journal: Journal): void {
   const { children, spawns, removed_children } = workflows.journals.sections;
-  workflows.detachParent(journal);
-  journal.parent = 0;
+  const parent = workflows.spawned.parents.get(journal.parent);
+  const { total, acknowledged, failed } = parent ?? NO_CHILDREN;
+  const unfinished = total - acknowledged - failed + (removed_children.get(journal)?.unfinished ?? 0);
   for (const section of [children, spawns, removed_children]) section.clear(journal);
+  if (parent !== undefined && unfinished > 0) {
+    removed_children.put({ key: removed_children.keyOf(journal), unfinished, includes_unnamed: 1 });
+    workflows.spawned.save({ ...parent, ...NO_CHILDREN, detail_bytes: 0 });
+  } else {
+    workflows.detachParent(journal);
+    journal.parent = 0;
+  }
 }
 
 /** Without `carried`, the carried value stays. */

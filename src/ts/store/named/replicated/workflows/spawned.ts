@@ -31,6 +31,8 @@ const PART = {
   unfinished: 'attempts',
   /** The name of the spawn, or 0 if that has begun below feature level 5. */
   spawn_hash: 'time_ms',
+  /** 1 if the spawn began after the handler had caught an abort. No abort of the parent reaches these children. */
+  is_clean_up: 'checksum',
 } as const;
 
 /** The counts of a message without children. */
@@ -87,17 +89,18 @@ export class Spawned {
   /** Adds children whose sends have the numbers from `first_number` on. */
   add(
     parent: Parent,
-    { first_number, first_index, spawn_hash }: Pick<Part, 'first_number' | 'first_index' | 'spawn_hash'>,
+    part: Pick<Part, 'first_number' | 'first_index' | 'spawn_hash' | 'is_clean_up'>,
     sends: readonly ForwardingTarget[],
     is_recursive: boolean,
   ): void {
+    const { first_number } = part;
     for (const [at, to] of sends.entries()) {
       const target = this.#target(to);
       target.unfinished.add(first_number + at);
       if (is_recursive) target.last_recursive = first_number + at;
     }
     const key = first_number + sends.length - 1;
-    this.parts.put({ key, first_number, first_index, parent: parent.key, unfinished: sends.length, spawn_hash });
+    this.parts.put({ key, parent: parent.key, unfinished: sends.length, ...part });
     parent.total += sends.length;
     this.save(parent);
   }

@@ -46,14 +46,17 @@ export function addChildren(
   journal.parent ||= first_number;
   const { key: id, parent: key, number } = journal;
   const first = { key, id, group_id, journal: number, detail_bytes: 0, is_aborted: 0, ...NO_CHILDREN };
-  const part = { first_number, first_index, spawn_hash: spawn?.name_hash ?? 0 };
+  const is_clean_up = Number(workflows.aborts.precedes(journal, name_hash));
+  const part = { first_number, first_index, spawn_hash: spawn?.name_hash ?? 0, is_clean_up };
   spawned.add(spawned.parents.get(key) ?? first, part, sends, is_recursive);
 }
 
-/** The spawn of some children. It is undefined if they are from below feature level 5, and null if a redrive has removed it. */
+/** The spawn of some children. It is undefined if they are from below feature level 5, and null if it has been removed. */
 export function spawnOf(journals: Journals, parent: Parent, part: Part): SpawnRow | null | undefined {
-  if (part.spawn_hash === 0 || parent.journal === 0) return undefined;
-  const [spawn] = journals.sections.spawns.list({ number: parent.journal }, part.spawn_hash);
+  if (parent.journal === 0) return undefined;
+  const [journal, { spawns, removed_children }] = [{ number: parent.journal }, journals.sections];
+  if (part.spawn_hash === 0) return removed_children.get(journal)?.includes_unnamed === 1 ? null : undefined;
+  const [spawn] = spawns.list(journal, part.spawn_hash);
   return spawn !== undefined && spawn.first_number <= part.first_number ? spawn : null;
 }
 
@@ -77,7 +80,9 @@ export function countChildren(
     const spawn = parent && spawnOf(journals, parent, part);
     if (parent === undefined) continue;
     if (spawn === null) {
-      workflows.countRemovedChildren({ number: parent.journal }, -1);
+      const left = workflows.countRemovedChildren({ number: parent.journal }, -1);
+      // The next spawn makes a new row.
+      if (left === 0 && parent.total === 0) spawned.parents.remove(parent.key);
       continue;
     }
     const outcome = failed ? 'failed' : 'acknowledged';

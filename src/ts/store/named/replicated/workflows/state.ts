@@ -15,7 +15,7 @@ import type { NamedTable, Partition } from '../leases/partition.js';
 import { NO_RECORD } from '../leases/row_table.js';
 import { CaughtAborts } from './aborts.js';
 import { Children } from './children.js';
-import type { JournalNumber } from './journal_rows.js';
+import { isUnread, type JournalNumber } from './journal_rows.js';
 import { type Journal, Journals, Phase } from './journals.js';
 import { KeptHistory } from './kept_history.js';
 import { finishRestart } from './restarts.js';
@@ -23,6 +23,17 @@ import { type Parent, Spawned } from './spawned.js';
 
 /** A full partition that takes children stops while about this many have yet to start. */
 const NEW_CHILDREN_MAX = 1_000;
+
+/** The most acks with unread signals that a partition keeps for its master's next sweep. */
+const UNREAD_ENDS_MAX = 100;
+
+/** A message that was acknowledged although no wait had read some of its signals. */
+export interface UnreadEnd {
+  readonly id: number;
+  readonly group: string;
+  readonly signals: number;
+  readonly wall_ms: number;
+}
 
 /** The workflows of one partition. */
 export class Workflows {
@@ -39,6 +50,8 @@ export class Workflows {
   /** The dead-letter queue has none of the messages that moved there up to this time. */
   released_ms = 0;
   readonly #partition: Partition;
+  /** The latest ones, until the master logs them. They are not replicated. */
+  readonly #unread_ends: UnreadEnd[] = [];
 
   constructor(partition: Partition) {
     this.#partition = partition;
@@ -85,7 +98,8 @@ export class Workflows {
 
   /** The counts of a message's children, if it has any. */
   parentOf(group: LeaseGroup, id: number): Parent | undefined {
-    return this.spawned.parents.get(this.journals.get(group, id)?.parent ?? 0);
+    const parent = this.spawned.parents.get(this.journals.get(group, id)?.parent ?? 0);
+    return parent?.total === 0 ? undefined : parent;
   }
 
   /** Notes that a group has finished a message. Only the first outcome of a child counts. */
@@ -96,7 +110,13 @@ export class Workflows {
       this.children.end(child, ending, detailsOf(group, id, ending, result));
     const journal = this.journals.get(group, id);
     if (journal !== undefined) this.#endJournal(group, journal, ending);
+    if (journal !== undefined && ending === 'acknowledged') this.#noteUnreadSignals(group, journal);
     this.countHistory(id);
+  }
+
+  /** Returns the acks with unread signals since the last call. */
+  takeUnreadEnds(): UnreadEnd[] {
+    return this.#unread_ends.splice(0);
   }
 
   /** Notes that a dead letter is about to join the backlog, with its journal. */
@@ -150,10 +170,12 @@ export class Workflows {
     if (journal !== undefined) this.detachParent(journal);
   }
 
-  /** Changes the number of a journal's unfinished children whose spawns a redrive has removed. */
-  countRemovedChildren(journal: JournalNumber, change: number): void {
+  /** Changes the number of a journal's unfinished children whose spawns have been removed, and returns it. */
+  countRemovedChildren(journal: JournalNumber, change: number): number {
     const section = this.journals.sections.removed_children;
-    section.put({ key: section.keyOf(journal), unfinished: (section.get(journal)?.unfinished ?? 0) + change });
+    const { unfinished = 0, includes_unnamed = 0 } = section.get(journal) ?? {};
+    section.put({ key: section.keyOf(journal), unfinished: unfinished + change, includes_unnamed });
+    return unfinished + change;
   }
 
   /**
@@ -231,6 +253,16 @@ export class Workflows {
     if (ref !== undefined && (!has_end_log || this.history.positions.has(ref.position))) {
       this.history.keep(id, ref.position, wall_ms);
     }
+  }
+
+  #noteUnreadSignals({ entry }: LeaseGroup, journal: Journal): void {
+    const { entries } = this.journals;
+    // Most journals have only entries, and need no scan.
+    if (entries.nextKey(journal) === entries.keyOf(journal, journal.entries)) return;
+    const signals = entries.signalsOf(journal).filter(isUnread).length;
+    if (signals === 0) return;
+    this.#unread_ends.push({ id: journal.key, group: entry.name, signals, wall_ms: this.wall_ms });
+    if (this.#unread_ends.length > UNREAD_ENDS_MAX) this.#unread_ends.shift();
   }
 
   #isLastEnd(id: number, position: number, ended_ms: number): boolean {

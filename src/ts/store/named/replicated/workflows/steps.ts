@@ -76,14 +76,14 @@ export function applyStep(
   const step = checkStep(partition, group, command, now);
   if ('result' in step) return step.result;
   const { earlier, sends } = step;
-  const { kind, name_hash, timeout_ms } = command;
+  const { kind, name_hash, timeout_ms, outer_hash } = command;
   const writer = new JournalWriter(partition, group, step, command);
   const stored = kind === StepKind.run ? 0 : (earlier?.total ?? 0);
   if (sends.length > 0) addChildren(partition, writer, group, { ...command, sends }, stored, now);
   const is_open = kind === StepKind.invoke || (kind === StepKind.spawn && !command.done);
   const deadline_ms = earlier?.time_ms ?? (timeout_ms < 0 ? Number.POSITIVE_INFINITY : now.wall_ms + timeout_ms);
   const time_ms = is_open ? deadline_ms : now.wall_ms;
-  const content = { kind, name_hash, is_open, time_ms, total: stored + sends.length };
+  const content = { kind, name_hash, is_open, time_ms, total: stored + sends.length, outer_hash };
   const entry = writer.put(content, now.locate(command.record), earlier);
   writer.resetAttempts();
   return writer.save([entry]);
@@ -115,7 +115,7 @@ export function applyFailure(
   const step = checkFailure(group, command, now);
   if ('result' in step) return step.result;
   const { earlier } = step;
-  const { id, name_hash, after, is_abort } = command;
+  const { id, name_hash, after, is_abort, outer_hash } = command;
   const writer = new JournalWriter(partition, group, step, command);
   const { journal, workflows } = writer;
   const record = now.locate(command.record);
@@ -132,7 +132,7 @@ export function applyFailure(
     return writer.save();
   }
   const [kind, total] = [earlier?.kind ?? command.kind, earlier?.total ?? 0];
-  const content = { kind, name_hash, is_open: false, time_ms: now.wall_ms, total, is_failure: true };
+  const content = { kind, name_hash, is_open: false, time_ms: now.wall_ms, total, is_failure: true, outer_hash };
   const entry = writer.put(content, record, earlier);
   if (is_abort) workflows.aborts.caught(journal, name_hash);
   writer.resetAttempts();

@@ -72,6 +72,7 @@ export function checkWait(group: LeaseGroup, command: StepCommand, now: Moment):
   const earlier = name_hash === 0 ? undefined : group.workflows?.journals.find(journal, name_hash);
   if (earlier !== undefined && isAtGap(earlier)) throw new QueueError('workflow_limit', MISSED_SIGNAL);
   if (earlier !== undefined) checkKind(earlier, kind);
+  if (earlier !== undefined && command.start_only) return repeated(group, journal, []);
   const pending = pendingOf(group, journal, command);
   // A late copy must finish nothing more, because its worker would not learn of that.
   const finished = inFinishedOrder(earlier === undefined ? pending : [earlier, ...pending]);
@@ -87,7 +88,7 @@ export function checkWait(group: LeaseGroup, command: StepCommand, now: Moment):
   }
   const due = [...pending.keys()].filter((at) => isDue(pending[at], command.pending[at]?.attempt ?? 0, now));
   // The worker starts an action when a backoff is due, and a late copy of the command could then overtake its record.
-  if (due.length > 0) return { delivery, journal, wait, pending, due, ended: [] };
+  if (due.length > 0 || command.start_only) return { delivery, journal, wait, pending, due, ended: [] };
   const all = [...(wait ? [wait] : []), ...progressOfInvokes(group, journal, pending, now)];
   const over = all.filter(({ end_ms }) => end_ms <= now.wall_ms).sort((one, other) => one.end_ms - other.end_ms);
   // A failure is answered with an error, which cannot carry other entries.
@@ -111,6 +112,7 @@ export function applyWait(
   const { workflows, journal } = writer;
   if (workflows.aborts.isPendingIn(journal) && !defersAbort(group, admitted)) return writer.save();
   const open = wait && !ended.includes(wait) ? keepOpen(writer, command, wait, now) : undefined;
+  if (command.start_only) return writer.save();
   if (ended.length > 0 || (wait !== undefined && wait.entry === undefined)) writer.resetAttempts();
   if (ended.length > 0 || due.length > 0) {
     const entries = ended.map((each) => finish(writer, command, each, each === wait, now));
