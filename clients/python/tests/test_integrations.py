@@ -99,9 +99,9 @@ def test_a_trace_leads_from_the_sender_through_each_attempt_to_the_follow_up(cli
     assert emails.receive(wait_ms=60_000)[0].headers == {}
 
 
-def test_a_follow_up_does_not_inherit_the_state_of_another_trace(client, queue, spans):
+def test_a_follow_up_inherits_neither_a_trace_state_nor_an_outbox_id(client, queue, spans):
     emails = client.create_queue(f"{queue.name}-emails")
-    copied = {"tracestate": "a=b", "own": "1"}
+    copied = {"tracestate": "a=b", "outbox-id": "1b4e28ba-2fa1-41d2-883f-0016d3cca427", "own": "1"}
     queue.send(1)
     queue.work(lambda message: message.send_on_ack(emails, 1, headers=copied))
     [email] = emails.receive(wait_ms=60_000)

@@ -3,6 +3,7 @@
 import base64
 import functools
 import json
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -113,6 +114,9 @@ class BatchMessage(MessageOptions):
     body: Any
 
 
+_OUTBOX_ID = re.compile(r"[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}")
+
+
 def encode_message(codec: Codec[Body], body: Body, options: Mapping[str, Any]) -> Json:
     """Checks a message before it joins a request, where an invalid one would fail the messages of other callers."""
     message = _encode_body(codec, body)
@@ -185,6 +189,14 @@ class StoredMessage(dict[str, Any], Generic[Body]):
     def __reduce__(self) -> tuple[Any, ...]:
         # A codec cannot be pickled, and a cache or another process must still be able to take a status.
         return dict, (dict(self),)
+
+
+def encode_forwarded(codec: Codec[Body], body: Body, options: Mapping[str, Any]) -> Json:
+    """Encodes a follow-up or a child. With the id of another message's outbox row, an inbox would skip it."""
+    message = encode_message(codec, body, options)
+    if _OUTBOX_ID.fullmatch(message.get("headers", {}).get("outbox-id", "")):
+        del message["headers"]["outbox-id"]
+    return message
 
 
 def _encode_body(codec: Codec[Body], body: Body) -> Json:

@@ -13,7 +13,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from . import _limits as limits
-from ._bodies import Body, Codec, MessageOptions, bytes_of, decode_body, encode_message
+from ._bodies import Body, Codec, MessageOptions, bytes_of, decode_body, encode_forwarded
 from ._calls import Awaiting, Blocking, eager_operation, wait_on
 from ._delivery import Delivery, QueueRef
 from ._errors import PhxQueueError, argument_error, logger, members_of
@@ -126,7 +126,7 @@ class BaseMessage(Delivery, Generic[Body]):
         self._session.check_process()
         self._report_if_late("send_on_ack")
         with SendSpans(queue.name, self._session.transport.url) as spans:
-            self._lease.add_send({"queue": queue.name, **encode_message(queue._codec, body, spans.start(options))})
+            self._lease.add_send({"queue": queue.name, **encode_forwarded(queue._codec, body, spans.start(options))})
         spans.end(None)
 
     @eager_operation

@@ -11,7 +11,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from . import _limits as limits
-from ._bodies import BYTES, BatchMessage, decode_result, encode_message, split_message
+from ._bodies import BYTES, BatchMessage, decode_result, encode_forwarded, split_message
 from ._calls import await_pages, block_on_pages
 from ._delivery import Delivery, QueueRef
 from ._errors import PhxQueueError, argument_error, checking_arguments
@@ -171,7 +171,7 @@ def _encode_child(queue: QueueRef[Any], message: BatchMessage, spans: SendSpans)
         body, options = split_message(message)
         if options.get("dedup_id") is not None:
             raise argument_error("a child cannot have a dedup_id, because spawn already stores it exactly once")
-        return encode_message(BYTES if isinstance(body, _Encoded) else queue._codec, body, spans.start(options))
+        return encode_forwarded(BYTES if isinstance(body, _Encoded) else queue._codec, body, spans.start(options))
 
 
 def _to_child(child: Json) -> Child:
