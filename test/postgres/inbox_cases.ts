@@ -286,6 +286,15 @@ export function inboxCases(url: string): void {
     t.is(pool.listenerCount('error'), 1);
   });
 
+  postgresTest('the inbox accepts a wrapper of a pool that has no events', async (t) => {
+    const { pool, queue } = await setUp(t);
+    const { totalCount, options } = pool;
+    const wrapper = { totalCount, options, connect: pool.connect.bind(pool), query: pool.query.bind(pool) };
+    await queue.send(1);
+    await inbox.once(wrapper as pg.Pool, book)(await receiveOne(queue));
+    t.is(await countRows(pool, 'bookings'), 1);
+  });
+
   postgresTest('the inbox removes the rows whose time has passed, and no others', async (t) => {
     const { pool, queue } = await setUp(t);
     await queue.sendBatch([{ body: 1 }, { body: 2 }, { body: 3 }]);

@@ -62,7 +62,8 @@ function withConnectLimit<Result>({ options }: Pool, start: () => Result): Resul
 function watchPool(pool: Pool): { count: number } {
   const waiting = { count: 0 };
   WAITING.set(pool, waiting);
-  pool.on('acquire', coverHandover);
+  // A wrapper of a pool may have no events.
+  pool.on?.('acquire', coverHandover);
   // A full pool opens a connection for a waiting call later, when a place is free. That needs the limit too.
   const open: unknown = Reflect.get(pool, 'newClient');
   if (typeof open !== 'function') return waiting;

@@ -147,8 +147,9 @@ function once<Body, Result>(
   if (typeof handler !== 'function') throw argumentError('the second argument of inbox.once must be the handler');
   checkNotGenerator('inbox.once', handler);
   checkRange('keepMs', keepMs, 1, KEEP_MS_MAX);
-  // The pool reports the loss of an idle connection as an event, which would end the process.
-  if (!GUARDED_POOLS.has(pool)) GUARDED_POOLS.add(pool.on('error', ignoreError));
+  // The loss of an idle connection is an event, which would end the process. A wrapper of a pool may have no events.
+  if (!GUARDED_POOLS.has(pool)) pool.on?.('error', ignoreError);
+  GUARDED_POOLS.add(pool);
   let cleanup_at_ms = 0;
   const handle = async (message: Message<Body>): Promise<Result> => {
     if (!(message instanceof Message)) {
