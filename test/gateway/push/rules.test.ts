@@ -124,10 +124,13 @@ test('reads Retry-After as seconds or a date, within its limit', (t) => {
   const cases = {
     '7': 7_000,
     'Tue, 01 Jan 2030 00:00:09 GMT': 9_000,
+    'Tuesday, 01-Jan-30 00:00:09 GMT': 9_000,
+    'Tue, 01 Jan 2030 01:00:09 +0100': 9_000,
+    '2030-01-01T00:00:09.000Z': 9_000,
     'Tue, 01 Jan 2999 00:00:00 GMT': RETRY_AFTER_MS_MAX,
     'Mon, 01 Jan 2001 00:00:00 GMT': 0,
     ['9'.repeat(400)]: RETRY_AFTER_MS_MAX,
-    ...Object.fromEntries(['0', '-5', '1.5', '1e3', 'soon GMT', ''].map((text) => [text, 0])),
+    ...Object.fromEntries(['0', '-5', '-3600', '1.5', '1e3', 'soon GMT', ''].map((text) => [text, 0])),
   };
   for (const [text, wait_ms] of Object.entries(cases)) t.is(parseRetryAfter(text, now_ms), wait_ms, text);
 });
