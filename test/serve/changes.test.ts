@@ -86,6 +86,7 @@ test('a second address of a member is refused, unless it replaces the first', (t
 test('the status names two addresses that reach one replica', (t) => {
   const nodes = [1, 2, 2].map((replica, index) => ({ address: `n:${index}`, replica, state: 'ready' as const }));
   t.deepEqual(secondAddresses(nodes), ['n:1 and n:2 are the same node, which has only one vote.']);
+  t.deepEqual(secondAddresses(nodes.map((node) => ({ ...node, replica: null }))), []);
 });
 
 test('only a node with less than 512 MiB lowers the limit for requests in flight', (t) => {

@@ -4,11 +4,18 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { mock } from 'node:test';
 import test, { type ExecutionContext } from 'ava';
+import { Registry } from 'prom-client';
+import { freePorts } from '../../harness/free_ports.js';
 import { decodeChecked, encodeChecked } from '../../src/ts/common/checked_json.js';
+import { lineLogger } from '../../src/ts/common/logger.js';
+import { mapOfList, mergeMaps } from '../../src/ts/protocol/cluster_map.js';
+import { listOfAddresses } from '../../src/ts/protocol/member_list.js';
 import { initialList } from '../../src/ts/serve/changes.js';
 import { DataFolder, RECORD_FILES } from '../../src/ts/serve/data_folder.js';
 import { startNode } from '../../src/ts/serve/node.js';
+import { applyStoreChange } from '../../src/ts/serve/store_changes.js';
 import { scratchFolder } from '../cli/phxqueue/fixture.js';
+import { until } from '../support/waiting.js';
 
 const RECORD = { id: 1, list: initialList(['']) };
 const LONGER_RECORD = { id: 1, list: initialList(['db1:7401', 'db2:7401', 'db3:7401']) };
@@ -42,6 +49,25 @@ test.serial('creates private files under any umask', async (t) => {
   const folder = await DataFolder.open(data);
   await folder.write(RECORD).finally(() => folder.close());
   t.is(statSync(join(data, 'cluster.json')).mode & 0o777, 0o600);
+});
+
+test.serial('an added store starts at the level in its record, and a node with little memory warns', async (t) => {
+  const [first = '', self = ''] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
+  const alone = mapOfList(listOfAddresses('c0', [first]));
+  const store_list = applyStoreChange(alone, { action: 'add', addresses: [self] }, () => [], 4);
+  if ('code' in store_list) throw new Error(store_list.detail);
+  const data = scratchFolder(t);
+  const folder = await DataFolder.open(data);
+  const record = { id: 1, list: listOfAddresses('c0-2', [self]), map: mergeMaps(alone, { ...alone, store_list }) };
+  await folder.write(record).finally(() => folder.close());
+  const lines: string[] = [];
+  const logger = lineLogger((level, line) => void lines.push(`${level} ${line}`));
+  const registry = new Registry();
+  const node = await startNode({ data, listen: '127.0.0.1:0', memory_bytes: 256 * 2 ** 20, logger, registry });
+  t.teardown(() => node.close());
+  await until('the store waits for its activation', () => node.ready().reason.includes('to activate store 2'));
+  t.regex(await registry.metrics(), /^phxqueue_paxos_feature_level(?:\{.*\})? 4$/m);
+  t.true(lines.some((line) => line.startsWith('warn the node has less than 512 MiB')));
 });
 
 /** A file can grow by `spare_bytes` at a time. With `tears`, a write over a file's start fails after its first half. */

@@ -1,7 +1,19 @@
 /** How a cluster gets its first admin key, and another one after that is lost. */
 
 import { existsSync } from 'node:fs';
-import { chmod, type FileHandle, mkdir, open, readdir, readFile, rename, stat, writeFile } from 'node:fs/promises';
+import {
+  chmod,
+  type FileHandle,
+  link,
+  mkdir,
+  open,
+  readdir,
+  readFile,
+  rename,
+  stat,
+  symlink,
+  writeFile,
+} from 'node:fs/promises';
 import { join } from 'node:path';
 import { mock } from 'node:test';
 import test from 'ava';
@@ -9,7 +21,7 @@ import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { type FirstKeyContext, type KeyOptions, offerFirstKey } from '../../../src/ts/gateway/auth/first_key.js';
 import { protectApi } from '../../../src/ts/gateway/auth/protect_api.js';
 import { newSecret } from '../../../src/ts/protocol/queues/keys.js';
-import { REQUEST_FILE, requestAdminKey } from '../../../src/ts/store/keys/key_recovery.js';
+import { REQUEST_FILE, requestAdminKey, serveKeyRequests } from '../../../src/ts/store/keys/key_recovery.js';
 import { temporaryFolder } from '../../config/files.js';
 import { STORE_ID, TOPIC_ID } from '../../store/requests.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
@@ -97,6 +109,26 @@ test.serial('access to a data folder gives a new admin key, but only by a privat
   const later = await requestAdminKey(folder, TEST_TIMEOUT_MS);
   t.is((await api.call(later.secret, 'GET /v1/keys')).status, 200, 'a full disk does not prevent it');
   t.is(full.mock.callCount(), 2, 'neither the request nor the answer could be a file');
+});
+
+test.serial('a request that is a link must have one name, a digest and the owner of the node', async (t) => {
+  const digest = Buffer.alloc(32).toString('base64url');
+  /** Resolves to the line that a node logs for a link with this target. */
+  const logOf = async (target: string, has_second_name = false): Promise<string> => {
+    const folder = temporaryFolder(t);
+    await symlink(target, join(folder, REQUEST_FILE));
+    if (has_second_name) await link(join(folder, REQUEST_FILE), join(folder, 'second'));
+    const lines: string[] = [];
+    const logger = lineLogger((_level, line) => void lines.push(line));
+    const serving = serveKeyRequests(folder, { callCatalog: async () => ({}) } as never, logger);
+    await until('the node logs a line', () => lines.length > 0).finally(() => serving.stop());
+    return lines.join();
+  };
+  for (const line of await Promise.all([logOf(digest, true), logOf(`${digest}A`)])) t.regex(line, /is not private/);
+  const other_uid = (process.getuid?.() ?? 0) + 1;
+  const getuid = mock.method(process as { getuid(): number }, 'getuid', () => other_uid);
+  t.teardown(() => getuid.mock.restore());
+  t.regex(await logOf(digest), /is not private/);
 });
 
 /** Makes one attempt against a catalog that must get no offer. `key` is what it has under every id. Returns the log. */

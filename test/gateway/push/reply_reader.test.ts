@@ -1,6 +1,7 @@
 /** The reader of a receiver's reply, with the events of undici or the bytes of a receiver that the test chooses. */
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
+import { setImmediate } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import type { Dispatcher } from 'undici';
 import { AddressFilter } from '../../../src/ts/gateway/push/address_filter.js';
@@ -83,6 +84,10 @@ test('a reply without a final status does not get that of an earlier reply', asy
     await push(`HTTP/1.1 200 OK\r\n${END}`);
     t.is((await push(answer)).status, 0, answer);
   }
+  await push('HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nX-A: b\r\n\r\n');
+  // undici reuses a connection only in the next turn of the event loop.
+  await setImmediate();
+  t.is((await push('nonsense\r\n\r\n')).status, 0, 'after a trailer');
   t.regex((await push('HTTP/1.1 101 Switching\r\n\r\n')).summary, /another protocol/);
 });
 

@@ -3,8 +3,10 @@ import test, { type ExecutionContext } from 'ava';
 import { mapOfList } from '../../../src/ts/protocol/cluster_map.js';
 import { listOfAddresses } from '../../../src/ts/protocol/member_list.js';
 import { topologyOfMap } from '../../../src/ts/store_client/operator/cluster_map.js';
+import { StoreLevels } from '../../../src/ts/store_client/queues/store_levels.js';
 import { message, sendAll } from './fixture.js';
 import { startVirtual } from './master/background/virtual_store.js';
+import { startMoves } from './moves/fixture.js';
 import { assertRefused } from './shared_store.js';
 
 /** Backs up the queue "jobs". `restore` goes back to that state, and `notice` tells the client of it. */
@@ -60,4 +62,42 @@ test('a send to a queue of the backup waits until the restored store answers', a
   await clock.advance(5_000);
   store.is_reachable = true;
   t.is((await run(sending)).length, 1);
+});
+
+test('an ack fails if its group is newer than the backup', async (t) => {
+  const { clock, client, run, restore, notice } = await startWithBackup(t);
+  await run(client.catalog.putGroup('jobs', 'later'));
+  await run(sendAll(client, 'jobs', message('a')));
+  const [{ receipt = '' } = {}] = await run(client.receive('jobs', { group: 'later' }));
+  restore();
+  const acking = client.leases.ack('jobs', [receipt]);
+  await clock.advance(1_000);
+  notice();
+  t.like(await run(acking), [{ reason: 'group_not_found' }]);
+});
+
+test('a send finds a partition whose new store the restored cluster lacks', async (t) => {
+  const { cluster, first, source, target, move, send, drain } = await startMoves(t, { stores: [1] });
+  const restore = first.backUp();
+  await move([3]);
+  await send('lost');
+  for (const store of [source, target]) cluster.removeStore(store);
+  restore(undefined, false);
+  cluster.serve_topology = { catalog_store: 1, removed_stores: [], catalog_replica_set: 'new' };
+  await send('a');
+  t.deepEqual(await drain(), ['a']);
+});
+
+test('the feature level is asked again, because an older release may have made the restore', async (t) => {
+  const topology = { ...topologyOfMap(mapOfList(listOfAddresses('old', ['a:1']))) };
+  const reply = { feature_level: 5, has_control_level: true, has_jobs_level: true };
+  const levels = new StoreLevels(
+    () => topology,
+    async () => reply,
+  );
+  t.true(await levels.has('workflow_control'));
+  reply.feature_level = 4;
+  t.true(await levels.has('workflow_control'));
+  topology.catalog_replica_set = 'new';
+  t.false(await levels.has('workflow_control'));
 });

@@ -2,7 +2,6 @@
  * Decides which messages a move task returns under their own ids, as a redrive does. The others become new messages,
  * as they do in SQS.
  */
-
 import type { MessageOrigin, QueueEntry } from '../../protocol/messages.js';
 import { parseMessageId } from '../../protocol/queues/ids.js';
 import { isFifo } from '../../protocol/queues/settings.js';

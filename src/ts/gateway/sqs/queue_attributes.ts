@@ -1,5 +1,4 @@
 /** Converts between the attributes of an SQS queue and the settings of a named queue. */
-
 import type { QueueSettings } from '../../protocol/messages.js';
 import { BODY_BYTES_MAX, LEASE_MS_MAX } from '../../protocol/queues/limits.js';
 import { DELAY_S_MAX, isFifo } from '../../protocol/queues/settings.js';

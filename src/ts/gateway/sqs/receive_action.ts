@@ -1,5 +1,4 @@
 /** The action that receives messages. */
-
 import { isUtf8 } from 'node:buffer';
 import type { MessageHeader } from '../../protocol/messages.js';
 import { isFifo } from '../../protocol/queues/settings.js';

@@ -1,5 +1,4 @@
 /** The actions that send messages. */
-
 import { createHash } from 'node:crypto';
 import type { MessageHeader } from '../../protocol/messages.js';
 import { parseMessageId } from '../../protocol/queues/ids.js';
