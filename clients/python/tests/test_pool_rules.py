@@ -363,6 +363,13 @@ def test_the_parent_gets_the_attempt_of_an_expired_lease_back_unless_it_had_star
     assert status(queue, sent)["attempts"] == attempts
 
 
+def test_the_parent_gives_back_the_messages_of_an_unread_reply_as_unstarted(as_parent, monkeypatch):
+    lease = Mock(is_unstarted=False, settle=AsyncMock())
+    monkeypatch.setattr(Rescue, "_repeat_receive", AsyncMock(return_value=[lease]))
+    as_parent(Rescue.release_unread, [Mock()])
+    assert (lease.is_unstarted, lease.settle.await_count) == (True, 1)
+
+
 def test_a_message_that_was_given_up_before_its_batch_does_not_count_as_started(supervise, reader):
     worker, leases = supervision.WorkerSupervisor(supervise(), 0, is_async=False), [lease_of("a"), lease_of("b")]
     worker.begin_receive("first")

@@ -8,7 +8,7 @@ import threading
 from unittest.mock import Mock
 
 import pytest
-from support import PATIENT, TIMEOUT_MS, status, stored, until, until_state
+from support import PATIENT, TIMEOUT_MS, TIMEOUT_S, status, stored, until, until_state
 
 import phxqueue
 from phxqueue import PhxQueueError
@@ -450,3 +450,64 @@ def test_a_cancel_whose_reply_is_lost_is_repeated_and_succeeds(queue, monkeypatc
     monkeypatch.setattr(Connection, "exchange", lose_first)
     queue.cancel(sent.id)
     assert [reply.status for reply in replies] == [204, 204]
+
+
+@pytest.fixture
+def expiring(monkeypatch):
+    """Scripts receives, the last of whose leases has expired. Returns an event for a release that keeps the attempt."""
+    forward, released = Connection.exchange, threading.Event()
+
+    def script(*messages):
+        messages = [
+            {"id": "id", "receipt": "r", "body": "1", "headers": {}, "attempt": 1, "isolate": False, **each}
+            for each in messages
+        ]
+
+        async def handle(connection, method, target, headers, body):
+            if target.endswith("/receive") and messages:
+                message = messages.pop(0)
+                return reply_with(200, json={"messages": [message], "lease_ms": TIMEOUT_MS if messages else 0})
+            if target.endswith("/release") and json.loads(body).get("unstarted"):
+                released.set()
+                return results({"ok": True})
+            if target.endswith(("/release", "/extend", "/ack")):
+                is_lost = target.endswith("/release")
+                result = {"error": {"code": "lease_lost", "detail": "expired"}} if is_lost else {"ok": True}
+                return results(*[result] * len(json.loads(body)["receipts"]))
+            return await forward(connection, method, target, headers, body)
+
+        monkeypatch.setattr(Connection, "exchange", handle)
+        return released
+
+    return script
+
+
+def test_the_message_of_a_lost_reply_loses_no_attempt_if_its_lease_has_expired(client, queue, expiring):
+    released, session = expiring({"id": "lost"}), client._session
+    session.call(lambda: session._recovery.search_now(queue._path, {"request_id": "lost"})).result(TIMEOUT_S)
+    assert released.is_set()
+
+
+def test_a_message_to_isolate_that_a_filling_batch_gives_back_loses_no_attempt(queue, expiring):
+    released = expiring({"id": "first"}, {"isolate": True})
+    queue.work_batch(lambda _: None, wait_ms=TIMEOUT_MS, on_error=lambda *_: None)
+    assert released.wait(TIMEOUT_S)
+
+
+def test_a_message_to_isolate_that_must_wait_for_another_one_loses_no_attempt(client, queue, expiring):
+    released, client._session.is_isolating = expiring({"isolate": True}), True
+    queue.work(pytest.fail)
+    assert released.wait(TIMEOUT_S)
+
+
+def test_until_idle_asks_again_if_a_hook_has_ended_during_its_question(client, queue, intercept):
+    def answer(_, number):
+        [worker] = client._session.workers
+        worker._handling.ended += number == 1
+        return reply_with(200, json={"idle": True})
+
+    queue.work(pytest.fail)
+    until(lambda: client._session.workers)
+    questions = intercept("/v1/idle", answer)
+    until_idle(client, timeout_ms=TIMEOUT_MS)
+    assert len(questions) == 2

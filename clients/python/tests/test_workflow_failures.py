@@ -2,10 +2,12 @@
 
 import asyncio
 import contextlib
+import contextvars
 import dataclasses
 import pickle
 import sys
 import threading
+import types
 import urllib.error
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
@@ -18,7 +20,8 @@ from support import TIMEOUT_S, status, until
 
 import phxqueue
 from phxqueue import NonRetryableError, PhxQueueError, StepFailedError
-from phxqueue._step_errors import from_record, to_record
+from phxqueue._step_errors import abort_error, from_record, to_record
+from phxqueue._step_tasks import Tasks, _has_failed
 from phxqueue._transport import Transport
 
 
@@ -703,10 +706,15 @@ def test_a_step_that_comes_too_late_for_a_suspension_is_reported(flow):
 def test_a_thread_of_an_action_cannot_call_send_on_ack(flow, form):
     async def handler(message):
         def action():
-            with ThreadPoolExecutor() as pool:
+            with ThreadPoolExecutor(1) as pool:
+                # A step that the thread has called must not exempt it.
+                started.append(pool.submit(message.step.run, "inner", int).result())
                 return str(pool.submit(message.send_on_ack, "flows", 1).exception())
 
-        return await done(message.step.run("a", action))
+        started = []
+        refusal = await done(message.step.run("a", action))
+        await done(*started)
+        return refusal
 
     assert "outside of steps" in flow.run(handler, form)["result"]
 
@@ -741,3 +749,125 @@ def test_a_long_minimum_of_a_backoff_and_an_infinite_timeout_hold(flow):
 
     due_at = datetime.fromisoformat(flow.run(handler)["due_at"].replace("Z", "+00:00"))
     assert due_at > datetime.now(timezone.utc) + timedelta(hours=23)
+
+
+@both_forms
+def test_a_thread_that_has_the_context_of_the_handler_may_call_send_on_ack_beside_a_step(flow, form):
+    async def handler(message):
+        context = contextvars.copy_context()
+
+        def action():
+            with ThreadPoolExecutor() as pool:
+                pool.submit(context.run, message.send_on_ack, "emails", 1).result()
+
+        await done(message.step.run("a", action))
+
+    emails = flow.client.create_queue("emails")
+    emails.work(lambda _: None)
+    assert flow.run(handler, form)["outcome"] == "acknowledged"
+
+
+@pytest.mark.parametrize("way", ["gather", pytest.param("group", marks=has_groups)])
+def test_a_final_failure_is_kept_although_it_comes_after_the_error_of_another_step(flow, way):
+    charges, errors = [], [OSError()]
+
+    async def handler(message):
+        async def charge():
+            charges.append(1)
+            while message.attempt == 1 and not (
+                message._workflow.scheduler._has_failed if way == "gather" else tasks[0].cancelling()
+            ):
+                await asyncio.sleep(0.001)
+            raise NonRetryableError
+
+        step = message.step
+        calls = [step.run("charge", charge), step.run("mail", lambda: fail(errors.pop()) if errors else None)]
+        if way == "gather":
+            return await asyncio.gather(*calls)
+        async with asyncio.TaskGroup() as group:
+            tasks = list(map(group.create_task, calls))
+
+    assert (flow.run(handler)["state"], charges) == ("dead", [1])
+
+
+def test_a_recorded_abort_fails_the_calls_beside_it_that_a_crash_has_left_unrecorded(flow):
+    async def handler(message):
+        step = message.step
+        calls = [step.run("first", pytest.fail), step.run("second", pytest.fail), step.wait_for("paid")]
+        errors = await asyncio.gather(*calls, return_exceptions=True)
+        await step.run("undo", lambda: None)
+        raise errors[-1]
+
+    flow.sent = flow.queue.send("order")
+    [message] = flow.queue.receive(wait_ms=60_000)
+    fields = {"receipt": message._lease.json["receipt"], "on_abort": "throw"}
+    flow.client.request("POST", "/v1/queues/flows/steps", {**fields, "name": "earlier"})
+    flow.queue.abort(message.id)
+    failure = {"name": "first", "then": "continue", "aborted": True, "error": to_record(abort_error("first"))}
+    flow.client.request("POST", "/v1/queues/flows/step-failures", {**fields, **failure})
+    message.release()
+    found = flow.run(handler, on_abort="throw")
+    assert (found.get("outcome"), sorted(entries(found)[2:])) == (
+        "aborted",
+        ["failure paid", "failure second", "run undo"],
+    )
+
+
+def test_a_recorded_failure_does_not_keep_every_class_that_a_function_has_defined():
+    classes = [type("Local", (Exception,), {}) for _ in range(100)]
+    error = from_record("step", to_record(classes[-1]()))
+    assert [isinstance(error, kind) for kind in (classes[0], classes[-1])] == [False, True]
+
+
+def test_the_search_for_a_busy_task_ends_at_tasks_that_await_each_other():
+    class Cycle:
+        visits = 0
+
+        @property
+        def _children(self):
+            self.visits += 1
+            assert self.visits < 100
+            return [self]
+
+    assert Tasks(None).find_busy(Cycle(), bool) is None
+
+
+def test_private_fields_of_asyncio_that_have_changed_count_as_no_group():
+    tasks = Tasks(None)
+    tasks.add(types.SimpleNamespace(_callbacks=[print]))
+    assert not tasks.has_groups
+    assert not _has_failed(types.SimpleNamespace(_aborting=True, _tasks=[1]))
+
+
+@has_groups
+def test_a_lost_lease_cancels_an_action_that_outlasts_the_failure_of_its_group():
+    lease, started = types.SimpleNamespace(on_abort=[], abort_reason=None), []
+
+    async def hang():
+        started.append(asyncio.current_task())
+        await asyncio.Future()
+
+    async def lose_lease():
+        while not lease.on_abort:
+            await asyncio.sleep(0)
+        assert not started[0].cancelling()
+        lease.on_abort.pop()()
+
+    async def run():
+        tasks, losing = Tasks(lease), asyncio.create_task(lose_lease())
+        with pytest.raises(ExceptionGroup):  # noqa: F821
+            async with asyncio.TaskGroup() as group:
+                tasks.add(group.create_task(tasks.outlast_failures(hang())))
+                while not started:
+                    await asyncio.sleep(0)
+                raise OSError
+        await losing
+
+    asyncio.run(run())
+    assert started[0].cancelled()
+
+
+def test_a_child_does_not_inherit_an_outbox_id(flow):
+    headers = {"outbox-id": "1b4e28ba-2fa1-41d2-883f-0016d3cca427", "own": "1"}
+    flow.client.create_queue("children").work(lambda child: list(child.headers))
+    assert flow.run(lambda message: message.step.invoke("a", "children", 1, headers=headers))["result"] == '["own"]'

@@ -688,3 +688,33 @@ test('a pending abort hides no dead letter just after continueAsNew', async (t) 
   });
   t.deepEqual(dead, ['id']);
 });
+
+for (const [onAbort, effect, expected] of [
+  ['throw', 'fails', ['failure backoff', 'failure paid', 'steps undo', 'ack']],
+  ['signal', 'spares', ['suspend paid']],
+] as const) {
+  test(`with onAbort ${onAbort}, a recorded abort ${effect} the unrecorded calls beside it`, async (t) => {
+    const abort = failure('first', { name: 'PhxQueueError', message: '', code: 'abort_requested' });
+    const handler: Handler = async ({ step }) => {
+      await Promise.allSettled([step.run('first', slow), step.run('backoff', slow, RETRY), step.waitFor('paid')]);
+      await step.run('undo', slow);
+    };
+    const steps = [abort, { name: 'backoff', kind: 'retry', attempts: 1 }];
+    const { calls } = await handle(t, handler, { message: { steps }, options: { onAbort } });
+    t.deepEqual(calls.toSorted(), expected.toSorted());
+  });
+}
+
+test('a final failure is not kept if the message gets no further attempt', async (t) => {
+  const last = await handle(t, ({ step }) => step.run('a', refuse).catch(wrapped), { message: LAST });
+  t.deepEqual(last.calls, ['nack']);
+  const dead = await handle(t, ({ step }) => step.run('a', refuse));
+  t.deepEqual(dead.calls, ['dead']);
+});
+
+check(
+  'a final failure is kept although it comes after the error of the handler',
+  'retry late, nack',
+  /declined/,
+  ({ step }) => Promise.all([step.run('a', fail), step.run('late', () => slow().then(refuse))]),
+);

@@ -13,6 +13,8 @@ from ._options import as_text
 
 _LABEL_LENGTH_MAX = 256
 _MEMBERS_MAX = 10
+# An error keeps its bases alive, so without a limit it would collect every class that a function has defined anew.
+_CLASSES_MAX = 32
 
 
 class StepFailedError(NonRetryableError):
@@ -122,7 +124,7 @@ def _paths_of(kind: type) -> str:
 
 
 def _find_classes(paths: str | None) -> tuple[type, ...]:
-    """Returns all classes of the first path that has any, newest first. No record makes a worker import a module.
+    """Returns the newest classes of the first path that has any. No record makes a worker import a module.
 
     A reload defines a class again, and botocore creates one of the same path for each service.
     """
@@ -132,7 +134,7 @@ def _find_classes(paths: str | None) -> tuple[type, ...]:
         if (path := _path_of(kind)) in found:
             found[path][kind] = None
         classes += type.__subclasses__(kind)
-    return next((tuple(reversed(each)) for each in found.values() if each), ())
+    return next((tuple(reversed(each))[:_CLASSES_MAX] for each in found.values() if each), ())
 
 
 @functools.lru_cache(maxsize=256)

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from ._errors import PhxQueueError, argument_error, is_final, is_mistake, logger, members_of
+from ._errors import PhxQueueError, argument_error, is_mistake, logger, members_of
 from ._json import Json
 from ._step_calls import Scope, StepCall
 from ._step_errors import StepFailedError, is_abort
@@ -80,11 +80,6 @@ class Failures:
             each.call.name == name and not (each.is_final or each.call.is_nested or is_mistake(each.error))
             for each in self._all
         )
-
-    def list_lasting(self) -> list[Failure]:
-        """Returns the unrecorded failures of actions that no retry of the message may repeat."""
-        runs = [each for each in self._unrecorded if each.call.kind == "run"]
-        return [each for each in runs if is_final(each.error) and not is_abort(each.error)]
 
     def silence_recorded(self) -> None:
         """Keeps asyncio from logging an abort, or a failure that the handler may await in a later run."""

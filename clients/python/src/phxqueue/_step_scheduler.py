@@ -206,6 +206,9 @@ class Scheduler:
                 has_lost_race = failure.call.was_awaited and not failure.call.is_awaited
                 failure.may_stay_unseen = has_lost_race or self._has_returned
             if is_abort(failure.error) and not failure.call.is_nested:
+                # An earlier run may have ended before it had recorded all the calls that its abort has failed.
+                if self._first_abort < 0 and failure.is_recorded and self.throws_on_abort:
+                    self._first_abort = math.inf
                 self._first_abort = min(self._first_abort, len(self._failures))
             self._failures.add(failure)
             if not failure.call.is_nested:

@@ -1,6 +1,11 @@
-"""What a workflow knows of the tasks around its steps. asyncio has no public form of how tasks await each other."""
+"""What a workflow knows of the tasks around its steps.
+
+asyncio has no public form of how tasks await each other, so this reads private fields of Python 3.10 to 3.14. Where
+those are missing or differ, a cancellation reaches its action at once, and no task counts as busy.
+"""
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any
 
@@ -17,9 +22,10 @@ class Tasks:
 
     def add(self, task: "asyncio.Task[Any]") -> None:
         """Notes that a task uses a step."""
-        for callback, _ in getattr(task, "_callbacks", None) or ():
-            if isinstance(group := getattr(callback, "__self__", None), getattr(asyncio, "TaskGroup", ())):
-                self._groups.add(group)
+        with contextlib.suppress(TypeError, ValueError):
+            for callback, _ in getattr(task, "_callbacks", None) or ():
+                if isinstance(group := getattr(callback, "__self__", None), getattr(asyncio, "TaskGroup", ())):
+                    self._groups.add(group)
 
     @property
     def has_groups(self) -> bool:
@@ -57,7 +63,12 @@ class Tasks:
         groups = self._groups.copy()
         parents = {handler, *(getattr(group, "_parent_task", None) for group in groups)}
         futures: list[Any] = [handler, *(task for group in groups for task in getattr(group, "_tasks", ()))]
+        seen: set[object] = set()
         for future in futures:
+            # Tasks that await each other form a cycle.
+            if future in seen:
+                continue
+            seen.add(future)
             waiter = getattr(future, "_fut_waiter", None)
             awaited: Iterable[Any] = getattr(future, "_children", ())
             if isinstance(waiter, asyncio.Task) or hasattr(waiter, "_children"):
@@ -76,4 +87,5 @@ def _errors_of(group: object) -> object:
 def _has_failed(group: Any) -> bool:
     """Whether a task or the body of a group has raised, and the group has not merely been cancelled."""
     is_ending = getattr(group, "_aborting", False) and getattr(group, "_tasks", None)
-    return bool(_errors_of(group) or (is_ending and not group._parent_task.cancelling()))
+    parent = getattr(group, "_parent_task", None)
+    return bool(_errors_of(group) or (is_ending and parent is not None and not parent.cancelling()))

@@ -28,6 +28,7 @@ from ._session import (
     release_all,
     release_unstarted,
 )
+from ._workflow import in_handler_context
 
 # The longest time for which the workers stop receiving at a stretch, for a message that may crash the process.
 _PAUSE_S_MAX = 10
@@ -50,6 +51,7 @@ class WorkerLoop:
         self._changes = session.changes
         context = contextvars.copy_context()
         context.run(current_worker.set, self)
+        context.run(in_handler_context.set, True)
         self._handling = Handling(session, job, runner(lambda: self.close(0)), context, lambda: self._is_closing)
         self._aborts = AbortWatch(session, job.path, self._handling.running)
         self._is_stopped = False

@@ -49,8 +49,8 @@ _REPORT_S_MAX = 3
 # The attempts of actions in which the current code runs, outermost first. They may belong to several messages.
 _actions: contextvars.ContextVar[tuple[tuple[Workflow, Scope], ...]]
 _actions = contextvars.ContextVar("phxqueue_steps", default=())
-# Set in the context of async code that has called a step. `to_thread` passes it on, but an executor does not.
-_has_steps = contextvars.ContextVar("phxqueue_has_steps", default=False)
+# Set in a worker's handlers, and in tasks that have called a step. `to_thread` passes it on, but an executor does not.
+in_handler_context = contextvars.ContextVar("phxqueue_in_handler", default=False)
 
 
 class Workflow:
@@ -67,6 +67,8 @@ class Workflow:
         self.scheduler = Scheduler(message, self.journal, self._failures, self._awaits)
         self._names: set[str] = set()
         self._call_count = 0
+        # By the name of its step: the request that stores an action's final error as a failed attempt.
+        self._final_attempts: dict[str, Json] = {}
         # The first failure that is not final, until the handler goes on and is warned. It is warned once.
         self._passing_failure: StepCall | None = None
         self._has_warned = False
@@ -93,8 +95,10 @@ class Workflow:
     @property
     def _is_foreign(self) -> bool:
         """Whether the caller is a thread of the application's own, which inherits no context variables."""
+        if in_handler_context.get():
+            return False
         if self.is_async:
-            return asyncio._get_running_loop() is None and not _has_steps.get()
+            return asyncio._get_running_loop() is None
         return not is_runner_thread() and threading.current_thread() is not threading.main_thread()
 
     @property
@@ -119,8 +123,8 @@ class Workflow:
         coroutine.__qualname__ = f"step {call.name or 'continue_as_new'}"  # type: ignore[attr-defined]
         call.is_foreign = self._is_foreign
         if self.is_async:
-            _has_steps.set(True)
             if asyncio._get_running_loop() and (task := asyncio.current_task()) and not self.is_in_action:
+                in_handler_context.set(True)
                 self._awaits.add_task(task, call.name)
             if call.name not in self.journal.finished:
                 self._awaits.add(call, coroutine)
@@ -191,20 +195,18 @@ class Workflow:
         self.ends_aborted = all(map(self.is_abort, members_of(error)))
         name, drained = self._failures.find_step(error), self.scheduler.drain(has_failed=True)
         self._failures.silence_recorded()
-        requests = self._list_final_attempts(error)
-        if name or self.ends_aborted:
-            fields = {"name": name, "then": "end", "aborted": self.ends_aborted}
-            requests.append({field: value for field, value in fields.items() if value})
-        if self._lease.choice is not None or not requests:
+        end = {"name": name, "then": "end", "aborted": self.ends_aborted}
+        ends = [{field: value for field, value in end.items() if value}] if name or self.ends_aborted else []
+        if self._lease.choice is not None or (drained.done() and not ends and not self._final_attempts):
             return drained
-        bodies = list(map(self.scheduler.writer.encode, requests))
-        session, reported = self.message._session, Future[None]()
+        is_dead = not self._lease.is_in_batch and (is_final(error) or self.is_final(error))
+        session, writer, reported = self.message._session, self.scheduler.writer, Future[None]()
 
         async def report() -> None:
             # Without a report, the status lacks `failed_step`, or the next attempt gets the abort or the step again.
-            for body in bodies:
+            for fields in ends if is_dead else [*self._list_final_attempts(), *ends]:
                 with contextlib.suppress(PhxQueueError, NoRoom):
-                    await self.scheduler.writer.post("step-failures", body, is_optional=True)
+                    await writer.post("step-failures", writer.encode(fields), is_optional=True)
             complete(reported, None)
 
         drained.add_done_callback(lambda _: session.io.post(lambda: session.start(report())))
@@ -217,19 +219,14 @@ class Workflow:
         with contextlib.suppress(PhxQueueError):
             await self.message._session.transport.request("POST", path, body, until=now() + _REPORT_S_MAX)
 
-    def _list_final_attempts(self, error: BaseException) -> list[Json]:
+    def _list_final_attempts(self) -> list[Json]:
         """Returns the requests that keep the next run from trying the finally failed steps again.
 
         They are stored as failed attempts, which a redrive drops.
         """
-        is_dead = not self._lease.is_in_batch and (is_final(error) or self.is_final(error))
-        if is_dead or self.ends_aborted or self.message._is_last_attempt:
+        if self.ends_aborted or self.message._is_last_attempt:
             return []
-        return [
-            {"name": call.name, "then": "retry", "final": True, "attempt": call.failed_attempts + 1, "error": record}
-            for call, record in ((each.call, to_record(each.error)) for each in self._failures.list_lasting())
-            if not self.journal.find_final_error(call.name)
-        ]
+        return [fields for name, fields in self._final_attempts.copy().items() if name not in self.journal.finished]
 
     def _find_scope(self) -> Scope:
         for workflow, scope in reversed(_actions.get()):
@@ -307,14 +304,13 @@ class Workflow:
             await self._perform(call)
 
     async def _perform(self, call: StepCall) -> None:
-        assert call.perform is not None
         outer, call.action = _actions.get(), Scope(call)
         _actions.set((*outer, (self, call.action)))
         try:
             if call.task is not None:
                 # A task that was started eagerly has joined its group only after its call.
                 self._tasks.add(call.task)
-            action = call.perform(call)
+            action = self._attempt(call)
             await (self._tasks.outlast_failures(action) if self.is_async and self._tasks.has_groups else action)
         except Exception as error:
             if not self.scheduler.fail(call, error):
@@ -322,6 +318,18 @@ class Workflow:
         finally:
             call.action.has_ended = True
             _actions.set(outer)
+
+    async def _attempt(self, call: StepCall) -> None:
+        """Notes a final error at once, because the caller may be cancelled, or its handler may have failed already."""
+        assert call.perform is not None
+        try:
+            await call.perform(call)
+        except Exception as error:
+            is_lasting = call.kind == "run" and is_final(error) and not (is_mistake(error) or is_abort(error))
+            if is_lasting and not self.scheduler.find_lease_error(call):
+                attempt = {"attempt": call.failed_attempts + 1, "error": to_record(error)}
+                self._final_attempts[call.name] = {"name": call.name, "then": "retry", "final": True, **attempt}
+            raise
 
     def _note_failure(self, call: StepCall, error: Exception, entry: Json | None) -> None:
         """Decides whether a failure is final. `entry` is set if the error comes from the journal."""

@@ -49,6 +49,11 @@ export class Abort {
     this.#first_failure = Math.min(this.#first_failure, number);
   }
 
+  /** The same for a recorded abort. An earlier run may have ended before it had recorded all the calls that this covers. */
+  noteReplayed(number: number): void {
+    if (this.is_enabled && !this.was_thrown) this.#first_failure = number;
+  }
+
   /** Takes the server's word that an abort is still to be thrown. */
   noteReported(): void {
     if (this.#state === 'thrown') return;

@@ -317,6 +317,7 @@ export class Execution {
       call.resolve(read(entry.value));
       this.#failures.noteValue(call);
     } catch (error) {
+      if (call.parent === undefined && isAbortError(error)) this.#abort.noteReplayed(this.#failures.count);
       this.#failures.add(call, error, { is_final: true, last_attempt, is_recorded: true });
       if (is_new || this.#waits.wait !== undefined) this.#awaitReaction(call);
       call.reject(error, !this.#lease.is_kept);
