@@ -53,7 +53,7 @@ export async function start(t: ExecutionContext, handler: Handler, script: Scrip
   };
   const worker = script.is_batch ? queue.workBatch(([one]) => handle(one), options) : queue.work(handle, options);
   await started.opened;
-  const bodies = (route: string) => seen.filter(({ path }) => path.endsWith(route)).map(({ body }) => body);
+  const bodies = (route: string) => seen.filter(({ path }) => path.endsWith(`/${route}`)).map(({ body }) => body);
   return { calls, errors, warnings, worker, bodies, messages };
 }
 
