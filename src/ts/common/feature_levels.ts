@@ -69,6 +69,7 @@ const FEATURE_LEVELS = {
   wall_clock_waits: [5, 'a wait that ends at its time after an outage'],
   guarded_reschedule: [5, 'rescheduling one wait of a workflow'],
   nacks_of_aborted: [5, 'reporting that a nack has ended an aborted message'],
+  kept_first_attempts: [5, 'releasing a message that keeps the time of its first delivery'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */

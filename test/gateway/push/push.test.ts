@@ -221,6 +221,7 @@ for (const [when, maxAttempts, retry] of [
     status = 200;
     // Such a second 410 can pause the group after it has been resumed.
     await assertEventually(t, () => group.resume().then(async () => (await group.info()).acknowledged), 1);
+    t.is(new Set(receiver.requests.map(({ headers }) => headers['webhook-id'])).size, 1, 'the webhook-id stays');
   });
 }
 

@@ -277,14 +277,15 @@ export class GroupPusher {
   }
 
   /**
-   * Makes a message ready again whose failure was not its fault. A nack keeps its `webhook-id` and records the error,
-   * but after the last attempt it would make a dead letter.
+   * Makes a message ready again whose failure was not its fault. A nack records the error, but after the last
+   * attempt it would make a dead letter. The `webhook-id` stays as long as the first attempt counts.
    */
   #giveBack(held: Held, reason: string): void {
     const { max_attempts } = this.#assignment;
     const { attempt, last_attempt } = held.message;
     // Only the store knows a message's own limit, but a store of 0.3.0 does not mark the last attempt.
-    if (last_attempt || (max_attempts > 0 && attempt >= max_attempts)) this.#leases.release([held]);
+    if (last_attempt || (max_attempts > 0 && attempt >= max_attempts))
+      this.#leases.release([held], { keeps_first_attempt: true });
     else this.#leases.nack(held, { reason, delay_ms: 0 });
   }
 

@@ -2,7 +2,7 @@ import { hasReason } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
-import type { NackOptions } from '../../store_client/queues/settler.js';
+import type { NackOptions, ReleaseOptions } from '../../store_client/queues/settler.js';
 
 /** The duration of a lease. It is short and renewed, so that the messages of a gateway that dies return soon. */
 export const PUSH_LEASE_MS = 10_000;
@@ -97,10 +97,12 @@ export class HeldLeases {
     );
   }
 
-  /** Gives messages back without counting an attempt. */
-  release(list: readonly Held[]): void {
+  /** Gives messages back without counting an attempt, unless the options say otherwise. */
+  release(list: readonly Held[], options?: ReleaseOptions): void {
     if (list.length === 0) return;
-    this.#settle(list, (receipts) => this.#client.leases.release(this.#queue, receipts, SETTLE_OPTIONS));
+    this.#settle(list, (receipts) =>
+      this.#client.leases.release(this.#queue, receipts, { ...SETTLE_OPTIONS, ...options }),
+    );
   }
 
   /** Extends the older leases of the requests in flight, and cancels a request whose lease is lost. */

@@ -113,6 +113,12 @@ export interface ReleaseOptions extends ActionOptions {
    * @default false
    */
   readonly unstarted?: boolean;
+  /**
+   * A first attempt still counts, so a message keeps the time of its first delivery. A store below feature level 5
+   * ignores this.
+   * @default false
+   */
+  readonly keeps_first_attempt?: boolean;
 }
 
 /** For each receipt, null if the action took effect, and otherwise the reason. */
@@ -193,14 +199,20 @@ export class Settler {
 
   /** Gives messages back without counting an attempt. */
   async release(queue: string, receipts: readonly string[], options: ReleaseOptions = {}): Promise<SettleResults> {
-    const { delay_ms = 0, unless_repeated, unstarted } = options;
+    const { delay_ms = 0, unless_repeated, unstarted, keeps_first_attempt } = options;
     checkInteger('delay_ms', delay_ms, 0, DELAY_MS_MAX);
     if (unstarted && !(await this.#hasFeature(queue, 'refunded_expiries', options))) {
       // Such a store releases only a lease that is in flight, so an expired one is put in flight again first.
       const { onSettling: _is_for_the_release, ...rest } = options;
       await this.#settle(queue, receipts, { action: SettleAction.EXTEND, revives: true }, rest);
     }
-    const action = { action: SettleAction.RELEASE, duration_ms: delay_ms || undefined, unless_repeated, unstarted };
+    const action = {
+      action: SettleAction.RELEASE,
+      duration_ms: delay_ms || undefined,
+      unless_repeated,
+      unstarted,
+      keeps_first_attempt,
+    };
     return this.#settle(queue, receipts, action, options);
   }
 

@@ -102,9 +102,18 @@ test('the release of an expired lease gives back its attempt only if no handler 
   t.like(await master.receive(), [{ attempt: 1 }]);
 });
 
+test('a release can keep the first attempt, and gives later ones back', async (t) => {
+  const master = await startLeased(t);
+  for (const lease of [1, 2]) {
+    await settle(master, 'RELEASE', [1, lease], { keeps_first_attempt: true });
+    t.like(await master.receive(), [{ attempt: 2 }]);
+  }
+});
+
 for (const [action, field, level] of [
   ['EXTEND', 'revives', 2],
   ['RELEASE', 'unstarted', 4],
+  ['RELEASE', 'keeps_first_attempt', 4],
 ] as const) {
   test(`a command at feature level ${level} leaves out the field "${field}", which older replicas ignore`, async (t) => {
     const master = await startLeased(t, {}, level);

@@ -63,6 +63,10 @@ export class Settling {
               (settlement.unstarted &&
                 this.#context.hasFeature(this.#context.paxosGroupOf(target), 'refunded_expiries')) ||
               undefined,
+            keeps_first_attempt:
+              (settlement.keeps_first_attempt &&
+                this.#context.hasFeature(this.#context.paxosGroupOf(target), 'kept_first_attempts')) ||
+              undefined,
             ...details,
           },
         };

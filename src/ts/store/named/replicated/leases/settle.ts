@@ -72,7 +72,9 @@ export function settleLeases(
     if (action === SettleAction.RELEASE) {
       // The worker usually releases the later messages too, and that should succeed.
       revokeSuccessors(group, delivery, action);
-      withdraw(group, delivery);
+      if (settlement.keeps_first_attempt && delivery.attempts === 1)
+        group.unsettled.setState(delivery, DeliveryState.WAITING);
+      else withdraw(group, delivery);
       if (duration_ms > 0 && now.budget !== null) {
         group.unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + duration_ms);
         delivery.is_postponed = true;
