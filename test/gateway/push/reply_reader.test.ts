@@ -17,10 +17,12 @@ function startReader() {
   return { reader, controller, replies, aborts };
 }
 
-test('a long reply is cut off after 64 KiB, and only its start is kept', (t) => {
+test('a long reply is cut off after 64 KiB, and only its start is kept', async (t) => {
   const { reader, controller, replies, aborts } = startReader();
   reader.onResponseStart(controller, 500, {});
   for (let count = 0; count < 65; count += 1) reader.onResponseData(controller, Buffer.alloc(1024, 'b'));
+  t.deepEqual(aborts, [], 'the parser may still complete the reply');
+  await setImmediate();
   t.deepEqual(aborts, ['the reply is too long']);
   t.like(replies, [{ status: 500 }]);
   t.true((replies[0]?.body.length ?? 0) < 64 * 1024);

@@ -1,3 +1,6 @@
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
@@ -102,6 +105,24 @@ test('suggests a lost majority, and not a missing server, when a server accepts 
 test("retries a proxy's 502, and reports other replies that are not the API's", async (t) => {
   const { url } = await scripted(t, { status: 502, body: '<html>' }, { status: 404, body: '<html>' });
   await t.throwsAsync(open(t, url).request('GET', '/'), { code: 'bad_reply', message: /HTTP 404.*PhxQueue server\?/ });
+});
+
+test('asks for a reply without compression', async (t) => {
+  const { url, seen } = await scripted(t);
+  await open(t, url).request('GET', '/');
+  t.is(seen[0]?.headers['accept-encoding'], 'identity');
+});
+
+test('skips a "100 Continue" for which it has not asked', async (t) => {
+  let requests = 0;
+  const server = createServer((_, response) => {
+    requests += 1;
+    if (requests === 1) response.writeContinue();
+    response.end(`reply ${requests}`);
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.teardown(() => server.close().closeAllConnections());
+  t.is(await open(t, `http://127.0.0.1:${(server.address() as AddressInfo).port}`).request('GET', '/'), 'reply 1');
 });
 
 test('ends a request when its signal fires or the transport closes', async (t) => {

@@ -4,24 +4,10 @@
  */
 import type { Socket } from 'node:net';
 import type { Dispatcher } from 'undici';
-import symbols from 'undici/lib/core/symbols.js';
+import { onParser, type Parser, skipContinue } from '../../common/net/undici_parser.js';
 
-const CONTINUE = 100;
 const SWITCHING_PROTOCOLS = 101;
-const PROCESSING = 102;
 const FINAL_STATUS_MIN = 200;
-
-/** The parts of the parser that read a status. */
-interface Parser {
-  readonly ptr: number;
-  /** It is 0 until the headers of a reply are complete. */
-  readonly statusCode: number;
-  readonly llhttp: { llhttp_get_status_code(ptr: number): number };
-  execute(chunk: Buffer): void;
-  onStatus(text: Buffer): number;
-  onHeaderField(name: Buffer): number;
-  onHeadersComplete(status: number, is_upgrade: boolean, keeps_alive: boolean): number;
-}
 
 /** The status line that had arrived before each error in the headers of a reply. */
 const STATUSES = new WeakMap<Error, number>();
@@ -31,19 +17,13 @@ export function statusBefore(error: Error): number {
   return STATUSES.get(error) ?? 0;
 }
 
-/**
- * Makes a pool record statuses for `statusBefore`, and skip "100 Continue", as RFC 9110, 15.2 requires. undici skips the
- * other interim replies, but closes the connection on this one and has no option for it.
- */
+/** Makes a pool record statuses for `statusBefore`, and skip "100 Continue". */
 export function adaptParsers(pool: Dispatcher): void {
-  pool.on('connect', (_origin, targets) => {
-    const socket: Socket = Object(targets.at(-1))[symbols.kSocket];
-    const parser: Parser | undefined = Object(socket)[symbols.kParser];
-    if (parser) adapt(parser, socket);
-  });
+  onParser(pool, adapt);
 }
 
 function adapt(parser: Parser, socket: Socket): void {
+  skipContinue(parser);
   /** The status of the reply whose headers are being read, or 0. */
   let pending = 0;
   // Either of these follows the three digits of a status. Before that, llhttp still has the status of the last reply.
@@ -65,6 +45,6 @@ function adapt(parser: Parser, socket: Socket): void {
     // Headers that are too long have already ended the connection, and their status must stay.
     if (!socket.destroyed) pending = 0;
     if (status === SWITCHING_PROTOCOLS) socket.destroy(new Error('the receiver has switched to another protocol'));
-    return judge(status === CONTINUE ? PROCESSING : status, is_upgrade, keeps_alive);
+    return judge(status, is_upgrade, keeps_alive);
   };
 }

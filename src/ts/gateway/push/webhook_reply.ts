@@ -122,7 +122,8 @@ export class ReplyReader implements Dispatcher.DispatchHandler {
       this.#chunks.push(Buffer.from(chunk.subarray(0, KEPT_BYTES_MAX - this.#bytes)));
     }
     this.#bytes += chunk.length;
-    if (this.#bytes > BODY_BYTES_MAX) this.cancel('the reply is too long');
+    // undici throws through its WebAssembly parser if a request is aborted in the read that completes its reply.
+    if (this.#bytes > BODY_BYTES_MAX) queueMicrotask(() => this.cancel('the reply is too long'));
   }
 
   onResponseEnd(): void {
