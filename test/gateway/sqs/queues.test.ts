@@ -202,6 +202,14 @@ test('builds URLs from the Host header, and accepts any account and region', asy
   t.deepEqual(Attributes, { QueueArn: `arn:aws:sqs:moon-1:000000000000:${name}` });
 });
 
+test('a request may be posted to the URL of a queue in any account', async (t) => {
+  const headers = { 'x-amz-target': 'AmazonSQS.ListQueues', 'content-type': 'application/x-amz-json-1.0' };
+  const statusAt = async (path: string) =>
+    (await fetch(api.url + path, { method: 'POST', headers, body: '{}' })).status;
+  t.is(await statusAt('/123456789012/jobs'), 200);
+  t.is(await statusAt('/v2/jobs'), 404);
+});
+
 test('refuses permissions, the query protocol and malformed requests', async (t) => {
   const { QueueUrl } = await newQueue(sqs);
   await refuses(t, 'UnsupportedOperation', sqs.addPermission({ QueueUrl, Label: 'a', AWSAccountIds: [], Actions: [] }));

@@ -17,7 +17,7 @@ import type { Action } from './action.js';
 import { type Failure, failureOf, SqsError } from './errors.js';
 import { MOVE_ACTIONS } from './move_actions.js';
 import { MoveRunner } from './move_runner.js';
-import { ACCOUNT, type Site } from './names.js';
+import type { Site } from './names.js';
 import { QUEUE_ACTIONS } from './queue_actions.js';
 import { Queues } from './queues.js';
 import { ReceiveMessage } from './receive_action.js';
@@ -34,8 +34,8 @@ export const ACTIONS: ReadonlyMap<string, Action> = new Map(
 const REQUEST_BYTES_MAX = 8 * 1024 * 1024;
 const JSON_TYPE = 'application/x-amz-json-1.0';
 const TARGET_PREFIX = 'AmazonSQS.';
-/** Clients of the query protocol post to the URL of a queue. */
-const PATHS = ['/', `/${ACCOUNT}/:name`];
+/** Some clients post to the URL of a queue, which may name any account. */
+const PATHS = ['/', String.raw`/:account(^\d{12}$)/:name`];
 const QUERY_REFUSAL =
   'PhxQueue serves the JSON protocol of SQS, and not the query protocol: upgrade the AWS SDK to a release from 2024 or later';
 
