@@ -100,8 +100,12 @@ outboxTest('the recipe for SQLAlchemy sends a message if its transaction commits
   await start(t, MODELS.replace('DATABASE', postgres.url()) + call).succeeded();
   startRelay(t, pool, client);
   await untilRelayed(pool);
-  const stored = (await all(queue.peek({ key: 'c-42' }))).map(({ body }) => body);
-  t.deepEqual(stored, [{ id: 1 }]);
+  const messages = await all(queue.peek({ key: 'c-42' }));
+  t.deepEqual(
+    messages.map(({ bytes }) => Buffer.from(bytes).toString()),
+    ['{"id":1}'],
+  );
+  const stored = messages.map(({ body }) => body);
   t.deepEqual(stored, (await pool.query('select id from orders order by id')).rows);
 });
 

@@ -119,6 +119,20 @@ def test_a_handshake_offers_only_http_1_although_another_library_has_used_the_tl
     assert b"\x00\x09\x08http/1.1" in asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
 
 
+def test_a_handshake_names_an_absolute_host_without_its_last_dot(listener):
+    async def main():
+        loop, tls = asyncio.get_running_loop(), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        connected, url = socket.create_connection(listener.getsockname()), _http.Url.parse("https://queue.test.")
+        opening = asyncio.create_task(_http.open_connection(connected, "127.0.0.1", url, tls))
+        with (await loop.sock_accept(listener))[0] as peer:
+            hello = await loop.sock_recv(peer, 65_536)
+        await asyncio.gather(opening, return_exceptions=True)
+        return hello
+
+    # The name follows its length.
+    assert b"\x00\x0aqueue.test" in asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
+
+
 def ask(listener, *replies, path="/"):
     """Makes one request for each reply, which is a list of writes. None closes the connection.
 
