@@ -11,7 +11,6 @@ import {
   installedPool,
   newDatabase,
   openPool,
-  ownPostgres,
   postgresTest,
   receiveOne,
   releasedSchema,
@@ -99,12 +98,14 @@ export function disturbanceCases(url: string): void {
     t.is(await countRows(pool, 'phxqueue.version where version = 2'), 1);
   });
 
-  fullPostgresTest('a transaction that sends can be prepared for a two-phase commit', async (t) => {
-    const pool = await installedPool(t, (await ownPostgres(t, { max_prepared_transactions: '1' })).url());
+  postgresTest('a transaction that sends can be prepared for a two-phase commit', async (t) => {
+    const pool = await installedPool(t);
     const tx = await begin(t, pool);
     await outbox.send(tx, 'orders', 1);
+    await tx.query('set constraints all immediate; set constraints all deferred');
+    await outbox.send(tx, 'orders', 2);
     await tx.query("prepare transaction 'order'");
     await pool.query("commit prepared 'order'");
-    t.is(await countRows(pool, 'phxqueue.outbox'), 1);
+    t.is(await countRows(pool, 'phxqueue.outbox'), 2);
   });
 }

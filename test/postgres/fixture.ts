@@ -72,7 +72,7 @@ export async function receiveOne(queue: Queue<number>, group?: string): Promise<
 
 /** The file's server. No test stops it, so it needs no syncs. */
 export function sharedPostgres(): Promise<PostgresServer> {
-  shared ??= PostgresServer.start({ fsync: 'off', max_connections: '300' });
+  shared ??= PostgresServer.start({ fsync: 'off', max_connections: '300', max_prepared_transactions: '1' });
   return shared;
 }
 

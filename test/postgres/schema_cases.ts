@@ -185,6 +185,18 @@ export function schemaCases(url: string): void {
     const queue = await client.createQueue<string>(newName(), { keepResults: true, ...SETTINGS });
     const next = await client.createQueue<string>(newName(), SETTINGS);
     await pool.query(`insert into phxqueue.outbox (queue, message) values ($1, '{"\\u20ac": 1}')`, [queue.name]);
+    const text = "repeat('ü', 200)";
+    for (const call of [
+      `'a', key => ${text}`,
+      `repeat(${text}, 3000)`,
+      `'a', headers => jsonb_build_object('a', repeat(${text}, 200))`,
+    ]) {
+      await t.throwsAsync(
+        pool.query(`select phxqueue.send('a', ${call})`),
+        { message: /bytes/ },
+        'sizes count in UTF-8',
+      );
+    }
     await outbox.send(pool, queue, '5 € 🐢');
     startRelay(t, pool, client);
     await untilRelayed(pool);

@@ -46,15 +46,18 @@ create or replace function phxqueue.next_follow_ups(name text, rows_max integer,
 returns json language plpgsql ${BY_INDEX} as $$
 declare
   batch json;
+  first_id bigint;
   latest phxqueue.follow_ups;
   start bigint;
   is_last boolean := false;
 begin
   perform pg_advisory_xact_lock(${LOCK_CLASS + 1}, hashtext(name));
+  -- The cluster must never see a number that a crash of the database can take back.
+  if current_setting('synchronous_commit') = 'off' then set local synchronous_commit = local; end if;
   loop
     -- After a restore, the rows of many batches are unsent again. The numbers of one request must be consecutive.
     with oldest as (
-      select source, sequence from phxqueue.follow_ups where queue = name and cluster = cluster_number
+      select id, source, sequence from phxqueue.follow_ups where queue = name and cluster = cluster_number
         and not is_sent and sequence is not null
       order by sequence limit 1
     ), head as (
@@ -69,8 +72,10 @@ begin
       'previous', coalesce((
         select case when f.source = oldest.source then f.sequence end from phxqueue.follow_ups f
         where f.queue = name and f.cluster = cluster_number and f.is_sent and f.sequence < oldest.sequence
-         order by f.sequence desc limit 1), 0))
-    into batch from oldest;
+         order by f.sequence desc limit 1), 0)), id
+    into batch, first_id from oldest;
+    -- An interrupted commit is visible before a synchronous standby has it. The commit of this write waits for both.
+    if batch is not null and start is null then update phxqueue.follow_ups set is_sent = is_sent where id = first_id; end if;
     if batch is not null then return batch; end if;
     select * into latest from phxqueue.follow_ups where queue = name and cluster = cluster_number
         and is_sent order by sequence desc limit 1;
@@ -81,8 +86,6 @@ begin
       or right(latest.source, length(suffix)) <> suffix then
       latest.source := ${NEW_SOURCE} || suffix;
     end if;
-    -- The cluster must never see a number that a crash of the database can take back.
-    if current_setting('synchronous_commit') = 'off' then set local synchronous_commit = local; end if;
     update phxqueue.follow_ups f set source = latest.source, epoch = phxqueue.epoch(), sequence = start + place
     from (
       select id, bytes, row_number() over (order by id) as place, sum(bytes) over (order by id) as total

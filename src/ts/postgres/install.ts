@@ -1,7 +1,7 @@
 /** Creates and migrates the schema `phxqueue`. docs/internals/outbox.md explains the migrations. */
 import { checkQueryable, codeOf, type Queryable, runQuery, selectRows } from './database.js';
 import { CLUSTER_COLUMNS, FOLLOW_UP_FUNCTIONS, FOLLOW_UP_TABLE } from './follow_up_functions.js';
-import { ENCODING_FUNCTIONS, LOCK_CLASS, RELAY_FUNCTIONS } from './relay_functions.js';
+import { ENCODING_FUNCTIONS, LOCK_CLASS, NEXT_BATCH_FUNCTION, RELAY_FUNCTIONS } from './relay_functions.js';
 import {
   INSERT_FUNCTIONS,
   JOB_FUNCTIONS,
@@ -88,7 +88,7 @@ exception when duplicate_table then return;
 end;
 ${lockTables('phxqueue.follow_ups, phxqueue.failed, phxqueue.message_ids')}
 ${CLUSTER_COLUMNS}${FOLLOW_UP_FUNCTIONS}${ENCODING_FUNCTIONS}${RETRY_FUNCTION}${WAKE_FUNCTION}${INSERT_FUNCTIONS}
-${copyGrants('follow_ups', 'clusters')}
+${NEXT_BATCH_FUNCTION}${copyGrants('follow_ups', 'clusters')}
 delete from phxqueue.version;
 `;
 

@@ -15,6 +15,61 @@ export const BATCH_JSON_BYTES_MAX = 4 * 1024 * 1024;
 /** The tables grow and shrink faster than their statistics follow, and a cached plan must suit every size. */
 export const BY_INDEX = 'set enable_seqscan = off set enable_bitmapscan = off set jit = off';
 
+/** The SQL that creates or replaces the function that numbers rows. */
+export const NEXT_BATCH_FUNCTION: string = `
+-- Returns the next rows to send, and numbers new rows only if every numbered row is sent. It continues a source only
+-- in the source's epoch, and only from the number that the relay knows. Otherwise it starts a new source.
+create or replace function phxqueue.next_batch(relay_id uuid, name text, known_source text, known_through bigint, rows_max integer)
+returns json language plpgsql ${BY_INDEX} as $$
+declare
+  s phxqueue.sources;
+  may_number boolean := false;
+  moved bigint;
+begin
+  if exists (select from phxqueue.outbox where queue = name) then
+    perform from phxqueue.relay where holder = relay_id for update;
+    may_number := found;
+  end if;
+  select * into s from phxqueue.sources x where queue = name and sent_through < numbered_through
+    and (select max(sequence) from phxqueue.sent where source = x.number) > sent_through
+  order by number limit 1;
+  if not found and not may_number then return null; end if;
+  -- The cluster must never see a number that a crash of the database can take back.
+  if current_setting('synchronous_commit') = 'off' then set local synchronous_commit = local; end if;
+  if s.number is not null then
+    -- An interrupted commit is visible before a synchronous standby has it. The commit of this write waits for both.
+    update phxqueue.sources set numbered_through = numbered_through where number = s.number;
+  else
+    select * into s from phxqueue.sources where queue = name order by number desc limit 1;
+    if (s.id, s.numbered_through, s.epoch) is distinct from (known_source, known_through, phxqueue.epoch()) then
+      insert into phxqueue.sources (queue, epoch) values (name, phxqueue.epoch()) returning * into s;
+    end if;
+    with head as (
+      select place, bytes, sum(bytes) over (order by id) as total
+      from (select ctid as place, id, bytes from phxqueue.outbox where queue = name order by id limit rows_max) oldest
+    ), taken as (
+      delete from phxqueue.outbox
+      where ctid = any(array(select place from head where total <= greatest(bytes, ${BATCH_JSON_BYTES_MAX}))) returning *
+    )
+    insert into phxqueue.sent (source, sequence, id, queue, message, bytes, created_at)
+    select s.number, s.numbered_through + row_number() over (order by id), id, queue, message, bytes, created_at from taken;
+    get diagnostics moved = row_count;
+    update phxqueue.sources set numbered_through = numbered_through + moved where number = s.number returning * into s;
+  end if;
+  -- The numbers of one request are consecutive, so a batch ends at a row that was set aside.
+  return (
+    select json_build_object('source', s.number, 'id', s.id, 'previous', s.sent_through, 'first', min(sequence),
+      'numbered_through', case when moved is not null then s.numbered_through end,
+      'messages', json_agg(message order by sequence))
+    from (
+      select *, sum(bytes) over w as total, sequence - first_value(sequence) over w + 1 - row_number() over w as skipped
+      from (select * from phxqueue.sent where source = s.number and sequence > s.sent_through
+        order by sequence limit rows_max) unsent
+      window w as (order by sequence)
+    ) head where skipped = 0 and total <= greatest(bytes, ${BATCH_JSON_BYTES_MAX}) having count(*) > 0);
+end $$;
+`;
+
 /** The SQL that creates the functions. */
 export const RELAY_FUNCTIONS: string = `
 -- Takes or renews the lease of the active relay. It also takes a lease that was renewed by a clock far ahead.
@@ -45,56 +100,7 @@ create function phxqueue.epoch() returns text language sql stable as $$
   select concat_ws('/', extract(epoch from pg_postmaster_start_time()), oid, pg_relation_filenode('phxqueue.sources'))
   from pg_database where datname = current_database()
 $$;
-
--- Returns the next rows to send, and numbers new rows only if every numbered row is sent. It continues a source only
--- in the source's epoch, and only from the number that the relay knows. Otherwise it starts a new source.
-create function phxqueue.next_batch(relay_id uuid, name text, known_source text, known_through bigint, rows_max integer)
-returns json language plpgsql ${BY_INDEX} as $$
-declare
-  s phxqueue.sources;
-  may_number boolean := false;
-  moved bigint;
-begin
-  if exists (select from phxqueue.outbox where queue = name) then
-    perform from phxqueue.relay where holder = relay_id for update;
-    may_number := found;
-  end if;
-  select * into s from phxqueue.sources x where queue = name and sent_through < numbered_through
-    and (select max(sequence) from phxqueue.sent where source = x.number) > sent_through
-  order by number limit 1;
-  if not found then
-    if not may_number then return null; end if;
-    -- The cluster must never see a number that a crash of the database can take back.
-    if current_setting('synchronous_commit') = 'off' then set local synchronous_commit = local; end if;
-    select * into s from phxqueue.sources where queue = name order by number desc limit 1;
-    if (s.id, s.numbered_through, s.epoch) is distinct from (known_source, known_through, phxqueue.epoch()) then
-      insert into phxqueue.sources (queue, epoch) values (name, phxqueue.epoch()) returning * into s;
-    end if;
-    with head as (
-      select place, bytes, sum(bytes) over (order by id) as total
-      from (select ctid as place, id, bytes from phxqueue.outbox where queue = name order by id limit rows_max) oldest
-    ), taken as (
-      delete from phxqueue.outbox
-      where ctid = any(array(select place from head where total <= greatest(bytes, ${BATCH_JSON_BYTES_MAX}))) returning *
-    )
-    insert into phxqueue.sent (source, sequence, id, queue, message, bytes, created_at)
-    select s.number, s.numbered_through + row_number() over (order by id), id, queue, message, bytes, created_at from taken;
-    get diagnostics moved = row_count;
-    update phxqueue.sources set numbered_through = numbered_through + moved where number = s.number returning * into s;
-  end if;
-  -- The numbers of one request are consecutive, so a batch ends at a row that was set aside.
-  return (
-    select json_build_object('source', s.number, 'id', s.id, 'previous', s.sent_through, 'first', min(sequence),
-      'numbered_through', case when moved is not null then s.numbered_through end,
-      'messages', json_agg(message order by sequence))
-    from (
-      select *, sum(bytes) over w as total, sequence - first_value(sequence) over w + 1 - row_number() over w as skipped
-      from (select * from phxqueue.sent where source = s.number and sequence > s.sent_through
-        order by sequence limit rows_max) unsent
-      window w as (order by sequence)
-    ) head where skipped = 0 and total <= greatest(bytes, ${BATCH_JSON_BYTES_MAX}) having count(*) > 0);
-end $$;
-
+${NEXT_BATCH_FUNCTION}
 -- Records that the cluster has stored a batch. If a crash undoes this, the cluster recognizes the repetition.
 create function phxqueue.confirm(source_number integer, previous bigint, through bigint)
 returns void language plpgsql ${BY_INDEX} as $$

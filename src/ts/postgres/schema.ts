@@ -86,11 +86,12 @@ create index on phxqueue.inbox (expires_at);
  * PostgreSQL commits the transactions that notify one at a time, including their disk syncs. Only one of the
  * transactions that commit together therefore notifies, and the relay looks for the others right afterwards.
  * A transaction that has notified cannot be prepared for a two-phase commit, so the relay's poll finds its rows.
+ * SET CONSTRAINTS runs the trigger before it is known how the transaction will end.
  */
 export const WAKE_FUNCTION: string = `
 create or replace function phxqueue.wake_relay() returns trigger language plpgsql as $$
 begin
-  if current_setting('max_prepared_transactions') <> '0' and current_query() ~* 'prepare.*transaction' then
+  if current_setting('max_prepared_transactions') <> '0' and current_query() ~* 'prepare.*transaction|set.*constraints' then
     return null;
   end if;
   if pg_try_advisory_xact_lock(${LOCK_CLASS}, 1) then perform pg_notify('${WAKE_CHANNEL}', new.queue); end if;
@@ -115,6 +116,21 @@ const BODY_FORMS = { text: 'body, null', json: 'body::text, null', jsonb: 'body:
 
 const HEADERS_RULE = 'headers must be an object whose values are strings';
 
+/** The cluster counts the bytes of a text in UTF-8, whatever the database's encoding. */
+function utf8Bytes(text: string): string {
+  return `octet_length(convert_to(${text}, 'UTF8'))`;
+}
+
+function sizeChecks(bytesOf: (text: string) => string): string {
+  const size = `coalesce(${bytesOf('body')}, octet_length(body_bytes))`;
+  return `
+    when ${size} > ${BODY_BYTES_MAX}
+      then format('the body may have ${BODY_BYTES_MAX} bytes, but has %s', ${size})
+    when ${bytesOf('key')} not between 1 and ${KEY_BYTES_MAX} then 'key must have 1 to ${KEY_BYTES_MAX} bytes'
+    when ${bytesOf('dedup_id')} not between 1 and ${KEY_BYTES_MAX} then 'dedup_id must have 1 to ${KEY_BYTES_MAX} bytes'
+    when ${bytesOf('tenant')} > ${KEY_BYTES_MAX} then 'tenant may have ${KEY_BYTES_MAX} bytes'`;
+}
+
 /**
  * The function that checks and stores a message. The last three arguments extend those of schema version 1. Its rules are
  * those of `common/message_check.ts`, and test/fixtures/message_options.json holds both to the same outcomes.
@@ -125,15 +141,10 @@ create or replace function phxqueue.${name}(queue text, body text, body_bytes by
 returns uuid language plpgsql as $$
 declare
   outbox_id uuid := gen_random_uuid();
-  size integer := coalesce(octet_length(body), octet_length(body_bytes));
   all_headers jsonb := coalesce(nullif(headers, 'null'), '{}') || jsonb_build_object('${OUTBOX_ID_HEADER}', outbox_id);
   problem text := case
     when queue is null or queue !~ '${QUEUE_NAME}' then format('%L is not a valid name of a queue', queue)
-    when size is null then 'the body must not be null'
-    when size > ${BODY_BYTES_MAX} then format('the body may have ${BODY_BYTES_MAX} bytes, but has %s', size)
-    when octet_length(key) not between 1 and ${KEY_BYTES_MAX} then 'key must have 1 to ${KEY_BYTES_MAX} bytes'
-    when octet_length(dedup_id) not between 1 and ${KEY_BYTES_MAX} then 'dedup_id must have 1 to ${KEY_BYTES_MAX} bytes'
-    when octet_length(tenant) > ${KEY_BYTES_MAX} then 'tenant may have ${KEY_BYTES_MAX} bytes'
+    when body is null and body_bytes is null then 'the body must not be null'${sizeChecks((text) => `octet_length(${text})`)}
     when priority not between 0 and 9 then 'priority must be from 0 to 9'
     when delay_ms not between 0 and ${DELAY_MS_MAX} then 'delay_ms must be from 0 to ${DELAY_MS_MAX}'
     when delay_ms is not null and deliver_at is not null then 'set either delay_ms or deliver_at'
@@ -148,11 +159,14 @@ begin
   if problem is null and getdatabaseencoding() <> 'UTF8' then
     if not phxqueue.is_utf8(concat_ws(' ', body, key, headers, dedup_id, tenant)) then
       problem := 'a text cannot be converted to UTF-8: pass such a body as bytea';
+    else
+      problem := case${sizeChecks(utf8Bytes)}
+      end;
     end if;
   end if;
   if problem is null and headers is not null then
     select 'the headers may have ${HEADERS_BYTES_MAX} bytes' into problem from jsonb_each_text(all_headers) as h(name, value)
-    having sum(${HEADER_OVERHEAD_BYTES} + octet_length(h.name) + octet_length(h.value)) > ${HEADERS_BYTES_MAX};
+    having sum(${HEADER_OVERHEAD_BYTES} + ${utf8Bytes('h.name')} + ${utf8Bytes('h.value')}) > ${HEADERS_BYTES_MAX};
   end if;
   if problem is not null then
     raise invalid_parameter_value using message = 'phxqueue.send: ' || problem;

@@ -69,7 +69,7 @@ create index on phxqueue.inbox (expires_at);
 
 create or replace function phxqueue.wake_relay() returns trigger language plpgsql as $$
 begin
-  if current_setting('max_prepared_transactions') <> '0' and current_query() ~* 'prepare.*transaction' then
+  if current_setting('max_prepared_transactions') <> '0' and current_query() ~* 'prepare.*transaction|set.*constraints' then
     return null;
   end if;
   if pg_try_advisory_xact_lock(1885894769, 1) then perform pg_notify('phxqueue_outbox', new.queue); end if;
@@ -84,12 +84,12 @@ create or replace function phxqueue.insert_message(queue text, body text, body_b
 returns uuid language plpgsql as $$
 declare
   outbox_id uuid := gen_random_uuid();
-  size integer := coalesce(octet_length(body), octet_length(body_bytes));
   all_headers jsonb := coalesce(nullif(headers, 'null'), '{}') || jsonb_build_object('outbox-id', outbox_id);
   problem text := case
     when queue is null or queue !~ '^[A-Za-z0-9_-][A-Za-z0-9_.-]{0,79}$' then format('%L is not a valid name of a queue', queue)
-    when size is null then 'the body must not be null'
-    when size > 1048576 then format('the body may have 1048576 bytes, but has %s', size)
+    when body is null and body_bytes is null then 'the body must not be null'
+    when coalesce(octet_length(body), octet_length(body_bytes)) > 1048576
+      then format('the body may have 1048576 bytes, but has %s', coalesce(octet_length(body), octet_length(body_bytes)))
     when octet_length(key) not between 1 and 256 then 'key must have 1 to 256 bytes'
     when octet_length(dedup_id) not between 1 and 256 then 'dedup_id must have 1 to 256 bytes'
     when octet_length(tenant) > 256 then 'tenant may have 256 bytes'
@@ -107,11 +107,19 @@ begin
   if problem is null and getdatabaseencoding() <> 'UTF8' then
     if not phxqueue.is_utf8(concat_ws(' ', body, key, headers, dedup_id, tenant)) then
       problem := 'a text cannot be converted to UTF-8: pass such a body as bytea';
+    else
+      problem := case
+    when coalesce(octet_length(convert_to(body, 'UTF8')), octet_length(body_bytes)) > 1048576
+      then format('the body may have 1048576 bytes, but has %s', coalesce(octet_length(convert_to(body, 'UTF8')), octet_length(body_bytes)))
+    when octet_length(convert_to(key, 'UTF8')) not between 1 and 256 then 'key must have 1 to 256 bytes'
+    when octet_length(convert_to(dedup_id, 'UTF8')) not between 1 and 256 then 'dedup_id must have 1 to 256 bytes'
+    when octet_length(convert_to(tenant, 'UTF8')) > 256 then 'tenant may have 256 bytes'
+      end;
     end if;
   end if;
   if problem is null and headers is not null then
     select 'the headers may have 65536 bytes' into problem from jsonb_each_text(all_headers) as h(name, value)
-    having sum(8 + octet_length(h.name) + octet_length(h.value)) > 65536;
+    having sum(8 + octet_length(convert_to(h.name, 'UTF8')) + octet_length(convert_to(h.value, 'UTF8'))) > 65536;
   end if;
   if problem is not null then
     raise invalid_parameter_value using message = 'phxqueue.send: ' || problem;
@@ -183,7 +191,7 @@ $$;
 
 -- Returns the next rows to send, and numbers new rows only if every numbered row is sent. It continues a source only
 -- in the source's epoch, and only from the number that the relay knows. Otherwise it starts a new source.
-create function phxqueue.next_batch(relay_id uuid, name text, known_source text, known_through bigint, rows_max integer)
+create or replace function phxqueue.next_batch(relay_id uuid, name text, known_source text, known_through bigint, rows_max integer)
 returns json language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
 declare
   s phxqueue.sources;
@@ -197,10 +205,13 @@ begin
   select * into s from phxqueue.sources x where queue = name and sent_through < numbered_through
     and (select max(sequence) from phxqueue.sent where source = x.number) > sent_through
   order by number limit 1;
-  if not found then
-    if not may_number then return null; end if;
-    -- The cluster must never see a number that a crash of the database can take back.
-    if current_setting('synchronous_commit') = 'off' then set local synchronous_commit = local; end if;
+  if not found and not may_number then return null; end if;
+  -- The cluster must never see a number that a crash of the database can take back.
+  if current_setting('synchronous_commit') = 'off' then set local synchronous_commit = local; end if;
+  if s.number is not null then
+    -- An interrupted commit is visible before a synchronous standby has it. The commit of this write waits for both.
+    update phxqueue.sources set numbered_through = numbered_through where number = s.number;
+  else
     select * into s from phxqueue.sources where queue = name order by number desc limit 1;
     if (s.id, s.numbered_through, s.epoch) is distinct from (known_source, known_through, phxqueue.epoch()) then
       insert into phxqueue.sources (queue, epoch) values (name, phxqueue.epoch()) returning * into s;
@@ -379,12 +390,12 @@ create or replace function phxqueue.insert_job(queue text, body text, body_bytes
 returns uuid language plpgsql as $$
 declare
   outbox_id uuid := gen_random_uuid();
-  size integer := coalesce(octet_length(body), octet_length(body_bytes));
   all_headers jsonb := coalesce(nullif(headers, 'null'), '{}') || jsonb_build_object('outbox-id', outbox_id);
   problem text := case
     when queue is null or queue !~ '^[A-Za-z0-9_-][A-Za-z0-9_.-]{0,79}$' then format('%L is not a valid name of a queue', queue)
-    when size is null then 'the body must not be null'
-    when size > 1048576 then format('the body may have 1048576 bytes, but has %s', size)
+    when body is null and body_bytes is null then 'the body must not be null'
+    when coalesce(octet_length(body), octet_length(body_bytes)) > 1048576
+      then format('the body may have 1048576 bytes, but has %s', coalesce(octet_length(body), octet_length(body_bytes)))
     when octet_length(key) not between 1 and 256 then 'key must have 1 to 256 bytes'
     when octet_length(dedup_id) not between 1 and 256 then 'dedup_id must have 1 to 256 bytes'
     when octet_length(tenant) > 256 then 'tenant may have 256 bytes'
@@ -414,11 +425,19 @@ begin
   if problem is null and getdatabaseencoding() <> 'UTF8' then
     if not phxqueue.is_utf8(concat_ws(' ', body, key, headers, dedup_id, tenant)) then
       problem := 'a text cannot be converted to UTF-8: pass such a body as bytea';
+    else
+      problem := case
+    when coalesce(octet_length(convert_to(body, 'UTF8')), octet_length(body_bytes)) > 1048576
+      then format('the body may have 1048576 bytes, but has %s', coalesce(octet_length(convert_to(body, 'UTF8')), octet_length(body_bytes)))
+    when octet_length(convert_to(key, 'UTF8')) not between 1 and 256 then 'key must have 1 to 256 bytes'
+    when octet_length(convert_to(dedup_id, 'UTF8')) not between 1 and 256 then 'dedup_id must have 1 to 256 bytes'
+    when octet_length(convert_to(tenant, 'UTF8')) > 256 then 'tenant may have 256 bytes'
+      end;
     end if;
   end if;
   if problem is null and headers is not null then
     select 'the headers may have 65536 bytes' into problem from jsonb_each_text(all_headers) as h(name, value)
-    having sum(8 + octet_length(h.name) + octet_length(h.value)) > 65536;
+    having sum(8 + octet_length(convert_to(h.name, 'UTF8')) + octet_length(convert_to(h.value, 'UTF8'))) > 65536;
   end if;
   if problem is not null then
     raise invalid_parameter_value using message = 'phxqueue.send: ' || problem;
@@ -528,15 +547,18 @@ create or replace function phxqueue.next_follow_ups(name text, rows_max integer,
 returns json language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
 declare
   batch json;
+  first_id bigint;
   latest phxqueue.follow_ups;
   start bigint;
   is_last boolean := false;
 begin
   perform pg_advisory_xact_lock(1885894770, hashtext(name));
+  -- The cluster must never see a number that a crash of the database can take back.
+  if current_setting('synchronous_commit') = 'off' then set local synchronous_commit = local; end if;
   loop
     -- After a restore, the rows of many batches are unsent again. The numbers of one request must be consecutive.
     with oldest as (
-      select source, sequence from phxqueue.follow_ups where queue = name and cluster = cluster_number
+      select id, source, sequence from phxqueue.follow_ups where queue = name and cluster = cluster_number
         and not is_sent and sequence is not null
       order by sequence limit 1
     ), head as (
@@ -551,8 +573,10 @@ begin
       'previous', coalesce((
         select case when f.source = oldest.source then f.sequence end from phxqueue.follow_ups f
         where f.queue = name and f.cluster = cluster_number and f.is_sent and f.sequence < oldest.sequence
-         order by f.sequence desc limit 1), 0))
-    into batch from oldest;
+         order by f.sequence desc limit 1), 0)), id
+    into batch, first_id from oldest;
+    -- An interrupted commit is visible before a synchronous standby has it. The commit of this write waits for both.
+    if batch is not null and start is null then update phxqueue.follow_ups set is_sent = is_sent where id = first_id; end if;
     if batch is not null then return batch; end if;
     select * into latest from phxqueue.follow_ups where queue = name and cluster = cluster_number
         and is_sent order by sequence desc limit 1;
@@ -563,8 +587,6 @@ begin
       or right(latest.source, length(suffix)) <> suffix then
       latest.source := 'phxqueue-inbox-' || gen_random_uuid() || suffix;
     end if;
-    -- The cluster must never see a number that a crash of the database can take back.
-    if current_setting('synchronous_commit') = 'off' then set local synchronous_commit = local; end if;
     update phxqueue.follow_ups f set source = latest.source, epoch = phxqueue.epoch(), sequence = start + place
     from (
       select id, bytes, row_number() over (order by id) as place, sum(bytes) over (order by id) as total
@@ -634,7 +656,7 @@ end $$;
 
 create or replace function phxqueue.wake_relay() returns trigger language plpgsql as $$
 begin
-  if current_setting('max_prepared_transactions') <> '0' and current_query() ~* 'prepare.*transaction' then
+  if current_setting('max_prepared_transactions') <> '0' and current_query() ~* 'prepare.*transaction|set.*constraints' then
     return null;
   end if;
   if pg_try_advisory_xact_lock(1885894769, 1) then perform pg_notify('phxqueue_outbox', new.queue); end if;
@@ -646,12 +668,12 @@ create or replace function phxqueue.insert_message(queue text, body text, body_b
 returns uuid language plpgsql as $$
 declare
   outbox_id uuid := gen_random_uuid();
-  size integer := coalesce(octet_length(body), octet_length(body_bytes));
   all_headers jsonb := coalesce(nullif(headers, 'null'), '{}') || jsonb_build_object('outbox-id', outbox_id);
   problem text := case
     when queue is null or queue !~ '^[A-Za-z0-9_-][A-Za-z0-9_.-]{0,79}$' then format('%L is not a valid name of a queue', queue)
-    when size is null then 'the body must not be null'
-    when size > 1048576 then format('the body may have 1048576 bytes, but has %s', size)
+    when body is null and body_bytes is null then 'the body must not be null'
+    when coalesce(octet_length(body), octet_length(body_bytes)) > 1048576
+      then format('the body may have 1048576 bytes, but has %s', coalesce(octet_length(body), octet_length(body_bytes)))
     when octet_length(key) not between 1 and 256 then 'key must have 1 to 256 bytes'
     when octet_length(dedup_id) not between 1 and 256 then 'dedup_id must have 1 to 256 bytes'
     when octet_length(tenant) > 256 then 'tenant may have 256 bytes'
@@ -669,11 +691,19 @@ begin
   if problem is null and getdatabaseencoding() <> 'UTF8' then
     if not phxqueue.is_utf8(concat_ws(' ', body, key, headers, dedup_id, tenant)) then
       problem := 'a text cannot be converted to UTF-8: pass such a body as bytea';
+    else
+      problem := case
+    when coalesce(octet_length(convert_to(body, 'UTF8')), octet_length(body_bytes)) > 1048576
+      then format('the body may have 1048576 bytes, but has %s', coalesce(octet_length(convert_to(body, 'UTF8')), octet_length(body_bytes)))
+    when octet_length(convert_to(key, 'UTF8')) not between 1 and 256 then 'key must have 1 to 256 bytes'
+    when octet_length(convert_to(dedup_id, 'UTF8')) not between 1 and 256 then 'dedup_id must have 1 to 256 bytes'
+    when octet_length(convert_to(tenant, 'UTF8')) > 256 then 'tenant may have 256 bytes'
+      end;
     end if;
   end if;
   if problem is null and headers is not null then
     select 'the headers may have 65536 bytes' into problem from jsonb_each_text(all_headers) as h(name, value)
-    having sum(8 + octet_length(h.name) + octet_length(h.value)) > 65536;
+    having sum(8 + octet_length(convert_to(h.name, 'UTF8')) + octet_length(convert_to(h.value, 'UTF8'))) > 65536;
   end if;
   if problem is not null then
     raise invalid_parameter_value using message = 'phxqueue.send: ' || problem;
@@ -690,12 +720,12 @@ create or replace function phxqueue.insert_job(queue text, body text, body_bytes
 returns uuid language plpgsql as $$
 declare
   outbox_id uuid := gen_random_uuid();
-  size integer := coalesce(octet_length(body), octet_length(body_bytes));
   all_headers jsonb := coalesce(nullif(headers, 'null'), '{}') || jsonb_build_object('outbox-id', outbox_id);
   problem text := case
     when queue is null or queue !~ '^[A-Za-z0-9_-][A-Za-z0-9_.-]{0,79}$' then format('%L is not a valid name of a queue', queue)
-    when size is null then 'the body must not be null'
-    when size > 1048576 then format('the body may have 1048576 bytes, but has %s', size)
+    when body is null and body_bytes is null then 'the body must not be null'
+    when coalesce(octet_length(body), octet_length(body_bytes)) > 1048576
+      then format('the body may have 1048576 bytes, but has %s', coalesce(octet_length(body), octet_length(body_bytes)))
     when octet_length(key) not between 1 and 256 then 'key must have 1 to 256 bytes'
     when octet_length(dedup_id) not between 1 and 256 then 'dedup_id must have 1 to 256 bytes'
     when octet_length(tenant) > 256 then 'tenant may have 256 bytes'
@@ -725,11 +755,19 @@ begin
   if problem is null and getdatabaseencoding() <> 'UTF8' then
     if not phxqueue.is_utf8(concat_ws(' ', body, key, headers, dedup_id, tenant)) then
       problem := 'a text cannot be converted to UTF-8: pass such a body as bytea';
+    else
+      problem := case
+    when coalesce(octet_length(convert_to(body, 'UTF8')), octet_length(body_bytes)) > 1048576
+      then format('the body may have 1048576 bytes, but has %s', coalesce(octet_length(convert_to(body, 'UTF8')), octet_length(body_bytes)))
+    when octet_length(convert_to(key, 'UTF8')) not between 1 and 256 then 'key must have 1 to 256 bytes'
+    when octet_length(convert_to(dedup_id, 'UTF8')) not between 1 and 256 then 'dedup_id must have 1 to 256 bytes'
+    when octet_length(convert_to(tenant, 'UTF8')) > 256 then 'tenant may have 256 bytes'
+      end;
     end if;
   end if;
   if problem is null and headers is not null then
     select 'the headers may have 65536 bytes' into problem from jsonb_each_text(all_headers) as h(name, value)
-    having sum(8 + octet_length(h.name) + octet_length(h.value)) > 65536;
+    having sum(8 + octet_length(convert_to(h.name, 'UTF8')) + octet_length(convert_to(h.value, 'UTF8'))) > 65536;
   end if;
   if problem is not null then
     raise invalid_parameter_value using message = 'phxqueue.send: ' || problem;
@@ -743,6 +781,58 @@ begin
   return outbox_id;
 end $$;
 
+
+-- Returns the next rows to send, and numbers new rows only if every numbered row is sent. It continues a source only
+-- in the source's epoch, and only from the number that the relay knows. Otherwise it starts a new source.
+create or replace function phxqueue.next_batch(relay_id uuid, name text, known_source text, known_through bigint, rows_max integer)
+returns json language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare
+  s phxqueue.sources;
+  may_number boolean := false;
+  moved bigint;
+begin
+  if exists (select from phxqueue.outbox where queue = name) then
+    perform from phxqueue.relay where holder = relay_id for update;
+    may_number := found;
+  end if;
+  select * into s from phxqueue.sources x where queue = name and sent_through < numbered_through
+    and (select max(sequence) from phxqueue.sent where source = x.number) > sent_through
+  order by number limit 1;
+  if not found and not may_number then return null; end if;
+  -- The cluster must never see a number that a crash of the database can take back.
+  if current_setting('synchronous_commit') = 'off' then set local synchronous_commit = local; end if;
+  if s.number is not null then
+    -- An interrupted commit is visible before a synchronous standby has it. The commit of this write waits for both.
+    update phxqueue.sources set numbered_through = numbered_through where number = s.number;
+  else
+    select * into s from phxqueue.sources where queue = name order by number desc limit 1;
+    if (s.id, s.numbered_through, s.epoch) is distinct from (known_source, known_through, phxqueue.epoch()) then
+      insert into phxqueue.sources (queue, epoch) values (name, phxqueue.epoch()) returning * into s;
+    end if;
+    with head as (
+      select place, bytes, sum(bytes) over (order by id) as total
+      from (select ctid as place, id, bytes from phxqueue.outbox where queue = name order by id limit rows_max) oldest
+    ), taken as (
+      delete from phxqueue.outbox
+      where ctid = any(array(select place from head where total <= greatest(bytes, 4194304))) returning *
+    )
+    insert into phxqueue.sent (source, sequence, id, queue, message, bytes, created_at)
+    select s.number, s.numbered_through + row_number() over (order by id), id, queue, message, bytes, created_at from taken;
+    get diagnostics moved = row_count;
+    update phxqueue.sources set numbered_through = numbered_through + moved where number = s.number returning * into s;
+  end if;
+  -- The numbers of one request are consecutive, so a batch ends at a row that was set aside.
+  return (
+    select json_build_object('source', s.number, 'id', s.id, 'previous', s.sent_through, 'first', min(sequence),
+      'numbered_through', case when moved is not null then s.numbered_through end,
+      'messages', json_agg(message order by sequence))
+    from (
+      select *, sum(bytes) over w as total, sequence - first_value(sequence) over w + 1 - row_number() over w as skipped
+      from (select * from phxqueue.sent where source = s.number and sequence > s.sent_through
+        order by sequence limit rows_max) unsent
+      window w as (order by sequence)
+    ) head where skipped = 0 and total <= greatest(bytes, 4194304) having count(*) > 0);
+end $$;
 
 declare statement text;
 begin
