@@ -45,6 +45,28 @@ export function followUpCases(url: string): void {
     await assertNumbers(t, shipments, 2);
   });
 
+  // Only a commit that has written waits for a synchronous standby, which then has all earlier commits too.
+  postgresTest('a repeated delivery and a repeated batch commit a write before they rely on a row', async (t) => {
+    const [pool, { orders }] = [await installedPool(t), await setUp(t)];
+    await orders.send(1);
+    const [message, handle] = [await receiveOne(orders), inbox.once(pool, () => undefined)];
+    await pool.query(`select phxqueue.send('a', 'a'), phxqueue.hold_lease(gen_random_uuid());
+      insert into phxqueue.follow_ups (message_id, from_queue, group_name, queue, message, expires_at)
+      values ('', 'a', '', 'a', '{}', now())`);
+    const calls = {
+      inbox: () => handle(message),
+      sources: () => pool.query("select phxqueue.next_batch(holder, 'a', null, null, 10) from phxqueue.relay"),
+      follow_ups: () => pool.query("select phxqueue.next_follow_ups('a', 10)"),
+    };
+    for (const [table, call] of Object.entries(calls)) {
+      const writerAfterCall = async (): Promise<string> => {
+        await call();
+        return (await pool.query(`select xmin::text from phxqueue.${table}`)).rows[0].xmin;
+      };
+      t.not(await writerAfterCall(), await writerAfterCall(), table);
+    }
+  });
+
   postgresTest('an idle worker sends the follow-ups that a dead one has left, once and in order', async (t) => {
     const [pool, { orders, shipments }] = [await installedPool(t), await setUp(t)];
     // The queue stores the first follow-up, but the worker never learns that.

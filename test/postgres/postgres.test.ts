@@ -8,6 +8,7 @@ import { optionCases } from './option_cases.js';
 import { outboxCases } from './outbox_cases.js';
 import { relayCases } from './relay_cases.js';
 import { schemaCases } from './schema_cases.js';
+import { scopeCases } from './scope_cases.js';
 import { shopCases } from './shop_cases.js';
 import { statementCases } from './statement_cases.js';
 import { statementProperties } from './statement_properties.js';
@@ -22,6 +23,7 @@ for (const declare of [
   inboxCases,
   statementCases,
   statementProperties,
+  scopeCases,
   followUpCases,
   clusterCases,
   disturbanceCases,

@@ -12,9 +12,6 @@ import { begin, countRows, installedPool, postgresTest, receiveOne } from './fix
 type Handler = (tx: pg.PoolClient) => unknown;
 
 const put = (number: number): string => `insert into writes values (${number})`;
-/** Writes the value of the setting `app.tenant`, or 0. */
-const PUT_TENANT =
-  "insert into writes values (coalesce(nullif(current_setting('app.tenant', true), ''), '0')::integer)";
 const FAIL = 'select 1 / 0';
 
 /** Queries whose errors the handler catches, and the numbers that commit. Without numbers, the attempt must fail. */
@@ -35,7 +32,16 @@ const PROGRAMS: Readonly<Record<string, readonly [queries: string[], committed?:
   'a BEGIN without an end around a COMMIT': [['begin', 'begin', put(1), 'commit']],
   'a BEGIN without an end that follows a write in its query': [[`${put(1)}; begin`]],
   'a BEGIN without an end or a write': [['begin', put(1), 'commit', 'begin read only', 'select from writes'], [1]],
-  'SET LOCAL, which lasts as in a savepoint': [['begin; set local app.tenant = 1', 'commit', PUT_TENANT], [1]],
+  'a ROLLBACK after an inner COMMIT, and then a COMMIT': [
+    ['begin', put(1), 'begin', put(2), 'commit', 'rollback', 'commit'],
+  ],
+  'such a ROLLBACK, and then further work and a ROLLBACK': [
+    ['begin', 'begin', put(1), 'commit', 'rollback', 'select', 'rollback'],
+  ],
+  'such a ROLLBACK that ends the outer transaction': [
+    ['begin', 'begin', put(1), 'commit', 'rollback', 'rollback', 'begin', put(2), 'commit', 'rollback'],
+    [2],
+  ],
   'a ROLLBACK of a BEGIN that follows a write in its query': [[`${put(1)}; begin`, 'rollback']],
   'a COMMIT of a failed transaction': [[put(1), 'begin', FAIL, 'commit', 'rollback']],
   'a savepoint without a BEGIN': [[put(1), 'savepoint a', put(2), FAIL, 'rollback to a'], [1]],
@@ -204,6 +210,13 @@ export function statementCases(url: string): void {
       );
       t.deepEqual(outcome, { committed: [1, 2, 3] }, title);
     }
+    const with_values = await attempt(async (tx) => {
+      await tx.query('begin; commit');
+      const values = [1];
+      void tx.query('insert into writes values ($1)', values);
+      values[0] = 2;
+    });
+    t.deepEqual(with_values, { committed: [1] }, 'its values');
   });
 
   postgresTest("a handler's statements are split by the setting that its connection starts with", async (t) => {
@@ -216,6 +229,7 @@ export function statementCases(url: string): void {
     const target = {
       client,
       standard_strings: true,
+      isolation: 'read committed',
       checkOpen() {},
       explain: (error: unknown) => assert.fail(error as Error),
     };

@@ -10,6 +10,9 @@ export const KEEP_MS_MAX = 3_660 * 24 * 3_600_000;
 /** PostgreSQL's codes for a missing schema, table and function. */
 const MISSING_CODES: readonly unknown[] = ['3F000', '42P01', '42883'];
 
+/** PostgreSQL's code for a conflict with a concurrent transaction. */
+export const SERIALIZATION_FAILURE = '40001';
+
 /** A pool or a client of `pg`, or another object with such a `query` method. */
 export interface Queryable {
   query(text: string, values?: unknown[]): Promise<{ readonly rows: unknown[] }>;

@@ -23,7 +23,7 @@ import {
   KEEP_MS_MAX,
   type Queryable,
   rethrowWithRemedy,
-  selectRows,
+  SERIALIZATION_FAILURE,
   toAscii,
 } from './database.js';
 import { FollowUpSenders } from './follow_up_senders.js';
@@ -42,8 +42,13 @@ const UNFINISHED = '{"unfinished":true}';
 const CLAIM = `insert into phxqueue.inbox (message_id, queue, group_name, expires_at, ack)
   values ($1, $2, $3, now() + $4 * interval '1 ms', '${UNFINISHED}') on conflict do nothing
   returning current_setting('role') as role, txid_current()::text as xid,
-    current_setting('standard_conforming_strings') as standard_strings,
+    current_setting('standard_conforming_strings') as standard_strings, current_setting('transaction_isolation') as isolation,
     current_setting('synchronous_commit') as durability`;
+/**
+ * Reads the row of an earlier delivery. If that delivery's commit was interrupted, the row is visible before a synchronous
+ * standby has it. The commit of this write waits for both.
+ */
+const TOUCH_ROW = `update phxqueue.inbox set expires_at = expires_at where ${ROW} returning ack::text`;
 /** Sets the role for the rest of the transaction, and returns the one before. */
 const SWAP_ROLE = `with old as materialized (select current_setting('role') as role)
   select role, set_config('role', $1, true) from old`;
@@ -60,7 +65,6 @@ const FINISH = `insert into phxqueue.inbox (message_id, queue, group_name, expir
     < array_position(${DURABILITIES}, $6::text) then set_config('synchronous_commit', $6::text, true) end`;
 /** PostgreSQL's code for a statement in a transaction that has failed. */
 const IN_FAILED_TRANSACTION = '25P02';
-const SERIALIZATION_FAILURE = '40001';
 const DELETE_OLD = `delete from phxqueue.inbox where ctid = any(array(
   select ctid from phxqueue.inbox where expires_at < now() limit ${CHUNK_ROWS_MAX} for update skip locked)) returning 1`;
 
@@ -120,6 +124,7 @@ interface Claim {
   readonly role: string;
   readonly xid: string;
   readonly standard_strings: string;
+  readonly isolation: string;
   readonly durability: string;
 }
 
@@ -267,9 +272,8 @@ async function claim(
       if (codeOf(error) !== SERIALIZATION_FAILURE) rethrowWithRemedy(error);
     }
     await connection.rollback();
-    const select = `select ack from phxqueue.inbox where ${ROW}`;
-    const [found] = await selectRows<{ ack: StoredAck | null }>(connection.outside, select, row);
-    if (found !== undefined) return found;
+    const [found] = (await connection.outside.query(TOUCH_ROW, row)).rows as { ack: string | null }[];
+    if (found !== undefined) return { ack: JSON.parse(found.ack ?? 'null') };
   }
   throw new PhxQueueError('rolled_back', "other transactions keep changing the message's row in phxqueue.inbox");
 }
@@ -292,6 +296,7 @@ async function transact<Body, Result>(
     return { result: result && JSON.parse(result), follow_ups, is_repeated: true };
   }
   connection.standard_strings = claimed.standard_strings === 'on';
+  connection.isolation = claimed.isolation;
   const result = await callHandler(handler, message, connection);
   // A handler that has given its message back expects to be called again.
   if (!lease.may_ack) {

@@ -15,6 +15,7 @@ const IDLE = 'I';
 export class InboxConnection implements QueryTarget {
   readonly client: PoolClient;
   standard_strings = true;
+  isolation = 'read committed';
   /** Runs statements outside the transaction, each in one of its own. */
   readonly outside: Queryable = { query: (text, values) => this.#queryAlone(text, values) };
   readonly #pool: Pool;
