@@ -114,7 +114,12 @@ const NESTED: Readonly<Record<string, readonly [Query[], string[]]>> = {
     ['b'],
   ],
   'outer rows': [
-    ['create temp table staged (n integer) on commit delete rows', ...MOVE, ...inTransaction(), ...MOVE],
+    [
+      'create temp table staged (n integer) on commit delete rows',
+      ...MOVE,
+      ...inTransaction('create temp table if not exists staged () on commit delete rows'),
+      ...MOVE,
+    ],
     ['1', '2'],
   ],
   'an outer trigger': [
@@ -139,7 +144,32 @@ const NESTED: Readonly<Record<string, readonly [Query[], string[]]>> = {
     ['once'],
   ],
   'a check that a later write satisfies': [
-    [...inTransaction('insert into children values (1)'), 'insert into parents values (1)', note("'done'")],
+    [
+      ...inTransaction('insert into children values (1)'),
+      'insert into parents values (1)',
+      'delete from children; delete from parents',
+      note("'done'"),
+    ],
+    ['done'],
+  ],
+  'a SET that an inner transaction rolls back': [
+    [
+      ...inTransaction('set local app.who = a', 'begin', 'set app.who = b', 'rollback'),
+      note("current_setting('app.who')"),
+    ],
+    [''],
+  ],
+  'a pending check of a table, in a database without deferrable triggers': [
+    [
+      'savepoint a; drop trigger watch on watched',
+      ...inTransaction(
+        'create temp table own (n integer unique initially deferred) on commit drop',
+        'insert into own values (1), (1)',
+        'delete from own',
+      ),
+      'rollback to a',
+      note("'done'"),
+    ],
     ['done'],
   ],
 };
