@@ -239,7 +239,8 @@ async def _connect(family: int, kind: int, protocol: int, _: str, address: Any) 
 async def open_connection(connected: socket.socket, address: str, url: Url, tls: ssl.SSLContext) -> Connection:
     """Takes a socket over, and makes the TLS handshake if the URL asks for it."""
     # Neither a certificate nor SNI has the dot that ends an absolute name.
-    secure: dict[str, Any] = {"ssl": tls, "server_hostname": url.host.removesuffix(".")} if url.scheme == "https" else {}
+    name = url.host.removesuffix(".")
+    secure: dict[str, Any] = {"ssl": tls, "server_hostname": name} if url.scheme == "https" else {}
     if secure:
         # Another library may share the context, and have made it offer HTTP/2.
         tls.set_alpn_protocols(["http/1.1"])
