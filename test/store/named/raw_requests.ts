@@ -103,6 +103,7 @@ export async function prepareRequests(
     SetShare: { target, command: { round: 1, limit: 1, share: 1 } },
     TakeRate: { target, wanted: 1 },
     InstallPartition: { target, config: { queue: { ...queue, version: queue.version + 1 }, index: 0 } },
+    GetRoom: { target, groups: [group] },
     ClosePartition: { target },
     ListPartitions: { target },
     StartMoves: { target, queue: name, stores: [1] },

@@ -110,6 +110,7 @@ export const QUEUE_METHODS = {
   GetTotals: { kind: 'read', request: 'TargetRequest', response: 'TotalsResponse' },
   CheckQueues: { kind: 'read', request: 'CheckQueuesRequest', response: 'CheckQueuesResponse' },
   ResetTime: { kind: 'change', request: 'ResetTimeRequest', response: 'ResetTimeResponse' },
+  GetRoom: { kind: 'read', request: 'RoomRequest', response: 'Room' },
   InstallPartition: { kind: 'write', request: 'InstallRequest', response: 'CountResponse' },
   ListPartitions: { kind: 'read', request: 'TargetRequest', response: 'PartitionsResponse' },
   ClosePartition: { kind: 'write', request: 'TargetRequest', response: 'CountResponse' },

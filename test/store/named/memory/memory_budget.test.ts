@@ -130,3 +130,42 @@ test('partitions and groups that do not fit are refused, and an existing queue i
   t.like(await t.throwsAsync(run(client.catalog.putGroup('wide', 'more', {}))), { reason: 'too_many_groups' });
   await t.notThrowsAsync(run(client.catalog.createQueue('wide', { partitions: 64 })));
 });
+
+/** Two stores, of which only the second lacks memory. */
+function startTwoStores(t: ExecutionContext) {
+  const { cluster, client, run } = startVirtual(t);
+  const second = cluster.addStore(2);
+  second.memory_limits.state_bytes_max = STATE_BYTES_MAX;
+  const create = (name: string, settings: object) => client.catalog.createQueue(name, { stores: [2], ...settings });
+  return { second, client, run, create };
+}
+
+test('partitions and groups that do not fit into a later store are refused', async (t) => {
+  const { client, run, create } = startTwoStores(t);
+  await run(create('wide', { partitions: 64 }));
+  t.like(await t.throwsAsync(run(create('wider', { partitions: 64 })), { message: /in store 2/ }), {
+    reason: 'too_many_partitions',
+  });
+  await run(client.catalog.putGroup('wide', 'second', {}));
+  t.like(await t.throwsAsync(run(client.catalog.putGroup('wide', 'third', {}))), { reason: 'too_many_groups' });
+  await t.notThrowsAsync(run(create('wider', { partitions: 64, stores: [1] })));
+});
+
+test('queues that are created at once do not count the same free memory', async (t) => {
+  const { run, create } = startTwoStores(t);
+  const outcomes = await run(Promise.allSettled(['a', 'b', 'c'].map((name) => create(name, { partitions: 64 }))));
+  t.is(outcomes.filter(({ status }) => status === 'fulfilled').length, 1);
+});
+
+test('a store that does not answer keeps its last limit', async (t) => {
+  const { second, run, create } = startTwoStores(t);
+  await run(create('wide', { partitions: 64 }));
+  second.is_reachable = false;
+  t.like(await t.throwsAsync(run(create('wider', { partitions: 64 }))), { reason: 'too_many_partitions' });
+});
+
+test('a store of an older release, which cannot say how much room it has, still gets queues', async (t) => {
+  const { second, run, create } = startTwoStores(t);
+  Reflect.deleteProperty(second.service.methods, 'GetRoom');
+  await t.notThrowsAsync(run(create('jobs', {})));
+});

@@ -58,6 +58,16 @@ test('a new group is refused if the tenants of the backlog would not fit, unless
   await run(client.catalog.putGroup('jobs', 'late', { start: 'latest' }));
 });
 
+test('a new group is refused if its tenants would not fit into a later store', async (t) => {
+  const { cluster, client, run } = startVirtual(t);
+  cluster.addStore(2).memory_limits.state_bytes_max = STATE_BYTES_MAX;
+  await run(client.catalog.createQueue('jobs', { stores: [2] }));
+  await run(sendMany(client, 'jobs', TENANTS, ownTenant));
+  const reasons = new Set<string>();
+  for (const group of GROUPS) reasons.add(await run(reasonOf(client.catalog.putGroup('jobs', group, {}))));
+  t.deepEqual([...reasons], ['ok', 'too_many_groups']);
+});
+
 test('a replay is refused while its tenants would not fit', async (t) => {
   const { clock, client, run, used } = start(t);
   await run(client.catalog.createQueue('jobs', { partitions: 2 }));

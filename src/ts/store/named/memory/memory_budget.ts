@@ -5,7 +5,7 @@
  * A queue may grow while it holds less than a multiple of the memory that is still free. The largest queue therefore
  * stops first, and always leaves room for the smaller ones.
  */
-import type { Init, PartitionCommand, QueueEntry, SendCommand } from '../../../protocol/messages.js';
+import type { GroupEntry, Init, PartitionCommand, QueueEntry, Room, SendCommand } from '../../../protocol/messages.js';
 import { QueueError } from '../../../protocol/queues/errors.js';
 import type { MemoryLimits } from '../../shared/replica_resources.js';
 import type { QueueContext } from '../context.js';
@@ -15,8 +15,7 @@ import { DRAINING_LEASES_MAX, SEND_STATE_BYTES_MAX, STATE_WEIGHTS } from '../rep
 import type { Partition } from '../replicated/leases/partition.js';
 import { StepBudget } from '../replicated/leases/step_budget.js';
 import { type Account, Accounts } from './accounts.js';
-import { tenantsOfCommand, tenantsOfEntry, unscheduledTenants } from './new_tenants.js';
-import { fixedBytes } from './usage.js';
+import { tenantsOfCommand, tenantsOfGroups, unscheduledTenants } from './new_tenants.js';
 
 const MIB = 1024 * 1024;
 /** The share of `state_bytes_max` that is kept for history, so that no backlog shortens the history of another queue. */
@@ -124,30 +123,15 @@ export class MemoryBudget {
     this.#addPending(partition, -bytes);
   }
 
-  /** Returns a changed entry of the catalog. Throws QueueError if this store lacks room for its new partitions or groups. */
-  checkEntry(before: QueueEntry | undefined, after: QueueEntry): QueueEntry {
-    const { store_id } = this.#context.options.view();
-    const bytesOf = (entry: QueueEntry | undefined): number => {
-      const count = entry?.partitions.filter((each) => each.store_id === store_id).length ?? 0;
-      return count * fixedBytes(entry?.groups.length ?? 0);
-    };
-    const new_bytes = bytesOf(after) - bytesOf(before);
-    if (new_bytes <= 0) return after;
+  /** Measures what this store has left for partitions and groups, if a queue is to have these groups. */
+  roomFor(queue_uid: number, groups: readonly GroupEntry[]): Room {
     this.accounts.update();
-    const { fixed_bytes, live_bytes, heap_bytes } = this.accounts.total;
-    const { heap_bytes_max } = this.limits;
-    const bytes = fixed_bytes + new_bytes;
-    const tenants = this.#sumOver(after.queue_uid, (each) => tenantsOfEntry(each, after));
-    if (tenants > FEW_TENANTS) this.#checkTenants(after, tenants, 'too_many_groups');
-    // All partitions and groups together share the memory like one more queue.
-    const free_bytes = Math.min(this.#live_bytes_max - live_bytes, heap_bytes_max - heap_bytes) - bytes;
-    const guaranteed_bytes = Math.min(this.#live_bytes_max, heap_bytes_max) * GUARANTEED_SHARE;
-    if (bytes <= Math.max(SEND.node * free_bytes, guaranteed_bytes)) return after;
-    throw new QueueError(
-      before === undefined ? 'too_many_partitions' : 'too_many_groups',
-      `the nodes have no memory for more partitions and groups, which would take ${formatMib(bytes)} in all: ` +
-        'delete or purge some queues, or give every node more memory (--memory)',
-    );
+    const tenants = this.#sumOver(queue_uid, (each) => tenantsOfGroups(each, groups));
+    return {
+      free_bytes: this.#free_bytes,
+      guaranteed_bytes: Math.min(this.#live_bytes_max, this.limits.heap_bytes_max) * GUARANTEED_SHARE,
+      tenant_bytes: tenants > FEW_TENANTS ? this.#tenantBytes(queue_uid, tenants) : 0,
+    };
   }
 
   /** Throws QueueError `queue_full` if a command is a replay or a redrive whose tenants do not fit. */
@@ -159,8 +143,9 @@ export class MemoryBudget {
     this.accounts.update();
     // The masters of the other partitions get the same request at the same time.
     const tenants = this.#sumOver(queue_uid, (each) => tenantsOfCommand(each, command));
-    if (group.scheduler.tenant_count + tenants > FEW_TENANTS)
-      this.#checkTenants(partition.queue, tenants, 'queue_full');
+    if (group.scheduler.tenant_count + tenants <= FEW_TENANTS) return;
+    const free_bytes = this.#free_bytes - this.accounts.total.fixed_bytes;
+    checkTenants(partition.queue, this.#tenantBytes(queue_uid, tenants), free_bytes, 'queue_full');
   }
 
   /** Returns the command, with lower limits if it is a lease that the budget does not allow in full. */
@@ -210,6 +195,12 @@ export class MemoryBudget {
     return this.limits.state_bytes_max * (1 - HISTORY_SHARE);
   }
 
+  /** What the messages leave free. The accounts must be current. */
+  get #free_bytes(): number {
+    const { live_bytes, heap_bytes } = this.accounts.total;
+    return Math.min(this.#live_bytes_max - live_bytes, this.limits.heap_bytes_max - heap_bytes);
+  }
+
   get #is_exhausted(): boolean {
     const { fixed_bytes, live_bytes } = this.accounts.total;
     return fixed_bytes + live_bytes > EXHAUSTED * this.#live_bytes_max;
@@ -240,17 +231,9 @@ export class MemoryBudget {
     return { max: Math.max(0, allowance - unsettled.count, Math.min(unsettled.ready.size, allowance - busy)) };
   }
 
-  #checkTenants({ queue_uid, name }: QueueEntry, count: number, reason: 'queue_full' | 'too_many_groups'): void {
-    const { fixed_bytes, live_bytes, heap_bytes } = this.accounts.total;
-    const free_bytes =
-      Math.min(this.#live_bytes_max - live_bytes, this.limits.heap_bytes_max - heap_bytes) - fixed_bytes;
-    const bytes = (count + this.#sumOver(queue_uid, unscheduledTenants)) * STATE_WEIGHTS.tenant;
-    if (bytes <= free_bytes) return;
-    throw new QueueError(
-      reason,
-      `the nodes have no memory for the tenants of queue "${name}" in this group, which would take ${formatMib(bytes)}: ` +
-        'let workers catch up, select fewer messages, or give every node more memory (--memory)',
-    );
+  /** The memory of new tenants, and of those that the queue's groups have yet to create. */
+  #tenantBytes(queue_uid: number, count: number): number {
+    return (count + this.#sumOver(queue_uid, unscheduledTenants)) * STATE_WEIGHTS.tenant;
   }
 
   /** Adds up a count of each partition of a queue in this store. The accounts must be current. */
@@ -328,6 +311,40 @@ export class MemoryBudget {
     if (is_full) logger.warn(fields, 'a queue has used up its share of the memory: refusing its sends');
     else logger.info(fields, 'a queue has memory again: accepting its sends');
   }
+}
+
+/**
+ * Throws QueueError unless the partitions and groups of a store, which take `before_bytes`, may grow to `bytes` for a
+ * new or changed queue.
+ */
+export function checkGrowth(
+  queue: QueueEntry,
+  { store_id, before_bytes, bytes }: { store_id: number; before_bytes: number; bytes: number },
+  { free_bytes, guaranteed_bytes, tenant_bytes }: Room,
+  reason: 'too_many_partitions' | 'too_many_groups',
+): void {
+  if (tenant_bytes > 0) checkTenants(queue, tenant_bytes, free_bytes - before_bytes, 'too_many_groups');
+  // All partitions and groups together share the memory like one more queue.
+  if (bytes <= Math.max(SEND.node * (free_bytes - bytes), guaranteed_bytes)) return;
+  throw new QueueError(
+    reason,
+    `the nodes have no memory for more partitions and groups, which would take ${formatMib(bytes)} in store ${store_id}: ` +
+      'delete or purge some queues, or give every node more memory (--memory)',
+  );
+}
+
+function checkTenants(
+  { name }: QueueEntry,
+  bytes: number,
+  free_bytes: number,
+  reason: 'queue_full' | 'too_many_groups',
+): void {
+  if (bytes <= free_bytes) return;
+  throw new QueueError(
+    reason,
+    `the nodes have no memory for the tenants of queue "${name}" in this group, which would take ${formatMib(bytes)}: ` +
+      'let workers catch up, select fewer messages, or give every node more memory (--memory)',
+  );
 }
 
 function formatMib(bytes: number): string {

@@ -2,7 +2,7 @@
  * Upper bounds on the tenants that an operator's command adds to groups. The groups create them in later steps, which
  * nothing can refuse, and a tenant takes several times the memory of a message.
  */
-import type { Init, PartitionCommand, QueueEntry } from '../../../protocol/messages.js';
+import type { GroupEntry, Init, PartitionCommand } from '../../../protocol/messages.js';
 import { LaneGroup } from '../replicated/leases/lanes/lane_group.js';
 import { INSTANCE_STEPS_MAX } from '../replicated/leases/limits.js';
 import type { Partition } from '../replicated/leases/partition.js';
@@ -18,10 +18,10 @@ export function tenantsOfCommand(partition: Partition, command: Init<PartitionCo
   return first === undefined ? 0 : Math.min(missingTenants(partition, group), messages.sumFrom(first.position).count);
 }
 
-/** The tenants that the new groups of a queue's entry get in a partition. */
-export function tenantsOfEntry({ groups, shared, delayed }: Partition, entry: QueueEntry): number {
+/** The tenants that the new ones among a queue's groups get in a partition. */
+export function tenantsOfGroups({ groups, shared, delayed }: Partition, wanted: readonly GroupEntry[]): number {
   let count = 0;
-  for (const { group_id, starts_at_latest } of entry.groups) {
+  for (const { group_id, starts_at_latest } of wanted) {
     if (!groups.has(group_id)) count += delayed.lane_count + (starts_at_latest ? 0 : (shared?.lanes.count ?? 0));
   }
   return count;

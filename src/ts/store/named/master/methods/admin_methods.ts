@@ -74,6 +74,11 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
       await installPlaced(context, target, request);
       return {};
     },
+    GetRoom(target, { groups }) {
+      context.checkMaster(context.paxosGroupOf(target));
+      checkInteger('the number of groups', groups.length, 0, GROUPS_MAX);
+      return context.memory.roomFor(target.queue_uid, groups);
+    },
     ListPartitions(target) {
       context.checkMaster(context.paxosGroupOf(target));
       const state = context.state(context.paxosGroupOf(target));

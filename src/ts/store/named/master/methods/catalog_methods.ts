@@ -29,6 +29,7 @@ import {
 import * as changes from '../catalog/changes.js';
 import { Directory } from '../catalog/directory.js';
 import { checkPlacement, storesForQueue } from '../catalog/placement.js';
+import type { CheckEntry, StoreRooms } from '../catalog/store_rooms.js';
 
 /** The methods that the catalog's master serves. */
 export type CatalogMethod =
@@ -42,7 +43,11 @@ export type CatalogMethod =
   | 'DeleteGroup';
 
 /** Builds the handlers of the catalog's methods. */
-export function catalogMethods(context: QueueContext, master: CatalogMaster): Pick<Handlers, CatalogMethod> {
+export function catalogMethods(
+  context: QueueContext,
+  master: CatalogMaster,
+  rooms: StoreRooms,
+): Pick<Handlers, CatalogMethod> {
   const { machine, view } = context.options;
   const reply = ({ after, created, removed_overrides = [] }: Change): QueueResponse => {
     if (after === undefined) {
@@ -78,14 +83,15 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
   return {
     async CreateQueue(_target, { name, settings, groups, has_groups, stores, change }) {
       const queue = { name, settings: fromPatch(settings), groups: has_groups ? groups : null };
-      const decide = (directory: Directory): QueueEntry => {
+      const decide = (directory: Directory, check: CheckEntry): QueueEntry => {
         const existing = directory.find(name);
         if (existing !== undefined) checkPlacement(existing, stores);
         const { list } = machine.features(CATALOG_GROUP).store_list;
         const shares = existing === undefined ? storesForQueue(list, view().stores, stores) : [];
-        return checkLevel(context.memory.checkEntry(existing, changes.createQueue(directory, shares, queue)));
+        return checkLevel(check(existing, changes.createQueue(directory, shares, queue)));
       };
-      return reply(await master.change(name, decide, { stamp: change, name: `CreateQueue ${name}` }));
+      const step = { stamp: change, name: `CreateQueue ${name}` };
+      return reply(await rooms.checking((check) => master.change(name, (directory) => decide(directory, check), step)));
     },
     GetQueue(_target, { name, include_creating }) {
       const directory = master.directory();
@@ -121,12 +127,15 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
       const { keeps_overrides, removed_overrides, must_exist } = request;
       const decide = (directory: Directory, entry: QueueEntry, group: GroupEntry): QueueEntry => {
         if (must_exist) changes.findGroup(entry, group.name, target.group_id);
-        const after = keeps_overrides
+        return keeps_overrides
           ? changes.updateGroup(directory, entry, group, removed_overrides)
           : changes.putGroup(directory, entry, group);
-        return context.memory.checkEntry(entry, after);
       };
-      return reply(await changeGroup('PutGroup', target, request, decide));
+      const change = (check: CheckEntry): Promise<Change> =>
+        changeGroup('PutGroup', target, request, (directory, entry, group) =>
+          check(entry, decide(directory, entry, group)),
+        );
+      return reply(await rooms.checking(change));
     },
     async PauseGroup(target, request) {
       const decide = (_directory: Directory, entry: QueueEntry, { name, paused }: GroupEntry): QueueEntry =>
