@@ -30,7 +30,7 @@ fullTest('a replica quarantines its damaged log and rejoins as a voter, and no i
     const names = await readdir(cluster.storeFolder(damaged));
     t.deepEqual(
       names.sort().map((name) => name.replace(/\d{8}T\d{6}Z/, 'T')),
-      ['identity.json', 'log', 'log.damaged-T'],
+      ['identity.json', 'initialized', 'log', 'log.damaged-T'],
     );
     // `log_set_aside` is 1 if the replica has quarantined a damaged log.
     t.is(await cluster.metric(damaged, 'phxqueue_log_set_aside'), 1);

@@ -223,7 +223,7 @@ test.serial('a replica refuses to start with a damaged log if quarantine is disa
     await new Caller(t, cluster).add(0, ['one']);
     await damage(cluster, 0, 'an entry');
     await t.throwsAsync(cluster.startOne(0), { code: 'LOG_CORRUPT', message: /may have held a vote$/ });
-    t.deepEqual((await readdir(cluster.dataFolder(0))).sort(), ['identity.json', 'log']);
+    t.deepEqual((await readdir(cluster.dataFolder(0))).sort(), ['identity.json', 'initialized', 'log']);
   }
 });
 
@@ -235,5 +235,5 @@ test.serial('a log written by a newer release is not treated as damaged', async 
   await append(log, { kind: RecordKind.state, group: NODE_GROUP, instance: 0, body });
   await log.close();
   await t.throwsAsync(cluster.startOne(0), { code: 'LOG_FORMAT' });
-  t.deepEqual((await readdir(cluster.dataFolder(0))).sort(), ['identity.json', 'log']);
+  t.deepEqual((await readdir(cluster.dataFolder(0))).sort(), ['identity.json', 'initialized', 'log']);
 });

@@ -3,7 +3,7 @@
  * leader balancing, metrics and the status page. Each service supplies its state machine and RPC methods.
  */
 
-import { resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { diskSpace } from '../common/disk.js';
 import { FEATURE_LEVEL_MAX } from '../common/feature_levels.js';
@@ -12,7 +12,7 @@ import { formatAddress } from '../common/net/address.js';
 import { Credentials } from '../common/net/credentials.js';
 import { every } from '../common/periodic.js';
 import { type ReplicaConf, sharesPort } from '../config/server/server_conf.js';
-import { errorStack, isCorruption, PhxError } from '../errors.js';
+import { errorStack, ignoreFailure, isCorruption, PhxError } from '../errors.js';
 import { AdminServer, type Condition } from '../ops/admin.js';
 import { tlsMetrics } from '../ops/tls_metrics.js';
 import { claimFolder, type Identity } from '../paxos/bootstrap/identity.js';
@@ -43,11 +43,12 @@ import type { ReplicaMetrics } from './metrics.js';
 import { runningReplicas } from './running_peers.js';
 import { replicaStatus } from './status.js';
 import { answerUpgrade, type ClusterId } from './upgrade_method.js';
-import { LogDirectory, makeDataFolder } from './wal/log_directory.js';
+import { LOG_FOLDER, LogDirectory, makeDataFolder } from './wal/log_directory.js';
+import { LogPresence } from './wal/log_presence.js';
 import { openReplicaLog, replicaLogRepair } from './wal/open_log.js';
 import { observeRepair } from './wal/repair_metrics.js';
 
-/** How often the replica checks masters, leader balance, round-trip times and disk space. */
+/** How often the replica checks masters, leader balance, round-trip times, disk space and the log's files. */
 const POLL_MS = 1_000;
 /** How often a leader looks for voters that have stopped responding. */
 const LINK_POLL_MS = 300;
@@ -172,6 +173,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       // Quarantine replaces a damaged log with an empty one. A single replica has no peer from which to recover the
       // data.
       may_quarantine: conf.set_aside_damage && replicas.length > 1,
+      has_peers: replicas.length > 1,
       logger: options.logger,
     });
   }
@@ -281,6 +283,7 @@ export class ReplicaServer<Machine extends StateMachine> {
     await Promise.allSettled([opening, listening]);
     const [opened, rpc] = [await opening, await listening];
     const running = await this.#joinOrQuarantine(opened);
+    await this.#logs.markInitialized();
     if (this.#failed !== null) throw new PhxError('LOG_POISONED', this.#failed);
     this.#serve(running, rpc);
   }
@@ -353,6 +356,9 @@ export class ReplicaServer<Machine extends StateMachine> {
     const parts = this.#parts;
     const { identity, replicas, conf, core, checkpoints, newMachine, contentsOf } = parts;
     const { logger, form_with_majority = false, joins_only, initial_level_max } = this.#options;
+    const presence = new LogPresence(join(conf.data_dir, LOG_FOLDER));
+    // The replay can take minutes, so the files are noted before it. It also deals with those that are missing now.
+    await presence.check().catch(ignoreFailure);
     const machine = newMachine();
     const began_ms = performance.now();
     const node = await PaxosNode.start({
@@ -380,7 +386,16 @@ export class ReplicaServer<Machine extends StateMachine> {
       onNoMaster: (groups, connected_peers, reason) => this.#logNoMaster(groups, connected_peers, reason),
       onFailure: (error) => this.fail(error),
     });
-    this.#stops.push(() => node.close());
+    const timer = every(POLL_MS, () =>
+      presence.check().catch((error: unknown) => {
+        // A log that has been closed meanwhile has no lock.
+        if (this.#closing === null) this.fail(error);
+      }),
+    );
+    this.#stops.push(() => {
+      timer.stop();
+      return node.close();
+    });
     const took_ms = Math.round(performance.now() - began_ms);
     logger.info({ ...contentsOf(machine), groups: identity.groups, took_ms }, 'replayed the log');
     return { node, log, machine, leader_transfers: this.#transfersOf(node), fail: (error) => this.fail(error) };

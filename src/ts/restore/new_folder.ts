@@ -14,7 +14,7 @@ import { encodeConfigurations, initialConfigurationOf } from '../paxos/checkpoin
 import { appendDurably, CheckpointStore } from '../paxos/checkpoint/store.js';
 import { originOf } from '../paxos/core/value.js';
 import { MARK_LEARNED, recordOf } from '../paxos/storage/records.js';
-import { LOG_FOLDER } from '../replica/wal/log_directory.js';
+import { INITIALIZED_FILE, LOG_FOLDER, markInitialized } from '../replica/wal/log_directory.js';
 import { DataFolder, folderContents, RECORD_FILES } from '../serve/data_folder.js';
 import { refuse } from '../serve/options.js';
 import type { LogEngine, LogRecord } from '../wal/engine.js';
@@ -31,6 +31,7 @@ const APPEND_RECORDS_MAX = 16_384;
 /** The files and folders that an interrupted run may have left. */
 const WRITTEN_NAMES = [
   LOG_FOLDER,
+  INITIALIZED_FILE,
   ...['identity.json', PAUSED_FILE, ...RECORD_FILES].flatMap((name) => [name, `${name}.new`]),
 ];
 
@@ -57,6 +58,7 @@ export async function writeNewFolder(target: Target, images: AsyncIterable<Group
     await writeLog(log, target, images, rebuilder).finally(() => log.close());
     const summary = rebuilder.finish();
     if (summary.paused !== undefined) await writePausedList(data_dir, summary.paused);
+    await markInitialized(data_dir);
     await writeIdentity(data_dir, identity);
     if (node_record !== undefined) await folder.write(node_record);
     await rm(join(data_dir, INCOMPLETE_MARKER));

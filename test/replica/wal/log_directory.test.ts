@@ -62,7 +62,7 @@ function directoryIn(
     return openPortable({ folder, identity: IDENTITY, segment_bytes: 8192 });
   };
   const logger = SILENT_LOGGER;
-  return new LogDirectory({ data_dir, open, may_quarantine: true, logger, files });
+  return new LogDirectory({ data_dir, open, may_quarantine: true, has_peers: true, logger, files });
 }
 
 /** Creates a data folder whose log holds one entry. */

@@ -4,8 +4,9 @@
 
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { mkdir } from 'node:fs/promises';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
+import { fileProblem, syncFolder } from '../../common/disk.js';
 import type { Logger } from '../../common/logger.js';
 import { configError } from '../../config/report.js';
 import type { ReplicaConf } from '../../config/server/server_conf.js';
@@ -14,7 +15,9 @@ import { recordsAfterDamage } from '../../paxos/bootstrap/node_records.js';
 import { appendDurably } from '../../paxos/checkpoint/store.js';
 import type { LogEngine } from '../../wal/engine.js';
 import type { LogFiles } from '../../wal/files.js';
+import { segmentOfName } from '../../wal/format/format.js';
 import { NodeFiles } from '../../wal/node_files.js';
+import { RESERVE_FILE } from './reserve_file.js';
 
 /** The log's folder within a replica's data folder. */
 export const LOG_FOLDER = 'log';
@@ -22,6 +25,18 @@ export const LOG_FOLDER = 'log';
 export const NEW_LOG_FOLDER = 'log.new';
 /** Matches the folder of a quarantined log. */
 export const QUARANTINED_NAME = /^log\.damaged-\d{8}T\d{6}Z$/;
+
+/**
+ * An empty file which says that the log has durable records. It tells a log that was lost from one that a crash of the
+ * first start has left empty. Releases before 0.5.0 ignore it.
+ */
+export const INITIALIZED_FILE = 'initialized';
+
+/** Durably writes {@link INITIALIZED_FILE}. */
+export async function markInitialized(data_dir: string): Promise<void> {
+  await writeFile(join(data_dir, INITIALIZED_FILE), '', { mode: 0o600 });
+  await syncFolder(data_dir);
+}
 
 /**
  * Creates the data folder if it is missing, private to its owner. `section` is the .conf section to name in the
@@ -44,6 +59,8 @@ export interface LogDirectoryOptions {
   readonly open: (folder: string) => Promise<LogEngine>;
   /** Whether a damaged log may be quarantined. */
   readonly may_quarantine: boolean;
+  /** Whether other replicas could replace a lost log. */
+  readonly has_peers: boolean;
   readonly logger: Logger;
   /** Defaults to the real file system. */
   readonly files?: LogFiles;
@@ -101,6 +118,19 @@ export class LogDirectory {
     return this.#open();
   }
 
+  /** Records that the log has durable records, so that a later start notices if it is lost. */
+  async markInitialized(): Promise<void> {
+    const { data_dir, logger } = this.#options;
+    if (existsSync(join(data_dir, INITIALIZED_FILE))) return;
+    // A replica with a full disk must still start.
+    await markInitialized(data_dir).catch((error: unknown) =>
+      logger.warn(
+        { error: fileProblem(error) },
+        `cannot write the file "${INITIALIZED_FILE}"; the next start will retry`,
+      ),
+    );
+  }
+
   /** Closes the log if it is open. */
   async close(): Promise<void> {
     const log = this.#log;
@@ -114,9 +144,19 @@ export class LogDirectory {
     if (!names.includes(LOG_FOLDER) && names.includes(NEW_LOG_FOLDER)) await this.#activateNewLog();
     const [found] = names.filter((name) => QUARANTINED_NAME.test(name));
     this.#quarantined = found === undefined ? null : join(data_dir, found);
+    // Only an open log gets a reserve file, which thus stands in for the marker in the folder of an older release.
+    const has_run = names.includes(INITIALIZED_FILE) || names.includes(RESERVE_FILE);
+    if (has_run && !(await this.#hasSegments())) {
+      // Opening would put an empty log where the operator has to put the old one back.
+      if (!this.#options.has_peers) throw lostLog(data_dir);
+      await this.markInitialized();
+    }
     const log = await this.#options.open(join(data_dir, LOG_FOLDER));
     this.#log = log;
-    if (this.#quarantined === null) return log;
+    if (this.#quarantined === null) {
+      await this.#checkNotLost(log);
+      return log;
+    }
     logger.warn(
       { path: this.#quarantined },
       'a damaged log is quarantined; delete it once this replica is ready, because it blocks any further quarantine',
@@ -125,6 +165,25 @@ export class LogDirectory {
     // replaces a damaged one.
     if (log.groups().length === 0) await recordDamage(log);
     return log;
+  }
+
+  async #hasSegments(): Promise<boolean> {
+    const folder = join(this.#options.data_dir, LOG_FOLDER);
+    return existsSync(folder) && (await this.#files.list(folder)).some((name) => segmentOfName(name) !== null);
+  }
+
+  /** A replica that has lost its log may rejoin its cluster, but like one with a damaged log it never creates one. */
+  async #checkNotLost(log: LogEngine): Promise<void> {
+    const { data_dir, has_peers, logger } = this.#options;
+    const is_empty = log.groups().length === 0 && log.recovery.corrupt.length === 0;
+    if (!is_empty || !existsSync(join(data_dir, INITIALIZED_FILE))) return;
+    if (!has_peers) throw lostLog(data_dir);
+    await recordDamage(log);
+    logger.error(
+      { path: join(data_dir, LOG_FOLDER) },
+      'THE LOG IS MISSING. This replica rejoins its cluster and cannot vote until it has caught up. Do not stop ' +
+        'another replica meanwhile, and find out what has removed the log',
+    );
   }
 
   async #swapInNewLog(damage: PhxError): Promise<void> {
@@ -177,6 +236,15 @@ export class LogDirectory {
 
 function recordDamage(log: LogEngine): Promise<void> {
   return appendDurably(log, recordsAfterDamage(randomBytes(8).toString('hex')));
+}
+
+/** It is not LOG_CORRUPT, because there is nothing to quarantine. */
+function lostLog(data_dir: string): PhxError {
+  const message =
+    `${join(data_dir, LOG_FOLDER)} is missing or empty, but it held all data of this server, and no other one has a ` +
+    'copy: put it back, or run `phxqueue backup restore` with a new data folder. To start without the data, use an ' +
+    'empty data folder';
+  return new PhxError('LOG_IO', message);
 }
 
 function alreadyQuarantined(damage: PhxError, earlier: string): PhxError {

@@ -228,7 +228,8 @@ async function list(folder: string, holds_lock: boolean, openFile: OpenFile): Pr
   return { holder, names, marks, segments: listSegments(names, marks?.newest ?? null) };
 }
 
-async function readMarksFile(openFile: OpenFile, path: string): Promise<MarksFile | null> {
+/** Resolves to null if the file does not exist. */
+export async function readMarksFile(openFile: OpenFile, path: string): Promise<MarksFile | null> {
   const prefix = await readPrefix(openFile, path, MARKS_BYTES);
   if (prefix === null) return null;
   // Pads a short file with zeros.
