@@ -1,5 +1,5 @@
 // Recovers from altered copies of one node's data folder.
-import { existsSync, mkdirSync, readdirSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { ServeCluster, type ServeProcess } from '../../harness/serve_cluster.js';
@@ -158,6 +158,31 @@ fullTest('gives up a Paxos group without a usable checkpoint only on request', a
   t.deepEqual(await bodiesIn(node, 'late'), ['x', 'y', 'z']);
   await send(node, 'orders', 'new');
   t.deepEqual(await bodiesIn(node, 'orders'), ['new']);
+});
+
+test.serial('reads an intact log whatever has become of the small files beside it', async (t) => {
+  const copy = await copyFolder(newer, join(scratchFolder(t), 'copy'));
+  const report = () => recoverInto('unused', [copy], { dry_run: true });
+  const sound = await report();
+  writeFileSync(join(copy, 'identity.json'), JSON.stringify({ ...identity, replica: 3 }));
+  t.deepEqual(await report(), sound, 'identity.json names another replica');
+  for (const name of ['identity.json', 'cluster.json', 'cluster.json.copy']) writeFileSync(join(copy, name), '\0');
+  t.deepEqual(await report(), sound, 'no file names the cluster');
+});
+
+test.serial('refuses a log without a catalog if no file says which store it belongs to', async (t) => {
+  const folder = join(scratchFolder(t), 'partitions');
+  await withLog(await copyFolder(newer, `${folder}.source`), identity, (source) =>
+    withLog(folder, identity, async (log) => {
+      for (const { instance, body } of await source.readRange(3, 1, 1_000, 2 ** 20)) {
+        await appendDurably(log, [{ kind: RecordKind.entry, group: 3, instance, body: [body] }]);
+      }
+    }),
+  );
+  for (const name of ['identity.json', 'cluster.json']) writeFileSync(join(folder, name), '\0');
+  await t.throwsAsync(recoverInto('unused', [folder], { dry_run: true }), { message: /one store among several/ });
+  writeFileSync(join(folder, 'cluster.json'), readFileSync(join(newer, 'cluster.json')));
+  await t.notThrowsAsync(recoverInto('unused', [folder], { dry_run: true }));
 });
 
 test.serial('refuses wrong folders, and writes nothing', async (t) => {

@@ -20,6 +20,7 @@ import {
 import { commitIndexOf, entryOf, isKnownChosen, isMarkedChosen, type StoredEntry } from '../paxos/storage/records.js';
 import type { WalFolder } from '../replica/wal/wal_folder.js';
 import { refuse } from '../serve/options.js';
+import { GROUPS } from '../serve/store_config.js';
 import { RecordKind } from '../wal/engine.js';
 import { crc32c } from '../wal/format/crc32c.js';
 import { decodeRecordHeader, emptyHeader, RECORD_HEADER_BYTES, segmentName } from '../wal/format/format.js';
@@ -29,6 +30,9 @@ import { EntryIndex, type Location } from '../wal/portable/entry_index.js';
 /** An entry's ballot and commit index, and the header of its value. */
 const ENTRY_HEAD_BYTES = 32;
 const OPEN_FILES_MAX = 8;
+
+/** Stands in for the identity of a node of `phxqueue serve` if no file names its cluster. */
+export const UNKNOWN_NODE: Identity = { cluster: 'serve/unknown', replica: 0, groups: GROUPS };
 
 /** What one log knows about a Paxos group. */
 interface GroupRecords {
@@ -67,8 +71,8 @@ export class OldLog {
 
   /** Scans all segments. Rejects with PhxError CONFIG or LOG_FORMAT. */
   static async read(folder: WalFolder, identity: Identity, onProgress: (text: string) => void): Promise<OldLog> {
-    const expected = logIdentity(identity);
-    if (folder.is_mixed || folder.identity?.equals(expected) === false) {
+    const is_foreign = identity !== UNKNOWN_NODE && folder.identity?.equals(logIdentity(identity)) === false;
+    if (folder.is_mixed || is_foreign) {
       refuse(`${folder.path} has files of another replica than the one in identity.json`);
     }
     const log = new OldLog(folder.path, identity);

@@ -9,7 +9,7 @@ import type { GroupState } from '../store/state/group_state.js';
 import { checkEmpty, inspectImages, type Summary, writeNewFolder } from './new_folder.js';
 import { NewestState } from './newest_state.js';
 import { checkOutside, readOldFolders } from './old_folders.js';
-import type { OldLog } from './old_log.js';
+import { type OldLog, UNKNOWN_NODE } from './old_log.js';
 import { QueueSurvey } from './queue_survey.js';
 import type { GroupImage } from './rebuild.js';
 import { asOneOfSeveralStores, replicaSetOfIdentity, type Target } from './target.js';
@@ -92,6 +92,12 @@ async function recoverFrom(logs: readonly OldLog[], options: RecoverOptions): Pr
   const surveyed = images('Replaying', (state) => survey.add(state));
   let summary = await inspectImages(target, surveyed);
   const has_other_stores = old !== undefined && (old.store_id !== CATALOG_STORE || survey.store_count > 1);
+  if (logs[0]?.identity === UNKNOWN_NODE && (has_other_stores || !survey.has_catalog)) {
+    refuse(
+      'identity.json and cluster.json are damaged, and the log may be that of one store among several: add the folder ' +
+        'of another node of this store, or copy cluster.json from any node of the cluster into a copy of this folder',
+    );
+  }
   if (has_other_stores && !dry_run) target = asOneOfSeveralStores(target, { ...old, generation: target.cluster_id });
   // In the first store of `phxqueue serve`, even an empty group 0 is the catalog.
   const updates = survey.has_catalog || old?.store_id === CATALOG_STORE ? survey.catalogUpdates() : [];
@@ -112,7 +118,11 @@ async function recoverFrom(logs: readonly OldLog[], options: RecoverOptions): Pr
   });
   return {
     ...(has_other_stores && { rejoins_as_store: old.store_id }),
-    logs: logs.map(({ path, identity, faults }) => ({ path, replica: identity.replica, faults })),
+    logs: logs.map(({ path, identity, own, faults }) => ({
+      path,
+      replica: identity.replica || replicaNumberOf(own?.member_id ?? 1),
+      faults,
+    })),
     has_every_majority,
     groups: states.map(({ group, last_instance, unconfirmed, gaps }) => ({ group, last_instance, unconfirmed, gaps })),
     queues,
