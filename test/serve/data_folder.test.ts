@@ -10,12 +10,14 @@ import { decodeChecked, encodeChecked } from '../../src/ts/common/checked_json.j
 import { lineLogger } from '../../src/ts/common/logger.js';
 import { mapOfList, mergeMaps } from '../../src/ts/protocol/cluster_map.js';
 import { listOfAddresses } from '../../src/ts/protocol/member_list.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { initialList } from '../../src/ts/serve/changes.js';
 import { DataFolder, RECORD_FILES } from '../../src/ts/serve/data_folder.js';
 import { startNode } from '../../src/ts/serve/node.js';
-import { applyStoreChange } from '../../src/ts/serve/store_changes.js';
+import { applyStoreChange, nextStoreChange } from '../../src/ts/serve/store_changes.js';
+import { askMember } from '../../src/ts/store_client/operator/member_list.js';
 import { scratchFolder } from '../cli/phxqueue/fixture.js';
-import { until } from '../support/waiting.js';
+import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 const RECORD = { id: 1, list: initialList(['']) };
 const LONGER_RECORD = { id: 1, list: initialList(['db1:7401', 'db2:7401', 'db3:7401']) };
@@ -68,6 +70,31 @@ test.serial('an added store starts at the level in its record, and a node with l
   await until('the store waits for its activation', () => node.ready().reason.includes('to activate store 2'));
   t.regex(await registry.metrics(), /^phxqueue_paxos_feature_level(?:\{.*\})? 4$/m);
   t.true(lines.some((line) => line.startsWith('warn the node has less than 512 MiB')));
+
+  // Store 1 has been raised meanwhile, and activates the store only at its own level.
+  const { list: raised = store_list } = nextStoreChange(record.map, () => undefined, 5) ?? {};
+  const rpc = new RpcClient();
+  t.teardown(() => rpc.close());
+  const request = { map: { ...record.map, store_list: raised } };
+  const hasLevel = async () => (await askMember(rpc, self, request, TEST_TIMEOUT_MS))?.level === 5;
+  await until('the store follows the level of store 1', hasLevel, 200);
+});
+
+test.serial('a node stops when its log is deleted, and refuses to start without it', async (t) => {
+  const data = scratchFolder(t);
+  const start = () => startNode({ data, listen: '127.0.0.1:0' });
+  const node = await start();
+  t.teardown(() => node.close().catch(() => undefined));
+  await node.whenReady();
+  // With a missing folder, a segment that is being prepared could stop the node too.
+  rmSync(join(data, 'log', 'marks'));
+  await t.throwsAsync(node.stopped, { message: /deleted, replaced or unmounted/ });
+  for (const name of ['log', 'reserve']) rmSync(join(data, name), { recursive: true, force: true });
+  const restart = async () => {
+    const again = await start();
+    await again.whenReady().finally(() => again.close());
+  };
+  await t.throwsAsync(restart, { message: /log is missing or empty/ });
 });
 
 /** A file can grow by `spare_bytes` at a time. With `tears`, a write over a file's start fails after its first half. */

@@ -9,13 +9,15 @@ import {
   memberListOf,
   mergeMaps,
 } from '../../src/ts/protocol/cluster_map.js';
-import { listOfAddresses, type MemberListReply } from '../../src/ts/protocol/member_list.js';
+import { encodeJson, listOfAddresses, type MemberListReply } from '../../src/ts/protocol/member_list.js';
 import { STORES_MAX, type StoreChange, type StoreList } from '../../src/ts/protocol/store_list.js';
 import { mayBootstrap, whyStoreEnded } from '../../src/ts/serve/discovery.js';
+import { MapExchange } from '../../src/ts/serve/map_exchange.js';
 import { applyStoreChange, initialLevelOf, nextStoreChange } from '../../src/ts/serve/store_changes.js';
 import { storesForQueue } from '../../src/ts/store/named/master/catalog/placement.js';
 import { encodeStoreListCommand } from '../../src/ts/store/named/replicated/catalog/store_list.js';
 import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
+import { until } from '../support/waiting.js';
 
 const ALONE = mapOfList(listOfAddresses('c0', ['a:1']));
 const SECOND = listOfAddresses('c0-2', ['d:1', 'e:1', 'f:1']);
@@ -93,6 +95,38 @@ test('a store becomes active only when all of its own nodes are ready, and can n
   t.false(mayBootstrap({ list: SECOND, map: ACTIVE }));
   t.false(mayBootstrap({ list: SECOND, map: mapOfList(SECOND) }));
   t.false(mayBootstrap({ list: listOfAddresses('c0', ['a:1']), map: ADDED }));
+});
+
+test("a store becomes active only at the catalog's feature level", (t) => {
+  const stateAt = (level: number, own: { level?: number }) =>
+    nextStoreChange(ADDED, () => ({ ...replyOf(SECOND.cluster), ...own }), level)?.list.stores[1]?.state;
+  t.is(stateAt(5, {}), 'added', 'release 0.4.0 reports no level');
+  t.is(stateAt(5, { level: 4 }), 'added');
+  t.is(stateAt(5, { level: 5 }), 'active');
+  t.is(stateAt(4, {}), 'active');
+});
+
+test('a store counts as full, but not as down, while its majority reports full disks', async (t) => {
+  const full = new Set(['d', 'e']);
+  const exchange = new MapExchange({
+    record: { id: 1, list: listOfAddresses('c0', ['a:1']), map: ACTIVE },
+    self: 'a:1',
+    join: [],
+    rpc: {
+      call: async ({ ip }) => {
+        const reply = { ...replyOf(SECOND.cluster), digest: digestOfMap(ACTIVE), is_full: full.has(ip) };
+        return { result: 0, body: encodeJson(reply) };
+      },
+    },
+    onMap: () => undefined,
+    onDownStores: () => undefined,
+    onFatal: (error) => t.fail(String(error)),
+  });
+  t.teardown(() => exchange.close());
+  await until('store 2 is full', () => exchange.full_stores.includes(2));
+  t.deepEqual(exchange.down_stores, []);
+  full.delete('e');
+  await until('store 2 has space', () => exchange.full_stores.length === 0);
 });
 
 test('maps converge in any order, and a restored store replaces its predecessor', (t) => {

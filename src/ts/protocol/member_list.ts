@@ -10,6 +10,9 @@ import type { ChangeStamp } from './messages.js';
 /** The topic and the first store of every cluster that `phxqueue serve` runs. */
 export const SERVE_IDS = { topic_id: 1, store_id: 1 } as const;
 
+/** The highest feature level of the releases that put no level into their lists and replies. */
+export const UNRECORDED_LEVEL = 4;
+
 /**
  * `added`: the cluster waits for the node to start. `joining`: the Paxos groups are admitting it. `member`: it is a
  * voter in all of them. `leaving`: they are removing it.
@@ -70,6 +73,10 @@ export interface MemberListReply {
   readonly replicas: readonly number[] | null;
   /** The address under which the node is a member. Releases before 0.5.0 do not send it. */
   readonly self?: string;
+  /** The lowest feature level of the node's Paxos groups. Releases before 0.5.0 do not send it. */
+  readonly level?: number;
+  /** Set while the node's disk is full. Releases before 0.5.0 do not send it. */
+  readonly is_full?: boolean;
   /** The node's `--site`. */
   readonly site?: string;
   /** The node's cluster map and its digest. Both are absent while the cluster has never changed its stores. */
@@ -112,6 +119,11 @@ export function canonicalNodeAddress(text: string): string | null {
 /** Whether the reply to a call of `address` came from a node that is a member under another address. */
 export function isOtherNode({ self }: MemberListReply, address: string): boolean {
   return self !== undefined && self !== address;
+}
+
+/** Whether the node that has sent a reply may be at a feature level. */
+export function mayHaveLevel({ level = UNRECORDED_LEVEL }: MemberListReply, wanted: number): boolean {
+  return level >= wanted;
 }
 
 /** Encodes a request, a reply or a list. */

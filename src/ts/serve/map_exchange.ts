@@ -32,7 +32,7 @@ export interface MapExchangeOptions {
   readonly rpc: Pick<RpcClient, 'call'>;
   /** Called after the map has changed. */
   readonly onMap: (map: ClusterMap) => void;
-  /** Called after `down_stores` has changed. */
+  /** Called after `down_stores` or `full_stores` has changed. */
   readonly onDownStores: () => void;
   readonly onFatal: (error: unknown) => void;
 }
@@ -49,6 +49,8 @@ interface Contact {
 export class MapExchange {
   /** The other stores that have lost their majority. The nodes of the first store watch all stores, and the others watch the first. */
   down_stores: readonly number[] = [];
+  /** The other stores that refuse sends because of full disks, among those that this node watches. */
+  full_stores: readonly number[] = [];
   readonly #options: MapExchangeOptions;
   readonly #store_id: number;
   readonly #contacts = new Map<string, Contact>();
@@ -122,9 +124,11 @@ export class MapExchange {
   }
 
   #updateDownStores(): void {
-    const down_stores = this.#findDownStores();
-    if (this.#is_closed || String(down_stores) === String(this.down_stores)) return;
+    const down_stores = this.#storesWithoutMajority(({ is_down }) => is_down);
+    const full_stores = this.#storesWithoutMajority(({ reply }) => reply?.is_full === true);
+    if (this.#is_closed || `${down_stores} ${full_stores}` === `${this.down_stores} ${this.full_stores}`) return;
     this.down_stores = down_stores;
+    this.full_stores = full_stores;
     this.#options.onDownStores();
   }
 
@@ -158,12 +162,12 @@ export class MapExchange {
     this.#updateDownStores();
   }
 
-  #findDownStores(): number[] {
+  #storesWithoutMajority(isUnfit: (contact: Contact) => boolean): number[] {
     return this.#map.member_lists.flatMap((list) => {
       const voters = list.members.filter(({ state }) => state === 'member');
-      const down = voters.filter(({ address }) => this.#contacts.get(address)?.is_down);
+      const unfit = voters.flatMap(({ address }) => this.#contacts.get(address) ?? []).filter(isUnfit);
       const { store_id } = replicaSetOf(list);
-      return store_id !== this.#store_id && 2 * down.length >= voters.length ? [store_id] : [];
+      return store_id !== this.#store_id && 2 * unfit.length >= voters.length ? [store_id] : [];
     });
   }
 }

@@ -123,7 +123,7 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
     list,
     map: exchange.map,
     sites: members.sites,
-    down_stores: exchange.down_stores,
+    avoided_stores: [...exchange.down_stores, ...exchange.full_stores],
     local_catalog: options.local_catalog,
   });
   clusterMetrics(registry, { store_id, site: settings.site }, exchange);

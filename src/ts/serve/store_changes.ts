@@ -1,7 +1,13 @@
 /** Decides the changes of the store list. */
 import { isDeepStrictEqual } from 'node:util';
 import { type ClusterMap, listWithAddress, memberListOf, replicaSetOf } from '../protocol/cluster_map.js';
-import { type ChangeRefusal, canonicalNodeAddress, type MemberListReply } from '../protocol/member_list.js';
+import {
+  type ChangeRefusal,
+  canonicalNodeAddress,
+  type MemberListReply,
+  mayHaveLevel,
+  UNRECORDED_LEVEL,
+} from '../protocol/member_list.js';
 import {
   CATALOG_STORE,
   findListedStore,
@@ -22,8 +28,6 @@ import { invalidAddress, refused } from './changes.js';
 
 /** The most queues that the refusal of a removal names. */
 const NAMED_QUEUES_MAX = 20;
-/** The highest feature level of the releases that record no `initial_level`. */
-const UNRECORDED_LEVEL = 4;
 
 /** Returns the names of the queues that have a partition in a store, except those that are being deleted. */
 export type QueuesIn = (store_id: number) => readonly string[];
@@ -55,8 +59,8 @@ export function applyStoreChange(
 
 /**
  * Returns the change that the catalog's master makes by itself, or null. It activates a store once all of its nodes are
- * ready, and installs the queues again after a store has been restored. `replyOf` returns a node's latest reply. A store
- * that has not started follows the catalog's feature `level`.
+ * ready at the catalog's feature `level`, and installs the queues again after a store has been restored. `replyOf`
+ * returns a node's latest reply. A store that is not active yet follows that level.
  */
 export function nextStoreChange(
   map: ClusterMap,
@@ -72,7 +76,9 @@ export function nextStoreChange(
       return { list: withStore(list, store, { ...store, generation }), restored_store: store.id };
     }
     const replies = member_list.members.map(({ address }) => replyOf(address));
-    const is_ready = replies.every((reply) => reply?.list?.cluster === member_list.cluster && reply.reason === '');
+    const is_ready = replies.every(
+      (reply) => reply?.list?.cluster === member_list.cluster && reply.reason === '' && mayHaveLevel(reply, level),
+    );
     if (store.state === 'added' && is_ready) {
       const { addresses: _initial, initial_level: _level, ...rest } = store;
       return { list: withStore(list, store, { ...rest, state: 'active' }), restored_store: 0 };

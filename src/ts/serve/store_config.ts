@@ -72,7 +72,8 @@ export interface ClusterView {
   readonly map: ClusterMap;
   /** The sites of the nodes of its store, by address. */
   readonly sites: ReadonlyMap<string, string>;
-  readonly down_stores: readonly number[];
+  /** The stores that are down or full, and get no new queues. */
+  readonly avoided_stores: readonly number[];
   readonly local_catalog?: LocalCatalog | undefined;
 }
 
@@ -131,14 +132,14 @@ export class ListedConfig implements ConfigSource {
       lock_config_path: '',
     };
     const { set } = this;
-    const { down_stores } = this.#view();
+    const { avoided_stores } = this.#view();
     const others = this.topology.stores
       .filter(({ store_id }) => store_id !== set.store_id)
       .map(({ store_id, addrs }) => ({
         store_id,
         addrs: addrs.map((addr) => ({ ...addr, site: '' })),
         // Placement reads the weights from the replicated list, and only avoids the stores with the scale 0.
-        scale: down_stores.includes(store_id) ? 0 : 1,
+        scale: avoided_stores.includes(store_id) ? 0 : 1,
         pub_ids: [],
         preferred_site: '',
       }));

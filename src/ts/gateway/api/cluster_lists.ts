@@ -15,9 +15,11 @@ import {
   MEMBER_STATES,
   type MemberList,
   type MemberListReply,
+  mayHaveLevel,
 } from '../../protocol/member_list.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { RetCode } from '../../protocol/ret_code.js';
+import { findListedStore } from '../../protocol/store_list.js';
 import { type RpcAddress, RpcClient } from '../../rpc/client/client.js';
 import { askMember, callJson, rpcAddressOf } from '../../store_client/operator/member_list.js';
 import { stampOf } from '../../store_client/queues/change.js';
@@ -92,11 +94,12 @@ export class ClusterLists {
 
   /** Adds each node's own view of its readiness to a member list. */
   describe(list: MemberList): Promise<Static<typeof MemberStates>> {
+    const { initial_level = 0 } = findListedStore(this.map.store_list, replicaSetOf(list).store_id) ?? {};
     const request = { digest: digestOfMap(this.map) };
     const members = list.members.map(async ({ address, state }) => {
       const [target] = address === '' ? this.nodesOf(replicaSetOf(list).store_id) : [address];
       const reply = target === undefined ? null : await askMember(this.rpc, target, request, LIST_TIMEOUT_MS);
-      const reason = whyNotReady(list, address, reply);
+      const reason = whyNotReady(list, address, reply) || whyBehind(reply, initial_level);
       const site = reply?.site;
       return {
         address: address || null,
@@ -187,4 +190,10 @@ function lacksMemberList(rpc: RpcClient, address: RpcAddress): Promise<boolean> 
     ({ result }) => result === RetCode.SYS,
     () => false,
   );
+}
+
+/** Says why a node keeps an added store from becoming active at `level`, or returns an empty text. */
+function whyBehind(reply: MemberListReply | null, level: number): string {
+  if (reply === null || mayHaveLevel(reply, level)) return '';
+  return `its store has not reached feature level ${level}, which needs the release of store 1 on all of its nodes`;
 }

@@ -16,7 +16,8 @@ export type StoreShare = Pick<StoreEntry, 'store_id' | 'scale'>;
 
 /**
  * Returns the stores for a new queue. Those in `named` get equal shares, whatever their weights. `configured` has the
- * stores from the files or, for `phxqueue serve`, the scale 0 for each store that is down. Throws QueueError.
+ * stores from the files or, for `phxqueue serve`, the scale 0 for each store that is down or full. Throws
+ * QueueError.
  */
 export function storesForQueue(
   list: StoreList,
