@@ -1,11 +1,14 @@
 /** Calls every route that a complete gateway registers with every kind of key that it must refuse. */
 
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { mock } from 'node:test';
 import test, { type ExecutionContext } from 'ava';
 import type { FastifyInstance, RouteOptions } from 'fastify';
 import { startGateway } from '../../../src/ts/gateway/gateway.js';
 import { checkRouteRule } from '../../../src/ts/gateway/http/route_rules.js';
+import { complete } from '../../../src/ts/protocol/complete.js';
 import { newSecret, RIGHTS, type Right } from '../../../src/ts/protocol/queues/keys.js';
+import { MoveClient } from '../../../src/ts/store_client/queues/move_client.js';
 import { IS_FULL } from '../../support/tiers.js';
 import { assertEventually } from '../../support/waiting.js';
 import { HOUR_MS } from '../fixture.js';
@@ -20,6 +23,7 @@ const RULES: Readonly<Record<string, string>> = {
   public: 'getHealth getReadiness',
   'any on some queue': 'listQueues whoami getOpenApi openStream',
   'monitor on some queue': 'getStats getMetrics awaitIdle',
+  'admin on some queue': 'listMoves',
   any: 'createQueue getQueue getQueueCluster getGroup',
   send: 'sendMessages sendRaw listSources getSource deleteSource signalMessage signalMessageByDedupId',
   receive:
@@ -133,6 +137,17 @@ test.serial('every route refuses every key without its right, and nothing change
   }
   t.deepEqual(failures, [], 'a new route that needs less than "admin" must be added to RULES in this file');
   t.deepEqual(await api.readState(), before);
+
+  const moves = [QUEUE, 'payments'].map((queue) => ({ move: { queue } }));
+  const list = mock.method(MoveClient.prototype, 'list', async () => complete('MovesResponse', { moves }));
+  t.teardown(() => list.mock.restore());
+  const mover = await api.newKey({ admin: 'ord*', monitor: '*' });
+  const { body } = await api.call(mover.secret, 'GET /v1/cluster/moves');
+  t.deepEqual(
+    body.moves?.map(({ queue }: { queue: string }) => queue),
+    [QUEUE],
+    'a key sees only the moves that it may make',
+  );
   const found = endpoints.map(({ name }) => name);
   const listed = Object.values(RULES).flatMap((names) => names.split(' '));
   t.deepEqual(

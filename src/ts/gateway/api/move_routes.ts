@@ -116,10 +116,13 @@ export const MOVE_ROUTES: readonly Route[] = [
     method: 'GET',
     url: '/v1/cluster/moves',
     name: 'listMoves',
-    summary: 'List the unfinished moves of partitions',
-    access: ADMIN,
+    summary: 'List the unfinished moves of the queues that the key may move',
+    access: { right: 'any', on_queue: false, lists: 'admin' },
     replies: { 200: Moves },
-    handle: async ({ client, exchange }) => movesJson(await client.moves.list(0, { signal: exchange.signal })),
+    async handle({ client, caller, exchange }) {
+      const { moves } = movesJson(await client.moves.list(0, { signal: exchange.signal }));
+      return { moves: moves.filter(({ queue }) => caller.may('admin', queue)) };
+    },
   }),
   route({
     method: 'DELETE',
