@@ -81,11 +81,21 @@ test('a restore refuses a damaged file, a folder with data and another deploymen
   t.deepEqual(readdirSync(data), ['log']);
 });
 
+test('a restore refuses a pipe before it reads or writes anything', async (t) => {
+  const [pipe, data] = [join(scratchFolder(t), 'pipe'), join(scratchFolder(t), 'data')];
+  await new Run('mkfifo', [pipe]).succeeded();
+  const target = serveTarget({ data, cluster_id: newClusterId(), peers: [], self: null });
+  for (const path of ['/dev/null', pipe])
+    await t.throwsAsync(restoreBackup(path, target), { message: /is a pipe or a device/ });
+  t.false(existsSync(data));
+});
+
 test('replicas have the same initial members only if they were restored with the same cluster id', async (t) => {
   const peers = ['127.0.0.1:1', '127.0.0.1:2'];
   const initialMembers = async (self: string, cluster_id: string) => {
     const target = serveTarget({ data: scratchFolder(t), cluster_id, peers, self });
     await restoreBackup(SAMPLE, target);
+    t.true(existsSync(join(target.data_dir, 'initialized')), 'a loss of the log before the first start is noticed');
     const log = await openLog({
       engine: 'auto',
       folder: join(target.data_dir, 'log'),

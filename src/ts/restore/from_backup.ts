@@ -1,3 +1,4 @@
+import { stat } from 'node:fs/promises';
 import { readBackupFile } from '../backup/file.js';
 import type { BackupGroup, Manifest } from '../backup/format.js';
 import { BackupReader, type Progress, verifyBackup } from '../backup/reader.js';
@@ -32,6 +33,7 @@ export async function restoreBackup(
   given: Target & StoreChoice,
   onProgress?: (phase: 'verified' | 'restored', progress: Progress) => void,
 ): Promise<Restored> {
+  await checkRereadable(path);
   await checkEmpty(given.data_dir);
   const { manifest } = await verifyBackup(readBackupFile(path), (progress) => onProgress?.('verified', progress));
   const target = { ...given, ...chooseStore(manifest, given) };
@@ -43,6 +45,14 @@ export async function restoreBackup(
 /** Returns the ids of the stores in a backup. */
 export function storesIn({ groups }: Manifest): number[] {
   return [...new Set(groups.flatMap(({ service, id }) => (service === 'store' ? id : [])))];
+}
+
+/** The reading reports any other problem with the path. */
+async function checkRereadable(path: string): Promise<void> {
+  const found = await stat(path).catch(() => null);
+  if (found?.isFIFO() || found?.isSocket() || found?.isCharacterDevice()) {
+    refuse(`${path} is a pipe or a device, but a restore reads the backup twice: save it as a regular file first`);
+  }
 }
 
 function chooseStore(manifest: Manifest, target: Target & StoreChoice): Target {

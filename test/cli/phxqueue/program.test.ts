@@ -11,7 +11,7 @@ import test, { type ExecutionContext } from 'ava';
 import type { Command, Option } from 'commander';
 import { NODE_ARGS } from '../../../harness/local_cluster.js';
 import { examplesOf } from '../../../src/ts/cli/phxqueue/command.js';
-import { readLines } from '../../../src/ts/cli/phxqueue/input.js';
+import { readLines, readOptionFile } from '../../../src/ts/cli/phxqueue/input.js';
 import { jsonLine, printable } from '../../../src/ts/cli/phxqueue/output.js';
 import { createProgram } from '../../../src/ts/cli/phxqueue/program.js';
 import { formatAge, parseBytes, parseDurationOption } from '../../../src/ts/cli/phxqueue/values.js';
@@ -227,6 +227,15 @@ test('a key is read from standard input, or from a path with a tilde, without it
     await new Run(PHXQUEUE, args, { input, env: { HOME } }).succeeded();
     t.is(requests[0]?.authorization, 'Bearer secret');
   }
+});
+
+test('the file of an option is read once, because it may be a pipe', async (t) => {
+  const path = join(scratchFolder(t), 'key');
+  const read = () => readOptionFile('--api-key-file', path, String);
+  writeFileSync(path, 'secret');
+  await read();
+  writeFileSync(path, '');
+  t.is(await read(), 'secret');
 });
 
 test('every option that names a file or a folder cleans its path', (t) => {

@@ -15,8 +15,10 @@ const NEWLINE = 0x0a;
 const CARRIAGE_RETURN = 0x0d;
 const BYTE_ORDER_MARK = Buffer.from('\ufeff');
 
-/** The reader of standard input, and its bytes if that is an option. A command that starts again needs them twice. */
-let stdin_claim: { readonly reader: string; bytes?: Promise<Buffer> } | undefined;
+/** The flag or other reader that has standard input. */
+let stdin_reader: string | undefined;
+/** The files of options, by path. A command that connects again needs them twice, but a pipe can be read only once. */
+const option_files = new Map<string, Promise<Buffer>>();
 
 /** A line without its line end and byte order mark. The first line has the number 1. */
 export interface Line {
@@ -72,18 +74,18 @@ export function addPathParsers(command: Command): void {
 }
 
 /** Reserves standard input for a flag or another reader. Throws UsageError if a different one has it. */
-export function claimInput(reader: string): { bytes?: Promise<Buffer> } {
-  stdin_claim ??= { reader };
-  if (stdin_claim.reader === reader) return stdin_claim;
-  throw new UsageError(`${stdin_claim.reader} and ${reader} cannot both read standard input`);
+export function claimInput(reader: string): void {
+  stdin_reader ??= reader;
+  if (stdin_reader !== reader) throw new UsageError(`${stdin_reader} and ${reader} cannot both read standard input`);
 }
 
 /** Reads and decodes the file that an option names, or standard input for `-`. Throws UsageError. */
 export async function readOptionFile<T>(flag: string, path: string, decode: (bytes: Buffer) => T): Promise<T> {
-  const claim = path === '-' ? claimInput(flag) : undefined;
-  if (claim !== undefined) claim.bytes ??= buffer(process.stdin);
+  if (path === '-') claimInput(flag);
+  const bytes = option_files.get(path) ?? (path === '-' ? buffer(process.stdin) : readFile(path));
+  option_files.set(path, bytes);
   try {
-    return decode(await (claim?.bytes ?? readFile(path)));
+    return decode(await bytes);
   } catch (error) {
     throw new UsageError(`cannot read ${flag} ${path}: ${fileProblem(error)}`);
   }
