@@ -208,6 +208,25 @@ tests:
         exp_samples:
           - { labels: '{job="phxqueue", store_id="2"}', value: 1 }
 
+  - name: a lost majority stays reported after a day, until the store has a master again
+    interval: 5m
+    input_series:
+      - { series: 'up{job="phxqueue", instance="db1"}', values: 1x320 }
+      - { series: 'up{job="phxqueue", instance="db2"}', values: 1 0x305 1x14 }
+      - { series: 'up{job="phxqueue", instance="db3"}', values: 1 0x319 }
+      - { series: 'phxqueue_node_info{job="phxqueue", instance="db1", store_id="1"}', values: 1x320 }
+      - { series: 'phxqueue_node_info{job="phxqueue", instance="db2", store_id="1"}', values: 1 _x306 1x14 }
+      - { series: 'phxqueue_node_info{job="phxqueue", instance="db3", store_id="1"}', values: 1 stale }
+      - { series: 'phxqueue_store_master_replica{job="phxqueue", instance="db1", group="0"}', values: 1 0x305 1x14 }
+    promql_expr_test:
+      - expr: count by (job, store_id) (ALERTS{alertname="PhxQueueMajorityDown", alertstate="firing"})
+        eval_time: 25h
+        exp_samples:
+          - { labels: '{job="phxqueue", store_id="1"}', value: 1 }
+      - expr: ALERTS{alertname="PhxQueueMajorityDown"}
+        eval_time: 26h
+        exp_samples: []
+
   - name: a node that is cut off raises its own alert, and none for its outdated counts
     interval: 1m
     input_series:

@@ -18,12 +18,18 @@ groups:
           summary: "{{ $labels.instance }} knows no master, so it probably cannot reach a majority."
           runbook: docs/operations/recovery.md#no-master
       # A node that is down reports no store, so this rule uses its last report. Gateways and relays never report one.
+      # Once those reports are about a day old, the second part keeps the alert firing until the store has a master.
       - alert: PhxQueueMajorityDown
         expr: |
           avg by (job, store_id) (
             up{job=~"phxqueue.*"} * on (job, instance) group_left (store_id)
               topk by (job, instance) (1, last_over_time(phxqueue_node_info[1d]))
           ) <= 0.5
+          or (
+            max by (job, store_id) (ALERTS{alertname="PhxQueueMajorityDown", alertstate="firing"})
+              and on (job) (up == 0 unless on (job, instance) last_over_time(phxqueue_node_info[23h]))
+              unless on (job, store_id) (phxqueue_node_info and on (job, instance) phxqueue_store_master_replica > 0)
+          )
         for: 1m
         labels: { severity: critical }
         annotations:
