@@ -47,6 +47,13 @@ export class PhxError extends Error {
   }
 }
 
+/** A server's settings are wrong, or contradict its data folder, so that a restart with the same ones would fail too. */
+export class SettingsError extends PhxError {
+  constructor(message: string) {
+    super('CONFIG', message);
+  }
+}
+
 /**
  * Checks an invariant, also in production. A failure is a bug and stops the process, because the error is never caught
  * below the process level.

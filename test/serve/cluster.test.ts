@@ -88,7 +88,7 @@ fullTest('a single node grows to three under load, and can then be removed', asy
   );
   t.is(await a.exited(), 0);
   await a.start().logged(/this node was removed from its cluster/);
-  t.is(await a.exited(), 1);
+  t.is(await a.exited(), 2);
   t.deepEqual(await orders.drain(), orders.sent);
 });
 
@@ -108,7 +108,7 @@ fullTest('every initial member can be replaced under load, running or not', asyn
   }
   t.is(await b.exited(), 0);
   await b.start().logged(/belongs to the member at/);
-  t.is(await b.exited(), 1);
+  t.is(await b.exited(), 2);
   t.deepEqual(await orders.drain(), orders.sent);
 });
 

@@ -5,6 +5,8 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import test from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
+import { SettingsError } from '../../src/ts/errors.js';
+import { startNode } from '../../src/ts/serve/node.js';
 import { startServer } from '../../src/ts/testing.js';
 import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
 import { fullTest } from '../support/tiers.js';
@@ -43,9 +45,9 @@ test.serial('a node keeps its messages across kill -9 and SIGTERM, and logs JSON
   // The other nodes of a --peers list may each hold such data too, which would make three separate clusters.
   node.start(['--self', node.address, '--peers', `${node.address},${(await cluster.newNode()).address}`]);
   await node.logged(/holds the data of a single node.*cluster members add/);
-  t.is(await node.exited(), 1);
+  t.is(await node.exited(), 2);
   await node.start(['--self', node.address, '--join', cluster.node(1).address]).logged(/data of another cluster/);
-  t.is(await node.exited(), 1);
+  t.is(await node.exited(), 2);
 
   await node.start([]).ready();
   t.deepEqual(await orders.drain(), orders.sent);
@@ -90,15 +92,16 @@ test.serial('a node names a port that is taken, and leaves its folder empty', as
 
 test.serial('a node refuses a data folder that it cannot use', async (t) => {
   const folder = scratchFolder(t);
-  for (const [file, message] of [
-    ['cluster.json', /cluster\.json is damaged/],
-    ['identity.json', /has a store's data but no cluster\.json/],
+  for (const [file, message, expected] of [
+    // The peers may supply a damaged record at the next start.
+    ['cluster.json', /cluster\.json is damaged/, 1],
+    ['identity.json', /has a store's data but no cluster\.json/, 2],
   ] as const) {
     const data = join(folder, `with-${file}`);
     mkdirSync(data);
     writeFileSync(join(data, file), '{}');
     const { status, stderr } = await new Run(PHXQUEUE, ['serve', '--data', data, '--listen', '127.0.0.1:0']).ended();
-    t.is(status, 1);
+    t.is(status, expected);
     t.regex(stderr, message);
     t.deepEqual(readdirSync(data), [file]);
   }
@@ -117,6 +120,17 @@ test.serial('wrong flags and variables are wrong usage, and create nothing', asy
     t.regex(stderr, message);
   }
   t.deepEqual(readdirSync(cwd), []);
+});
+
+test.serial('settings that turn out to be wrong during the start are told from other failures', async (t) => {
+  const [self = '', other = ''] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
+  for (const [options, message] of [
+    [{ self, peers: [other] }, /--peers must include this node's address/],
+    [{ admin_key: 'short' }, /PHXQUEUE_ADMIN_KEY must have/],
+  ] as const) {
+    const start = async () => (await startNode({ data: scratchFolder(t), listen: '127.0.0.1:0', ...options })).stopped;
+    await t.throwsAsync(start, { instanceOf: SettingsError, message });
+  }
 });
 
 test.serial('startServer runs independent servers, and reports a port that is taken', async (t) => {

@@ -209,6 +209,6 @@ fullTest('a store is removed only without partitions, and its node then stops fo
   await until('the status has one store', async () => {
     return (await request<ClusterJson>([first], 'GET', '/v1/cluster')).stores.length === 1;
   });
-  t.is(await second.start().exited(), 1);
+  t.is(await second.start().exited(), 2);
   t.regex(second.output.join('\n'), /store 2 was removed from the cluster/);
 });

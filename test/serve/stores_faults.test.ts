@@ -112,7 +112,7 @@ fullTest('a lost store is restored alone, and catches up with newer queues', asy
     await each.send();
     t.deepEqual(await each.drain(), each.sent);
   }
-  t.is(await second.start().exited(), 1);
+  t.is(await second.start().exited(), 2);
   t.regex(second.output.join('\n'), /store 2 was replaced by a restore or a recovery/);
 });
 

@@ -11,7 +11,7 @@ import { type Logger, SILENT_LOGGER } from '../common/logger.js';
 import { formatAddress, isLoopback } from '../common/net/address.js';
 import { Credentials } from '../common/net/credentials.js';
 import type { ApiTlsSettings, TlsSettings } from '../common/net/tls_settings.js';
-import { errorMessage, errorStack, PhxError } from '../errors.js';
+import { errorMessage, errorStack, PhxError, SettingsError } from '../errors.js';
 import { type RpcAddress, RpcClient } from '../rpc/client/client.js';
 import type { Topology } from '../store_client/queues/connection.js';
 import type { OwnStore } from '../store_client/queues/direct_calls.js';
@@ -113,7 +113,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const { host, topology, tls, peer_tls, own_replica, ownStore, logger = SILENT_LOGGER } = options;
   if (tls !== undefined) Credentials.of(tls, logger);
   if (peer_tls !== undefined && Credentials.mutual(peer_tls).current.role === 'client') {
-    throw new PhxError('CONFIG', `${peer_tls.cert_file} is a client's certificate; a gateway needs the role gateway`);
+    throw new SettingsError(`${peer_tls.cert_file} is a client's certificate; a gateway needs the role gateway`);
   }
   const limits = { ...GATEWAY_LIMITS, ...options.limits };
   const key_rpc = new RpcClient({ tls: peer_tls });

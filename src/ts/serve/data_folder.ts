@@ -13,7 +13,7 @@ import { type ClusterMap, isClusterMap, mapOfList, mergeMaps } from '../protocol
 import { isMemberList, type MemberList } from '../protocol/member_list.js';
 import type { FolderLock } from '../wal/files.js';
 import { isLockName, lockFolder } from '../wal/folder_lock.js';
-import { refuse } from './options.js';
+import { refuse, refuseSettings } from './options.js';
 
 const FILE = 'cluster.json';
 /** The two files that hold a node's record. The first one counts if both are sound. */
@@ -195,10 +195,14 @@ export class DataFolder {
     const names = (await folderContents(this.path)).filter((name) => name !== `${FILE}.new`);
     if (names.includes('identity.json')) {
       if ((await readServeIdentity(this.path)) !== null) return false;
-      refuse(`${this.path} has a store's data but no ${FILE}; start that store with \`phxqueue store -c FILE\``);
+      refuseSettings(
+        `${this.path} has a store's data but no ${FILE}; start that store with \`phxqueue store -c FILE\``,
+      );
     }
     if (names.length === 0) return true;
-    refuse(`${this.path} is neither empty nor a data folder: it has ${names[0]}; choose another folder with --data`);
+    refuseSettings(
+      `${this.path} is neither empty nor a data folder: it has ${names[0]}; choose another folder with --data`,
+    );
   }
 }
 

@@ -31,7 +31,7 @@ import { catalogNodesOf, readStores } from '../store_client/operator/cluster_map
 import { askMembers, newestList } from '../store_client/operator/member_list.js';
 import { initialList } from './changes.js';
 import { mapOfRecord, type NodeRecord } from './data_folder.js';
-import { type NodeSettings, peerListener, refuse } from './options.js';
+import { type NodeSettings, peerListener, refuseSettings } from './options.js';
 import { agreedList } from './record_repair.js';
 
 /** How long a node waits for a peer's member list. */
@@ -190,7 +190,7 @@ function newCluster(
 ): MemberList | undefined {
   if (join.length > 0) return void onWaiting(`waiting for a node of an existing cluster at ${join.join(', ')}`, false);
   if (peers.length === 0) return initialList([self]);
-  if (!peers.includes(self)) refuse(`--peers must include this node's address, ${self}, spelled as in --self`);
+  if (!peers.includes(self)) refuseSettings(`--peers must include this node's address, ${self}, spelled as in --self`);
   for (const [address, reply] of replies) {
     if (String(reply.peers) === String(peers)) continue;
     const difference = `this node has ${peers}, but ${address} has ${String(reply.peers) || 'none'}`;
@@ -225,27 +225,32 @@ export async function confirmCluster({ settings, rpc }: DiscoveryOptions, record
   const map = mergeMaps(own_map, ...maps);
   const confirmed = { id, list, ...((record.map !== undefined || isWorthSharing(map)) && { map }) };
   const ending = whyStoreEnded(map, list);
-  if (ending !== null) refuse(`${ending}; to use this node again, start it with an empty folder instead of ${data}`);
+  if (ending !== null)
+    refuseSettings(`${ending}; to use this node again, start it with an empty folder instead of ${data}`);
   const has_never_had_peers = list.version === 0 && isAlone(confirmed) && map.store_list.last_id === CATALOG_STORE;
   const is_foreign = maps.length === 0 && join.some((address) => replies.get(address)?.list != null);
   if (join.length > 0 && (has_never_had_peers || is_foreign)) {
-    refuse(`${data} holds the data of another cluster; a node needs an empty data folder to join ${join.join(', ')}`);
+    refuseSettings(
+      `${data} holds the data of another cluster; a node needs an empty data folder to join ${join.join(', ')}`,
+    );
   }
   // Several such nodes would otherwise run as separate clusters, although their flags describe one.
   if (peers.length > 1 && has_never_had_peers) {
-    refuse(
+    refuseSettings(
       `${data} holds the data of a single node, but --peers creates a new cluster. To keep the data, start this node ` +
         'with --self alone and run `phxqueue cluster members add` for each other node. Otherwise use an empty folder',
     );
   }
   const member = list.members.find((listed) => listed.id === id);
   if (member === undefined) {
-    refuse(`this node was removed from its cluster; to add it again, start it with an empty folder instead of ${data}`);
+    refuseSettings(
+      `this node was removed from its cluster; to add it again, start it with an empty folder instead of ${data}`,
+    );
   }
   // No other node needs to find the only member, so its address is whatever the flags say.
   if (isAlone(confirmed)) return { ...confirmed, list: { ...list, members: [{ ...member, address: self ?? '' }] } };
   if (member.address !== self) {
-    refuse(
+    refuseSettings(
       `${data} belongs to the member at ${member.address}, but this node is ${self}. If this node was replaced, ` +
         `delete the folder. To move the member, run \`phxqueue cluster members replace ${member.address} ${self}\``,
     );

@@ -1,6 +1,6 @@
 /** Runs a server as the process's main job: handles signals, reports progress and sets the exit status. */
 import type { LogFields, Logger, LogLevel } from '../common/logger.js';
-import { errorStack, PhxError } from '../errors.js';
+import { errorStack, PhxError, SettingsError } from '../errors.js';
 import type { ForegroundServer } from '../gateway/process/standalone.js';
 import { DUPLICATE_SIGNAL_MS } from '../ops/server_commands.js';
 import { consoleLogger } from './console_logger.js';
@@ -43,7 +43,8 @@ export async function runInForeground(
   } catch (error) {
     // A PhxError explains itself. Any other error is a bug, so its stack matters.
     process.stderr.write(`error: ${error instanceof PhxError ? error.message : errorStack(error)}\n`);
-    return exit(1);
+    // A supervisor should restart the server after other failures, such as a port that is still taken.
+    return exit(error instanceof SettingsError ? 2 : 1);
   }
 }
 

@@ -11,7 +11,7 @@ import {
   tlsSettingsOf,
 } from '../common/net/tls_settings.js';
 import type { EngineChoice } from '../config/server/server_conf.js';
-import { PhxError } from '../errors.js';
+import { PhxError, SettingsError } from '../errors.js';
 import type { KeyOptions } from '../gateway/auth/first_key.js';
 import { type ApiProtection, protectApi } from '../gateway/auth/protect_api.js';
 import { checkExposure, checkKeysProtect } from '../gateway/process/exposure.js';
@@ -191,4 +191,9 @@ function listenAddress(flag: string, text: string): ListenAddress {
 /** Throws PhxError CONFIG. */
 export function refuse(message: string): never {
   throw new PhxError('CONFIG', message);
+}
+
+/** Like `refuse`, for a start that will fail until the operator changes the flags or the data folder. */
+export function refuseSettings(message: string): never {
+  throw new SettingsError(message);
 }

@@ -1,6 +1,6 @@
 import { createServer, type Server, type Socket } from 'node:net';
 import type { PeerCertificate, TLSSocket } from 'node:tls';
-import { PhxError } from '../../errors.js';
+import { SettingsError } from '../../errors.js';
 import type { Logger } from '../logger.js';
 import { ThrottledLogger } from '../throttled_logger.js';
 import { isSocketPath } from './address.js';
@@ -193,5 +193,5 @@ export class Listener {
 function nodeCredentials(tls: TlsSettings, logger: Logger): Credentials {
   const credentials = Credentials.mutual(tls, logger);
   if (credentials.current.role === 'node') return credentials;
-  throw new PhxError('CONFIG', `${tls.cert_file} is not a node's certificate: its subject lacks OU=${unitOf('node')}`);
+  throw new SettingsError(`${tls.cert_file} is not a node's certificate: its subject lacks OU=${unitOf('node')}`);
 }

@@ -1,5 +1,5 @@
 /** The TLS settings of servers and clients. They hold only paths, so they can be sent to threads and processes. */
-import { PhxError } from '../../errors.js';
+import { SettingsError } from '../../errors.js';
 
 /** The steps by which a running cluster turns TLS on, in order. */
 export const TLS_MODES = ['allow', 'prefer', 'require'] as const;
@@ -86,7 +86,7 @@ export function refusesPlainText(settings: ApiTlsSettings | undefined): boolean 
  */
 export function tlsSettingsOf(choices: TlsChoices, has_peers: boolean, names: typeof FLAGS = FLAGS): ServerTls {
   const need = (given: keyof TlsChoices, needed: keyof TlsChoices): void => {
-    if (choices[given] && !choices[needed]) throw new PhxError('CONFIG', `${names[given]} needs ${names[needed]}`);
+    if (choices[given] && !choices[needed]) throw new SettingsError(`${names[given]} needs ${names[needed]}`);
   };
   for (const given of ['tls_key', 'tls_ca', 'tls_mode'] as const) need(given, 'tls_cert');
   need('tls_cert', 'tls_key');

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { PROCESS_ENVIRONMENT } from '../../common/environment.js';
 import type { Logger } from '../../common/logger.js';
-import { errorMessage, PhxError } from '../../errors.js';
+import { errorMessage, SettingsError } from '../../errors.js';
 import type { KeyEntry } from '../../protocol/messages.js';
 import { hasReason } from '../../protocol/queues/errors.js';
 import { isSecret, SECRET_RULE, stateOfKey } from '../../protocol/queues/keys.js';
@@ -41,7 +41,7 @@ export class ClusterKeys {
   constructor({ rpc, topology, logger, environment = PROCESS_ENVIRONMENT, ...options }: ClusterKeysOptions) {
     if (options.admin_key !== undefined && !isSecret(options.admin_key)) {
       const remedy = 'make one with "openssl rand -hex 32"';
-      throw new PhxError('CONFIG', `PHXQUEUE_ADMIN_KEY ${SECRET_RULE}: ${remedy}`);
+      throw new SettingsError(`PHXQUEUE_ADMIN_KEY ${SECRET_RULE}: ${remedy}`);
     }
     this.clock = new ClusterClock(environment);
     this.connection = new QueueConnection({ rpc, topology, environment: this.clock.environment });

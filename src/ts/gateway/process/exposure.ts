@@ -1,7 +1,7 @@
 import type { Logger } from '../../common/logger.js';
 import { isLoopback, isSocketPath } from '../../common/net/address.js';
 import { refusesPlainText, type TlsSettings } from '../../common/net/tls_settings.js';
-import { PhxError } from '../../errors.js';
+import { SettingsError } from '../../errors.js';
 import type { Topology } from '../../store_client/queues/connection.js';
 import type { ClusterKeys } from '../auth/cluster_keys.js';
 import type { KeyOptions } from '../auth/first_key.js';
@@ -22,7 +22,7 @@ export interface Exposure {
 export function checkExposure({ host, insecure, tls }: Exposure, remedy: string): void {
   if (insecure || isLoopback(host) || refusesPlainText(tls)) return;
   const problem = `anyone who can reach ${host} could read and delete messages, because the port accepts callers without a certificate`;
-  throw new PhxError('CONFIG', `${problem}: listen on 127.0.0.1, or use ${remedy}`);
+  throw new SettingsError(`${problem}: listen on 127.0.0.1, or use ${remedy}`);
 }
 
 /**
@@ -33,7 +33,7 @@ export function checkKeysProtect(keys: KeyOptions, { insecure, tls }: Omit<Expos
   if (keys.required !== true || insecure || refusesPlainText(tls)) return;
   const problem =
     "API keys would not protect the queues, because a store's own port accepts callers without a certificate";
-  throw new PhxError('CONFIG', `${problem}: use ${remedy}`);
+  throw new SettingsError(`${problem}: use ${remedy}`);
 }
 
 /** Logs one warning once keys are on, unless the stores require certificates. Another node may have turned them on. */
