@@ -78,9 +78,10 @@ test('a partition with a full disk tells a schedule that it has no room for a ru
 });
 
 test('a queue cannot move while it is being created', async (t) => {
-  const { first, source, client, run } = await startMoves(t);
+  const { first, source, client, run, clock, catalog } = await startMoves(t);
   source.is_reachable = false;
-  await t.throwsAsync(run(client.catalog.createQueue('other', { stores: [2] }, { timeout_ms: 100 })));
+  await t.throwsAsync(run(client.catalog.createQueue('other', { stores: [2] }, { timeout_ms: 2_000 })));
+  await clock.until('the queue is recorded', () => catalog().get('other') !== undefined);
   const starting = callService(first, 'StartMoves', CATALOG, { ...MOVE, queue: 'other' });
   await assertRefused(t, run(starting), 'unavailable', /is being created/);
 });
