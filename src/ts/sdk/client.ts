@@ -1,10 +1,11 @@
 /** The SDK: a client of the HTTP API. It imports nothing of the server. docs/guide/sdk.md is its guide. */
 import { describeValue } from '../common/describe.js';
-import { type Logger, lineLogger } from '../common/logger.js';
+import type { Logger } from '../common/logger.js';
 import { editDistance } from '../common/nearest.js';
 import type { BodyOptions } from './body.js';
 import { type CreateQueueOptions, createQueue } from './create_queue.js';
 import { argumentError, PhxQueueError } from './errors.js';
+import { readLogger } from './logger.js';
 import { ignoreOption, OptionReader, optionsObject, readTimeout } from './options.js';
 import { Queue } from './queue.js';
 import { Session } from './session.js';
@@ -58,11 +59,6 @@ const QUEUE_OPTIONS = new OptionReader<Partial<Record<'codec' | 'schema', unknow
   schema: 'value',
 });
 
-/** A worker that fails silently, for example on a misspelled queue, would be hard to debug. */
-const STDERR_LOGGER = lineLogger((level, line) => {
-  if (level === 'warn' || level === 'error') console.error(`phxqueue: ${line}`);
-});
-
 /**
  * Connects to a server, or to any node of a cluster. With several URLs, as an array or separated by commas, the client
  * fails over between them. Rejects with a `PhxQueueError` if no server answers or the API key is refused.
@@ -75,7 +71,8 @@ export async function connect(
   options: ConnectOptions = {},
 ): Promise<Client> {
   const read = CONNECT_OPTIONS.read(options);
-  const { apiKey, tls, logger = STDERR_LOGGER } = read;
+  const { apiKey, tls } = read;
+  const logger = readLogger(read.logger);
   const name = transportOf(read);
   const timeoutMs = readTimeout('timeoutMs', read.timeoutMs, TIMEOUT_MS);
   const failoverMs = readTimeout('failoverMs', read.failoverMs, FAILOVER_MS);
