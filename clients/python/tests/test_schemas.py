@@ -2,14 +2,32 @@
 
 import dataclasses
 import json
-from typing import Annotated
+import uuid
+from datetime import datetime, timedelta, tzinfo
+from decimal import Decimal
+from typing import Annotated, Any
 
 import pytest
-from pydantic import AliasChoices, AliasPath, BaseModel, ConfigDict, Field, RootModel, SecretStr, field_serializer
+from pydantic import (
+    AfterValidator,
+    AliasChoices,
+    AliasPath,
+    Base64Bytes,
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    PlainSerializer,
+    RootModel,
+    SecretStr,
+    field_serializer,
+)
 from support import TIMEOUT_MS, until_state
+from typing_extensions import TypedDict
 
 from phxqueue import JSON, PhxQueueError
 from phxqueue._bodies import choose_codec
+from phxqueue._schemas import Converter
 
 
 class Written(BaseModel):
@@ -69,6 +87,91 @@ INNER = Nested(default={"a": [YEN]}, plain=Plain(True))
 def test_a_body_keeps_its_values(body):
     codec = choose_codec(JSON, type(body))
     assert codec.decode(codec.encode(body)) == body
+
+
+Cents = Annotated[
+    Decimal,
+    BeforeValidator(lambda value: Decimal(value) / 100 if isinstance(value, int | str) else value),
+    PlainSerializer(lambda value: int(value * 100)),
+]
+PRICE = Decimal("3.50")
+FirstOnly = RootModel[Annotated[list[int], PlainSerializer(lambda each: each[:1])]]
+
+
+@dataclasses.dataclass
+class Payment:
+    amount: Cents
+    token: Base64Bytes = b"abcd"
+    email: Annotated[str, AfterValidator(str.lower)] = ""
+
+
+class Row(TypedDict):
+    amount: Cents
+
+
+class Charge(BaseModel):
+    amount: Cents
+    limit: float | None = None
+    id: uuid.UUID = Field(default_factory=uuid.uuid4)
+    cache: int = Field(0, exclude=True)
+
+
+class Refund(Charge):
+    pass
+
+
+class Folded(tzinfo):
+    """A zone in the hour that repeats in autumn."""
+
+    def utcoffset(self, time):
+        return timedelta(hours=2 - time.fold)
+
+
+def sent_as(schema, body):
+    codec = choose_codec(JSON, schema)
+    return codec.decode(codec.encode(body))
+
+
+@pytest.mark.parametrize(
+    ("schema", "body"),
+    [
+        (Payment, Payment(PRICE)),
+        (Payment, Payment(PRICE, b"\xff")),
+        (Row, {"amount": PRICE}),
+        (dict[str, list[Cents]], {"prices": [PRICE]}),
+        (RootModel[list[Cents]], RootModel[list[Cents]]([PRICE])),
+    ],
+)
+def test_a_body_is_written_by_the_serializers_of_its_schema(schema, body):
+    assert sent_as(schema, body) == body
+
+
+@pytest.mark.parametrize(
+    ("schema", "body", "place"),
+    [
+        (Payment, Payment(Decimal("3.505")), "amount"),
+        (list[Charge], [Charge(amount=PRICE, limit=float("inf"))], "0.limit"),
+        (Charge, {"amount": PRICE}, "amount"),
+        (Charge | Refund, Refund(amount=PRICE), "the value"),
+        (RootModel[list[Cents]], RootModel[list[Cents]]([Decimal("3.505")]), "root.0"),
+        (FirstOnly, FirstOnly([1, 2]), "root"),
+    ],
+)
+def test_a_body_that_would_arrive_with_another_value_is_refused(schema, body, place):
+    with pytest.raises(ValueError, match=f"would not read {place} back|Out of range float"):
+        sent_as(schema, body)
+
+
+def test_what_a_schema_converts_or_leaves_out_on_purpose_is_not_refused():
+    assert sent_as(Payment, Payment(PRICE, email="Ada@example.com")) == Payment(PRICE, email="ada@example.com")
+    assert sent_as(Charge, {"amount": 350}).amount == PRICE
+    assert sent_as(Charge, Charge(amount=PRICE, cache=1)).cache == 0
+    assert sent_as(dict[str, Any], {"price": PRICE, "by": {1: (2,)}}) == {"price": "3.50", "by": {"1": [2]}}
+    assert sent_as(datetime, datetime(2026, 10, 25, 2, 30, tzinfo=Folded(), fold=1)).utcoffset() == timedelta(hours=1)
+
+
+def test_a_step_records_a_value_that_does_not_match_its_schema():
+    assert Converter(Payment).to_jsonable({"other": 1}) == {"other": 1}
 
 
 def test_a_body_keeps_the_name_that_other_programs_read():

@@ -58,14 +58,8 @@ def choose_codec(codec: Codec[Any], schema: Any) -> Codec[Any]:
     if codec is not JSON:
         raise argument_error("a schema describes JSON, so set either codec or schema")
     converter = Converter(schema)
-
-    def encode(body: object) -> bytes:
-        data = converter.to_json(body)
-        # A body that a worker would refuse must fail here, and not become a dead letter.
-        converter.validate_json(data)
-        return data
-
-    return Codec(encode, converter.validate_json)
+    # A body that a worker would refuse must fail in its send, and not become a dead letter.
+    return Codec(converter.to_json, converter.validate_json)
 
 
 class RetryOptions(TypedDict, total=False):
