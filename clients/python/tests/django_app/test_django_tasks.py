@@ -122,6 +122,11 @@ def test_a_return_value_that_is_not_json_fails_the_task():
     assert run(tasks.produce, "set").errors[0].exception_class is TypeError
 
 
+def test_a_return_value_that_is_not_json_does_not_repeat_the_task(retrying):
+    result = run(tasks.produce, "set")
+    assert (result.status, result.attempts) == ("FAILED", 1)
+
+
 def test_none_is_a_return_value():
     assert run(tasks.produce, "none").return_value is None
 

@@ -58,14 +58,18 @@ class TaskHandler:
             result = to_result(task, body, {**earlier, "finished_at": _now(), **status})
             signals.task_finished.send(type(self.backend), task_result=result)
 
+        may_retry = self.retries
         try:
             running = {"state": "in_flight", "worker": f"{run.worker}-", "started_at": run.started_at}
             result = to_result(task, body, {**earlier, **running})
             signals.task_started.send(type(self.backend), task_result=result)
             context = [_Context(task_result=result)] if task.takes_context else []
-            record = success_record(run, normalize_json(task.call(*context, *result.args, **result.kwargs)))
+            value = task.call(*context, *result.args, **result.kwargs)
+            # A value that is not JSON fails the task, as in Django's own backends, but its work must not be repeated.
+            may_retry = False
+            record = success_record(run, normalize_json(value))
         except BaseException as error:
-            reason, is_dead = failure_record(run, error), not self.retries or is_final(error)
+            reason, is_dead = failure_record(run, error), not may_retry or is_final(error)
             message.nack(reason, dead=is_dead)
             if is_dead or message.last_attempt:
                 send_finished(outcome="dead_lettered", errors=[*earlier["errors"], {"reason": reason}])
