@@ -123,7 +123,8 @@ class BaseClient:
                 if "queues" not in await transport.request("GET", "/v1/queues?limit=1&counts=false", fail_fast=True):
                     raise PhxQueueError("bad_reply", f"{self._settings.urls[0]} is not a PhxQueue server")
             except PhxQueueError:
-                await transport.close()
+                # The client stays usable, because an application may share it and await it again.
+                await transport.close_idle()
                 raise
 
         return session.call(check)

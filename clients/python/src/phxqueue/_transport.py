@@ -139,6 +139,9 @@ class _Server:
 
     async def close(self) -> None:
         self.is_closed = True
+        await self.close_idle()
+
+    async def close_idle(self) -> None:
         while self._idle:
             self._idle.pop()[0].close()
         # The sockets close in the next turn of the loop.
@@ -413,6 +416,11 @@ class Transport:
             attempt.give_up(closed_error(attempt.may_have_applied))
         for server in self._servers:
             await server.close()
+
+    async def close_idle(self) -> None:
+        """Closes the connections that carry no request. Later requests open new ones."""
+        for server in self._servers:
+            await server.close_idle()
 
     async def _send(self, server: _Server, attempt: _Attempt, limit_s: float, probes: bool) -> Json | PhxQueueError:
         """Runs in the caller's task, so that a reply that comes in time costs only a timer."""
