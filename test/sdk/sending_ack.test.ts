@@ -71,7 +71,7 @@ test('a worker postpones a message once a thousand others wait for room', async 
 test('the messages of a key wait together, and one that the worker has dropped takes no place', (t) => {
   const { keeper, hold } = setUp(t);
   const [first, second, other, dropped] = [hold('k'), hold('k'), hold('other'), hold()];
-  keeper.drop(dropped);
+  keeper.beginSettling(dropped);
   keeper.setAside(first);
   keeper.setAside(dropped);
   t.deepEqual(

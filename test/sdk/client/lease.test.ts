@@ -4,6 +4,7 @@ import { FrameKind } from '../../../src/ts/common/stream_frames.js';
 import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
 import { Lease } from '../../../src/ts/sdk/working/lease.js';
 import { LeaseKeeper } from '../../../src/ts/sdk/working/lease_keeper.js';
+import { Repeater } from '../../../src/ts/sdk/working/repeater.js';
 import { type OnEnd, Settler } from '../../../src/ts/sdk/working/settler.js';
 import { until } from '../../support/waiting.js';
 import { gate } from './fixture.js';
@@ -76,12 +77,28 @@ test('a failed extension moves no deadline and does not hold back the next one',
   t.is(lease.signal.reason.code, 'lease_lost');
 });
 
+for (const reason of [undefined, new PhxQueueError('handler_timeout', 'too slow')]) {
+  test(`a lease is extended while its nack waits${reason ? ', also after a timeout' : ''}`, async (t) => {
+    const asked: number[] = [];
+    const settlers = { extend: { add: () => asked.push(1) }, nack: { add: () => undefined } };
+    const lease = new Lease(settlers as never, {} as never, LEASE_MS, performance.now() - LEASE_MS / 2);
+    const keeper = new LeaseKeeper(LEASE_MS);
+    t.teardown(() => keeper.close());
+    if (reason !== undefined) lease.abort(reason);
+    const held = keeper.hold(lease);
+    lease.beginToFinish('nack');
+    keeper.beginSettling(held);
+    await t.notThrowsAsync(until('the lease is extended', () => asked.length > 0));
+  });
+}
+
 test('a lease that is dropped during its extension starts no timer', async (t) => {
   const { asked, reply, lease } = leaseWith(LEASE_MS / 2);
   const keeper = new LeaseKeeper(LEASE_MS);
   t.teardown(() => keeper.close());
   const held = keeper.hold(lease);
   while (asked.length === 0) await turn();
+  keeper.beginSettling(held);
   keeper.drop(held);
   // Only the scheduling of a timer reads this field.
   Object.defineProperty(held, 'timeout_at_ms', { get: () => t.fail() });
@@ -171,16 +188,32 @@ for (const has_started of [false, true]) {
 
 for (const is_closing of [false, true]) {
   test(`a worker that is ${is_closing ? 'closing gives up' : 'running repeats'} a release in an outage`, async (t) => {
-    const { requests, lease } = leaseThatGets('unreachable');
+    const { requests, lease } = leaseThatGets('unreachable', 'lease_lost');
     const keeper = new LeaseKeeper(LEASE_MS);
     t.teardown(() => keeper.close());
     keeper.workflows.is_closing = is_closing;
-    const released = keeper.giveBack(keeper.hold(lease)).catch(() => undefined);
+    keeper.hold(lease);
+    const released = lease.releaseUnstarted().catch(() => undefined);
     lease.certain_until_ms = 0;
     await released;
-    t.deepEqual(requests, is_closing ? [undefined] : [undefined, { unstarted: true }]);
+    t.deepEqual(requests, is_closing ? [undefined] : [undefined, undefined, { unstarted: true }]);
+    t.is(keeper.repeating_count, 0);
   });
 }
+
+test('a repeater gives an unexplained failure one lease, and an outage any time', (t) => {
+  const repeats = (lease_ms: number, is_closing: boolean, code: string, details: object): boolean =>
+    new Repeater({ is_closing }, () => undefined).repeats(
+      { lease_ms, onFailure: undefined },
+      new PhxQueueError(code, code, details),
+      () => undefined,
+    );
+  t.true(repeats(0, false, 'unreachable', { retryable: true }));
+  t.true(repeats(LEASE_MS, false, 'internal', { outcomeUnknown: true }));
+  t.false(repeats(0, false, 'bad_reply', { status: 500 }));
+  t.true(repeats(0, true, 'bad_reply', { status: 500 }));
+  t.false(repeats(LEASE_MS, false, 'bad_reply', { status: 413 }));
+});
 
 test('a report of progress fails with its extension, and is dropped after a settlement', async (t) => {
   const { requests, lease } = leaseThatGets('unreachable');

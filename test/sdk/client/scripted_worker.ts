@@ -17,8 +17,11 @@ export interface Scripted {
   readonly attempt?: number;
 }
 
-/** Decides the outcome of an action on one receipt: the code of an error, or undefined for success. */
-export type Judge = (action: string, id: string) => string | undefined | Promise<string | undefined>;
+/** The code of an error, a status with which a proxy refuses the whole request for an hour, or undefined for success. */
+type Verdict = string | number | undefined;
+
+/** Decides the outcome of an action on one receipt. */
+export type Judge = (action: string, id: string) => Verdict | Promise<Verdict>;
 
 /** Starts a server and a client. `actions` lists the requests about receipts as "action id", in order of arrival. */
 export async function scripted(t: ExecutionContext, judge: Judge = () => undefined, options?: ConnectOptions) {
@@ -43,6 +46,8 @@ export async function scripted(t: ExecutionContext, judge: Judge = () => undefin
     const receipts: string[] = body.receipts ?? body.acks.map(({ receipt }: { receipt: string }) => receipt);
     actions.push(...receipts.map((id) => `${action} ${id}`));
     const codes = await Promise.all(receipts.map((id) => judge(action, id)));
+    const status = codes.find((code) => typeof code === 'number');
+    if (status !== undefined) return { status, headers: { 'retry-after': '3600' }, body: 'from a proxy' };
     return { body: { results: codes.map((code) => (code === undefined ? { ok: true } : { error: { code } })) } };
   };
   const { url, seen } = await fakeServer(t, answer);

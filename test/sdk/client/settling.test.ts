@@ -5,6 +5,8 @@ import test from 'ava';
 import { withoutStack } from '../../../src/ts/common/error_text.js';
 import { FrameKind } from '../../../src/ts/common/stream_frames.js';
 import type { Message, NackOptions } from '../../../src/ts/index.js';
+import { Client } from '../../../src/ts/sdk/client.js';
+import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
 import { Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { Settler } from '../../../src/ts/sdk/working/settler.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
@@ -47,6 +49,69 @@ for (const action of ACTIONS) {
     }
   });
 }
+
+for (const status of [404, 500, 503]) {
+  test(`a worker repeats every kind of settlement that a proxy answers with ${status}, and reports that once`, async (t) => {
+    const count = (id: string): number => server.actions.filter((action) => action.endsWith(` ${id}`)).length;
+    const server = await scripted(t, (_, id) => (count(id) < 3 ? status : undefined));
+    const handlers: Record<string, (message: Message) => unknown> = {
+      'ack returns': () => undefined,
+      'ack sends': (message) => message.sendOnAck(server.client.queue('next'), 1),
+      'ack awaited': (message) => message.ack(),
+      'ack awaited-sends': (message) => {
+        message.sendOnAck(server.client.queue('next'), 1);
+        return message.ack();
+      },
+      'nack throws': () => Promise.reject(new PhxQueueError('declined', 'the card is declined')),
+      'release ignored': (message) => void message.postpone(1),
+    };
+    const workers = Object.entries(handlers).map(([action, handler]) => {
+      const [, id = ''] = action.split(' ');
+      server.offer(id, { id });
+      return server.client.queue(id).work(handler, { onError: server.onError });
+    });
+    await until('all are settled', () => server.actions.length === 3 * workers.length);
+    await Promise.all(workers.map((worker) => worker.close()));
+    t.deepEqual(
+      server.actions.toSorted(),
+      Object.keys(handlers)
+        .flatMap((action) => [action, action, action])
+        .sort(),
+    );
+    t.deepEqual(
+      server.errors.filter((error) => error.endsWith(' returns')),
+      ['bad_reply returns'],
+    );
+  });
+}
+
+test('acks that are being repeated take no slot', async (t) => {
+  const server: Awaited<ReturnType<typeof scripted>> = await scripted(t, () =>
+    server.actions.includes('ack c') ? undefined : 503,
+  );
+  for (const id of 'abc') server.offer('q', { id });
+  server.client.queue('q').work(() => undefined, { onError: server.onError });
+  await t.notThrowsAsync(server.sees('ack c'));
+});
+
+test('a worker repeats the release of a message to isolate that it cannot start', async (t) => {
+  const releases: string[] = [];
+  const server = await scripted(t, (action, id) => (action === 'release' && releases.push(id) === 1 ? 500 : undefined));
+  const [started, ended] = [gate(), gate()];
+  server.offer('first', { id: 'running', isolate: true });
+  server.client.queue('first').work(() => {
+    started.open();
+    return ended.opened;
+  });
+  await started.opened;
+  const { isolation } = Client.sessionOf(server.client);
+  Object.defineProperty(isolation, 'is_paused', { get: () => false, set: () => undefined });
+  server.offer('second', { id: 'waiting', isolate: true });
+  server.client.queue('second').work(() => undefined);
+  await until('the release is repeated', () => releases.length === 2);
+  ended.open();
+  t.deepEqual(releases, ['waiting', 'waiting']);
+});
 
 test('a nack with invalid options fails the attempt with the valid ones, awaited or not', async (t) => {
   const cases: [unknown, object][] = [

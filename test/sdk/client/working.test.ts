@@ -28,7 +28,11 @@ test('a worker fills its concurrency, leases no more, and acknowledges what retu
   t.like(await queue.group().info(), { inFlight: 5, ready: 15 });
   finish.open();
   await untilCount(queue, 'acknowledged', 20);
-  t.deepEqual(seen, range(20));
+  // A message that has waited on a busy machine is extended before it starts, so later ones may pass it.
+  t.deepEqual(
+    seen.toSorted((one, other) => one - other),
+    range(20),
+  );
 });
 
 test('a failure is retried, and a NonRetryableError or an undecodable body is not', async (t) => {

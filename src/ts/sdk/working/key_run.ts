@@ -13,7 +13,7 @@ export interface RunHost<Body> {
   /** Reports that a message needs no slot any more. Its settlement is in progress. */
   onSettling(held: Held): void;
   /** Reports that such a settlement has ended. */
-  onSettled(): void;
+  onSettled(held: Held): void;
 }
 
 /** Handles the messages of one key up to the first failure, and gives the rest back. A plain message needs no promise. */
@@ -62,7 +62,7 @@ export class KeyRun<Body> implements Sequence<Body> {
       this.#previous = lease;
       lease.beginToFinish('release');
       this.#host.onSettling(held);
-      lease.whenSettled((error) => this.#onSettled(error, delivery));
+      lease.whenSettled((error) => this.#onSettled(held, error, delivery));
     }
     this.continue();
   }
@@ -72,22 +72,22 @@ export class KeyRun<Body> implements Sequence<Body> {
     const previous = this.#previous;
     this.#host.onSettling(held);
     if (previous !== undefined) await new Promise((resolve) => previous.whenSettled(resolve));
-    await this.#host.runner.keeper.giveBack(held).catch(() => {
+    await held.lease.releaseUnstarted().catch(() => {
       this.#may_continue = false;
     });
-    this.#onSettled(undefined, undefined);
+    this.#onSettled(held, undefined, undefined);
   }
 
-  #onSettled(error: PhxQueueError | undefined, delivery: Delivery<Body> | undefined): void {
+  #onSettled(held: Held, error: PhxQueueError | undefined, delivery: Delivery<Body> | undefined): void {
     if (error !== undefined) {
       this.#may_continue = false;
       this.#host.runner.report(error, delivery);
     } else if (this.#host.dead_letters !== undefined && delivery?.held.lease.settlement === 'nack') {
       // The message stays unsettled meanwhile, so `close` waits for the hook, and slow hooks slow the worker down.
-      void this.#host.dead_letters.notify(delivery).then(this.#onSettled.bind(this, undefined, undefined));
+      void this.#host.dead_letters.notify(delivery).then(this.#onSettled.bind(this, held, undefined, undefined));
       return;
     }
-    this.#host.onSettled();
+    this.#host.onSettled(held);
     this.#unsettled -= 1;
     if (this.#unsettled === 0) this.#onEnd?.();
   }

@@ -1,10 +1,10 @@
 /** Extends the leases of one worker and times its handlers, with one timer for all of them. */
 import { now, startTimer, stopTimer } from '../clock.js';
-import { asPhxQueueError, isTransient, PhxQueueError } from '../errors.js';
-import { pause } from '../waiting.js';
+import { PhxQueueError } from '../errors.js';
 import type { WorkerState } from '../workflows/source.js';
 import { expiryError, type Lease } from './lease.js';
 import { OwnCalls } from './own_calls.js';
+import { Repeater } from './repeater.js';
 
 /** A lease is extended when this share of it is left, which leaves time for a failover. */
 const DUE_SHARE = 2 / 3;
@@ -12,8 +12,6 @@ const DUE_SHARE = 2 / 3;
 const EARLY_SHARE = 5 / 6;
 /** `watchSoon` waits this long, so that a message that ends sooner costs no call. */
 const WATCH_AFTER_MS = 200;
-/** The pause before a release is repeated that no server has answered. */
-const RELEASE_PAUSE_MS = 250;
 /** The most messages of a worker whose acks wait for room, and the most characters in them and their sends. */
 const ASIDE_LIMITS = { messages_max: 1_000, size_max: 64 * 1024 * 1024 };
 
@@ -32,12 +30,15 @@ export interface Held {
   unmarked: Promise<unknown> | undefined;
 }
 
-/** Keeps leases alive from their receipt until their handlers end. */
+/** Keeps leases alive from their receipt until the server has confirmed their settlements. */
 export class LeaseKeeper {
+  readonly repeater: Repeater;
   readonly workflows: WorkerState;
   readonly own_calls = new OwnCalls(() => this.#takeUnmarked());
   readonly #timeout_ms: number;
   readonly #held = new Set<Held>();
+  /** The leases that are held no more, but whose settlements have yet to end. */
+  readonly #settling = new Set<Held>();
   /** The held messages that take no slot, with their sizes. */
   readonly #aside = new Map<Held, number>();
   #aside_size = 0;
@@ -49,6 +50,7 @@ export class LeaseKeeper {
   constructor(timeout_ms: number, onFreeSlot: () => void = () => undefined, throws_abort = false) {
     const freeSlot = (lease: Lease): boolean => this.#freeSlot(lease);
     this.workflows = { throws_abort, is_closing: false, is_handing_over: false, writes_without_space: 0, freeSlot };
+    this.repeater = new Repeater(this.workflows, onFreeSlot);
     this.#onFreeSlot = onFreeSlot;
     this.#timeout_ms = timeout_ms;
   }
@@ -61,6 +63,11 @@ export class LeaseKeeper {
   /** The number of held messages that take no slot. */
   get aside_count(): number {
     return this.#aside.size;
+  }
+
+  /** The number of settlements that are being repeated and take no slot, so that one store's outage stalls no other. */
+  get repeating_count(): number {
+    return Math.min(this.repeater.count, ASIDE_LIMITS.messages_max);
   }
 
   /** Whether a held message takes no slot. Its handler must then not start. */
@@ -102,6 +109,7 @@ export class LeaseKeeper {
       unmarked: undefined,
     };
     lease.is_kept = true;
+    lease.repeater = this.repeater;
     this.#held.add(held);
     this.#watch(held);
     return held;
@@ -119,28 +127,21 @@ export class LeaseKeeper {
     this.#watch(held);
   }
 
-  /**
-   * Releases a message that no handler has seen, and keeps trying until a server answers or the worker closes. The
-   * server's lease can outlast an outage, and its expiry could then make a dead letter of a message that has never run.
-   */
-  async giveBack({ lease }: Held): Promise<void> {
-    for (;;) {
-      try {
-        return await lease.releaseUnstarted();
-      } catch (error) {
-        if (!isTransient(asPhxQueueError(error))) throw error;
-        if (!this.workflows.is_closing) await pause(RELEASE_PAUSE_MS);
-        if (this.workflows.is_closing) throw error;
-      }
-    }
-  }
-
-  /** Stops extending a lease. */
-  drop(held: Held): void {
+  /** Ends the wait for a message's handler. Its lease is still extended until `drop`. */
+  beginSettling(held: Held): void {
     this.#held.delete(held);
+    this.#settling.add(held);
+    held.timeout_at_ms = Number.POSITIVE_INFINITY;
+    // The timer has stopped following a message that was given up.
+    if (held.lease.abort_reason !== undefined) this.#watch(held);
     if (this.#aside.size === 0) return;
     this.#aside_size -= this.#aside.get(held) ?? 0;
     this.#aside.delete(held);
+  }
+
+  /** Stops extending a lease, after `beginSettling`. */
+  drop(held: Held): void {
+    this.#settling.delete(held);
   }
 
   /** Lets the server report the aborts of all held messages. One may still wait here, or read its `signal` only later. */
@@ -185,7 +186,7 @@ export class LeaseKeeper {
   #tick(): void {
     const now_ms = now();
     this.#timer_at_ms = Number.POSITIVE_INFINITY;
-    for (const held of this.#held) {
+    for (const held of [...this.#held, ...this.#settling]) {
       const { lease } = held;
       if (now_ms >= held.timeout_at_ms && lease.step_clock !== undefined) {
         held.timeout_at_ms = lease.step_clock.restartedMs(this.workflows.is_closing) + this.#timeout_ms;
@@ -197,7 +198,7 @@ export class LeaseKeeper {
       } else if (isLive(lease) && now_ms >= lease.until_ms) {
         lease.abort(expiryError());
         // Nothing extends the lease any more, so its release cannot wait for the message's turn.
-        if (!held.has_started) this.giveBack(held).catch(() => undefined);
+        if (!held.has_started && this.#held.has(held)) lease.releaseUnstarted().catch(() => undefined);
       } else if (
         isLive(lease) &&
         now_ms >= Math.max(held.extend_after_ms, lease.until_ms - lease.lease_ms * EARLY_SHARE)
@@ -213,10 +214,12 @@ export class LeaseKeeper {
     // A failure shows when the lease is lost. Until then the keeper tries again.
     await held.lease.renew().catch(() => undefined);
     held.extend_after_ms = now() + held.lease.lease_ms * (1 - EARLY_SHARE);
-    if (this.#held.has(held)) this.#watch(held);
+    if (this.#held.has(held) || this.#settling.has(held)) this.#watch(held);
   }
 }
 
-function isLive({ settlement, abort_reason }: Lease): boolean {
+/** A settlement may still count after its lease has run out, so that only ends the extensions. */
+function isLive({ settlement, abort_reason, is_settling, until_ms }: Lease): boolean {
+  if (is_settling) return now() < until_ms && abort_reason?.code !== 'lease_lost';
   return settlement === undefined && abort_reason === undefined;
 }

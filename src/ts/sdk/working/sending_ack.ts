@@ -86,7 +86,7 @@ async function repeatAck(
 ): Promise<void> {
   const { held } = acking;
   const { lease } = held;
-  // The keeper's timer skips a lease while its ack is in flight.
+  // This also re-arms the keeper's timer, which skips a lease that has run out while its ack was in flight.
   const keep = (): void => void (keeper.held.has(held) && !keeper.isAside(held) && keeper.startTime(held));
   keep();
   const backoff = new Backoff(FULL_BACKOFF);
