@@ -37,6 +37,21 @@ def test_concurrency_counts_batches_and_limits_the_leases(queue):
     until_acknowledged(queue, 5)
 
 
+def test_retried_messages_share_the_free_slots_and_keep_the_order_of_their_key(queue):
+    def handle(messages):
+        if bodies_of(messages) != ["a2"]:
+            both_run.wait()
+        calls.append(bodies_of(messages))
+
+    queue.send_batch({"body": body, "key": body[0]} for body in ("a1", "b1", "a2"))
+    for message in queue.receive(max=2):
+        message.nack()
+    both_run, calls = threading.Barrier(2, timeout=TIMEOUT_S), []
+    queue.work_batch(handle, concurrency=2, per_key=2)
+    until_acknowledged(queue, 3)
+    assert [call for call in calls if call != ["b1"]] == [["a1"], ["a2"]]
+
+
 def test_an_undecodable_body_becomes_a_dead_letter_and_holds_back_just_its_key(client, queue):
     texts = client.queue(queue.name, codec=phxqueue.TEXT)
     bad, *_ = texts.send_batch([{"body": "{", "key": "k"}, {"body": "1", "key": "k"}, {"body": "2"}])

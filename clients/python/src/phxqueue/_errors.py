@@ -129,6 +129,11 @@ def is_transient(error: PhxQueueError) -> bool:
     return error.retryable and error.code not in FULL_CODES
 
 
+def is_unexplained(error: PhxQueueError) -> bool:
+    """Whether a failure says nothing about its request, like the 500 or 404 of a proxy whose servers are restarting."""
+    return error.status != 413 if error.code == "bad_reply" else error.code == "internal" and error.outcome_unknown
+
+
 def is_too_old(error: PhxQueueError) -> bool:
     """Whether the cluster's feature level or the server's release lacks what a request needs."""
     is_unknown_field = error.code == "invalid_argument" and "is not a known" in error.detail

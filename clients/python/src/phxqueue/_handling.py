@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import functools
 import math
@@ -14,10 +15,11 @@ from typing import Any
 
 from . import _tracing as tracing
 from ._delivery import Host
-from ._errors import FULL_CODES, PhxQueueError, closed_error, is_final, is_suspension, is_transient, logger, members_of
-from ._io import any_done, backoff, now, spawn, wake
+from ._errors import FULL_CODES, PhxQueueError, closed_error, is_final, is_suspension, logger, members_of
+from ._io import any_done, backoff, spawn, wake
 from ._lease import Lease, keep_all, renew_all
 from ._message import BaseMessage, result_fields, to_reason
+from ._repeats import Repeats, settle_repeatedly
 from ._room import WaitingAcks
 from ._runners import Abandoned, LoopRunner, Runner
 from ._session import Session, has_level_5
@@ -273,12 +275,8 @@ class Handling:
 
     async def _give_back(self, lease: Lease) -> None:
         """Releases a message until a server answers or the worker stops."""
-        for pause_s in backoff(0.25):
-            try:
-                return await lease.settle()
-            except PhxQueueError as error:
-                if not is_transient(error) or await any_done(pause_s, self._stopped):
-                    return
+        with contextlib.suppress(PhxQueueError):
+            await settle_repeatedly(lease, self._is_closing)
 
     def _may_start(self, held: Held) -> bool:
         return not self._is_closing() and held.lease.choice is None and held.message.abort_reason is None
@@ -506,11 +504,8 @@ class Handling:
                 self._session.level_5_queues.add(queue)
 
     async def _settle(self, held: Held) -> None:
-        """Keeps trying while the sends of an ack have no room, or while no server answers and the lease lasts.
-
-        Giving up would block the message's key until the lease expires, and then cost an attempt.
-        """
-        lease = held.lease
+        """Keeps trying while the sends of an ack have no room, or while `Repeats` allows it."""
+        lease, repeats = held.lease, None
         choice = lease.choice or ("release", {})
         for attempt, pause_s in enumerate(backoff(0.02)):
             try:
@@ -518,13 +513,14 @@ class Handling:
             except PhxQueueError as error:
                 # The lease keeps its choice, unless the server has refused the sends of an ack.
                 if lease.choice is not None:
-                    # The server's lease can outlast an outage, and must not cost an unstarted message an attempt.
-                    is_wanted = lease.is_unstarted or now() < lease.until
-                    may_wait = is_transient(error) and is_wanted and self._free_slot(held)
-                    if not may_wait or await any_done(pause_s, self._stopped):
+                    repeats = repeats or Repeats(lease)
+                    if not repeats.may_help(error, self._is_closing()):
                         raise
+                    # If too many messages wait already, this one keeps its slot.
+                    self._free_slot(held)
                     if attempt == 0:
                         self.report(error, held.message)
+                    await self._session.transport.pause(pause_s)
                     continue
                 if attempt == 0 or error.code not in FULL_CODES:
                     self.report(error, held.message)
@@ -544,7 +540,8 @@ class Handling:
         each: Held | None = held
         while each is not None:
             self.waiting_acks.add(each.lease)
-            if each.finished is not None:
+            # After a plain ack, the handler of the next message may already be running.
+            if each.finished is not None and each.lease.timer is None:
                 wake(each.finished)
             each = each.later
         self._changes.notify()

@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, Protocol
 
-from ._errors import PhxQueueError, argument_error, is_transient
+from ._errors import PhxQueueError, argument_error, is_transient, is_unexplained
 from ._io import now, spawn
 from ._json import Json
 from ._limits import ACK_SENDS_MAX, LEASE_MS_MAX
@@ -175,7 +175,8 @@ class Lease:
         if self._settling is settling:
             self._settling = None
             # If only the sends of an ack are at fault, the attempt can still be failed.
-            if "send" in fields and not (error.outcome_unknown or is_transient(error) or error.code == "lease_lost"):
+            may_pass = is_transient(error) or is_unexplained(error)
+            if "send" in fields and not (error.outcome_unknown or may_pass or error.code == "lease_lost"):
                 self.choice = None
         raise error
 
@@ -219,9 +220,12 @@ class Lease:
                 notify()
 
     def drop(self) -> None:
-        """Stops extending the lease."""
+        """Stops extending the lease, and forgets its handler."""
         self.on_abort.clear()
         self.timer = None
+        self._stop_extending()
+
+    def _stop_extending(self) -> None:
         if self.keeper is not None:
             self.keeper.forget(self)
         if self._timer is not None:
@@ -253,7 +257,8 @@ class Lease:
         if self.choice is None:
             self.abort(PhxQueueError("lease_lost", "the lease expired before the worker could extend it"))
         else:
-            self.drop()
+            # The handler may still be running, and its time limit must be able to cancel it.
+            self._stop_extending()
 
     async def _renew(self) -> None:
         async with self._extending:

@@ -25,6 +25,7 @@ from ._json import Json, to_json
 from ._lease import Lease, read_leases
 from ._logs import flush_logs
 from ._recovery import Recovery
+from ._repeats import CLOSE_GRACE_S, settle_repeatedly
 from ._running_steps import RunningSteps
 from ._sender import SendCall, Sender
 from ._settler import Settler
@@ -36,8 +37,6 @@ POLL_MS = 10_000
 """The duration of a long poll. It is below the idle timeouts of common proxies."""
 POLL_S_MIN = 0.05
 """The least time between long polls, in case a server or proxy ends them at once."""
-CLOSE_GRACE_S = 3
-"""How long a `close` whose time has passed still waits for the server to confirm releases and sends."""
 
 # How long a program that exits without `close` waits for its handlers.
 _EXIT_S = 10
@@ -277,18 +276,18 @@ class Session:
         await self.transport.close()
 
 
-async def release_all(leases: list[Lease]) -> None:
+async def release_all(leases: list[Lease], is_closing: Callable[[], bool] = lambda: True) -> None:
     """Gives messages back. It never fails, because a lease that stays will expire."""
-    await asyncio.gather(*(lease.settle() for lease in leases), return_exceptions=True)
+    await asyncio.gather(*(settle_repeatedly(lease, is_closing) for lease in leases), return_exceptions=True)
     for lease in leases:
         lease.drop()
 
 
-async def release_unstarted(leases: list[Lease]) -> None:
+async def release_unstarted(leases: list[Lease], is_closing: Callable[[], bool] = lambda: True) -> None:
     """Like `release_all`, for messages that no handler has seen. An expired lease then costs no attempt either."""
     for lease in leases:
         lease.is_unstarted = True
-    await release_all(leases)
+    await release_all(leases, is_closing)
 
 
 async def has_level_5(transport: Transport, path: str) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import itertools
 import math
 import uuid
 from collections.abc import Callable
@@ -17,9 +18,9 @@ from ._json import Json
 from ._lease import Lease, keep_all
 from ._limits import BATCH_MESSAGES_MAX
 from ._logs import flush_logs
+from ._repeats import CLOSE_GRACE_S
 from ._runners import MakeRunner
 from ._session import (
-    CLOSE_GRACE_S,
     POLL_MS,
     POLL_S_MIN,
     Activity,
@@ -179,7 +180,7 @@ class WorkerLoop:
             # A crash would cost this message an attempt if it waited here for the one that is being isolated.
             self._awaits_isolation = isolates and self.session.is_isolating
             if self._awaits_isolation:
-                await release_unstarted(leases)
+                await self._give_back(leases)
                 return 0
             messages = list(map(self._handling.hold, leases))
             self._aborts.start()
@@ -200,9 +201,7 @@ class WorkerLoop:
                 try:
                     await self._fill(messages, self._job.batching)
                 finally:
-                    self._batches += 1
-                    calls = _split_batch(messages, self._needs_own_call)
-                    spawn(self._handling.handle(calls)).add_done_callback(self._count_batch)
+                    self._start_batch(messages)
             return 0 if leases else began + POLL_S_MIN - now()
         finally:
             self._is_receiving = False
@@ -227,8 +226,11 @@ class WorkerLoop:
                 is_wanted &= supervisor.end_receive(leases)
         if is_wanted:
             return leases
-        await release_unstarted(leases)
+        await self._give_back(leases)
         return []
+
+    async def _give_back(self, leases: list[Lease]) -> None:
+        await release_unstarted(leases, lambda: self._is_closing)
 
     async def _fill(self, batch: list[Held], batching: Batching) -> None:
         """Adds messages until the batch is full or has waited long enough. A key's messages come in one reply."""
@@ -244,11 +246,18 @@ class WorkerLoop:
             began = now()
             leases = await self._lease(batching.size - len(batch), due - began)
             if any(lease.json["isolate"] for lease in leases):
-                return await release_unstarted(leases)
+                return await self._give_back(leases)
             batch += map(self._handling.hold, leases)
             if not leases:
                 await self._changes.until(must_end, min(began + POLL_S_MIN, due) - now())
         await _keep(leases, batch)
+
+    def _start_batch(self, batch: list[Held]) -> None:
+        """Starts the calls of a batch. If there are several, they share the free slots."""
+        calls = _split_batch(batch, self._needs_own_call)
+        for share in _share_out(calls, self._job.concurrency - self._batches):
+            self._batches += 1
+            spawn(self._handling.handle(share)).add_done_callback(self._count_batch)
 
     def _needs_own_call(self, held: Held) -> bool:
         supervisor = self._job.supervisor
@@ -323,3 +332,17 @@ def _split_batch(batch: list[Held], needs_own_call: Callable[[Held], bool]) -> l
             fresh, fresh_keys = [], set()
         calls.append([held])
     return [*calls, fresh] if fresh else calls
+
+
+def _share_out(calls: list[list[Held]], slots: int) -> list[list[list[Held]]]:
+    """Divides calls among at most this many slots. The calls of a key stay in one slot, and in their order."""
+    if slots < 2 or len(calls) < 2:
+        return [calls]
+    slot_of = {held.key: 0 for call in calls if len(call) > 1 for held in call}
+    turns = itertools.count(1 if slot_of else 0)
+    shares: dict[int, list[list[Held]]] = {}
+    for call in calls:
+        if (key := call[0].key) not in slot_of:
+            slot_of[key] = next(turns) % slots
+        shares.setdefault(slot_of[key], []).append(call)
+    return list(shares.values())

@@ -17,7 +17,7 @@ from collections.abc import Callable
 from .._errors import logger
 from .._io import backoff, now, spawn, wake
 from .._json import Json
-from .._session import CLOSE_GRACE_S
+from .._repeats import CLOSE_GRACE_S
 from .child import Child
 from .files import pass_flags_on
 from .health import serve_health

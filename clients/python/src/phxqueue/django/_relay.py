@@ -14,7 +14,8 @@ from .._client import BaseClient
 from .._errors import logger
 from .._io import backoff, now
 from .._json import Json
-from .._session import CLOSE_GRACE_S, Session
+from .._repeats import CLOSE_GRACE_S
+from .._session import Session
 from ._outbox import QUEUE_REFUSALS
 from ._queue_relay import QueueRelay, RelayContext, Step
 from ._relay_connection import RelayConnection
