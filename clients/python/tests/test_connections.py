@@ -104,6 +104,17 @@ def test_an_attempt_that_is_given_up_in_its_tls_handshake_closes_its_socket(list
     asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
 
 
+def test_a_server_sees_a_close_although_a_forked_process_has_a_copy_of_its_socket(listener):
+    async def main():
+        loop, url = asyncio.get_running_loop(), parse_urls(f"http://127.0.0.1:{listener.getsockname()[1]}")[0]
+        connected, address = await _http.open_socket(await _http.look_up(url))
+        with connected.dup(), (await loop.sock_accept(listener))[0] as accepted:
+            (await _http.open_connection(connected, address, url, None)).close()
+            return await asyncio.wait_for(loop.sock_recv(accepted, 1), TIMEOUT_S)
+
+    assert asyncio.run(main()) == b""
+
+
 def test_a_handshake_offers_only_http_1_although_another_library_has_used_the_tls_context(listener):
     async def main():
         loop, tls = asyncio.get_running_loop(), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

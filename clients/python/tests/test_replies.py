@@ -8,7 +8,7 @@ import threading
 from unittest.mock import Mock
 
 import pytest
-from support import PATIENT, TIMEOUT_MS, TIMEOUT_S, status, stored, until, until_state
+from support import PATIENT, TIMEOUT_MS, TIMEOUT_S, run_async, status, stored, until, until_state
 
 import phxqueue
 from phxqueue import PhxQueueError
@@ -364,7 +364,7 @@ def test_a_lost_delivery_that_is_aborted_before_its_recovery_does_not_start(queu
     assert started == []
 
 
-def test_a_worker_repeats_an_ack_beyond_the_time_limit_of_a_call_while_the_lease_lasts(url, queue, intercept):
+def test_a_worker_repeats_an_ack_beyond_the_time_limit_of_a_call(url, queue, intercept):
     sent, errors = queue.send(1), []
     intercept("/ack", lambda *_: not errors and reply_with(503, json=UNAVAILABLE))
     with phxqueue.Client(url, timeout_ms=1_000) as client:
@@ -373,6 +373,115 @@ def test_a_worker_repeats_an_ack_beyond_the_time_limit_of_a_call_while_the_lease
         )
         assert queue.result(sent.id, timeout_ms=TIMEOUT_MS) == 1
         worker.close()
+
+
+@pytest.mark.parametrize("status_code", [404, 500])
+@pytest.mark.parametrize("action", ["ack", "ack with sends", "nack", "release"])
+def test_a_worker_repeats_a_settlement_that_a_proxy_has_failed(client, queue, intercept, action, status_code):
+    def handle(message):
+        if action == "ack with sends":
+            message.send_on_ack(client.create_queue(f"{queue.name}-next"), 1)
+        elif action != "ack":
+            getattr(message, "postpone" if action == "release" else action)(delay_ms=10 * TIMEOUT_MS)
+
+    bodies = intercept(f"/{action.split()[0]}", lambda _, number: number < 3 and reply_with(status_code))
+    sent = queue.send(1)
+    queue.work(handle, on_error=lambda *_: None)
+    until(lambda: len(bodies) == 3 and status(queue, sent)["state"] != "in_flight")
+    assert bodies[0] == bodies[2]
+
+
+def test_a_failed_ack_does_not_end_the_running_handler_of_the_next_message_of_its_key(queue, intercept, monkeypatch):
+    def handle(message):
+        if message.body == 2:
+            is_running.set()
+            until_state(queue, first, "settled")
+        handled.append(message.body)
+
+    monkeypatch.setattr(phxqueue._lease, "_CONFIRMED_S", TIMEOUT_MS)
+    handled, is_running, refusals = [], threading.Event(), []
+    intercept("/ack", lambda *_: not any(refusals) and (refusals.append(is_running.is_set()) or reply_with(500)))
+    first, second = queue.send_batch({"body": body, "key": "k"} for body in (1, 2))
+    worker = queue.work(handle, concurrency=2, per_key=2, on_error=lambda *_: None)
+    until_state(queue, second, "settled")
+    worker.close()
+    assert handled == [1, 2]
+
+
+def test_an_ack_is_repeated_although_too_many_wait_to_free_its_slot(queue, intercept, monkeypatch):
+    monkeypatch.setattr(phxqueue._room, "_ACKS_MAX", 0)
+    intercept("/ack", lambda _, number: number == 1 and reply_with(503, {"retry-after": "3600"}))
+    queue.work(lambda message: message.attempt, on_error=lambda *_: None)
+    assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == 1
+
+
+def test_close_repeats_a_release_that_a_proxy_has_failed(url, queue, intercept):
+    intercept("/release", lambda _, number: number == 1 and reply_with(500))
+    sent = queue.send(1)
+    with phxqueue.Client(url, **PATIENT) as client:
+        client.queue(queue.name).receive()
+    assert status(queue, sent)["state"] == "ready"
+
+
+@pytest.mark.parametrize(
+    ("lease_ms", "is_closing", "code", "details", "is_repeated"),
+    [
+        (0, False, "unreachable", {"retryable": True}, True),
+        (TIMEOUT_MS, True, "unreachable", {"retryable": True}, False),
+        (TIMEOUT_MS, False, "queue_full", {"retryable": True, "outcome_unknown": True}, True),
+        (TIMEOUT_MS, False, "internal", {"outcome_unknown": True}, True),
+        (0, False, "bad_reply", {"status": 500}, False),
+        (TIMEOUT_MS, False, "bad_reply", {"status": 413}, False),
+    ],
+)
+def test_an_unexplained_failure_is_repeated_for_one_lease_and_an_outage_until_close(
+    lease_ms, is_closing, code, details, is_repeated
+):
+    repeats = phxqueue._repeats.Repeats(Mock(lease_ms=lease_ms))
+    assert repeats.may_help(PhxQueueError(code, "", **details), is_closing) == is_repeated
+
+
+def test_a_handler_that_has_acknowledged_long_ago_is_still_cancelled(url, queue):
+    async def use(queue):
+        ended = asyncio.Event()
+
+        async def handle(message):
+            await message.ack()
+            lease = message._lease
+            message._session.io.post(lambda: (run_out(lease), lease.abort(PhxQueueError("handler_timeout", ""))))
+            try:
+                await asyncio.Event().wait()
+            finally:
+                ended.set()
+
+        queue.work(handle, on_error=lambda *_: None)
+        await ended.wait()
+
+    queue.send(1)
+    run_async(url, queue, use)
+
+
+def test_a_client_stays_usable_after_its_await_has_failed(url, intercept):
+    async def main():
+        client = phxqueue.connect_async(url, **PATIENT)
+        with pytest.raises(PhxQueueError, match="bad_reply"):
+            await client
+        async with client:
+            return await client.list_queues()
+
+    intercept("/v1/queues", lambda _, number: number == 1 and reply_with(500))
+    assert isinstance(asyncio.run(main()), list)
+
+
+@pytest.mark.parametrize("is_known", [True, False])
+def test_a_closing_worker_cancels_its_receive_if_the_server_knows_how(queue, intercept, is_known):
+    refusal = reply_with(400, json={"code": "invalid_argument", "detail": "cancel", "retryable": False})
+    bodies = intercept("/receive", lambda body, _: "cancel" in body and not is_known and refusal)
+    worker = queue.work(print)
+    until(lambda: bodies)
+    worker.close()
+    searches = [body.get("cancel") for body in bodies if "repeated" not in body]
+    assert searches == ([True] if is_known else [True, None])
 
 
 def run_out(lease):

@@ -95,6 +95,7 @@ Cents = Annotated[
     PlainSerializer(lambda value: int(value * 100)),
 ]
 PRICE = Decimal("3.50")
+Blank = RootModel[Annotated[int | None, PlainSerializer(lambda _: None)]]
 FirstOnly = RootModel[Annotated[list[int], PlainSerializer(lambda each: each[:1])]]
 
 
@@ -111,7 +112,6 @@ class Row(TypedDict):
 
 class Charge(BaseModel):
     amount: Cents
-    limit: float | None = None
     id: uuid.UUID = Field(default_factory=uuid.uuid4)
     cache: int = Field(0, exclude=True)
 
@@ -150,7 +150,7 @@ def test_a_body_is_written_by_the_serializers_of_its_schema(schema, body):
     ("schema", "body", "place"),
     [
         (Payment, Payment(Decimal("3.505")), "amount"),
-        (list[Charge], [Charge(amount=PRICE, limit=float("inf"))], "0.limit"),
+        (list[Blank], [Blank(1)], "0.root"),
         (Charge, {"amount": PRICE}, "amount"),
         (Charge | Refund, Refund(amount=PRICE), "the value"),
         (RootModel[list[Cents]], RootModel[list[Cents]]([Decimal("3.505")]), "root.0"),
@@ -158,7 +158,7 @@ def test_a_body_is_written_by_the_serializers_of_its_schema(schema, body):
     ],
 )
 def test_a_body_that_would_arrive_with_another_value_is_refused(schema, body, place):
-    with pytest.raises(ValueError, match=f"would not read {place} back|Out of range float"):
+    with pytest.raises(ValueError, match=f"would not read {place} back"):
         sent_as(schema, body)
 
 

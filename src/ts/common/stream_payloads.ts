@@ -96,7 +96,7 @@ const SEND: Payloads = {
 const RECEIVE: Payloads = {
   call: new Table({
     group: [1, 'text'], max: [2, 'uint'], wait_ms: [3, 'uint'], lease_ms: [4, 'uint'], per_key: [5, 'uint'],
-    worker: [6, 'text'], request_id: [7, 'text'], repeated: [8, 'bool'],
+    worker: [6, 'text'], request_id: [7, 'text'], repeated: [8, 'bool'], cancel: [9, 'bool'],
   }),
   reply: new Table({ messages: [1, RECEIVED, 'list'], lease_ms: [2, 'uint'] }, ['messages']),
 };

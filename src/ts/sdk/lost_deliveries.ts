@@ -17,7 +17,7 @@ export interface LostReceive {
   /** The id of the first reply that may be lost. Those of a subscription's later replies follow from it. */
   request_id: string;
   readonly messages_max: number;
-  /** Repeats the receive without a wait, which returns the leases that the id already has. */
+  /** Cancels the receive, which returns the leases that the id already has. */
   readonly repeat: (request_id: string, timeout_ms: number) => Promise<Lease[]>;
 }
 
@@ -64,7 +64,7 @@ async function search(receive: LostReceive): Promise<boolean> {
       if (now() >= until_ms) return false;
       const leases = await receive.repeat(receive.request_id, until_ms - now());
       await Promise.all(leases.map((lease) => lease.releaseUnstarted().catch(ignoreLoss)));
-      // An id without a lost reply leases a ready message, which is usually one that has just been released.
+      // Before release 0.5.0, an id without a lost reply leases a ready message, usually one that was just released.
       if (leases.every(({ json }) => released.has(json.id))) return true;
       for (const { json } of leases) released.add(json.id);
       receive.request_id = nextRequestId(receive.request_id);

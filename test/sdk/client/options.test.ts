@@ -4,7 +4,11 @@ import { Client, Queue } from '../../../src/ts/client.js';
 import { cutToLength, decodeStart } from '../../../src/ts/common/error_text.js';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { HeldLock } from '../../../src/ts/index.js';
-import { fakeServer, type Seen } from './fake_server.js';
+import { abortError } from '../../../src/ts/sdk/errors.js';
+import { QueueLink } from '../../../src/ts/sdk/link.js';
+import { Transport } from '../../../src/ts/sdk/transport/transport.js';
+import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
+import { fakeServer, problem, type Seen } from './fake_server.js';
 import { all, gate, newName, open, SETTINGS, sharedServer } from './fixture.js';
 
 const url = await sharedServer();
@@ -17,6 +21,67 @@ test('exports Client and Queue as classes', async (t) => {
   const client = await open(t, url);
   t.true(client instanceof Client);
   t.true(client.queue('emails') instanceof Queue);
+});
+
+const THROWING = { warn: () => JSON.parse('') };
+for (const [kind, logger] of Object.entries({ false: false, 'a text': 'debug', throwing: THROWING })) {
+  test(`a failed handler's message is retried if the logger is ${kind}`, async (t) => {
+    const client = await open(t, url, untyped({ logger }));
+    const queue = await client.createQueue(newName(), { backoffMinMs: 0, keepResults: true });
+    queue.work(({ attempt }) => (attempt === 1 ? Promise.reject('declined') : attempt));
+    t.is(await queue.result((await queue.send(1)).id, { timeoutMs: 0 }), 2);
+  });
+}
+
+test('a logger without the method info fails no call after an outage', async (t) => {
+  const server = await fakeServer(t, () => (server.seen.length === 2 ? 'reset' : { body: { queues: [] } }));
+  const logger = {
+    lines: [] as string[],
+    warn(_fields: object, line: string): void {
+      this.lines.push(line);
+    },
+  };
+  const client = await open(t, server.url, untyped({ logger }));
+  t.deepEqual(await client.listQueues(), []);
+  t.deepEqual(logger.lines, ['server does not answer, retrying']);
+});
+
+for (const transport of ['http', 'stream'] as const) {
+  test(`the search for the leases of an aborted receive leases no other message, over ${transport}`, async (t) => {
+    const queue = await (await open(t, url, { transport })).createQueue(newName());
+    const ending = new AbortController();
+    const { call } = Transport.prototype;
+    const link = new QueueLink(
+      Object.assign(new Transport(url, { transport, timeoutMs: TEST_TIMEOUT_MS, failoverMs: TEST_TIMEOUT_MS }), {
+        call(this: Transport, ...[name, options]: Parameters<Transport['call']>) {
+          t.teardown(() => this.close());
+          if (options.signal === undefined) return call.call(this, name, options);
+          ending.abort();
+          return Promise.reject(abortError(ending.signal, true));
+        },
+      }),
+      queue.name,
+    );
+    await queue.send(1);
+    await t.throwsAsync(link.receive(untyped({ worker: 'w' }), ending.signal), { code: 'aborted' });
+    t.like(await queue.group().info(), { ready: 1, received: 0 });
+  });
+}
+
+test('the search for the leases of an aborted receive drops the field cancel for a server that lacks it', async (t) => {
+  const ending = new AbortController();
+  const server = await fakeServer(t, ({ method, body }) => {
+    if (method === 'GET') return { body: { queues: [] } };
+    if (body.wait_ms === 0) return body.cancel ? problem(400, 'invalid_argument') : { body: { messages: [] } };
+    ending.abort();
+    return 'hang';
+  });
+  const client = await open(t, server.url, { transport: 'http' });
+  await t.throwsAsync(client.queue('q').receive({ waitMs: 60_000, signal: ending.signal }), { code: 'aborted' });
+  t.deepEqual(
+    server.seen.slice(2).map(({ body }) => body.cancel),
+    [true, undefined],
+  );
 });
 
 test('exports HeldLock as a class', (t) => {

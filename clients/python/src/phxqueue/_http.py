@@ -1,6 +1,7 @@
 """HTTP/1.1 connections on the running event loop. A general client costs several times as much CPU for each request."""
 
 import asyncio
+import contextlib
 import functools
 import ipaddress
 import re
@@ -84,7 +85,8 @@ class Connection(asyncio.Protocol):
 
     _transport: asyncio.Transport
 
-    def __init__(self, address: str) -> None:
+    def __init__(self, connected: socket.socket, address: str) -> None:
+        self._socket = connected
         # The IP address of the server.
         self.address = address
         self._is_clean = True
@@ -117,6 +119,9 @@ class Connection(asyncio.Protocol):
 
     def close(self) -> None:
         """Drops the connection, without waiting for the server."""
+        # A forked process may have a copy of the socket, so closing this one need not tell the server.
+        with contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)
         self._transport.abort()
 
     def fail(self, error: Exception) -> None:
@@ -245,4 +250,4 @@ async def open_connection(connected: socket.socket, address: str, url: Url, tls:
         # Another library may share the context, and have made it offer HTTP/2.
         tls.set_alpn_protocols(["http/1.1"])
     loop = asyncio.get_running_loop()
-    return (await loop.create_connection(lambda: Connection(address), sock=connected, **secure))[1]
+    return (await loop.create_connection(lambda: Connection(connected, address), sock=connected, **secure))[1]

@@ -29,6 +29,22 @@ class _Session(Protocol):
     def start(self, coroutine: Coroutine[Any, Any, None]) -> object: ...
 
 
+async def cancel_receive(transport: Transport, path: str, fields: Json, until: float | None = None) -> Json:
+    """Returns the leases of a receive. It also ends its wait, because a proxy may have kept the request open."""
+
+    async def repeat(**more: bool) -> Json:
+        body = to_json({**fields, "max": 1, "wait_ms": 0, **more})
+        return await transport.request("POST", f"{path}/receive", body, until=until, fail_fast=True)
+
+    try:
+        return await repeat(cancel=True)
+    except PhxQueueError as error:
+        # Releases before 0.5.0 lack the field.
+        if error.code != "invalid_argument":
+            raise
+    return await repeat()
+
+
 class Recovery:
     """Repeating a receive returns the same leases. Without that, they would block their keys until they expire."""
 
@@ -62,11 +78,9 @@ class Recovery:
 
     async def _search(self, path: str, fields: Json) -> bool:
         """Returns False if another search may do better."""
-        session, body = self._session, to_json({**fields, "max": 1, "wait_ms": 0})
+        session = self._session
         try:
-            reply = await session.transport.request(
-                "POST", f"{path}/receive", body, until=now() + _SEARCH_S, fail_fast=True
-            )
+            reply = await cancel_receive(session.transport, path, fields, now() + _SEARCH_S)
             leases = read_leases(session.settler, path, reply, now())
         except PhxQueueError as error:
             # A proxy may report an outage with a status that the client does not retry.

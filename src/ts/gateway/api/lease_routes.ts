@@ -60,6 +60,11 @@ const receive = route({
         default: true,
         description: 'Set this to false on the first attempt, so that the server skips the search for earlier leases.',
       }),
+      cancel: Type.Boolean({
+        description:
+          'Ends the receive with this `request_id` if it still waits, and returns the leases that it has got. It ' +
+          'leases no other message, and does not wait.',
+      }),
     }),
   ),
   replies: {

@@ -25,7 +25,10 @@ type Leased = Pick<Leases, 'target' | 'index' | 'reply'>;
 
 /** What a worker asks for. */
 export interface ReceiveInput
-  extends Pick<ReceiveOptions, 'group' | 'max' | 'wait_ms' | 'lease_ms' | 'per_key' | 'request_id' | 'repeated'> {
+  extends Pick<
+    ReceiveOptions,
+    'group' | 'max' | 'wait_ms' | 'lease_ms' | 'per_key' | 'request_id' | 'repeated' | 'cancel'
+  > {
   /** @default the caller's address */
   readonly worker?: string;
 }
@@ -58,6 +61,7 @@ export async function receiveLeases(
     per_key,
     request_id,
     repeated,
+    cancel: input.cancel,
     worker,
     checkQueue,
     signal: exchange.signal,

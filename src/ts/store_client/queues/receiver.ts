@@ -1,6 +1,6 @@
 import { ignoreFailure, PhxError } from '../../errors.js';
 import type { JournalEntry, LeaseResponse, QueueEntry } from '../../protocol/messages.js';
-import { checkInteger } from '../../protocol/queues/errors.js';
+import { checkArgument, checkInteger, hasReason } from '../../protocol/queues/errors.js';
 import {
   formatMessageId,
   type MessageAddress,
@@ -62,6 +62,11 @@ export interface ReceiveOptions extends CallOptions {
    * @default true
    */
   readonly repeated?: boolean;
+  /**
+   * Ends the receives with this `request_id` that still wait, at any gateway, and returns only the leases that they have.
+   * @default false
+   */
+  readonly cancel?: boolean | undefined;
   /**
    * Counts the receive among the group's `workers`.
    * @default not counted
@@ -176,6 +181,7 @@ export class Receiver {
     checkInteger('wait_ms', wait_ms, 0, RECEIVE_WAIT_MS_MAX);
     if (lease_ms !== undefined) checkInteger('lease_ms', lease_ms, 1, LEASE_MS_MAX);
     checkKey('request_id', request_id);
+    checkArgument(!options.cancel || request_id !== '', 'cancel needs the request_id of a receive', 'request_id');
     const { worker, push_revision = 0 } = options;
     checkKey('worker', worker?.name ?? '');
     const subscription_id = this.newRequestId();
@@ -201,6 +207,10 @@ export class Receiver {
       const receives = this.countWorker(target, worker);
       try {
         return await this.#accept(target, await this.#obtain(target, request, wait, options), options);
+      } catch (error) {
+        // Another request has cancelled this one.
+        if (hasReason(error, 'lease_lost')) return undefined;
+        throw error;
       } finally {
         if (receives !== undefined) receives.active -= 1;
       }
@@ -232,6 +242,7 @@ export class Receiver {
     wait: Wait,
     options: ReceiveOptions,
   ): Promise<Leased | undefined> {
+    if (options.cancel) return this.#leaser.findEarlier(target, { cancels: true, ...request }, options);
     const has_one_partition = target.queue.partitions.length === 1;
     // Whether an earlier request may have leases. Any answer of the only partition includes them.
     let is_in_doubt = Boolean(options.request_id) && options.repeated !== false;

@@ -7,9 +7,11 @@ from collections.abc import Iterable
 
 from .._errors import PhxQueueError, logger
 from .._io import now, spawn
-from .._json import Json, to_json
+from .._json import Json
 from .._lease import Lease, read_leases, renew_all
 from .._message import to_reason
+from .._recovery import cancel_receive
+from .._repeats import settle_repeatedly
 from .._session import has_level_5, release_all, release_unstarted
 from .._settler import Settler
 from .._transport import Settings, Transport, parse_urls
@@ -83,7 +85,7 @@ class Rescue:
             repeated = {lease.json["receipt"]: lease for lease in leases}
             found |= repeated
             if not any(entry.receipt in repeated for entry in entries):
-                # The leases have ended, so the repetition may have leased other messages.
+                # The leases have ended, so a server before release 0.5.0 may have leased other messages.
                 await release_all(leases)
 
         async def fail(entry: Entry) -> Json | None:
@@ -93,7 +95,7 @@ class Rescue:
                 await renew_all([lease])
             lease.choose("nack", {"reason": to_reason(error)})
             try:
-                await lease.settle()
+                await settle_repeatedly(lease)
             except PhxQueueError as failure:
                 if failure.code != "lease_lost":
                     logger.warning("cannot fail the message %s: %s", entry.id, failure)
@@ -131,10 +133,10 @@ class Rescue:
     async def _repeat_receive(self, entry: Entry) -> list[Lease]:
         worker = self._workers[entry.worker]
         path, server = f"/v1/queues/{worker['queue']}", worker["server"]
-        body = to_json({"group": worker["group"], "request_id": entry.request_id})
+        fields = {"group": worker["group"], "request_id": entry.request_id}
         with contextlib.suppress(PhxQueueError):
             began = now()
-            reply = await self._transports[server].request("POST", f"{path}/receive", body, fail_fast=True)
+            reply = await cancel_receive(self._transports[server], path, fields)
             return read_leases(self._settlers[server], path, reply, began)
         return []
 

@@ -104,11 +104,16 @@ async function receive(api: Api, queue: string, options: ReceiveOptions, signal:
   if (total === 0 && !signal.aborted) printError('No message is ready. Add --wait 30s or --follow to wait for one.');
 }
 
-/** A reply may have been in flight when the request failed or was stopped. Repeating the request returns the same leases. */
+/** A reply may have been in flight when the request failed or was stopped. Cancelling the request returns its leases. */
 async function findLost(api: Api, path: string, body: object, error: unknown): Promise<Received> {
   if (!asPhxQueueError(error).outcomeUnknown) return { messages: [] };
-  const request = { body: { ...body, wait_ms: 0 }, repeatable: true, failFast: true, timeoutMs: STOP_MS_MAX / 2 };
-  return api.request<Received>('POST', path, request).catch(() => ({ messages: [] }));
+  const options = { repeatable: true, failFast: true, timeoutMs: STOP_MS_MAX / 2 };
+  const repeat = (fields: object): Promise<Received> =>
+    api.request<Received>('POST', path, { body: { ...body, wait_ms: 0, ...fields }, ...options });
+  // Releases before 0.5.0 lack the field.
+  return repeat({ cancel: true })
+    .catch((refusal: unknown) => (asPhxQueueError(refusal).code === 'invalid_argument' ? repeat({}) : { messages: [] }))
+    .catch(() => ({ messages: [] }));
 }
 
 /**

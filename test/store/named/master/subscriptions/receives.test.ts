@@ -1,5 +1,6 @@
 /** A request that waits for one delivery. */
 import test from 'ava';
+import { sleep } from '../../../../../src/ts/common/environment.js';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { Init, LeaseRequest } from '../../../../../src/ts/protocol/messages.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
@@ -19,6 +20,44 @@ test('a request for no messages returns the leases of its earlier attempt withou
   await master.send('a');
   await master.run(receive(master, { request_id: 'r' }));
   t.like((await master.run(receive(master, { max: 0, request_id: 'r' }))).messages, [{ id: 1 }]);
+});
+
+for (const partitions of [1, 3]) {
+  test(`a cancelled receive that still waits takes no later message of ${partitions} partitions`, async (t) => {
+    const { client, run, send, clock } = await startMaster(t, { partitions });
+    const waiting = client.receive('jobs', { request_id: 'r', repeated: false, wait_ms: WAIT_MS });
+    await run(sleep(clock, 1_000));
+    t.deepEqual(await run(client.receive('jobs', { request_id: 'r', cancel: true })), []);
+    await send('a');
+    t.deepEqual(await run(waiting), []);
+    t.like(await run(client.receive('jobs', { request_id: 'r', wait_ms: WAIT_MS })), [{ attempt: 1 }]);
+  });
+}
+
+test('a cancel ends the wait at the master at once', async (t) => {
+  const master = await startMaster(t);
+  const receiving = receive(master, { request_id: 'r' });
+  await master.run(receive(master, { max: 0, request_id: 'r', cancels: true }));
+  t.is(master.store.queues.watches.count, 0);
+  await master.run(receiving);
+});
+
+test('a request that is cancelled during its lease costs the message no attempt', async (t) => {
+  const master = await startMaster(t);
+  await master.send('a');
+  const receiving = t.throwsAsync(receive(master, { request_id: 'r', waited_ms: 1 }));
+  await master.run(receive(master, { max: 0, request_id: 'r', cancels: true }));
+  await master.run(receiving);
+  t.like(await master.receive(), [{ attempt: 1 }]);
+});
+
+test('a cancel returns the leases of its receive and no others, and needs a request id', async (t) => {
+  const master = await startMaster(t);
+  await master.send('a', 'b');
+  const leased = await master.receive({ max: 1, request_id: 'r' });
+  t.like(await master.receive({ request_id: 'r', cancel: true }), [{ receipt: leased[0]?.receipt }, undefined]);
+  t.deepEqual(await master.receive({ request_id: 'other', cancel: true }), []);
+  await t.throwsAsync(master.receive({ cancel: true }), { message: /cancel needs the request_id/ });
 });
 
 test('a request ends with its first delivery, and leaves no subscription, timer or listener', async (t) => {

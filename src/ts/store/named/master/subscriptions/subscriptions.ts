@@ -46,10 +46,19 @@ export class Subscriptions {
     wait_ms_max: number,
   ): Promise<LeaseResponse> {
     checkRequest(request, wait_ms_max);
-    const { leasing, watches } = this.#tools;
+    const { context, leasing, watches, repetitions } = this.#tools;
+    const now_ms = context.options.environment.monotonic_ms();
+    const [{ request_id }, since_ms] = [request, now_ms - request.waited_ms];
+    if (request.cancels) repetitions.cancel(target, request_id, now_ms);
+    // After an empty reply, the gateway would only ask again.
+    else if (repetitions.isCancelled(target, request_id, since_ms)) {
+      throw new QueueError('lease_lost', 'a later request has cancelled this receive');
+    }
     const waits = request.wait_ms > 0 && request.max > 0;
     let reply = waits ? await this.#awaitDelivery(target, request, caller) : undefined;
-    if (reply !== undefined && caller.gone) await this.#release(target, reply);
+    if (reply !== undefined && (caller.gone || repetitions.isCancelled(target, request_id, since_ms))) {
+      await this.#release(target, reply);
+    }
     if (reply === undefined) {
       const grant = () => leasing.grant(target, request, requestDigest(request.request_id), request.max, false);
       const grants = waits ? [] : await tryPromise(grant).finally(() => watches.leaseFinished(target));
@@ -100,7 +109,7 @@ export class Subscriptions {
     });
   }
 
-  /** Gives back the leases of a caller that has gone, unless a repetition of its request has returned them. */
+  /** Gives back the leases of a caller that has gone or cancelled, unless a repetition of its request has returned them. */
   async #release(target: QueueTarget, { messages }: LeaseResponse): Promise<never> {
     const [ids, leases] = [messages.map(({ id }) => id), messages.map(({ lease }) => lease)];
     const settlement = { action: SettleAction.RELEASE, ids, leases, unless_repeated: true };
