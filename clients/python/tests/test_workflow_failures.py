@@ -871,3 +871,54 @@ def test_a_child_does_not_inherit_an_outbox_id(flow):
     headers = {"outbox-id": "1b4e28ba-2fa1-41d2-883f-0016d3cca427", "own": "1"}
     flow.client.create_queue("children").work(lambda child: list(child.headers))
     assert flow.run(lambda message: message.step.invoke("a", "children", 1, headers=headers))["result"] == '["own"]'
+
+
+def test_an_abort_stops_a_branch_whose_action_outlasts_the_failure_of_another_branch(flow):
+    calls = []
+
+    async def handler(message):
+        step, stopped = message.step, asyncio.Event()
+
+        async def flight():
+            await step.run("flight", lambda: asyncio.to_thread(lambda: flow.queue.abort(message.id) and None))
+            stopped.set()
+            await step.run("charge-flight", lambda: calls.append("flight"))
+
+        async def reserve():
+            await stopped.wait()
+            await asyncio.sleep(0.05)
+
+        async def hotel():
+            await step.run("hotel", reserve)
+            await step.run("charge-hotel", lambda: calls.append("hotel"))
+
+        errors = await asyncio.gather(hotel(), flight(), return_exceptions=True)
+        await step.run("undo", lambda: calls.append("undo"))
+        raise errors[1]
+
+    assert (flow.run(handler, on_abort="throw")["outcome"], calls) == ("aborted", ["undo"])
+
+
+@pytest.mark.parametrize(("has_next", "outcome"), [(True, "aborted"), (False, "acknowledged")])
+def test_an_abort_that_ends_the_loser_of_a_race_stops_the_next_step_or_comes_too_late(flow, has_next, outcome):
+    async def handler(message):
+        step, stopped = message.step, asyncio.Event()
+
+        async def lose(context):
+            await asyncio.to_thread(context.signal.wait, TIMEOUT_S)
+            stopped.set()
+            raise context.abort_reason
+
+        async def reserve():
+            await asyncio.to_thread(flow.queue.abort, message.id)
+            await message.extend()
+            await stopped.wait()
+
+        tasks = [asyncio.create_task(step.run("loser", lose)), asyncio.create_task(step.run("winner", int))]
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        await step.run("reserve", reserve)
+        if has_next:
+            await step.run("charge", int)
+
+    found = flow.run(handler, on_abort="throw")
+    assert (found["outcome"], "run charge" in entries(found)) == (outcome, False)

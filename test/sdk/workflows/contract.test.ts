@@ -718,3 +718,67 @@ check(
   /declined/,
   ({ step }) => Promise.all([step.run('a', fail), step.run('late', () => slow().then(refuse))]),
 );
+
+/** The reply to the step "first" reports an abort. */
+const ABORTING: Script = {
+  ...THROWING,
+  answer: (call) => (call === 'steps first' ? { body: { abort_requested: true } } : undefined),
+};
+const untilStopped = ({ signal }: StepContext) => delay(60_000, 0, { signal });
+const stepsIn = (calls: string[]) => calls.filter((call) => !call.startsWith('failure'));
+
+test('an abort stops a branch whose action outlasts the failure of another branch', async (t) => {
+  const stopped = gate();
+  const handler: Handler = async ({ step }) => {
+    const flight = async () => {
+      await step.run('first', () => 1);
+      stopped.open();
+      await step.run('charge-flight', () => 1);
+    };
+    const hotel = async () => {
+      await step.run('hotel', () => stopped.opened.then(slow));
+      await step.run('charge-hotel', () => 1);
+    };
+    await Promise.allSettled([flight(), hotel()]);
+    await step.run('undo', () => 1);
+  };
+  t.deepEqual(stepsIn((await handle(t, handler, ABORTING)).calls), ['steps first', 'steps hotel', 'steps undo', 'ack']);
+});
+
+for (const [subject, options, has_next, end] of [
+  ['stops the step after a running one', {}, true, 'nack'],
+  ['stops the step after one that is not abortable', { abortable: false }, true, 'nack'],
+  ['comes too late during the last step', {}, false, 'ack'],
+] as const) {
+  test(`an abort that has ended the loser of a race ${subject}`, async (t) => {
+    const handler: Handler = async ({ step }) => {
+      await Promise.race([step.run('winner', () => 1), step.run('loser', untilStopped)]);
+      await step.run('reserve', () => step.run('first', () => 1).then(slow), options);
+      if (has_next) await step.run('charge', () => 1);
+    };
+    t.deepEqual((await handle(t, handler, ABORTING)).calls, ['steps winner', 'steps first', 'steps reserve', end]);
+  });
+}
+
+check(
+  'an abort that stops the only step of a handler that has returned prevents the ack',
+  'nack',
+  null,
+  ({ step }) => void step.run('a', slow).catch(ignore),
+  { message: ABORTED },
+);
+check(
+  'an abort leaves a step unstarted beside the backoff of one that is not abortable',
+  'suspend',
+  null,
+  (message, queue) => Promise.all([message.step.run('next', slow), undo(message, queue)]),
+  BACKING_OFF,
+);
+
+test('a recorded abort keeps an action beside it from starting, although a crash has prevented that record', async (t) => {
+  const abort = failure('first', { name: 'PhxQueueError', message: '', code: 'abort_requested' });
+  const handler: Handler = ({ step }) =>
+    Promise.allSettled([step.run('second', slow), step.run('a', slow).then(() => step.run('first', slow))]);
+  const { calls } = await handle(t, handler, { message: { steps: [...recorded('a'), abort] }, ...THROWING });
+  t.deepEqual(calls, ['ack']);
+});

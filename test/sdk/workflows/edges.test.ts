@@ -137,11 +137,12 @@ test('code that a step has left behind after its timeout takes no name from the 
 });
 
 test('an abort that has failed one call also fails a pending child, but not a running action', async (t) => {
-  const thrown = gate();
+  const called = gate();
   const handler: Handler = async ({ step }, queue) => {
-    const others = [step.invoke('child', queue, 1), step.run('slower', () => thrown.opened)];
+    const others = [step.invoke('child', queue, 1), step.run('slower', () => called.opened)];
     await step.run('a', () => 1);
-    await step.run('b', slow).catch(() => thrown.open());
+    called.open();
+    await step.run('b', slow).catch(ignore);
     await Promise.all(others);
   };
   const { calls } = await handle(t, handler, {
@@ -221,13 +222,13 @@ test('one suspension names no more children than the server takes', async (t) =>
   t.is(bodies('suspend')[0].pending.length, PENDING_STEPS_MAX);
 });
 
-test('an abort that a later reply still reports is not thrown again, but one after its record is', async (t) => {
-  const thrown = gate();
+test('an abort that two replies report is thrown once, and again if a reply after its record reports one', async (t) => {
+  const called = gate();
   const handler: Handler = async ({ step }) => {
-    const slower = step.run('slower', () => thrown.opened);
+    const slower = step.run('slower', () => called.opened);
     await step.run('a', () => 1);
+    called.open();
     await t.throwsAsync(step.run('b', slow), { code: 'abort_requested' });
-    thrown.open();
     await slower;
     await t.notThrowsAsync(step.run('undo', slow));
     await t.throwsAsync(step.run('c', slow), { code: 'abort_requested' });

@@ -101,6 +101,8 @@ class StepCall:
     # Counts the calls of the run, and the failures that came before this one.
     number: int = 0
     earlier_failures: int = 0
+    # The number of entries that the handler had got when the call began.
+    earlier_entries: int = 0
     scope: Scope = field(default_factory=Scope)
     task: asyncio.Task[Any] | None = None
     turn: Future[Turn] = field(default_factory=Future)

@@ -19,7 +19,7 @@ class Failure:
     # The fields of the request that records it, while that is due.
     fields: Json | None = None
     is_recorded: bool = False
-    # Whether it comes from a child that the handler has left behind. That child might as well be running still.
+    # Whether it comes from a child that the handler has left behind, or from the abort of a step that has lost a race.
     may_stay_unseen: bool = False
 
 

@@ -65,11 +65,16 @@ class Scheduler:
         self._admitted: Calls = {}
         self._running: Calls = {}
         self._pending: Calls = {}
+        # The calls that an abort has stopped. They fail only once no action runs, because the calls that followed a
+        # running action could not be told from those of the clean-up.
+        self._stopped: Calls = {}
         # The open invokes that have not been seen awaited, and so cannot have lost a race.
         self._unawaited_invokes: Calls = {}
         self._ready = ReadyCalls(len(journal.finished))
         # The call whose caller has yet to take its outcome.
         self._handed: StepCall | None = None
+        # The number of entries that the handler has got before its end.
+        self._handed_entries = 0
         self._requests = 0
         # While a request must be alone, this list has the others.
         self._held_requests: list[Callable[[], None]] | None = None
@@ -98,6 +103,7 @@ class Scheduler:
         """Takes a call whose caller is about to wait for its turn."""
         with self.lock:
             self._open[call] = None
+            call.earlier_entries = self._handed_entries
             self._first_loop = self._first_loop or (call.task.get_loop() if call.task else None)
             if not call.is_nested:
                 self._grace.cancel()
@@ -127,7 +133,7 @@ class Scheduler:
         """Notes that a caller has got its outcome, or has been cancelled."""
         with self.lock:
             call.is_closed = True
-            for calls in (self._open, self._admitted, self._pending, self._unawaited_invokes):
+            for calls in (self._open, self._admitted, self._pending, self._stopped, self._unawaited_invokes):
                 calls.pop(call, None)
             if not call.is_writing:
                 self._running.pop(call, None)
@@ -194,7 +200,7 @@ class Scheduler:
             if isinstance(error, NoRoom):
                 self._has_no_room, self._admitted[call] = True, None
             elif error is self._lease.abort_request and self.throws_on_abort and not call.is_nested:
-                self._throw_abort(call)
+                self._stop_for_abort(call)
             else:
                 self._ready.add_error(call, error)
             return True
@@ -206,6 +212,8 @@ class Scheduler:
                 has_lost_race = failure.call.was_awaited and not failure.call.is_awaited
                 failure.may_stay_unseen = has_lost_race or self._has_returned
             if is_abort(failure.error) and not failure.call.is_nested:
+                # An abort has come too late if it has stopped only the loser of a race.
+                failure.may_stay_unseen |= self._has_returned and failure.call.earlier_entries < self._handed_entries
                 # An earlier run may have ended before it had recorded all the calls that its abort has failed.
                 if self._first_abort < 0 and failure.is_recorded and self.throws_on_abort:
                     self._first_abort = math.inf
@@ -304,7 +312,7 @@ class Scheduler:
         if self._ready:
             return self._hand_over()
         if self._has_failed or self._lease.choice is not None or self._lease.abort_reason is not None:
-            for call in [*self._admitted, *self._pending]:
+            for call in [*self._admitted, *self._pending, *self._stopped]:
                 if (error := self.find_lease_error(call)) or not call.is_nested:
                     self._reject(call, error or Suspended())
         if self._first_abort >= 0 and self._spread_abort():
@@ -332,6 +340,7 @@ class Scheduler:
                 other.was_awaited = True
                 del self._unawaited_invokes[other]
             self._handed = call
+            self._handed_entries += isinstance(outcome, dict) and not call.is_nested and not self._has_returned
             complete(call.turn, outcome)
         return True
 
@@ -339,6 +348,7 @@ class Scheduler:
         """Fails the calls from before the abort's error, so that `gather` with `return_exceptions` stops them too."""
         calls = [call for call in (*self._pending, *self._admitted) if call.earlier_failures <= self._first_abort]
         covered = [call for call in calls if call.is_abortable and not call.is_nested and call.kind != "continue"]
+        covered += [] if self._is_abort_due else self._stopped
         for call in covered:
             self._throw_abort(call)
         return bool(covered)
@@ -375,7 +385,9 @@ class Scheduler:
                     continue
                 return self._record_failure(failure, [call])
             if self._is_abort_due and self._takes_abort(call):
-                return self._throw_abort(call)
+                if self._stop_for_abort(call):
+                    return True
+                continue
             if call.is_spawn and is_spawning:
                 # Spawns run one after another, so that every run gives their children the same indexes.
                 continue
@@ -401,6 +413,14 @@ class Scheduler:
         if call.is_wait:
             return not call.is_optional and all(each.is_abortable for each in self._open)
         return call.is_abortable and not call.is_nested and call.kind != "continue"
+
+    def _stop_for_abort(self, call: StepCall) -> bool:
+        """Returns whether the call has failed at once."""
+        if not self._is_abort_due or self._is_awaited_by_action(call):
+            return self._throw_abort(call)
+        self._admitted.pop(call, None)
+        self._stopped[call] = None
+        return False
 
     def _throw_abort(self, call: StepCall) -> bool:
         if self._is_abort_due:
@@ -436,6 +456,8 @@ class Scheduler:
 
     def _end_lease(self) -> bool:
         """Runs when nothing else can happen in this run. Returns whether a call has failed instead."""
+        if self._stopped and all(call.is_abortable for call in self._pending):
+            return self._throw_abort(next(iter(self._stopped)))
         if self._admitted and not self._has_no_room:
             call = min(self._admitted, key=lambda each: (each.failed_attempts > 0, each.number))
             if call.kind == "continue":
@@ -619,6 +641,7 @@ class Scheduler:
         for call in calls:
             self._admitted.pop(call, None)
             self._pending.pop(call, None)
+            self._stopped.pop(call, None)
             self._ready.add_error(call, error)
         return True
 
@@ -626,6 +649,7 @@ class Scheduler:
         """Fails a call at once, because nothing that follows can be recorded."""
         self._admitted.pop(call, None)
         self._pending.pop(call, None)
+        self._stopped.pop(call, None)
         complete(call.turn, error)
 
 

@@ -5,6 +5,11 @@ import { StepFailedError } from './errors.js';
 
 const ABORT = { name: 'PhxQueueError', message: 'an abort of the message was requested', code: 'abort_requested' };
 
+/** The error with which an abort fails a step. */
+export function abortError(step: string): StepFailedError {
+  return new StepFailedError(step, ABORT);
+}
+
 /** Whether an error is a thrown abort, or the reason of a signal that an abort has fired. */
 export function isAbortError(error: unknown): boolean {
   const { name, code, cause }: { name?: unknown; code?: unknown; cause?: unknown } = Object(error);
@@ -12,7 +17,10 @@ export function isAbortError(error: unknown): boolean {
   return code === ABORT.code || (name === 'AbortError' && Object(cause).code === ABORT.code);
 }
 
-/** Throws each abort of a message into the calls that the handler has made before it learns of that abort. */
+/**
+ * Throws each abort of a message into the calls that the handler has made before it learns of that abort. It does so only
+ * once no action runs, because the calls that followed a running action could not be told from those of the clean-up.
+ */
 export class Abort {
   /** Whether this run gets aborts as failures. Otherwise only `message.signal` fires. */
   readonly is_enabled: boolean;
@@ -21,6 +29,8 @@ export class Abort {
   #state: 'none' | 'reported' | 'thrown';
   /** The number of the first failure with the abort's error. It is Infinity until the handler has got that. */
   #first_failure = -1;
+  /** The calls that the abort has stopped, and has yet to fail. */
+  readonly #held: Call[] = [];
 
   /** `is_pending` says that the delivery has come with an abort, which an earlier worker has asked to get. */
   constructor(lease: Lease, throws_abort: boolean, is_pending: boolean) {
@@ -37,6 +47,20 @@ export class Abort {
   /** Whether a call has failed with an abort in this run. */
   get was_thrown(): boolean {
     return this.#first_failure >= 0;
+  }
+
+  get holds_calls(): boolean {
+    return this.#held.length > 0;
+  }
+
+  /** Keeps a call whose action the abort has ended, or has kept from starting. */
+  hold(call: Call): void {
+    this.#held.push(call);
+  }
+
+  /** Returns the calls of `hold`, and forgets them. */
+  takeHeld(): Call[] {
+    return this.#held.splice(0);
   }
 
   /** Whether a call must fail together with the one that has taken the abort. Any later call belongs to the clean-up. */
@@ -71,6 +95,6 @@ export class Abort {
     if (this.is_due) this.#first_failure = Number.POSITIVE_INFINITY;
     this.#state = 'thrown';
     this.#lease.forgetAbortRequest();
-    return new StepFailedError(step, ABORT);
+    return abortError(step);
   }
 }

@@ -25,6 +25,8 @@ export interface Call {
   readonly parent: Action | undefined;
   /** The number of failures that the run had seen before the call. */
   readonly earlier_failures: number;
+  /** The number of values that the handler had got before the call. */
+  readonly earlier_values: number;
   /** False for a step with `abortable: false`, and for the steps inside it. */
   is_abortable: boolean;
   /** The failed attempts of a step with `retry` that the journal has. */
@@ -45,17 +47,19 @@ export class StepCall<Value> implements Call {
   readonly kind: CallKind;
   readonly parent: Action | undefined;
   readonly earlier_failures: number;
+  readonly earlier_values: number;
   is_abortable: boolean;
   failed_attempts = 0;
   readonly promise: StepPromise<Value>;
   resolve!: (value: Value) => void;
   #reject!: (error: unknown) => void;
 
-  constructor(name: string, kind: CallKind, parent: Action | undefined, earlier_failures: number) {
+  constructor(name: string, kind: CallKind, parent: Action | undefined, earlier: { failures: number; values: number }) {
     this.name = name;
     this.kind = kind;
     this.parent = parent;
-    this.earlier_failures = earlier_failures;
+    this.earlier_failures = earlier.failures;
+    this.earlier_values = earlier.values;
     this.is_abortable = parent?.call.is_abortable ?? true;
     this.promise = new StepPromise<Value>((resolve, reject) => {
       this.resolve = resolve;

@@ -2,7 +2,7 @@
 import { isNonRetryable } from '../errors.js';
 import { ConditionVariable, endOfTurn, oncePerTurn } from '../waiting.js';
 import type { Lease } from '../working/lease.js';
-import { Abort, isAbortError } from './abort.js';
+import { Abort, abortError, isAbortError } from './abort.js';
 import { type Action, Actions } from './actions.js';
 import { type Call, type CallKind, StepCall } from './call.js';
 import { CallRules } from './call_rules.js';
@@ -45,6 +45,10 @@ export class Execution {
   #is_leaving = false;
   /** The last of the spawns in progress. They run one after another, so that every attempt gives the same indexes. */
   #last_spawn: Promise<unknown> | undefined;
+  /** The number of values that the handler has got before its end. */
+  #values = 0;
+  /** Whether an earlier run has recorded a failure with an abort. */
+  readonly #has_caught_abort: boolean;
   /** How the handler has ended, and the number of failures by then. */
   #ending: { readonly has_thrown: boolean; readonly failures: number } | undefined;
   /** Set once the handler has ended, and nothing that it has left behind runs any more. */
@@ -61,6 +65,9 @@ export class Execution {
     this.#lease = lease;
     this.#delivered_entries = journal.size;
     this.#abort = abort;
+    this.#has_caught_abort =
+      abort.is_enabled &&
+      (lease.json.steps ?? []).some(({ kind, value }) => kind === 'failure' && isAbortError(decodeValue(value)));
     this.#writer = new JournalWriter(source, lease, lease.step_clock, journal.generation, listener);
     this.#order = new OutcomeOrder(journal);
     this.#failures = new FailureLog({ journal, abort, writer: this.#writer, order: this.#order });
@@ -94,9 +101,14 @@ export class Execution {
     return last_attempt === true && attempt === this.attempt;
   }
 
+  get #may_replay_abort(): boolean {
+    return this.#has_caught_abort && !this.#abort.was_thrown;
+  }
+
   /** Starts a call, and returns the promise that the handler gets. `read` converts its value, whether new or recorded. */
   start<Value>(name: string, kind: CallKind, perform: Perform, read: (text?: string) => Value): Promise<Value> {
-    const call = new StepCall<Value>(name, kind, this.actions.current, this.#failures.count);
+    const earlier = { failures: this.#failures.count, values: this.#values };
+    const call = new StepCall<Value>(name, kind, this.actions.current, earlier);
     if (call.parent === undefined) this.#reaction.cancel();
     void this.#carryOut(call, perform, read);
     return call.promise;
@@ -107,7 +119,7 @@ export class Execution {
     const needed = feature ?? (this.source.worker?.throws_abort ? "onAbort: 'throw'" : undefined);
     const level_check = needed ? checkLevel(this.source, needed) : undefined;
     const awaited = level_check ?? this.#failures.recordingIn(call.parent) ?? this.#waits.wait;
-    if (awaited !== undefined || this.#is_leaving) return this.#beginLater(call, work, level_check);
+    if (awaited !== undefined || this.#is_leaving || this.#may_replay_abort) return this.#beginLater(call, work, level_check);
     try {
       return work(this.#admit(call));
     } catch (error) {
@@ -265,6 +277,11 @@ export class Execution {
     level_check: Promise<void> | undefined,
   ): Promise<Value> {
     if (level_check !== undefined) await level_check;
+    // A crash may have come before the record of each call that the abort has failed.
+    while (this.#may_replay_abort) {
+      await endOfTurn();
+      if (!this.#order.is_replaying) break;
+    }
     const recording = this.#failures.recordingIn(call.parent);
     if (recording !== undefined) await recording;
     const { wait } = this.#waits;
@@ -289,6 +306,7 @@ export class Execution {
   #noteError(call: Call, caught: unknown): void {
     if (caught !== undefined && caught === this.#stop.error) return void this.#stop.hold(call);
     const is_abort = this.#abort.is_enabled && call.parent === undefined && isAbortError(caught);
+    if (is_abort && this.#abort.is_due) return void this.#abort.hold(call);
     const error = is_abort ? this.#abort.takeFor(call.name) : caught;
     const deliver = (): void => {
       const { abort_reason, settlement, may_ack } = this.#lease;
@@ -316,6 +334,7 @@ export class Execution {
       }
       call.resolve(read(entry.value));
       this.#failures.noteValue(call);
+      if (call.parent === undefined && this.#ending === undefined) this.#values += 1;
     } catch (error) {
       if (call.parent === undefined && isAbortError(error)) this.#abort.noteReplayed(this.#failures.count);
       this.#failures.add(call, error, { is_final: true, last_attempt, is_recorded: true });
@@ -327,7 +346,7 @@ export class Execution {
   /** A run whose calls are all running needs no turn. */
   #scheduleIfNeeded(): void {
     const may_leave = this.#waits.size > 0 || this.#stop.error !== undefined || this.#ending !== undefined;
-    if (may_leave || !this.#order.is_empty) this.#schedule();
+    if (may_leave || this.#abort.holds_calls || !this.#order.is_empty) this.#schedule();
   }
 
   /** The handler runs until it blocks between two turns. */
@@ -356,6 +375,7 @@ export class Execution {
 
   /** Decides what happens once no action runs and no outcome is left to deliver. */
   #whenIdle(): void {
+    if (this.#abort.holds_calls && this.#waits.all.every(({ call }) => call.is_abortable)) return void this.#failHeld();
     const ending = this.#ending;
     const has_failed = ending !== undefined && (ending.has_thrown || this.#findProblemOfReturn(ending.failures));
     if (this.#reaction.is_running && this.#stop.error !== undefined) return;
@@ -371,6 +391,11 @@ export class Execution {
     const hidden = first.wait && this.#rules.findFailureBeside(first.call);
     if (hidden !== undefined) this.#waits.fail(first, hidden.error);
     else if (!this.#reaction.is_running) void this.#leave(() => this.#suspend(asked, first));
+  }
+
+  #failHeld(): void {
+    for (const call of this.#abort.takeHeld()) this.#noteError(call, this.#abort.takeFor(call.name));
+    this.#schedule();
   }
 
   /** An abort waits for a step that it must not fail. Failing another call could end the handler, and so that step's retries. */
@@ -438,6 +463,7 @@ export class Execution {
     if (error === undefined) return;
     if (lease.is_kept && lease.cannot_wait_in === undefined) return void lease.onSuspended?.(undefined);
     for (const pending of this.#waits.all) this.#waits.fail(pending, error);
+    for (const call of this.#abort.takeHeld()) this.#stop.hold(call);
     this.#stop.rejectCalls(error);
   }
 
@@ -448,7 +474,7 @@ export class Execution {
     if (stop.error !== undefined && !precedes_restart) throw stop.error;
     if (this.#ending?.has_thrown) throw stop.begin('the handler has failed, so no further step starts');
     this.checkLease();
-    if ((this.#abort.is_due && call.is_abortable) || this.#abort.covers(call)) throw this.#abort.takeFor(call.name);
+    if ((this.#abort.is_due && call.is_abortable) || this.#abort.covers(call)) throw abortError(call.name);
     if (precedes_restart || worker === undefined || this.#lease.cannot_wait_in !== undefined) return;
     if (worker.writes_without_space > 0) throw stop.postpone();
     if (worker.is_handing_over || this.#writer.has_lost_slot) throw stop.handOver();
@@ -476,10 +502,12 @@ export class Execution {
 
   /** The handler cannot have seen a later failure, even if something awaits it, such as a callback of `forEach`. */
   #findProblemOfReturn(earlier_failures: number): { readonly error: unknown } | undefined {
+    // An abort has come too late if it has stopped only the loser of a race.
+    const isHarmless = (call: Call) => call.earlier_values < this.#values || this.#failures.hasSeenAbort(earlier_failures);
     // A child that has lost a race may still be running, so its failure must not count either.
     const later = this.#failures
       .since(earlier_failures)
-      .filter(({ error }) => !(isAbortError(error) && this.#failures.hasSeenAbort(earlier_failures)))
+      .filter(({ call, error }) => !(isAbortError(error) && isHarmless(call)))
       .find((each) => !each.is_recorded || each.call.kind !== 'invoke');
     const unseen = this.#failures.unawaited().find((each) => this.#stop.error === undefined || !isKept(each)) ?? later;
     if (unseen !== undefined || this.#stop.error !== undefined) return unseen;

@@ -33,6 +33,11 @@ export class OutcomeOrder {
     return this.#ready.length + this.#failures.length === 0;
   }
 
+  /** Whether the handler has yet to get an entry of an earlier run that it has asked for. */
+  get is_replaying(): boolean {
+    return this.#ready.length > this.#new_count;
+  }
+
   /** Adds a call whose entry is finished. */
   addEntry(entry: Entry, is_new: boolean, deliver: () => void): void {
     const before = this.#ready.findLastIndex((each) => each.entry.index <= entry.index);
