@@ -922,3 +922,16 @@ def test_an_abort_that_ends_the_loser_of_a_race_stops_the_next_step_or_comes_too
 
     found = flow.run(handler, on_abort="throw")
     assert (found["outcome"], "run charge" in entries(found)) == (outcome, False)
+
+
+def test_the_last_attempt_of_a_message_makes_no_failure_final_inside_a_step_with_retry(flow):
+    def handler(message):
+        def outer(context):
+            try:
+                return message.step.run("call", lambda: context.attempt > 1 or fail(OSError("down")))
+            finally:
+                message.step.run(f"unlock-{context.attempt}", int)
+
+        return message.step.run("outer", outer, retry={"max_attempts": 2, **NO_BACKOFF})
+
+    assert flow.run(handler, "blocking", attempts=1)["outcome"] == "acknowledged"

@@ -782,3 +782,15 @@ test('a recorded abort keeps an action beside it from starting, although a crash
   const { calls } = await handle(t, handler, { message: { steps: [...recorded('a'), abort] }, ...THROWING });
   t.deepEqual(calls, ['ack']);
 });
+
+test('the last attempt of a message makes no failure final inside a step with retry', async (t) => {
+  const handler: Handler = ({ step }) => {
+    const action = ({ attempt }: StepContext) =>
+      step.run('middle', () =>
+        step.run('call', attempt === 1 ? fail : slow).finally(() => step.run(`unlock-${attempt}`, () => 1)),
+      );
+    return step.run('outer', action, RETRY);
+  };
+  const { calls } = await handle(t, handler, { message: { attempt: 1, last_attempt: true } });
+  t.deepEqual(calls, ['steps unlock-1', 'retry outer', 'suspend']);
+});

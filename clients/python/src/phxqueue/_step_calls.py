@@ -132,6 +132,11 @@ class StepCall:
         return self.scope.call is not None
 
     @property
+    def is_inside_retry(self) -> bool:
+        """Whether a step around the call has attempts of its own, which are counted apart from the message's."""
+        return any(scope.call is not None and scope.call.backoff_ms is not None for scope in self.scope.outwards())
+
+    @property
     def outer_fields(self) -> Json:
         """Names the outermost step around the call, so that a redrive from that step removes this one too."""
         names = [scope.call.name for scope in self.scope.outwards() if scope.call is not None]

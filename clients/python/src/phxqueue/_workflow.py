@@ -340,7 +340,7 @@ class Workflow:
             was_last = recorded.get("last_attempt", was_last and self.message.attempt == 1)
         elif is_mistake(error) or call.kind == "continue" or self.scheduler.find_lease_error(call):
             pass
-        elif call.name not in self.journal.finished and (was_last or is_final(error)):
+        elif call.name not in self.journal.finished and ((was_last and not call.is_inside_retry) or is_final(error)):
             failure.is_final = True
             failure.fields = {"name": call.name, "then": "continue", "kind": call.kind, "error": to_record(error)}
             failure.fields |= {"last_attempt": was_last, **({"aborted": True} if self.is_abort(error) else {})}

@@ -29,6 +29,8 @@ export interface Call {
   readonly earlier_values: number;
   /** False for a step with `abortable: false`, and for the steps inside it. */
   is_abortable: boolean;
+  /** True for a step with `retry`, and for the steps inside it. */
+  has_retry: boolean;
   /** The failed attempts of a step with `retry` that the journal has. */
   failed_attempts: number;
   readonly promise: { readonly is_awaited: boolean };
@@ -49,6 +51,7 @@ export class StepCall<Value> implements Call {
   readonly earlier_failures: number;
   readonly earlier_values: number;
   is_abortable: boolean;
+  has_retry: boolean;
   failed_attempts = 0;
   readonly promise: StepPromise<Value>;
   resolve!: (value: Value) => void;
@@ -61,6 +64,7 @@ export class StepCall<Value> implements Call {
     this.earlier_failures = earlier.failures;
     this.earlier_values = earlier.values;
     this.is_abortable = parent?.call.is_abortable ?? true;
+    this.has_retry = parent?.call.has_retry ?? false;
     this.promise = new StepPromise<Value>((resolve, reject) => {
       this.resolve = resolve;
       this.#reject = reject;

@@ -312,7 +312,8 @@ export class Execution {
       const { abort_reason, settlement, may_ack } = this.#lease;
       const last_attempt = this.#is_last_attempt;
       const may_record = (abort_reason ?? settlement) === undefined && may_ack && !this.#rules.isRefused(call);
-      const is_final = may_record && isFinal(error, last_attempt);
+      // The attempts of the step around a call are counted apart from the message's.
+      const is_final = may_record && isFinal(error, last_attempt && call.parent?.call.has_retry !== true);
       if (is_abort) this.#abort.noteDelivered(this.#failures.count);
       this.#failures.add(call, error, { is_final, last_attempt, is_recorded: false });
       if (is_final) this.#awaitReaction(call);

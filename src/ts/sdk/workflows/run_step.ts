@@ -81,6 +81,7 @@ async function withRetries(
 ): Promise<unknown> {
   const { name } = call;
   execution.checkMayWait(call, 'have the option retry');
+  call.has_retry = true;
   const failures = call.failed_attempts;
   // Only the server knows how much of an earlier run's backoff is left, and it is asked once no action runs.
   if (failures > 0) await execution.backOff(call, failures, backoffMs(retry, failures));
