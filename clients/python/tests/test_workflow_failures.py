@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import contextvars
 import dataclasses
+import io
 import pickle
 import sys
 import threading
@@ -32,6 +33,14 @@ class CardDeclined(NonRetryableError):
     @property
     def code(self):
         return 402
+
+
+class ReplyError(Exception):
+    def __init__(self, fields):
+        self.fields = fields
+
+    def __getattr__(self, name):
+        return self.fields[name] if name in self.fields else object.__getattribute__(self, name)
 
 
 @dataclasses.dataclass
@@ -71,6 +80,8 @@ def test_the_except_clause_that_caught_a_final_failure_catches_it_in_every_run(f
         (KeyError("sku"), KeyError),
         (UnicodeDecodeError("utf-8", b"\xff", 0, 1, "bad"), UnicodeDecodeError),
         (urllib.error.URLError("down"), urllib.error.URLError),
+        (urllib.error.HTTPError("http://bank", 402, "declined", {}, io.BytesIO()), urllib.error.HTTPError),
+        (ReplyError({}), ReplyError),
         (PhxQueueError("queue_not_found", "no such queue"), PhxQueueError),
         (validation_error(), ValueError),
     ],
@@ -935,3 +946,10 @@ def test_the_last_attempt_of_a_message_makes_no_failure_final_inside_a_step_with
         return message.step.run("outer", outer, retry={"max_attempts": 2, **NO_BACKOFF})
 
     assert flow.run(handler, "blocking", attempts=1)["outcome"] == "acknowledged"
+
+
+def test_a_recorded_failure_that_loses_its_class_is_logged_once(caplog):
+    of_node = {"name": "Error", "message": "", "type": "CardDeclined"}
+    for record in [to_record(OSError()), of_node, to_record(validation_error()), to_record(validation_error())]:
+        from_record("logged", record)
+    assert ["ValidationError" in message for message in caplog.messages if "'logged'" in message] == [True]

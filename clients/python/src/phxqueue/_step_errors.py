@@ -4,9 +4,9 @@ import contextlib
 import functools
 import math
 import traceback
-from typing import Any
+from typing import Any, NoReturn
 
-from ._errors import NonRetryableError, PhxQueueError, members_of
+from ._errors import NonRetryableError, PhxQueueError, logger, members_of
 from ._json import Json, well_formed
 from ._limits import ERROR_BYTES_MAX
 from ._options import as_text
@@ -95,6 +95,9 @@ def from_record(step: str, record: Json) -> StepFailedError:
             error = combined
             break
     vars(error)["_type"] = record.get("type")
+    # The names that Node.js records have no module.
+    if ":" in (path := (record.get("type") or "").partition(" ")[0]) and path not in map(_path_of, type(error).__mro__):
+        _warn_of_lost_class(step, path)
     if isinstance(error, PhxQueueError):
         detail = error.message.removeprefix(f"{error.code}: ")
         vars(error).update(detail=detail, retryable=False, outcome_unknown=False, status=None, field=None)
@@ -139,4 +142,16 @@ def _find_classes(paths: str | None) -> tuple[type, ...]:
 
 @functools.lru_cache(maxsize=256)
 def _combine(bases: tuple[type, ...]) -> type[StepFailedError]:
-    return type("StepFailedError", (StepFailedError, *bases), {"__module__": "phxqueue"})
+    return type("StepFailedError", (StepFailedError, *bases), {"__module__": "phxqueue", "__getattr__": _lacks})
+
+
+def _lacks(error: StepFailedError, name: str) -> NoReturn:
+    """Replaces the `__getattr__` of an original class, which may need the attributes that its constructor sets."""
+    raise AttributeError(f"the recorded failure of a step has no attribute {name!r}")
+
+
+@functools.lru_cache(maxsize=256)
+def _warn_of_lost_class(step: str, path: str) -> None:
+    """The cache keeps each further run from repeating the warning."""
+    problem = "the recorded failure of step %r is no instance of %s, which is not imported or allows no subclass"
+    logger.warning(f"{problem}: an except clause for that class misses it, so catch the error inside the step", step, path)
