@@ -953,3 +953,18 @@ def test_a_recorded_failure_that_loses_its_class_is_logged_once(caplog):
     for record in [to_record(OSError()), of_node, to_record(validation_error()), to_record(validation_error())]:
         from_record("logged", record)
     assert ["ValidationError" in message for message in caplog.messages if "'logged'" in message] == [True]
+
+
+@pytest.mark.parametrize("options", [{}, {"retry": {"max_attempts": 1}}, {"timeout_ms": DAY_MS}])
+def test_a_blocking_handler_gets_the_stop_iteration_of_a_step_in_every_run(flow, options):
+    caught = []
+
+    def handler(message):
+        try:
+            message.step.run("first", lambda: next(iter([])), **options)
+        except StopIteration:
+            caught.append("empty")
+        message.step.sleep("nap", DAY_MS)
+
+    flow.run(handler, "blocking", attempts=1)
+    assert (flow.skip()["outcome"], caught) == ("acknowledged", ["empty"] * 2)

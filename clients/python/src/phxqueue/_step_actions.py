@@ -57,7 +57,8 @@ class Action:
         """Makes one attempt."""
         try:
             value = await self._attempt(call)
-        except Exception as error:
+        except Exception as caught:
+            error = self.workflow.original_of(caught)
             is_stopped = error is self.workflow.message._lease.abort_request
             if self.retry is None or is_mistake(error) or is_stopped or self.workflow.scheduler.find_lease_error(call):
                 raise

@@ -104,6 +104,12 @@ def from_record(step: str, record: Json) -> StepFailedError:
     return error
 
 
+def uncover(error: Exception) -> Exception:
+    """Returns the `StopIteration` that Python has replaced in a coroutine of the blocking form, or else the error."""
+    is_replaced = type(error) is RuntimeError and error.args == ("coroutine raised StopIteration",)
+    return error.__cause__ if is_replaced and isinstance(error.__cause__, StopIteration) else error
+
+
 def abort_error(step: str) -> StepFailedError:
     """The error with which a step fails once its message has been aborted."""
     return from_record(step, to_record(PhxQueueError("abort_requested", "the message has been aborted")))

@@ -20,6 +20,7 @@ from ._schemas import Converter
 from ._step_actions import Action, Retry
 from ._step_calls import StepCall, StepContext
 from ._step_children import AsyncJoined, BaseJoined, Joined, freeze, invoke_child, read_invoke, spawn_children
+from ._step_errors import uncover
 from ._workflow import Workflow
 
 if TYPE_CHECKING:
@@ -338,7 +339,11 @@ def _finish(coroutine: Coroutine[Any, Any, Value]) -> Value:
     except StopIteration as end:
         value: Value = end.value
         return value
-    raise AssertionError("a blocking step has yielded")
+    except RuntimeError as caught:
+        error = uncover(caught)
+    else:
+        raise AssertionError("a blocking step has yielded")
+    raise error
 
 
 def _validate(name: str, converter: Converter, text: str | None) -> Any:

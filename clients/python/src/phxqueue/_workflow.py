@@ -33,7 +33,7 @@ from ._json import Json
 from ._runners import is_runner_thread
 from ._step_awaits import Awaits
 from ._step_calls import Scope, StepCall
-from ._step_errors import from_record, is_abort, to_record
+from ._step_errors import from_record, is_abort, to_record, uncover
 from ._step_failures import Failure, Failures
 from ._step_scheduler import Scheduler
 from ._step_tasks import Tasks
@@ -179,6 +179,10 @@ class Workflow:
         """Returns the error that counts for a handler that has raised `error`."""
         return (self._cancellation or error) if isinstance(error, asyncio.CancelledError) else error
 
+    def original_of(self, error: Exception) -> Exception:
+        """Returns the error of a call as its caller gets it."""
+        return error if self.is_async else uncover(error)
+
     def is_abort(self, error: BaseException) -> bool:
         """Whether the error is the abort that a worker with `on_abort="throw"` has passed to the handler."""
         return self.scheduler.throws_on_abort and (is_abort(error) or error is self._lease.abort_request)
@@ -257,7 +261,7 @@ class Workflow:
             await self._end_tasks(call)
             raise
         except Exception as error:
-            self._note_failure(call, error, entry)
+            self._note_failure(call, self.original_of(error), entry)
             raise
         finally:
             self.scheduler.close(call)
@@ -313,7 +317,7 @@ class Workflow:
             action = self._attempt(call)
             await (self._tasks.outlast_failures(action) if self.is_async and self._tasks.has_groups else action)
         except Exception as error:
-            if not self.scheduler.fail(call, error):
+            if not self.scheduler.fail(call, self.original_of(error)):
                 raise
         finally:
             call.action.has_ended = True
@@ -324,7 +328,8 @@ class Workflow:
         assert call.perform is not None
         try:
             await call.perform(call)
-        except Exception as error:
+        except Exception as caught:
+            error = self.original_of(caught)
             is_lasting = call.kind == "run" and is_final(error) and not (is_mistake(error) or is_abort(error))
             if is_lasting and not self.scheduler.find_lease_error(call):
                 attempt = {"attempt": call.failed_attempts + 1, "error": to_record(error)}
