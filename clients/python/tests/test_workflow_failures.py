@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import contextvars
 import dataclasses
+import inspect
 import io
 import pickle
 import sys
@@ -968,3 +969,34 @@ def test_a_blocking_handler_gets_the_stop_iteration_of_a_step_in_every_run(flow,
 
     flow.run(handler, "blocking", attempts=1)
     assert (flow.skip()["outcome"], caught) == ("acknowledged", ["empty"] * 2)
+
+
+@pytest.mark.parametrize("kind", ["run", "invoke"])
+def test_steps_behind_a_semaphore_may_stand_beside_a_wait(flow, kind):
+    async def handler(message):
+        step, semaphore = message.step, asyncio.Semaphore(1)
+
+        async def limited(call):
+            async with semaphore:
+                return await call
+
+        calls = [step.run(name, int) if kind == "run" else step.invoke(name, "children", 1) for name in "abc"]
+        try:
+            await asyncio.gather(*map(limited, calls), step.wait_for("paid"))
+        finally:
+            for call in calls:
+                if inspect.getcoroutinestate(call) == inspect.CORO_CREATED:
+                    call.close()
+
+    flow.client.create_queue("children").work(lambda child: None)
+    found = flow.run(handler)
+    assert (found.get("waiting_step"), entries(found)) == ("paid", [f"{kind} {name}" for name in "abc"])
+
+
+def test_continue_as_new_does_not_pass_a_step_without_await(flow):
+    async def handler(message):
+        if message.step.carried is None:
+            with contextlib.closing(message.step.run("bill", int)):
+                await message.step.continue_as_new(1)
+
+    assert 'step "bill" lacks its await' in flow.run(handler).get("reason", "")

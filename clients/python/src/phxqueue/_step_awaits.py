@@ -51,14 +51,18 @@ class Awaits:
         return self._to_error()
 
     def find_passed(self, call: StepCall) -> PhxQueueError | None:
-        """Returns an error if `call` would pass one that a variable holds, as in `approved = step.wait_for(...)`.
+        """Returns an error if an action would pass a wait that a variable holds, as in `paid = step.wait_for(...)`."""
+        wait = self._earlier_waits.pop(call, None)
+        if wait is not None and call.perform is not None and self._is_unstarted(wait):
+            self._forgotten = self._forgotten or wait
+        return self._to_error()
 
-        An action must not pass a wait, and a wait must not pass any call.
+    def find_unstarted_before(self, call: StepCall) -> PhxQueueError | None:
+        """Returns an error if a call that ends the run would pass an earlier one.
+
+        Ask only when nothing else is open, because until then the earlier call may wait for a semaphore.
         """
-        if call.perform is None:
-            earlier = [each for each in self._coroutines.copy() if each.number < call.number]
-        else:
-            earlier = [wait] if (wait := self._earlier_waits.pop(call, None)) else []
+        earlier = [each for each in self._coroutines.copy() if each.number < call.number]
         self._forgotten = self._forgotten or next(filter(self._is_unstarted, earlier), None)
         return self._to_error()
 

@@ -461,7 +461,8 @@ class Scheduler:
         if self._admitted and not self._has_no_room:
             call = min(self._admitted, key=lambda each: (each.failed_attempts > 0, each.number))
             if call.kind == "continue":
-                error = self._failures.find_beside(call) or self._failures.find_unseen()
+                unstarted = self._awaits.find_unstarted_before(call)
+                error = unstarted or self._failures.find_beside(call) or self._failures.find_unseen()
                 return self._refuse([call], error) if error else self._continue(call)
         must_release = bool(self._admitted or (self._pending and (self._has_no_room or self._needs_new_lease)))
         if self._has_returned and not must_release:
@@ -474,6 +475,8 @@ class Scheduler:
         if now() < self._grace.until:
             self._wake_at(self._grace.until)
             return False
+        if wait and len(self._open) == 1 and (error := self._awaits.find_unstarted_before(wait)):
+            return self._refuse([wait], error)
         if failure := self._failures.next_to_record(self.handler):
             return self._record_failure(failure, [*self._admitted, *self._pending])
         if must_release:
