@@ -23,7 +23,10 @@ export interface SignalOptions {
 export interface SignalResult {
   /** Whether an earlier value with this name, or with this name and `id`, stays in its place. */
   readonly duplicate: boolean;
-  /** Whether no wait will read it, because its `waitFor` has ended or passed its deadline. It needs feature level 5. */
+  /**
+   * Whether no wait will read it, because its `waitFor` has ended or passed its deadline, and no `waitForAny` is waiting
+   * for it. It needs feature level 5.
+   */
   readonly late: boolean;
 }
 

@@ -262,3 +262,24 @@ test('a signal is refused if it would take a place that the journal needs for it
     'workflow_limit',
   );
 });
+
+for (const signal_id of ['', 'second']) {
+  test(`a wait for any signal gets one ${signal_id ? 'with' : 'without'} an id whose own wait has ended`, (t) => {
+    const flows = new Flows();
+    const order = flows.begin();
+    order.wait('go', 'signal', { timeout_ms: 0 });
+    t.true(flows.signal(order.id, 'go', '1').is_late);
+    order.wait('again', 'any_signal', { awaited: ['go'] });
+    t.deepEqual(flows.signal(order.id, 'go', '2', signal_id), { groups: 1, is_late: false });
+    t.deepEqual(flows.signal(order.id, 'go', '2', signal_id), { groups: 0, is_late: false }, 'a repetition');
+    t.regex(String(flows.next().wait('again', 'any_signal', { awaited: ['go'] })), /"value":2/);
+  });
+}
+
+test('a signal stays late during a wait for other signals', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  order.wait('go', 'signal', { timeout_ms: 0 });
+  order.wait('again', 'any_signal', { awaited: ['stop'] });
+  t.true(flows.signal(order.id, 'go').is_late);
+});

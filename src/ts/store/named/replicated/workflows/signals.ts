@@ -9,7 +9,7 @@ import type { LeaseGroup } from '../leases/lease_group.js';
 import type { RecordLocation } from '../leases/message_ref.js';
 import type { Partition } from '../leases/partition.js';
 import { NO_RECORD } from '../leases/row_table.js';
-import { ENTRY_PLACES, isUnread, type Signal } from './journal_rows.js';
+import { ENTRY_PLACES, type Entry, isUnread, type Signal } from './journal_rows.js';
 import type { Moment } from './journal_writer.js';
 import { type Journal, type Journals, Phase } from './journals.js';
 import { finishRestart } from './restarts.js';
@@ -22,7 +22,7 @@ export const LATE = 2 ** 20;
 interface Recipient {
   readonly group: LeaseGroup;
   readonly signals: readonly Signal[];
-  /** Whether the group's wait of the signal's name has ended or passed its deadline. */
+  /** Whether the group's wait of the signal's name has ended or passed its deadline, and no later wait takes that name. */
   readonly is_late: boolean;
   readonly is_full: boolean;
 }
@@ -48,6 +48,8 @@ export function checkSignal(partition: Partition, command: SignalCommand, now: M
     // Below feature level 5, one full group is enough to refuse the signal.
     if (!hasFeature(now.level, 'signal_queues') && recipients.at(-1)?.is_full) refuseAsFull();
   }
+  if (partition.groups.size === 0)
+    throw new QueueError('message_finished', 'the queue has no group that could store the signal: create one first');
   if (recipients.length + copies.length === 0)
     throw new QueueError('message_finished', 'every group has finished this message, so nothing would read the signal');
   // A repetition gets the first answer, also if a group has been redriven since.
@@ -104,7 +106,9 @@ function findCopy(group: LeaseGroup, { id, name_hash, id_hash }: SignalCommand):
   }
   const entry = journals.find(journal, name_hash);
   if (entry?.kind === StepKind.signal && entry.total > 0) return false;
-  const [first] = journals.entries.signalsOf(journal, name_hash);
+  const signals = journals.entries.signalsOf(journal, name_hash);
+  // A late value does not keep the first one out that a later wait can read.
+  const first = signals.find(({ is_late }) => !is_late) ?? (awaitsAny(group, id, name_hash) ? undefined : signals[0]);
   return first && (first.is_late || first.is_gap);
 }
 
@@ -114,7 +118,8 @@ function recipientOf(group: LeaseGroup, { id, name_hash }: SignalCommand, { wall
   if (journals === undefined || journal === undefined) return { group, signals: [], is_late: false, is_full: false };
   const [signals, entry] = [journals.entries.signalsOf(journal), journals.find(journal, name_hash)];
   const has_queues = hasFeature(level, 'signal_queues');
-  const is_late = has_queues && entry?.kind === StepKind.signal && (!entry.is_open || entry.time_ms < wall_ms);
+  const has_ended = entry?.kind === StepKind.signal && (!entry.is_open || entry.time_ms < wall_ms);
+  const is_late = has_queues && has_ended && !awaitsAny(group, id, name_hash);
   const unread = signals.filter(isUnread);
   // The first signal that ends a wait always fits, or unwanted signals could keep the workflow from ever continuing.
   const is_needed =
@@ -129,10 +134,22 @@ function recipientOf(group: LeaseGroup, { id, name_hash }: SignalCommand, { wall
 function awaits(group: LeaseGroup, id: number, name_hash: number): boolean {
   const journals = group.workflows?.journals;
   const journal = journals?.get(group, id);
-  const wait = journal && journals?.entries.entryAt(journal, journal.wait);
-  if (journal === undefined || !wait?.is_open) return false;
+  const wait = openWaitOf(group, id);
+  if (journal === undefined || wait === undefined) return false;
   if (wait.kind === StepKind.any_signal) return Boolean(journals?.sections.awaited.list(journal, name_hash).length);
   return wait.kind === StepKind.signal && wait.name_hash === name_hash;
+}
+
+/** Like `awaits`, for a wait for any signal. */
+function awaitsAny(group: LeaseGroup, id: number, name_hash: number): boolean {
+  return awaits(group, id, name_hash) && openWaitOf(group, id)?.kind === StepKind.any_signal;
+}
+
+function openWaitOf(group: LeaseGroup, id: number): Entry | undefined {
+  const journals = group.workflows?.journals;
+  const journal = journals?.get(group, id);
+  const wait = journal && journals?.entries.entryAt(journal, journal.wait);
+  return wait?.is_open ? wait : undefined;
 }
 
 function refuseAsFull(): void {
