@@ -1000,3 +1000,19 @@ def test_continue_as_new_does_not_pass_a_step_without_await(flow):
                 await message.step.continue_as_new(1)
 
     assert 'step "bill" lacks its await' in flow.run(handler).get("reason", "")
+
+
+@pytest.mark.parametrize(("lost_at", "outcome"), [([1, 3], "acknowledged"), ([3, 3], "dead_lettered")])
+def test_the_hook_hears_of_a_last_attempt_only_if_its_spawn_has_stored_no_new_part(flow, monkeypatch, lost_at, outcome):
+    rows = list(lost_at)
+
+    def handler(message):
+        lost = rows.pop(0) if rows else None
+        children = ({"body": at} if at != lost else fail(OSError("cursor lost")) for at in range(4))
+        message.step.spawn("all", "children", children)
+
+    monkeypatch.setattr(phxqueue._limits, "BATCH_MESSAGES_MAX", 2)
+    flow.client.create_queue("children").work(lambda child: None)
+    assert flow.run(handler, "blocking", attempts=2)["outcome"] == outcome
+    flow.close()
+    assert len(flow.dead_letters) == (outcome == "dead_lettered")

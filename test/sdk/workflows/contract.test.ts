@@ -794,3 +794,22 @@ test('the last attempt of a message makes no failure final inside a step with re
   const { calls } = await handle(t, handler, { message: { attempt: 1, last_attempt: true } });
   t.deepEqual(calls, ['steps unlock-1', 'retry outer', 'suspend']);
 });
+
+for (const [attempt, is_last] of [
+  [1, false],
+  [3, true],
+] as const) {
+  test(`lastAttempt is ${is_last} after the server has answered an invoke with attempt ${attempt}`, async (t) => {
+    const stored = gate();
+    const handler: Handler = async (message, queue) => {
+      message.step.invoke('child', queue, 1).catch(ignore);
+      await stored.opened;
+      t.is(message.lastAttempt, is_last);
+    };
+    const answer: Script['answer'] = async (call) => {
+      if (call === 'suspend') stored.open();
+      return call === 'spawn child' ? { body: { count: 1, attempt } } : undefined;
+    };
+    await handle(t, handler, { message: LAST, answer });
+  });
+}

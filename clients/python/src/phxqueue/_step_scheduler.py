@@ -167,6 +167,8 @@ class Scheduler:
             if isinstance(outcome, Exception):
                 complete(replied, None, outcome)
             else:
+                if outcome.get("attempt") == 1:
+                    self._reset_attempts()
                 on_reply(outcome)
                 complete(replied, outcome)
             if call.is_closed:
@@ -631,7 +633,10 @@ class Scheduler:
 
     def _add_entry(self, entry: Json) -> None:
         self._journal.add(entry)
-        # A new entry resets the count of attempts.
+        self._reset_attempts()
+
+    def _reset_attempts(self) -> None:
+        """The server does so at a new entry, at a new part of a spawn, and at the start of an invoke."""
         self.has_recorded = True
         self._message._is_last_attempt &= self._message.attempt == 1
 

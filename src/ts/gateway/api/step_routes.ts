@@ -268,6 +268,9 @@ const spawn = route({
   replies: {
     200: Type.Object({
       count: Type.Integer({ description: 'The number of messages of the spawn so far.' }),
+      attempt: Type.Optional(
+        Type.Integer({ description: "The message's attempt, which a new part resets to 1. It needs feature level 5." }),
+      ),
       ...PROGRESS,
     }),
   },
@@ -285,7 +288,7 @@ const spawn = route({
     const messages = call.exchange.is_large_send ? await mapInTurns(body.messages, read) : body.messages.map(read);
     const shares_details = caller.may('read', body.queue, group);
     const response = await call.client.workflows.spawn(call.params.queue, { ...body, messages, shares_details });
-    return { count: Number(response.value), ...progressJson(response) };
+    return { count: Number(response.value), attempt: response.attempt || undefined, ...progressJson(response) };
   },
 });
 

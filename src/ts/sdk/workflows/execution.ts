@@ -88,7 +88,8 @@ export class Execution {
 
   /** The message's attempt, which a new entry resets. */
   get attempt(): number {
-    return this.journal.size > this.#delivered_entries ? 1 : this.#lease.json.attempt;
+    const is_reset = this.journal.size > this.#delivered_entries || this.#writer.has_reset_attempts;
+    return is_reset ? 1 : this.#lease.json.attempt;
   }
 
   /** The value of `message.lastAttempt` for the code that reads this. */

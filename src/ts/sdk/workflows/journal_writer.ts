@@ -37,6 +37,7 @@ export type Route = 'steps' | 'step-failures' | 'spawn' | 'suspend' | 'continue'
 /** The fields of the replies of all such routes. */
 export interface WriteReply extends Pick<EntryJson, 'value' | 'index'> {
   readonly count?: number;
+  readonly attempt?: number;
   readonly suspended?: boolean;
   readonly step?: EntryJson;
   readonly steps?: readonly EntryJson[];
@@ -91,6 +92,8 @@ export function checkLevel({ session, queue }: StepSource, feature: string): Pro
 export class JournalWriter {
   /** Set once the worker has given the message's slot to others. The run must not start another action. */
   has_lost_slot = false;
+  /** Set once a part of a spawn, or the start of an invoke, has reset the message's attempts. */
+  has_reset_attempts = false;
   readonly #source: StepSource;
   readonly #lease: Lease;
   readonly #generation: number | undefined;
@@ -220,6 +223,7 @@ export class JournalWriter {
   }
 
   #noteReply(reply: WriteReply): WriteReply {
+    this.has_reset_attempts ||= reply.attempt === 1;
     if (reply.abort_requested) this.#listener.onAbort();
     return reply;
   }

@@ -82,11 +82,15 @@ export async function recordStep(
   const [entry] = result.entries;
   const abort_requested = request.catches_abort && result.is_aborted;
   if (entry === undefined) return { abort_requested };
+  // A worker cannot tell a new part from one that an earlier run has stored.
+  const is_spawn = kind === StepKind.spawn || kind === StepKind.invoke;
+  const has_attempt = is_spawn && context.hasFeature(paxos_group, 'workflow_control');
+  const attempt = has_attempt ? group.unsettled.get(request.id)?.attempts : undefined;
   // The worker learns an invoke's outcome from a suspension.
-  if (kind === StepKind.invoke) return { value: '1', abort_requested };
+  if (kind === StepKind.invoke) return { value: '1', abort_requested, attempt };
   const { rank } = entry;
   const known = computedValue(entry) ?? (result.is_new && kind !== StepKind.signal ? value : undefined);
-  if (known !== undefined) return { value: known, rank, abort_requested };
+  if (known !== undefined) return { value: known, rank, abort_requested, attempt };
   const [read] = await readEntries(reader, target.queue_id, [[toUnread(entry, rank)]]);
   return { value: read?.[0]?.value, rank, abort_requested };
 }
