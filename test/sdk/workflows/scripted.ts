@@ -36,7 +36,8 @@ export async function start(t: ExecutionContext, handler: Handler, script: Scrip
     const route = path.split('/')[4];
     if (route === undefined) return { body: { queues: [] } };
     if (route === 'receive') return { body: { messages: messages.splice(0), lease_ms: SETTINGS.leaseMs } };
-    const call = `${body?.dead ? 'dead' : (FAILURE_CALLS[body?.then] ?? route)} ${body?.name ?? ''}`.trim();
+    const action = body?.start_only ? 'start' : body?.dead ? 'dead' : (FAILURE_CALLS[body?.then] ?? route);
+    const call = `${action} ${body?.name ?? ''}`.trim();
     const is_listed = body?.then !== 'end' && !body?.start_only && !UNLISTED_ROUTES.includes(route);
     if (calls.at(-1) !== call && is_listed) calls.push(call);
     const count = body?.first_index + body?.messages?.length;

@@ -160,4 +160,6 @@ def _lacks(error: StepFailedError, name: str) -> NoReturn:
 def _warn_of_lost_class(step: str, path: str) -> None:
     """The cache keeps each further run from repeating the warning."""
     problem = "the recorded failure of step %r is no instance of %s, which is not imported or allows no subclass"
-    logger.warning(f"{problem}: an except clause for that class misses it, so catch the error inside the step", step, path)
+    logger.warning(
+        f"{problem}: an except clause for that class misses it, so catch the error inside the step", step, path
+    )

@@ -712,7 +712,9 @@ def _split(calls: list[StepCall]) -> tuple[StepCall | None, list[StepCall]]:
 
 
 def _to_suspension(wait: StepCall | None, others: list[StepCall]) -> Json:
-    pending = [{"name": call.name, **({"attempt": call.failed_attempts} if call.failed_attempts else {})} for call in others]
+    pending = [
+        {"name": call.name, **({"attempt": call.failed_attempts} if call.failed_attempts else {})} for call in others
+    ]
     return {**({} if wait is None else _fields_of(wait)), **({"pending": pending} if pending else {})}
 
 

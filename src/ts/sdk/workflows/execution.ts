@@ -107,7 +107,8 @@ export class Execution {
 
   /** Whether a wait or an invoke may end without a request to suspend, because actions run beside it. */
   get #may_end_waits(): boolean {
-    const is_over = (this.#ending ?? this.#stop.error ?? this.#lease.abort_reason ?? this.#lease.settlement) !== undefined;
+    const is_over =
+      (this.#ending ?? this.#stop.error ?? this.#lease.abort_reason ?? this.#lease.settlement) !== undefined;
     const is_busy = this.#is_leaving || this.#failures.recordingIn(undefined) !== undefined;
     return this.#open.size > this.#waits.size && !is_over && !is_busy && !this.#abort.is_due;
   }
@@ -130,7 +131,8 @@ export class Execution {
     const needed = feature ?? (this.source.worker?.throws_abort ? "onAbort: 'throw'" : undefined);
     const level_check = needed ? checkLevel(this.source, needed) : undefined;
     const awaited = level_check ?? this.#failures.recordingIn(call.parent) ?? this.#waits.wait;
-    if (awaited !== undefined || this.#is_leaving || this.#may_replay_abort) return this.#beginLater(call, work, level_check);
+    if (awaited !== undefined || this.#is_leaving || this.#may_replay_abort)
+      return this.#beginLater(call, work, level_check);
     try {
       return work(this.#admit(call));
     } catch (error) {
@@ -516,7 +518,8 @@ export class Execution {
   /** The handler cannot have seen a later failure, even if something awaits it, such as a callback of `forEach`. */
   #findProblemOfReturn(earlier_failures: number): { readonly error: unknown } | undefined {
     // An abort has come too late if it has stopped only the loser of a race.
-    const isHarmless = (call: Call) => call.earlier_values < this.#values || this.#failures.hasSeenAbort(earlier_failures);
+    const isHarmless = (call: Call) =>
+      call.earlier_values < this.#values || this.#failures.hasSeenAbort(earlier_failures);
     // A child that has lost a race may still be running, so its failure must not count either.
     const later = this.#failures
       .since(earlier_failures)

@@ -163,7 +163,17 @@ export class WorkflowClient {
 
   /** Ends the lease until the wait or a pending step is over, or records the ends of those that are over. */
   async suspend(queue: string, wait: Wait, options?: CallOptions): Promise<StepResponse> {
-    const { name = '', for: what = 'time', timeout_ms, until_ms, signals, spawn, pending, start_only, keep_lease } = wait;
+    const {
+      name = '',
+      for: what = 'time',
+      timeout_ms,
+      until_ms,
+      signals,
+      spawn,
+      pending,
+      start_only,
+      keep_lease,
+    } = wait;
     if (name !== '' || !pending?.length) checkEntry(name, '');
     const awaited = spawn === undefined ? signals : [spawn];
     const fields = { kind: WAIT_KINDS[what], name, timeout_ms, until_ms, awaited, pending, start_only, keep_lease };
