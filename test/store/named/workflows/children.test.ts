@@ -431,3 +431,17 @@ test('a check of children asks a store that is down for only one of its partitio
   await clock.advance(30_000);
   t.is(asked.size, 1);
 });
+
+test('a child may have the key of an ancestor once that has ended', async (t) => {
+  const { begin, next } = await startWorkflows(t);
+  const [keyed, own] = [[message('a', { key: 'k' })], { queue: 'orders' }];
+  const order = await begin({ key: 'k' });
+  await order.spawn('a', 1);
+  const child = await next('parts');
+  await child.spawn('a', 1);
+  await child.ack();
+  const grandchild = await next('parts');
+  await assertRefused(t, grandchild.spawn('a', keyed, own), 'invalid_argument', /earlier ancestor/);
+  await order.ack();
+  t.is(await grandchild.spawn('a', keyed, own), 1);
+});

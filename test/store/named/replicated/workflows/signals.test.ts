@@ -283,3 +283,8 @@ test('a signal stays late during a wait for other signals', (t) => {
   order.wait('again', 'any_signal', { awaited: ['stop'] });
   t.true(flows.signal(order.id, 'go').is_late);
 });
+
+test('a signal in a queue without groups is refused with that reason', (t) => {
+  const flows = new Flows({}, []);
+  t.throws(() => flows.signal(flows.add('order'), 'go'), { message: /no group/ });
+});
