@@ -778,10 +778,13 @@ check(
 
 test('a recorded abort keeps an action beside it from starting, although a crash has prevented that record', async (t) => {
   const abort = failure('first', { name: 'PhxQueueError', message: '', code: 'abort_requested' });
-  const handler: Handler = ({ step }) =>
-    Promise.allSettled([step.run('second', slow), step.run('a', slow).then(() => step.run('first', slow))]);
+  const handler: Handler = async ({ step }) => {
+    // Only the first action waits for the check of the feature level.
+    await step.run('check', () => 1);
+    await Promise.allSettled([step.run('second', slow), step.run('a', slow).then(() => step.run('first', slow))]);
+  };
   const { calls } = await handle(t, handler, { message: { steps: [...recorded('a'), abort] }, ...THROWING });
-  t.deepEqual(calls, ['ack']);
+  t.deepEqual(calls, ['steps check', 'ack']);
 });
 
 test('the last attempt of a message makes no failure final inside a step with retry', async (t) => {
