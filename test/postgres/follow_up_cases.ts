@@ -45,6 +45,21 @@ export function followUpCases(url: string): void {
     await assertNumbers(t, shipments, 2);
   });
 
+  postgresTest(
+    'the inbox and its follow-ups need only `totalCount` and `connect` of a wrapper of a pool',
+    async (t) => {
+      const [pool, { orders, shipments }] = [await installedPool(t), await setUp(t)];
+      const wrapper = { totalCount: 0, connect: pool.connect.bind(pool) } as pg.Pool;
+      await orders.send(1);
+      const message = await receiveOne(orders);
+      const failing = inbox.once(wrapper, () => Promise.reject(new Error('declined')));
+      await t.throwsAsync(failing(message), { message: 'declined' });
+      await forwardTo(wrapper, shipments)(message);
+      await until('all are sent', async () => (await countRows(pool, 'phxqueue.follow_ups where not is_sent')) === 0);
+      await assertNumbers(t, shipments, 1);
+    },
+  );
+
   // Only a commit that has written waits for a synchronous standby, which then has all earlier commits too.
   postgresTest('a repeated delivery and a repeated batch commit a write before they rely on a row', async (t) => {
     const [pool, { orders }] = [await installedPool(t), await setUp(t)];

@@ -1,7 +1,7 @@
 /** Takes connections from a pool and ends them, so that a silent database is never awaited for ever. */
 import type { EventEmitter } from 'node:events';
 import { connect } from 'node:net';
-import type { Pool, PoolClient, QueryResult } from 'pg';
+import type { Pool, PoolClient, PoolConfig, QueryResult } from 'pg';
 import { now, startTimeLimit, startTimer, stopTimer } from '../sdk/clock.js';
 import { pause } from '../sdk/waiting.js';
 
@@ -38,10 +38,15 @@ export function internalsOf(client: PoolClient): ClientInternals {
   return client as ClientInternals;
 }
 
+/** The options of a pool. A wrapper of a pool may have none. */
+export function optionsOf(pool: Pool): PoolConfig {
+  return pool.options ?? {};
+}
+
 /** Takes a connection within a time limit. With `may_queue`, the wait for a busy pool has no limit of ours. */
 export function takeConnection(pool: Pool, may_queue = false): Promise<PoolClient> {
   const waiting = WAITING.get(pool) ?? watchPool(pool);
-  const is_queued = may_queue && (pool.idleCount > 0 || pool.totalCount >= pool.options.max);
+  const is_queued = may_queue && (pool.idleCount > 0 || pool.totalCount >= (optionsOf(pool).max ?? Infinity));
   waiting.count += 1;
   return (is_queued ? pool.connect() : withConnectLimit(pool, () => pool.connect())).finally(() => {
     waiting.count -= 1;
@@ -49,7 +54,8 @@ export function takeConnection(pool: Pool, may_queue = false): Promise<PoolClien
 }
 
 /** The pool reads this option before `start` returns. Unlike a timer of ours, it can close the socket and free its place. */
-function withConnectLimit<Result>({ options }: Pool, start: () => Result): Result {
+function withConnectLimit<Result>(pool: Pool, start: () => Result): Result {
+  const options = optionsOf(pool);
   const limit_ms = options.connectionTimeoutMillis;
   options.connectionTimeoutMillis = limit_ms || CONNECT_MS_MAX;
   try {
@@ -95,7 +101,7 @@ export function queryInTime(
   values: unknown[] = [],
   limit_ms = QUERY_MS_MAX,
 ): Promise<QueryResult> {
-  const query = { text, values, query_timeout: pool.options.query_timeout || limit_ms };
+  const query = { text, values, query_timeout: optionsOf(pool).query_timeout || limit_ms };
   // Older versions of pg 8 ignore the `query_timeout` of a single query.
   return inTime(client.query(query), query.query_timeout);
 }
@@ -139,7 +145,7 @@ export function lastResult(results: QueryResult | QueryResult[]): QueryResult {
 export async function discard(pool: Pool, client: PoolClient): Promise<void> {
   const internals = internalsOf(client);
   // With a stream of the application's own, the host and the port may mean nothing.
-  const isRunning = (): boolean => pool.options.stream === undefined && internals.readyForQuery === false;
+  const isRunning = (): boolean => optionsOf(pool).stream === undefined && internals.readyForQuery === false;
   const end_ms = now() + CANCEL_MS_MAX;
   for (let cancels = 0; cancels < CANCELS_MAX && isRunning() && now() < end_ms; cancels += 1) {
     if (!(await cancelQuery(internals, end_ms - now()))) break;

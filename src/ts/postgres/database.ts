@@ -41,7 +41,20 @@ export async function runQuery(
   limit_ms?: number,
 ): Promise<{ readonly rows: unknown[] }> {
   if (!('totalCount' in database && 'options' in database)) return database.query(text, values);
-  const pool = database as unknown as Pool;
+  return queryOnPool(database as unknown as Pool, text, values, limit_ms);
+}
+
+/** Runs statements as `runQuery` does on a pool, also for a wrapper that has neither `options` nor `query`. */
+export function queryableOf(pool: Pool): Queryable {
+  return { query: (text, values) => queryOnPool(pool, text, values) };
+}
+
+async function queryOnPool(
+  pool: Pool,
+  text: string,
+  values?: unknown[],
+  limit_ms?: number,
+): Promise<{ readonly rows: unknown[] }> {
   const client = await takeConnection(pool);
   client.on('error', ignoreError);
   try {

@@ -4,7 +4,7 @@ import { describeError } from '../common/describe.js';
 import { now, startTimer } from '../sdk/clock.js';
 import type { Session } from '../sdk/session.js';
 import { clusterNumber, clusterOfQueue, clusterOfReceipt } from './clusters.js';
-import { type Queryable, selectRows } from './database.js';
+import { type Queryable, queryableOf, selectRows } from './database.js';
 import type { Cluster } from './follow_up_statements.js';
 import { FollowUps } from './follow_ups.js';
 
@@ -70,7 +70,7 @@ export class FollowUpSenders {
     const [may] = await selectRows<{ follow_ups: boolean | null; clusters: boolean | null }>(database, RIGHTS);
     if (!may?.follow_ups || may.clusters === false) return undefined;
     const newSender = (cluster?: Cluster): FollowUps =>
-      new FollowUps(this.#pool, this.#session, cluster, (error, queue) => this.#report(error, queue));
+      new FollowUps(queryableOf(this.#pool), this.#session, cluster, (error, queue) => this.#report(error, queue));
     if (may.clusters === null) {
       this.#unmigrated ??= newSender();
       return this.#unmigrated;
@@ -101,7 +101,7 @@ export class FollowUpSenders {
     for (const [id, queues] of queues_by_cluster) {
       // The client's address may have been switched to another cluster since the last delivery.
       const isConnected = async (queue: string): Promise<boolean> => ((await this.#askCluster(queue)) ?? id) === id;
-      const sender = await this.#senderOf(this.#pool, id);
+      const sender = await this.#senderOf(queryableOf(this.#pool), id);
       if (sender !== undefined && !(await sender.sweep(queues, isConnected))) is_idle = false;
     }
     return is_idle;

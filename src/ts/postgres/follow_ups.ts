@@ -1,5 +1,4 @@
 /** Stores the `sendOnAck` messages of the inbox's handlers in their transactions, and sends them after the commit. */
-import type { Pool } from 'pg';
 import { BATCH_MESSAGES_MAX } from '../common/api_limits.js';
 import { PhxQueueError } from '../sdk/errors.js';
 import { Source } from '../sdk/sending/source.js';
@@ -41,7 +40,7 @@ interface Passes {
 
 /** The follow-ups of one cluster. Any number of processes may send the same rows at once. */
 export class FollowUps {
-  readonly #pool: Pool;
+  readonly #database: Queryable;
   readonly #session: Session;
   readonly #sql: Statements;
   readonly #report: (error: unknown, queue: string) => void;
@@ -50,12 +49,12 @@ export class FollowUps {
 
   /** The schema of release 0.4.0 has no `cluster`. */
   constructor(
-    pool: Pool,
+    database: Queryable,
     session: Session,
     cluster: Cluster | undefined,
     report: (error: unknown, queue: string) => void,
   ) {
-    this.#pool = pool;
+    this.#database = database;
     this.#session = session;
     this.#sql = statementsFor(cluster);
     this.#report = report;
@@ -74,9 +73,10 @@ export class FollowUps {
   async takeBackLost(row: string[]): Promise<void> {
     const lost = `update phxqueue.follow_ups set is_sent = false, source = null, sequence = null
       where id = any($1) and is_sent and source = $2 and created_at <= $3`;
-    for (const sent of await selectRows<SentRow & { ids: number[] }>(this.#pool, this.#sql.sent_of_row, row)) {
+    for (const sent of await selectRows<SentRow & { ids: number[] }>(this.#database, this.#sql.sent_of_row, row)) {
       const queue_created_at = await this.#rewind(sent);
-      if (queue_created_at !== undefined) await runQuery(this.#pool, lost, [sent.ids, sent.source, queue_created_at]);
+      if (queue_created_at !== undefined)
+        await runQuery(this.#database, lost, [sent.ids, sent.source, queue_created_at]);
     }
   }
 
@@ -93,7 +93,7 @@ export class FollowUps {
     if (info && created_at && Date.parse(created_at) <= Date.parse(info.created_at)) return info.created_at;
     const values = [queue, source, storedThrough, info?.created_at ?? 'epoch'];
     for (let count = CHUNK_ROWS_MAX; count === CHUNK_ROWS_MAX; ) {
-      count = (await runQuery(this.#pool, REWIND, values)).rows.length;
+      count = (await runQuery(this.#database, REWIND, values)).rows.length;
       if (count > 0) this.#session.logger.warn({ queue, rows: count }, 'queue lacks follow-ups, sending them again');
     }
     return info?.created_at;
@@ -132,16 +132,17 @@ export class FollowUps {
       const { id, first, previous, messages } = batch;
       const error = await postBatch(this.#session, queue, batch);
       if (!(error instanceof PhxQueueError)) {
-        await runQuery(this.#pool, CONFIRM, [queue, id, first + messages.length]);
+        await runQuery(this.#database, CONFIRM, [queue, id, first + messages.length]);
         if (batch.is_last) return;
         rows_max = Math.min(2 * rows_max, BATCH_MESSAGES_MAX);
       } else if (error.code === 'source_behind' && previous > 0) {
         const queue_created_at = await this.#rewind({ queue, source: id, sequence: previous });
-        if (queue_created_at !== undefined) await runQuery(this.#pool, CHANGE_SOURCE, [queue, id, queue_created_at]);
+        if (queue_created_at !== undefined)
+          await runQuery(this.#database, CHANGE_SOURCE, [queue, id, queue_created_at]);
       } else if (messages.length > 1 && (isAboutRows(error) || error.code.endsWith('_full'))) {
         rows_max = Math.ceil(messages.length / 2);
       } else if (isAboutRows(error)) {
-        await runQuery(this.#pool, this.#sql.set_aside, [queue, id, first, error.code, toAscii(error.message)]);
+        await runQuery(this.#database, this.#sql.set_aside, [queue, id, first, error.code, toAscii(error.message)]);
         this.#session.logger.warn({ queue, error: error.message }, 'follow-up is set aside');
       } else {
         throw error;
@@ -150,7 +151,8 @@ export class FollowUps {
   }
 
   async #nextBatch(queue: string, rows_max: number): Promise<Batch | null | undefined> {
-    return (await selectRows<{ batch: Batch | null }>(this.#pool, this.#sql.next_batch, [queue, rows_max]))[0]?.batch;
+    return (await selectRows<{ batch: Batch | null }>(this.#database, this.#sql.next_batch, [queue, rows_max]))[0]
+      ?.batch;
   }
 
   /**
@@ -159,7 +161,7 @@ export class FollowUps {
    */
   async sweep(from_queues: readonly string[], isConnected: (from_queue: string) => Promise<boolean>): Promise<boolean> {
     // No delivery brings back the follow-ups whose ack was in a backup, so look for them even while nothing is sent.
-    const last_sent = await selectRows<SentRow & { from_queue: string }>(this.#pool, this.#sql.last_sent, [
+    const last_sent = await selectRows<SentRow & { from_queue: string }>(this.#database, this.#sql.last_sent, [
       from_queues,
     ]);
     if (last_sent[0] !== undefined && !(await isConnected(last_sent[0].from_queue))) return false;
@@ -167,7 +169,9 @@ export class FollowUps {
       this.#rewind(sent).catch((error: unknown) => isQueueRefusal(error) || this.#report(error, sent.queue)),
     );
     await inTime(checks);
-    const unsent = await selectRows<{ queue: string; from_queue: string }>(this.#pool, this.#sql.unsent, [from_queues]);
+    const unsent = await selectRows<{ queue: string; from_queue: string }>(this.#database, this.#sql.unsent, [
+      from_queues,
+    ]);
     const unchecked = last_sent.length === 0 ? unsent[0] : undefined;
     if (unchecked !== undefined && !(await isConnected(unchecked.from_queue))) return false;
     for (const { queue } of unsent) {
@@ -176,7 +180,7 @@ export class FollowUps {
     // The deletions keep up with any rate of new rows.
     const rows_max = CHUNK_ROWS_MAX + this.#stored_rows;
     this.#stored_rows = 0;
-    const { rows } = await runQuery(this.#pool, this.#sql.delete_old, [rows_max]);
+    const { rows } = await runQuery(this.#database, this.#sql.delete_old, [rows_max]);
     for (const { queue, source } of rows as { queue: string; source: string }[]) {
       await this.#source(queue, source).delete({ force: true }).catch(ignoreError);
     }

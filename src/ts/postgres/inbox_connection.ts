@@ -1,7 +1,7 @@
 /** The connection of one delivery. It watches that only the inbox ends the transaction. */
 import type { Pool, PoolClient, QueryResult } from 'pg';
 import { PhxQueueError } from '../sdk/errors.js';
-import { discard, inTime, internalsOf, lastResult, queryAlone, queryInTime } from './connections.js';
+import { discard, inTime, internalsOf, lastResult, optionsOf, queryAlone, queryInTime } from './connections.js';
 import { codeOf, ignoreError, type Queryable } from './database.js';
 import { HandlerQueries, type QueryTarget } from './handler_queries.js';
 import { OPEN_GUARD } from './nested_transactions.js';
@@ -61,7 +61,7 @@ export class InboxConnection implements QueryTarget {
     this.#handler = handler;
     try {
       const result = await handle(handler.tx);
-      if (handler.is_busy) await inTime(handler.drain(), this.#pool.options.query_timeout || STATEMENT_MS_MAX);
+      if (handler.is_busy) await inTime(handler.drain(), optionsOf(this.#pool).query_timeout || STATEMENT_MS_MAX);
       return result;
     } finally {
       handler.end();
