@@ -17,7 +17,7 @@ const FAIL = 'select 1 / 0';
 /** Queries whose errors the handler catches, and the numbers that commit. Without numbers, the attempt must fail. */
 const PROGRAMS: Readonly<Record<string, readonly [queries: string[], committed?: number[]]>> = {
   'a BEGIN that shares its query': [
-    ["BEGIN; SET LOCAL lock_timeout = '5s'", put(1), 'COMMIT', 'BEGIN; select', put(2), 'ROLLBACK /* a */'],
+    ['BEGIN; SHOW lock_timeout', put(1), 'COMMIT', 'BEGIN; select', put(2), 'ROLLBACK /* a */'],
     [1],
   ],
   'a COMMIT without a BEGIN': [
@@ -210,13 +210,6 @@ export function statementCases(url: string): void {
       );
       t.deepEqual(outcome, { committed: [1, 2, 3] }, title);
     }
-    const with_values = await attempt(async (tx) => {
-      await tx.query('begin; commit');
-      const values = [1];
-      void tx.query('insert into writes values ($1)', values);
-      values[0] = 2;
-    });
-    t.deepEqual(with_values, { committed: [1] }, 'its values');
   });
 
   postgresTest("a handler's statements are split by the setting that its connection starts with", async (t) => {

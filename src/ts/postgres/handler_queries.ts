@@ -4,7 +4,7 @@ import { TIMER_MS_MAX } from '../common/timers.js';
 import { endOfTurn } from '../sdk/waiting.js';
 import { internalsOf, lastResult } from './connections.js';
 import { codeOf, ignoreError } from './database.js';
-import { effectOf, NestedTransactions, type OuterTransaction } from './nested_transactions.js';
+import { effectOf, NestedTransactions } from './nested_transactions.js';
 import { type Statement, splitStatements } from './sql_lexer.js';
 
 /** The codes with which `select 1 / 0` fails: a division by zero, or a transaction that has failed. */
@@ -29,7 +29,12 @@ interface Submittable extends Config {
 }
 
 /** What the handler's queries need of the inbox's transaction. */
-export interface QueryTarget extends OuterTransaction {
+export interface QueryTarget {
+  readonly client: PoolClient;
+  /** The session's setting `standard_conforming_strings`. */
+  readonly standard_strings: boolean;
+  /** The transaction's isolation level. */
+  readonly isolation: string;
   /** Throws once the transaction has ended. */
   checkOpen(): void;
   /** Throws the error of a query, or the end of the transaction if that has caused it. */
@@ -52,7 +57,9 @@ export class HandlerQueries {
   /** `beforeQuery` may throw to refuse a query. */
   constructor(target: QueryTarget, beforeQuery: () => void) {
     this.#target = target;
-    this.transactions = new NestedTransactions(target, async (text) => lastResult(await this.#send({ text })));
+    this.transactions = new NestedTransactions(target.isolation, async (text) =>
+      lastResult(await this.#send({ text })),
+    );
     const query = (given: unknown, values?: unknown, callback?: unknown): unknown => {
       beforeQuery();
       return this.#query(given, values, callback);
@@ -87,9 +94,8 @@ export class HandlerQueries {
     if (isSubmittable(config)) return this.#submit(config, values, callback);
     const done = callback || (typeof values === 'function' ? values : config.callback);
     if (done && typeof done !== 'function') throw new TypeError('callback is not a function');
-    const given_values = values && typeof values !== 'function' ? values : config.values;
-    // The caller may change its objects while the query waits for its turn, or for a statement of ours.
-    const all_values = Array.isArray(given_values) ? [...given_values] : given_values;
+    const all_values = values && typeof values !== 'function' ? values : config.values;
+    // As in `pg`, the caller may change its object while the query waits for its turn.
     const copy = withChanges(config, { text: config.text, name: config.name, values: all_values, callback: undefined });
     const result = this.#inTurn(() => this.#run(copy));
     if (typeof done !== 'function') return result;

@@ -1,11 +1,10 @@
 /** Runs the transactions that a handler opens as savepoints in the transaction of the inbox. */
 import { randomBytes } from 'node:crypto';
-import type { PoolClient, QueryResult } from 'pg';
-import { PhxQueueError } from '../sdk/errors.js';
+import { isDeepStrictEqual } from 'node:util';
+import type { QueryResult } from 'pg';
+import { PhxQueueError, warnOnce } from '../sdk/errors.js';
 import { codeOf, SERIALIZATION_FAILURE } from './database.js';
-import { changesOf } from './scoped_changes.js';
-import { type Statement, tokensOf } from './sql_lexer.js';
-import { TransactionScope } from './transaction_scope.js';
+import type { Statement } from './sql_lexer.js';
 
 /**
  * PostgreSQL runs the query of a cursor WITH HOLD at the commit, and this one fails. While the cursor is open, no
@@ -20,17 +19,13 @@ const NEEDS_OWN_TRANSACTION: readonly unknown[] = ['25001', '2D000'];
 const READS: readonly unknown[] = ['select', 'show'];
 /** Finds a row if an open savepoint has written or locked a row, for which it gets a transaction id of its own. */
 const FIND_OPEN_WRITES = "select from pg_locks where pid = pg_backend_pid() and locktype = 'transactionid' offset 1";
-/** Takes each advisory lock of the session for the transaction too. That never waits. */
-const KEEP_ADVISORY_LOCKS = `select case
-    when objsubid = 1 and mode = 'ShareLock' then pg_advisory_xact_lock_shared(classid::bigint << 32 | objid::bigint)
-    when objsubid = 1 then pg_advisory_xact_lock(classid::bigint << 32 | objid::bigint)
-    when mode = 'ShareLock' then pg_advisory_xact_lock_shared(classid::integer, objid::integer)
-    else pg_advisory_xact_lock(classid::integer, objid::integer) end
-  from pg_locks where pid = pg_backend_pid() and locktype = 'advisory'`;
-const READ_DEFAULTS = `select current_setting('default_transaction_isolation') as isolation,
-  current_setting('default_transaction_read_only') as read_only`;
 /** The isolation levels at which a transaction keeps its first snapshot, weakest first. */
 const SNAPSHOT_LEVELS: readonly string[] = ['repeatable read', 'serializable'];
+/** A statement with these words may change the session's isolation level. */
+const NAMES_DEFAULT_LEVEL = /default_transaction_isolation|session\s+characteristics/i;
+const KEPT_SETTING =
+  "in a handler of inbox.once, SET LOCAL outlasts the handler's COMMIT and applies to its later statements: " +
+  'if you want that, set it before the BEGIN; otherwise use SET, and restore the earlier value before the COMMIT';
 const ENDING = /^\w+(?: work| transaction)?(?: and (?:no chain|(chain)))?$/;
 
 /** What a statement does to the transaction. */
@@ -51,13 +46,9 @@ export function effectOf({ head, text }: Statement): Effect {
   return sets_mode ? 'set_mode' : 'none';
 }
 
-/** The connection on which the inbox has begun its transaction. */
-export interface OuterTransaction {
-  readonly client: PoolClient;
-  /** The session's setting `standard_conforming_strings`. */
-  readonly standard_strings: boolean;
-  /** The transaction's isolation level. */
-  readonly isolation: string;
+/** `synchronous_commit` affects no statement, and the inbox undoes a weaker value before it commits. */
+function setsLocally({ head: [first, second, name] }: Statement): boolean {
+  return first === 'set' && second === 'local' && name !== 'synchronous_commit';
 }
 
 /** A transaction that the handler has begun. */
@@ -67,7 +58,10 @@ interface Level {
   readonly begin: string;
   /** Whether it follows other statements of its text, which PostgreSQL would make a part of it. */
   readonly is_late: boolean;
+  /** Whether a committed SET LOCAL was in effect at its BEGIN, and so is after its ROLLBACK. */
+  readonly had_kept_setting: boolean;
   has_new_mode: boolean;
+  has_local_setting: boolean;
   /** Whether a transaction within it has committed. */
   has_inner_commit: boolean;
 }
@@ -77,11 +71,8 @@ export class NestedTransactions {
   /** Why the attempt must not commit. The handler's queries still run, so that it can throw an error of its own. */
   failure: PhxQueueError | undefined;
   readonly #send: (text: string) => Promise<QueryResult>;
-  readonly #outer: OuterTransaction;
-  readonly #scope: TransactionScope;
+  readonly #isolation: string;
   readonly #levels: Level[] = [];
-  /** The statements that have had a serialization failure. */
-  readonly #conflicts = new Set<string>();
   /** No savepoint of the handler can have this name. */
   readonly #name = `phxqueue_${randomBytes(8).toString('hex')}`;
   #savepoints = 0;
@@ -93,20 +84,19 @@ export class NestedTransactions {
   #has_bare_write = false;
   /** Whether any statement of the current text has. */
   #has_bare_statement_in_text = false;
-  /** Whether a statement other than a read has run outside the handler's transactions at any time. */
-  #had_bare_write = false;
   /** Whether a ROLLBACK has ended a transaction, but may have been the `finally` block of one within it. */
   #has_doubtful_rollback = false;
   /** Whether the last statement has ended a transaction. */
   #follows_end = false;
-  #has_new_defaults = false;
-  /** Whether the handler has taken a lock that would precede its transaction's snapshot on a plain connection. */
-  #has_early_lock = false;
+  /** Whether a SET LOCAL is in effect although its transaction has committed. */
+  #has_kept_setting = false;
+  #may_have_new_default = false;
+  /** The text and the values of the last statement that has had a serialization failure. */
+  #last_conflict: unknown[] | undefined;
 
-  /** `send` runs a text of ours, and resolves to the result of its last statement. */
-  constructor(outer: OuterTransaction, send: (text: string) => Promise<QueryResult>) {
-    this.#outer = outer;
-    this.#scope = new TransactionScope(outer.client, send);
+  /** `isolation` is the level of the inbox's transaction. `send` runs a text of ours, and resolves to its last result. */
+  constructor(isolation: string, send: (text: string) => Promise<QueryResult>) {
+    this.#isolation = isolation;
     this.#send = send;
   }
 
@@ -134,16 +124,12 @@ export class NestedTransactions {
       throw this.fail(`a handler of inbox.once cannot run this form of ${statement.head[0]?.toUpperCase()}`);
     }
     if (effect === 'begin' || effect === 'commit' || effect === 'rollback') return this.#translate(statement, effect);
-    if (this.#scope.has_committed) await this.#endCommitted();
+    if (this.#has_kept_setting) warnOnce('SET LOCAL in the inbox', KEPT_SETTING);
     this.#follows_end = false;
-    const { text } = statement;
+    this.#may_have_new_default ||= NAMES_DEFAULT_LEVEL.test(statement.text);
     const level = this.#levels.at(-1);
-    if (this.#outer.isolation === 'repeatable read') this.#checkSnapshot(statement, level !== undefined);
-    // The next holder of the lock would not see the writes that the handler takes for committed.
-    if (this.#has_committed && /pg_advisory_unlock/i.test(text)) await this.#send(KEEP_ADVISORY_LOCKS);
     if (level === undefined) {
       this.#has_bare_write ||= !READS.includes(statement.head[0]);
-      this.#had_bare_write ||= this.#has_bare_write;
       this.#has_bare_statement_in_text = true;
       if (!this.#has_base && (effect === 'savepoint' || effect === 'set_mode')) {
         await this.#send(`savepoint ${this.#name}`);
@@ -151,49 +137,30 @@ export class NestedTransactions {
       }
     } else {
       level.has_new_mode ||= effect === 'set_mode';
+      level.has_local_setting ||= effect !== 'set_mode' && setsLocally(statement);
     }
-    const changes = changesOf(statement, values, this.#outer.standard_strings);
-    const before = level !== undefined && changes.length > 0 ? await this.#scope.valuesBefore(changes) : undefined;
     try {
       const result = await sendAsGiven();
-      this.#scope.record(text, changes, before);
-      this.#has_new_defaults ||= changes.some(
-        (each) => each.kind === 'setting' && each.name.startsWith('default_transaction_'),
-      );
       if (effect === 'close_all') this.#has_guard = false;
       return result;
     } catch (error) {
       if (NEEDS_OWN_TRANSACTION.includes(codeOf(error))) {
         this.fail("a statement of the handler cannot run within the inbox's transaction", error);
       }
-      if (codeOf(error) === SERIALIZATION_FAILURE && SNAPSHOT_LEVELS.includes(this.#outer.isolation)) {
-        // The other code ends the handler's loop of retries.
-        if (this.#conflicts.has(text)) {
-          throw this.fail(
-            "a serialization failure has recurred, because the inbox's transaction keeps its snapshot",
-            error,
-          );
-        }
-        this.#conflicts.add(text);
-      }
+      if (codeOf(error) === SERIALIZATION_FAILURE) this.#checkConflict([statement.text, values].flat(), error);
       throw error;
     }
   }
 
-  /** A read that a lock should protect would miss the writes of the lock's last holder, and no error would show that. */
-  #checkSnapshot({ head, text }: Statement, is_in_transaction: boolean): void {
-    const is_plain_read = /\bselect\b/i.test(text) && /\bfrom\b/i.test(text) && !/\bfor\s+update\b/i.test(text);
-    if (is_in_transaction && this.#has_early_lock && is_plain_read) {
-      const remedy = 'use read committed or serializable';
-      throw this.fail(`at repeatable read, the snapshot of inbox.once is older than the handler's lock: ${remedy}`);
+  /** A retry cannot succeed with the same snapshot. An error with another code ends the handler's loop. */
+  #checkConflict(query: unknown[], error: unknown): void {
+    if (SNAPSHOT_LEVELS.includes(this.#isolation) && isDeepStrictEqual(query, this.#last_conflict)) {
+      throw this.fail(
+        "a serialization failure has recurred, because the inbox's transaction keeps its snapshot",
+        error,
+      );
     }
-    this.#has_early_lock ||= is_in_transaction ? head[0] === 'lock' : /pg_(?:try_)?advisory_lock/i.test(text);
-  }
-
-  #endCommitted(): Promise<void> {
-    return this.#scope.endCommitted().catch((error: unknown) => {
-      throw this.fail("the inbox cannot end the settings, cursors or tables of the handler's transaction", error);
-    });
+    this.#last_conflict = query;
   }
 
   /** Throws unless the handler's work may commit. Afterwards the transaction is writable. */
@@ -225,30 +192,31 @@ export class NestedTransactions {
   }
 
   async #begin(begin: string, is_late: boolean): Promise<QueryResult> {
-    if (this.#scope.has_committed) await this.#endCommitted();
     this.#follows_end = false;
     // Each level has its own name, so its end fails if the handler has destroyed it through an older savepoint.
     this.#savepoints += 1;
     const savepoint = `${this.#name}_${this.#savepoints}`;
     await this.#send(`savepoint ${savepoint}`);
-    this.#levels.push({ savepoint, begin, is_late, has_new_mode: false, has_inner_commit: false });
-    await this.#scope.begin(savepoint);
-    if (this.#has_new_defaults) await this.#applyDefaults(begin);
+    this.#levels.push({
+      savepoint,
+      begin,
+      is_late,
+      had_kept_setting: this.#has_kept_setting,
+      has_new_mode: false,
+      has_local_setting: false,
+      has_inner_commit: false,
+    });
+    if (this.#may_have_new_default && !/\bisolation\b/i.test(begin)) await this.#checkDefaultLevel();
     // Within a transaction, BEGIN just applies its modes, or refuses them.
     return this.#send(begin);
   }
 
-  /** Within a transaction, BEGIN ignores the session's defaults for the modes that it does not name. */
-  async #applyDefaults(begin: string): Promise<void> {
-    const [{ isolation, read_only }] = (await this.#send(READ_DEFAULTS)).rows;
-    const modes = tokensOf(begin, true).map(({ kind }) => kind);
-    const is_stronger = SNAPSHOT_LEVELS.indexOf(isolation) > SNAPSHOT_LEVELS.indexOf(this.#outer.isolation);
-    if (is_stronger && !modes.includes('isolation')) {
-      throw this.fail(
-        `the handler cannot change to ${isolation}: set default_transaction_isolation for the whole pool`,
-      );
+  /** Within a transaction, BEGIN silently ignores the session's isolation level. */
+  async #checkDefaultLevel(): Promise<void> {
+    const [{ level }] = (await this.#send("select current_setting('default_transaction_isolation') as level")).rows;
+    if (SNAPSHOT_LEVELS.indexOf(level) > SNAPSHOT_LEVELS.indexOf(this.#isolation)) {
+      throw this.fail(`the handler cannot change to ${level}: set default_transaction_isolation for the whole pool`);
     }
-    if (read_only === 'on' && !modes.includes('write')) await this.#send('set transaction read only');
   }
 
   async #end(effect: 'commit' | 'rollback', is_chained: boolean): Promise<QueryResult> {
@@ -264,22 +232,19 @@ export class NestedTransactions {
     return is_chained && level !== undefined ? this.#begin(level.begin, false) : result;
   }
 
-  async #endLevel(
-    { savepoint, is_late, has_inner_commit }: Level,
-    effect: 'commit' | 'rollback',
-  ): Promise<QueryResult> {
+  async #endLevel(level: Level, effect: 'commit' | 'rollback'): Promise<QueryResult> {
+    const { savepoint, is_late } = level;
     if (effect === 'rollback' && is_late) {
       this.fail('the handler has rolled back a transaction whose BEGIN followed other statements in one query');
     }
-    if (this.#scope.has_committed) await this.#endCommitted();
     const result = await this.#send(`${effect === 'rollback' ? `rollback to ${savepoint}; ` : ''}release ${savepoint}`);
     this.#levels.pop();
     const outer = this.#levels.at(-1);
     if (effect === 'rollback') {
-      this.#scope.rollBack(savepoint);
-      this.#has_doubtful_rollback ||= has_inner_commit;
+      this.#has_kept_setting = level.had_kept_setting;
+      this.#has_doubtful_rollback ||= level.has_inner_commit;
     } else {
-      this.#scope.commit(savepoint, outer === undefined && !this.#had_bare_write);
+      this.#has_kept_setting ||= level.has_local_setting;
       if (outer !== undefined) outer.has_inner_commit = true;
     }
     return result;

@@ -18,14 +18,6 @@ export interface Statement {
   readonly head: readonly string[];
 }
 
-/** A token of a statement. */
-export interface Token {
-  /** The token as in `Statement.head`. */
-  readonly kind: string;
-  /** The same, except that a string or a quoted name has its content. Escapes with a backslash stay as they are. */
-  readonly value: string;
-}
-
 /** A token, and the offset after it. White space and comments have an empty token. */
 type Scanned = readonly [token: string, end: number];
 
@@ -66,25 +58,6 @@ export function splitStatements(text: string, standard_strings: boolean): Statem
   return statements;
 }
 
-/** Returns the tokens of a text, up to one that has no end. */
-export function tokensOf(text: string, standard_strings: boolean): Token[] {
-  const tokens: Token[] = [];
-  for (let at = 0; at < text.length; ) {
-    const [kind, end] = scan(text, at, standard_strings);
-    if (end < 0) break;
-    if (kind !== '')
-      tokens.push({ kind, value: kind === "'" || kind === '"' ? contentOf(text.slice(at, end), kind) : kind });
-    at = end;
-  }
-  return tokens;
-}
-
-function contentOf(quoted: string, quote: string): string {
-  const tag = matchAt(DOLLAR_TAG, quoted, 0);
-  if (tag !== undefined) return quoted.slice(tag.length, -tag.length);
-  return quoted.slice(quoted.indexOf(quote) + 1, -1).replaceAll(quote + quote, quote);
-}
-
 /** Reads the token at an offset. The end is -1 if the text ends within it. */
 function scan(text: string, at: number, standard_strings: boolean): Scanned {
   const space = matchAt(SPACE_OR_LINE_COMMENT, text, at);
@@ -98,7 +71,8 @@ function scan(text: string, at: number, standard_strings: boolean): Scanned {
   const word = matchAt(WORD, text, at);
   // Only ASCII letters fold, so that no other letter can turn a name into a key word.
   if (word !== undefined) return [word.replace(/[A-Z]+/g, (letters) => letters.toLowerCase()), at + word.length];
-  if (text[at] === '"') return ['"', endOfName(text, at)];
+  // A doubled quote within a name reads as two names, which end at the same place.
+  if (text[at] === '"') return ['"', endOf('"', text, at + 1)];
   const tag = matchAt(DOLLAR_TAG, text, at);
   return tag === undefined ? [text.charAt(at), at + 1] : ["'", endOf(tag, text, at + tag.length)];
 }
@@ -111,13 +85,6 @@ function matchAt(pattern: RegExp, text: string, at: number): string | undefined 
 function endOf(closing: string, text: string, from: number): number {
   const at = text.indexOf(closing, from);
   return at < 0 ? -1 : at + closing.length;
-}
-
-/** A doubled quote is a part of the name. */
-function endOfName(text: string, start: number): number {
-  let end = start;
-  while (text[end] === '"') end = endOf('"', text, end + 1);
-  return end;
 }
 
 /** Block comments nest. */
