@@ -1,9 +1,8 @@
-"""A value that has a schema comes back as it was given, or is refused."""
+"""A value that has a schema comes back as it was given, or as its serializers write it."""
 
 import dataclasses
 import json
 import uuid
-from datetime import datetime, timedelta, tzinfo
 from decimal import Decimal
 from typing import Annotated, Any
 
@@ -25,8 +24,9 @@ from pydantic import (
 from support import TIMEOUT_MS, until_state
 from typing_extensions import TypedDict
 
-from phxqueue import JSON, PhxQueueError
+from phxqueue import JSON
 from phxqueue._bodies import choose_codec
+from phxqueue._errors import warn_once
 from phxqueue._schemas import Converter
 
 
@@ -95,8 +95,7 @@ Cents = Annotated[
     PlainSerializer(lambda value: int(value * 100)),
 ]
 PRICE = Decimal("3.50")
-Blank = RootModel[Annotated[int | None, PlainSerializer(lambda _: None)]]
-FirstOnly = RootModel[Annotated[list[int], PlainSerializer(lambda each: each[:1])]]
+Whole = Annotated[float, PlainSerializer(round)]
 
 
 @dataclasses.dataclass
@@ -116,15 +115,18 @@ class Charge(BaseModel):
     cache: int = Field(0, exclude=True)
 
 
-class Refund(Charge):
-    pass
+class Weight(BaseModel):
+    grams: Whole
 
 
-class Folded(tzinfo):
-    """A zone in the hour that repeats in autumn."""
+@dataclasses.dataclass
+class Parcel:
+    grams: Whole
 
-    def utcoffset(self, time):
-        return timedelta(hours=2 - time.fold)
+
+@dataclasses.dataclass
+class Letter(Parcel):
+    stamp: str
 
 
 def sent_as(schema, body):
@@ -147,19 +149,41 @@ def test_a_body_is_written_by_the_serializers_of_its_schema(schema, body):
 
 
 @pytest.mark.parametrize(
-    ("schema", "body", "place"),
+    ("schema", "body", "read"),
     [
-        (Payment, Payment(Decimal("3.505")), "amount"),
-        (list[Blank], [Blank(1)], "0.root"),
-        (Charge, {"amount": PRICE}, "amount"),
-        (Charge | Refund, Refund(amount=PRICE), "the value"),
-        (RootModel[list[Cents]], RootModel[list[Cents]]([Decimal("3.505")]), "root.0"),
-        (FirstOnly, FirstOnly([1, 2]), "root"),
+        (Weight, Weight(grams=1.2), Weight(grams=1)),
+        (list[Weight], [Weight(grams=1.2)], [Weight(grams=1)]),
+        (Payment, Payment(Decimal("3.505")), Payment(PRICE)),
     ],
 )
-def test_a_body_that_would_arrive_with_another_value_is_refused(schema, body, place):
-    with pytest.raises(ValueError, match=f"would not read {place} back"):
+def test_a_serializer_may_round_a_value(schema, body, read):
+    assert sent_as(schema, body) == read
+
+
+@pytest.mark.parametrize(
+    ("body", "stored"), [(Parcel(1.2), {"grams": 1.2}), (Letter(1, "blue"), {"grams": 1, "stamp": "blue"})]
+)
+def test_a_body_keeps_its_plain_form_unless_the_adapter_is_needed(body, stored):
+    assert json.loads(choose_codec(JSON, Parcel).encode(body)) == stored
+
+
+@pytest.mark.parametrize(
+    ("schema", "body", "problem"),
+    [(Parcel, Parcel("heavy"), "valid number"), (dict[str, Any], {"limit": float("inf")}, "Out of range")],
+)
+def test_a_body_that_does_not_match_or_is_not_json_is_refused(schema, body, problem):
+    with pytest.raises(ValueError, match=problem):
         sent_as(schema, body)
+
+
+def test_a_model_is_not_compared_with_what_is_read_back():
+    class Counted(BaseModel):
+        def __eq__(self, other):
+            compared.append(other)
+
+    compared = []
+    sent_as(Counted, Counted())
+    assert not compared
 
 
 def test_what_a_schema_converts_or_leaves_out_on_purpose_is_not_refused():
@@ -167,7 +191,6 @@ def test_what_a_schema_converts_or_leaves_out_on_purpose_is_not_refused():
     assert sent_as(Charge, {"amount": 350}).amount == PRICE
     assert sent_as(Charge, Charge(amount=PRICE, cache=1)).cache == 0
     assert sent_as(dict[str, Any], {"price": PRICE, "by": {1: (2,)}}) == {"price": "3.50", "by": {"1": [2]}}
-    assert sent_as(datetime, datetime(2026, 10, 25, 2, 30, tzinfo=Folded(), fold=1)).utcoffset() == timedelta(hours=1)
 
 
 def test_a_step_records_a_value_that_does_not_match_its_schema():
@@ -178,19 +201,19 @@ def test_a_body_keeps_the_name_that_other_programs_read():
     assert json.loads(choose_codec(JSON, Written).encode(YEN)) == {"currencyCode": "JPY", "currency_code": "JPY"}
 
 
-def test_a_field_that_is_read_from_a_list_is_refused():
+def test_a_field_that_is_read_from_a_list_causes_a_warning(caplog):
     class First(BaseModel):
         name: str = Field("", validation_alias=AliasPath("names", 0))
 
-    with pytest.raises(ValueError, match="the field name would be lost"):
-        choose_codec(JSON, First).encode(First(names=["Ada"]))
+    assert json.loads(choose_codec(JSON, First).encode(First(names=["Ada"]))) == {"name": "Ada"}
+    assert ["the field name is not read back" in line for line in caplog.messages] == [True]
 
 
-def test_a_secret_is_refused_with_a_schema_and_logged_without_one(client, queue, caplog):
-    with pytest.raises(PhxQueueError, match=r"invalid_body.*secret as asterisks"):
-        client.queue(queue.name, schema=list[Token]).send([Token(access="abc")])
-    assert caplog.messages == []
-    queue.send({"token": Token(access="abc")})
+@pytest.mark.parametrize("has_schema", [True, False])
+def test_a_masked_secret_in_a_body_causes_one_warning(caplog, has_schema):
+    warn_once.cache_clear()
+    codec = choose_codec(JSON, list[Token] if has_schema else None)
+    assert {codec.encode([Token(access=secret)]) for secret in ("abc", "def")} == {b'[{"access":"**********"}]'}
     assert ["secret as asterisks" in line for line in caplog.messages] == [True]
 
 

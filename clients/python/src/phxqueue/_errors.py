@@ -1,6 +1,7 @@
 """The errors of the client. docs/reference/errors.md lists their codes."""
 
 import contextlib
+import functools
 import logging
 from collections.abc import Generator
 from typing import Any, TypeVar
@@ -122,6 +123,12 @@ def from_problem(problem: dict[str, Any]) -> PhxQueueError:
     """Converts a problem document of the HTTP API."""
     details = {name: problem[name] for name in ("retryable", "outcome_unknown", "status", "field") if name in problem}
     return PhxQueueError(problem["code"], problem.get("detail", ""), **details)
+
+
+@functools.lru_cache(maxsize=256)
+def warn_once(line: str) -> None:
+    """Logs a probable mistake of the application, unless this process has logged the same line before."""
+    logger.warning(line)
 
 
 def is_transient(error: PhxQueueError) -> bool:

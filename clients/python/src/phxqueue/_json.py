@@ -9,7 +9,7 @@ from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
-from ._errors import logger
+from ._errors import warn_once
 
 Json = dict[str, Any]
 
@@ -58,9 +58,15 @@ def to_json(value: object) -> bytes:
         text = _ENCODER.encode(_convert_with_keys(value))
     # JSON can hold an unpaired surrogate only as an escape.
     data = text.encode(errors="backslashreplace")
-    if _MASK in data and masks_secret(value, data):
-        logger.warning(MASKED_SECRET)
+    if _MASK in data:
+        warn_of_masked_secret(value, data)
     return data
+
+
+def warn_of_masked_secret(value: object, data: bytes) -> None:
+    """Warns once for each type of value whose JSON has lost a secret."""
+    if masks_secret(value, data):
+        warn_once(f"in a value of type {type(value).__qualname__}, {MASKED_SECRET}")
 
 
 def masks_secret(value: object, data: bytes) -> bool:

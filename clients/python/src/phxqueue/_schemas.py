@@ -7,9 +7,8 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from ._errors import argument_error
-from ._json import MASKED_SECRET, Json, masks_secret, to_json
-from ._round_trips import Classes, Path, as_input, find_changes
+from ._errors import argument_error, warn_once
+from ._json import MASKED_SECRET, Json, masks_secret, to_json, warn_of_masked_secret
 
 # The keys and indexes that lead to a value in JSON.
 _Path = list[str | int]
@@ -24,8 +23,6 @@ class _Field:
     alias: str
     # Where pydantic looks for the field.
     paths: list[_Path]
-    # False if the schema itself leaves the field out of the JSON, or does not read it.
-    is_stored: bool
 
 
 class Converter:
@@ -36,67 +33,60 @@ class Converter:
         self.validate_json = self._adapter.validate_json
 
     def to_json(self, value: object) -> bytes:
-        """Encodes a value so that the schema reads it back. Raises if it does not match, or if a part would change."""
-        failures: list[Exception] = []
-        inexact: list[tuple[set[Path], bytes, object]] = []
-        # The first form also has the fields of a subclass, which other programs may read. Only the second one uses
-        # the serializers in the annotations of a dataclass, a TypedDict or a list.
-        for dump in (_dump_plainly, self._dump_by_schema):
-            try:
-                read = self.validate_json(data := self._write(dump, value))
-            except Exception as failure:
-                failures.append(failure)
-                continue
-            if not (changes := set(find_changes(value, read, self._classes))):
-                return data
-            inexact.append((changes, data, read))
-        if not inexact:
-            raise failures[0]
-        changes, data, read = min(inexact, key=lambda each: len(each[0]))
-        # What the validators make of an input that they have not seen yet, such as a dictionary, is no loss.
-        with contextlib.suppress(Exception):
-            valid = self._adapter.validate_python(as_input(value))
-            changes &= set(find_changes(valid, read, self._classes))
-        if changes:
-            place = min(".".join(map(str, path)) for path in changes) or "the value"
-            raise ValueError(f"the schema would not read {place} back as it is: check its serializer and validators")
+        """Encodes a body. Raises if it does not match."""
+        data = self._encode(value)
+        warn_of_masked_secret(value, data)
         return data
 
     def to_jsonable(self, value: object) -> object:
-        """Like `to_json`, but returns the types of JSON, and also encodes a value that does not match."""
+        """Converts the value of a step to the types of JSON, even if it does not match. Raises if it loses a secret."""
         from pydantic import ValidationError
 
         try:
-            return json.loads(self.to_json(value))
+            data = self._encode(value)
         except ValidationError:
-            return json.loads(self._write(_dump_plainly, value))
+            data = self._write(_dump_plainly, value)
+        if masks_secret(value, data):
+            raise ValueError(MASKED_SECRET)
+        return json.loads(data)
 
-    def _dump_by_schema(self, value: object) -> object:
+    def _encode(self, value: object) -> bytes:
+        """Prefers the plain form, which also has the fields of a subclass and the extra keys of a dictionary.
+
+        Only the adapter knows the serializers in the annotations of a dataclass, a TypedDict or a list.
+        """
+        from pydantic_core import PydanticSerializationError, ValidationError
+
+        try:
+            read = self.validate_json(data := self._write(_dump_plainly, value))
+        except (PydanticSerializationError, UnicodeError, ValidationError):
+            with contextlib.suppress(ValueError):
+                self.validate_json(data := self._write(self._dump_by_adapter, value))
+                return data
+            raise
+        # A model has used its serializers already.
+        if hasattr(type(value), "__pydantic_serializer__"):
+            return data
+        # A comparison may raise too, for example that of two arrays.
+        with contextlib.suppress(Exception):
+            if read != value and self.validate_json(other := self._write(self._dump_by_adapter, value)) != read:
+                return other
+        return data
+
+    def _dump_by_adapter(self, value: object) -> object:
         return self._adapter.dump_python(value, mode="json", by_alias=True, round_trip=True, warnings=False)
 
     def _write(self, dump: Callable[[object], object], value: object) -> bytes:
         jsonable = dump(value)
         if self._fields_by_class:
             self._add_read_names(value, jsonable)
-        data = to_json(jsonable)
-        if masks_secret(value, data):
-            raise ValueError(MASKED_SECRET)
-        return data
-
-    @functools.cached_property
-    def _all_fields(self) -> dict[type, list[_Field]]:
-        nodes = [node for node in _nodes_of(self._adapter.core_schema) if node.get("type") in ("model", "dataclass")]
-        return {node["cls"]: _fields_of(node) for node in nodes}
-
-    @functools.cached_property
-    def _classes(self) -> Classes:
-        stored = {cls: [each.name for each in fields if each.is_stored] for cls, fields in self._all_fields.items()}
-        return stored | {cls: ["root"] for cls in stored if getattr(cls, "__pydantic_root_model__", False)}
+        return to_json(jsonable)
 
     @functools.cached_property
     def _fields_by_class(self) -> dict[type, list[_Field]]:
         """Is empty if no field has an alias."""
-        found = self._all_fields
+        nodes = [node for node in _nodes_of(self._adapter.core_schema) if node.get("type") in ("model", "dataclass")]
+        found = {node["cls"]: _fields_of(node) for node in nodes}
         is_plain = all(
             [each.name] in each.paths and [each.alias] in each.paths for fields in found.values() for each in fields
         )
@@ -172,16 +162,14 @@ def _fields_of(node: Mapping[str, Any]) -> list[_Field]:
         paths: list[_Path] = [[read]] if isinstance(read, str) else list(read) if isinstance(read[0], list) else [read]
         if config.get("validate_by_name") or config.get("populate_by_name"):
             paths.append([name])
-        is_excluded = field.get("serialization_exclude") or field.get("serialization_exclude_if")
-        is_stored = not is_excluded and field.get("init") is not False
-        fields.append(_Field(name, field.get("serialization_alias", name), paths, is_stored))
+        fields.append(_Field(name, field.get("serialization_alias", name), paths))
     return fields
 
 
 def _put(target: Json, field: _Field, value: object) -> None:
     keys = next((path for path in field.paths if all(isinstance(key, str) for key in path)), None)
     if keys is None:
-        raise ValueError(f"the field {field.name} would be lost, because its validation_alias has an index")
+        return warn_once(f"the field {field.name} is not read back, because its validation_alias has an index")
     for key in keys[:-1]:
         target = target.setdefault(str(key), {})
     target[str(keys[-1])] = value
