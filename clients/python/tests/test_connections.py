@@ -115,6 +115,20 @@ def test_a_server_sees_a_close_although_a_forked_process_has_a_copy_of_its_socke
     assert asyncio.run(main()) == b""
 
 
+def test_a_close_in_a_forked_process_leaves_the_connection_of_its_parent_open(listener, monkeypatch):
+    async def main():
+        loop, url = asyncio.get_running_loop(), parse_urls(f"http://127.0.0.1:{listener.getsockname()[1]}")[0]
+        connected, address = await _http.open_socket(await _http.look_up(url))
+        with connected.dup() as of_parent, (await loop.sock_accept(listener))[0] as accepted:
+            connection = await _http.open_connection(connected, address, url, None)
+            monkeypatch.setattr(connection, "_pid", -1, raising=False)
+            connection.close()
+            of_parent.send(b"x")
+            return await asyncio.wait_for(loop.sock_recv(accepted, 1), TIMEOUT_S)
+
+    assert asyncio.run(main()) == b"x"
+
+
 def test_a_handshake_offers_only_http_1_although_another_library_has_used_the_tls_context(listener):
     async def main():
         loop, tls = asyncio.get_running_loop(), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

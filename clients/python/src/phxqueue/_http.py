@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import functools
 import ipaddress
+import os
 import re
 import socket
 import ssl
@@ -87,6 +88,7 @@ class Connection(asyncio.Protocol):
 
     def __init__(self, connected: socket.socket, address: str) -> None:
         self._socket = connected
+        self._pid = os.getpid()
         # The IP address of the server.
         self.address = address
         self._is_clean = True
@@ -119,9 +121,11 @@ class Connection(asyncio.Protocol):
 
     def close(self) -> None:
         """Drops the connection, without waiting for the server."""
-        # A forked process may have a copy of the socket, so closing this one need not tell the server.
-        with contextlib.suppress(OSError):
-            self._socket.shutdown(socket.SHUT_RDWR)
+        # A forked process may have a copy of the socket, so closing this one need not tell the server. That process
+        # gets here too, when its garbage collector closes the coroutine of a request that its parent still awaits.
+        if os.getpid() == self._pid:
+            with contextlib.suppress(OSError):
+                self._socket.shutdown(socket.SHUT_RDWR)
         self._transport.abort()
 
     def fail(self, error: Exception) -> None:
