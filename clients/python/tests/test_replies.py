@@ -429,6 +429,7 @@ def test_close_repeats_a_release_that_a_proxy_has_failed(url, queue, intercept):
         (0, False, "unreachable", {"retryable": True}, True),
         (TIMEOUT_MS, True, "unreachable", {"retryable": True}, False),
         (TIMEOUT_MS, False, "queue_full", {"retryable": True, "outcome_unknown": True}, True),
+        (TIMEOUT_MS, False, "store_full", {"retryable": True}, False),
         (TIMEOUT_MS, False, "internal", {"outcome_unknown": True}, True),
         (0, False, "bad_reply", {"status": 500}, False),
         (TIMEOUT_MS, False, "bad_reply", {"status": 413}, False),

@@ -4,7 +4,7 @@ import asyncio
 import math
 from collections.abc import Callable
 
-from ._errors import PhxQueueError, is_unexplained
+from ._errors import PhxQueueError, is_transient, is_unexplained
 from ._io import backoff, now
 from ._lease import Lease
 
@@ -24,7 +24,8 @@ class Repeats:
 
     def may_help(self, error: PhxQueueError, is_closing: bool) -> bool:
         """Takes the failure of an attempt, and returns whether to make another one."""
-        if error.retryable and not is_closing:
+        # Waiting for room could stall the worker that makes room, but an ack that may have happened needs its answer.
+        if (is_transient(error) or (error.retryable and error.outcome_unknown)) and not is_closing:
             return True
         if not is_unexplained(error):
             return False
