@@ -89,6 +89,11 @@ export function fromProblem(problem: Problem, retryAfterMs?: number): PhxQueueEr
   return new PhxQueueError(code, detail, { retryable, outcomeUnknown, status, field, retryAfterMs });
 }
 
+/** Whether a server may have refused a request for a field that its release lacks. The stream and HTTP differ in the code. */
+export function mayLackField({ code }: PhxQueueError): boolean {
+  return code === 'invalid_argument' || code === 'invalid_request';
+}
+
 /** Whether the SDK retries after this failure by itself. */
 export function isTransient({ retryable, code }: { readonly retryable?: boolean; readonly code: string }): boolean {
   return retryable === true && !FULL_CODES.has(code);

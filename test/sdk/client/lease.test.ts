@@ -166,10 +166,14 @@ test('only a lease that may have expired is released as unstarted', async (t) =>
 });
 
 test('a release drops the field unstarted only for a server that does not know it', async (t) => {
-  const [old, down] = [leaseThatGets('invalid_argument'), leaseThatGets('unreachable')];
-  for (const { lease } of [old, down]) lease.certain_until_ms = 0;
-  await old.lease.releaseUnstarted();
-  t.deepEqual(old.requests, [{ unstarted: true }, undefined]);
+  // The first code is that of HTTP, and the second that of the stream.
+  for (const old of [leaseThatGets('invalid_argument'), leaseThatGets('invalid_request')]) {
+    old.lease.certain_until_ms = 0;
+    await old.lease.releaseUnstarted();
+    t.deepEqual(old.requests, [{ unstarted: true }, undefined]);
+  }
+  const down = leaseThatGets('unreachable');
+  down.lease.certain_until_ms = 0;
   await t.throwsAsync(down.lease.releaseUnstarted(), { code: 'unreachable' });
 });
 

@@ -68,21 +68,24 @@ for (const transport of ['http', 'stream'] as const) {
   });
 }
 
-test('the search for the leases of an aborted receive drops the field cancel for a server that lacks it', async (t) => {
-  const ending = new AbortController();
-  const server = await fakeServer(t, ({ method, body }) => {
-    if (method === 'GET') return { body: { queues: [] } };
-    if (body.wait_ms === 0) return body.cancel ? problem(400, 'invalid_argument') : { body: { messages: [] } };
-    ending.abort();
-    return 'hang';
+// Release 0.4.0 refuses an unknown field with the first code over HTTP, and with the second on the stream.
+for (const code of ['invalid_argument', 'invalid_request']) {
+  test(`the search for the leases of an aborted receive drops the field cancel after ${code}`, async (t) => {
+    const ending = new AbortController();
+    const server = await fakeServer(t, ({ method, body }) => {
+      if (method === 'GET') return { body: { queues: [] } };
+      if (body.wait_ms === 0) return body.cancel ? problem(400, code) : { body: { messages: [] } };
+      ending.abort();
+      return 'hang';
+    });
+    const client = await open(t, server.url, { transport: 'http' });
+    await t.throwsAsync(client.queue('q').receive({ waitMs: 60_000, signal: ending.signal }), { code: 'aborted' });
+    t.deepEqual(
+      server.seen.slice(2).map(({ body }) => body.cancel),
+      [true, undefined],
+    );
   });
-  const client = await open(t, server.url, { transport: 'http' });
-  await t.throwsAsync(client.queue('q').receive({ waitMs: 60_000, signal: ending.signal }), { code: 'aborted' });
-  t.deepEqual(
-    server.seen.slice(2).map(({ body }) => body.cancel),
-    [true, undefined],
-  );
-});
+}
 
 test('exports HeldLock as a class', (t) => {
   t.is(typeof HeldLock, 'function');
