@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { withPreloads } from '../../../harness/server_process.js';
 import { shareGateway } from '../../gateway/fixture.js';
-import { proxy } from '../../sdk/client/fake_server.js';
+import { problem, proxy } from '../../sdk/client/fake_server.js';
 import { gate, open } from '../../sdk/client/fixture.js';
 import { fullTest } from '../../support/tiers.js';
 import { assertEventually } from '../../support/waiting.js';
@@ -44,10 +44,12 @@ test.serial('group update keeps the other overrides, and tells `queue` from `non
   t.like(group, { rate_per_s: null, max_attempts: 7, lease_ms: 5_000 });
 });
 
-test.serial('receive releases a delivery whose reply it has not read when it is stopped', async (t) => {
+test.serial('a stopped receive cancels its request, or else repeats it, and releases what it had leased', async (t) => {
   const queue = await queueWith(['job']);
   const leased = gate();
   const server = await proxy(t, api.url, async ({ body }, forward) => {
+    // Release 0.4.0 answers so.
+    if (body?.cancel) return problem(400, 'invalid_argument');
     const reply = await forward();
     if (!(body?.wait_ms > 0)) return reply;
     leased.open();
@@ -57,6 +59,8 @@ test.serial('receive releases a delivery whose reply it has not read when it is 
   await leased.opened;
   run.child.kill('SIGTERM');
   await run.ended();
+  const searches = server.seen.filter(({ body }) => body?.wait_ms === 0).map(({ body }) => body.cancel);
+  t.deepEqual(searches, [true, undefined]);
   t.like(await counts(queue), { ready: 1, in_flight: 0 });
 });
 

@@ -40,6 +40,9 @@ test.serial('a bad call gets the problem document of its route, and the stream s
   t.like(await stream.call('SEND', '../keys', ONE), { status: 400, body: { field: 'queue' } });
   t.like(await stream.call('SEND', queue, '{'), { status: 400, body: { code: 'invalid_json' } });
   t.like(await stream.call('SUBSCRIBE', queue, { maxx: 1 }), { status: 400, body: { field: 'maxx' } });
+  const cancel = { request_id: 'r', cancel: true };
+  await stream.call('SEND', queue, ONE);
+  t.like(await stream.call('SUBSCRIBE', queue, cancel), { status: 400, body: { field: 'cancel' } });
   for (const kind of [0, 99])
     t.like(await stream.call(kind, queue), { status: 404, body: { code: 'route_not_found' } });
   t.like(await stream.call('SEND', queue, ONE), { status: 200 });

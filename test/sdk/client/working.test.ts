@@ -26,9 +26,10 @@ test('a worker fills its concurrency, leases no more, and acknowledges what retu
   queue.work(({ body }) => seen.push(body) && finish.opened, { concurrency: 5 });
   await until('five handlers run', () => seen.length === 5);
   t.like(await queue.group().info(), { inFlight: 5, ready: 15 });
+  t.deepEqual(new Set(seen), new Set(range(5)), 'the oldest messages are leased first');
   finish.open();
   await untilCount(queue, 'acknowledged', 20);
-  // A message that has waited on a busy machine is extended before it starts, so later ones may pass it.
+  // Messages without a key start in any order.
   t.deepEqual(
     seen.toSorted((one, other) => one - other),
     range(20),

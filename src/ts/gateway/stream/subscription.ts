@@ -2,6 +2,7 @@
 import { FrameKind } from '../../common/stream_frames.js';
 import type { Delivery, Subscription } from '../../store_client/queues/subscription.js';
 import { receivedReply } from '../api/lease_routes.js';
+import { invalidField } from '../api/problem.js';
 import { admitReceive, type ReceiveInput, readMessages } from '../api/receive.js';
 import type { Call } from '../api/route.js';
 import type { Answer, StreamCalls } from './calls.js';
@@ -44,6 +45,7 @@ export class StreamSubscription {
   async run(call: SubscribeCall): Promise<unknown> {
     const { client, caller, exchange, params, body } = call;
     const { group, max, per_key, lease_ms, request_id, repeated } = body;
+    if (body.cancel) throw invalidField('cancel', 'applies only to RECEIVE');
     const worker = admitReceive(call, params.queue, body);
     const onDelivery = this.#write && ((delivery: Delivery): void => this.#deliver(call, delivery));
     const subscription = client.subscribe(params.queue, {

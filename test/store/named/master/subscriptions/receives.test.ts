@@ -4,6 +4,7 @@ import { sleep } from '../../../../../src/ts/common/environment.js';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { Init, LeaseRequest } from '../../../../../src/ts/protocol/messages.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
+import { CANCELLATIONS_MAX, Repetitions } from '../../../../../src/ts/store/named/master/subscriptions/repetitions.js';
 import { message } from '../../fixture.js';
 import { startMaster } from '../fixture.js';
 import { CountingCaller, type Master, trackTimers } from './fixture.js';
@@ -49,6 +50,14 @@ test('a request that is cancelled during its lease costs the message no attempt'
   await master.run(receive(master, { max: 0, request_id: 'r', cancels: true }));
   await master.run(receiving);
   t.like(await master.receive(), [{ attempt: 1 }]);
+});
+
+test('a master forgets the oldest of too many cancellations', async (t) => {
+  const { target } = await startMaster(t);
+  const repetitions = new Repetitions();
+  for (let at = 0; at <= CANCELLATIONS_MAX; at += 1) repetitions.cancel(target, `r${at}`, 1);
+  t.false(repetitions.isCancelled(target, 'r0', 0));
+  t.true(repetitions.isCancelled(target, 'r1', 0));
 });
 
 test('a cancel returns the leases of its receive and no others, and needs a request id', async (t) => {

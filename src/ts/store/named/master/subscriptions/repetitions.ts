@@ -1,7 +1,7 @@
 import type { QueueTarget } from '../../../../protocol/messages.js';
 
 /** The most cancellations that a replica remembers. Each matters only for the rest of one long poll. */
-const CANCELLATIONS_MAX = 10_000;
+export const CANCELLATIONS_MAX = 10_000;
 
 /** What the index needs of a subscription. */
 export interface Attempt {

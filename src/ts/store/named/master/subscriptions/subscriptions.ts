@@ -48,10 +48,11 @@ export class Subscriptions {
     checkRequest(request, wait_ms_max);
     const { context, leasing, watches, repetitions } = this.#tools;
     const now_ms = context.options.environment.monotonic_ms();
-    const [{ request_id }, since_ms] = [request, now_ms - request.waited_ms];
+    const { request_id } = request;
+    const since_ms = now_ms - request.waited_ms;
     if (request.cancels) repetitions.cancel(target, request_id, now_ms);
-    // After an empty reply, the gateway would only ask again.
     else if (repetitions.isCancelled(target, request_id, since_ms)) {
+      // After an empty reply, the gateway would only ask again.
       throw new QueueError('lease_lost', 'a later request has cancelled this receive');
     }
     const waits = request.wait_ms > 0 && request.max > 0;
