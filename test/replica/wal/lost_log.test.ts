@@ -1,6 +1,9 @@
 /** Deletes and replaces the files of a log, while it is open and between two starts. */
 import { cpSync, existsSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import fs from 'node:fs/promises';
+import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
+import { mock } from 'node:test';
 import test, { type ExecutionContext } from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { readNodeRecords } from '../../../src/ts/paxos/bootstrap/node_records.js';
@@ -77,6 +80,54 @@ for (const engine of nativeAvailable().available ? (['portable', 'native'] as co
     t.false(existsSync(join(folder, segmentName(1))));
   });
 }
+
+/** Runs a check whose listing of the folder comes from `list`. */
+async function checkWith(presence: LogPresence, list: () => Promise<string[]>): Promise<void> {
+  const readdir = mock.method(fs, 'readdir', list);
+  syncBuiltinESMExports();
+  try {
+    await presence.check();
+  } finally {
+    readdir.mock.restore();
+    syncBuiltinESMExports();
+  }
+}
+
+test.serial('a segment that the engine removes in the middle of a check is no loss', async (t) => {
+  const folder = join(folderInMemory(t), 'log');
+  const log = await openFastLog({ engine: 'portable', folder, ...OPTIONS });
+  t.teardown(() => log.close());
+  for (const instance of [1, 2, 3]) await addEntry(log, instance);
+  // This removal writes marks that list the second segment.
+  log.truncate(0, 2);
+  await log.settled();
+  t.true(existsSync(join(folder, segmentName(2))));
+  await checkWith(new LogPresence(folder), async () => {
+    log.truncate(0, 3);
+    await log.settled();
+    return readdirSync(folder);
+  });
+  t.false(existsSync(join(folder, segmentName(2))));
+});
+
+test.serial('neither a listing that omits files nor a lack of file descriptors is a loss', async (t) => {
+  const { directory, folder } = await openFilled(t);
+  t.teardown(() => directory.close());
+  const presence = new LogPresence(folder);
+  const noDescriptor = () => Promise.reject(Object.assign(new Error('too many open files'), { code: 'EMFILE' }));
+  await t.notThrowsAsync(checkWith(presence, noDescriptor));
+  await t.notThrowsAsync(checkWith(presence, async () => []));
+  const knows_lock = new LogPresence(folder);
+  await knows_lock.check();
+  await t.notThrowsAsync(checkWith(knows_lock, async () => []));
+});
+
+test('a log folder that cannot be listed is an error of the log, and not a loss', async (t) => {
+  const data = await withoutLog(t, INITIALIZED_FILE);
+  writeFileSync(join(data, 'log'), '');
+  const error = await t.throwsAsync(directoryIn(data, false).open(), { code: 'LOG_IO' });
+  t.notRegex(error.message, /is missing or empty/);
+});
 
 /** Returns a data folder whose log was deleted, and in which only the file `trace` shows that it had one. */
 async function withoutLog(t: ExecutionContext, trace: string): Promise<string> {

@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { fileProblem, syncFolder } from '../../common/disk.js';
+import { fileProblem, syncFolder, systemCode } from '../../common/disk.js';
 import type { Logger } from '../../common/logger.js';
 import { configError } from '../../config/report.js';
 import type { ReplicaConf } from '../../config/server/server_conf.js';
@@ -146,7 +146,7 @@ export class LogDirectory {
     this.#quarantined = found === undefined ? null : join(data_dir, found);
     // Only an open log gets a reserve file, which thus stands in for the marker in the folder of an older release.
     const has_run = names.includes(INITIALIZED_FILE) || names.includes(RESERVE_FILE);
-    if (has_run && !(await this.#hasSegments())) {
+    if (has_run && (await this.#lacksSegments())) {
       // Opening would put an empty log where the operator has to put the old one back.
       if (!this.#options.has_peers) throw lostLog(data_dir);
       await this.markInitialized();
@@ -167,9 +167,12 @@ export class LogDirectory {
     return log;
   }
 
-  async #hasSegments(): Promise<boolean> {
-    const folder = join(this.#options.data_dir, LOG_FOLDER);
-    return existsSync(folder) && (await this.#files.list(folder)).some((name) => segmentOfName(name) !== null);
+  /** The engine reports a folder that cannot be listed, for example because another user owns it. */
+  #lacksSegments(): Promise<boolean> {
+    return this.#files.list(join(this.#options.data_dir, LOG_FOLDER)).then(
+      (names) => names.every((name) => segmentOfName(name) === null),
+      (error: unknown) => systemCode(error) === 'ENOENT',
+    );
   }
 
   /** A replica that has lost its log may rejoin its cluster, but like one with a damaged log it never creates one. */

@@ -1,4 +1,4 @@
-import { type Stats, statSync } from 'node:fs';
+import type { Stats } from 'node:fs';
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { systemCode } from '../../common/disk.js';
@@ -19,7 +19,7 @@ export class LogPresence {
   /** The engine keeps the marks file and the newest segment open, so no other file can get their inode numbers. */
   #marks: Stats | undefined;
   #newest: { readonly name: string; readonly file: Stats } | undefined;
-  #locks: readonly string[] | undefined;
+  #locks: readonly string[] = [];
   /** The times of the folder and the marks file at the last comparison, and whether two in a row have seen them. */
   #times = '';
   #is_quiet = false;
@@ -49,10 +49,11 @@ export class LogPresence {
   }
 
   async #compare(): Promise<void> {
-    const marks = statSync(join(this.#folder, MARKS_NAME));
+    // On a network file system, `stat` can wait for the file's pending writes, so it must not block the event loop.
+    const [marks, folder] = await Promise.all([stat(join(this.#folder, MARKS_NAME)), stat(this.#folder)]);
     this.#marks ??= marks;
     if (!isSameFile(marks, this.#marks)) throw this.#lost(MARKS_NAME);
-    const times = `${statSync(this.#folder).ctimeMs} ${marks.ctimeMs}`;
+    const times = `${folder.ctimeMs} ${marks.ctimeMs}`;
     if (times === this.#times && this.#is_quiet) return;
     await this.#compareFiles();
     // File times are coarse, so a change just after a comparison can leave them as they were.
@@ -64,15 +65,30 @@ export class LogPresence {
     const marks = await readMarks();
     const names = await readdir(this.#folder);
     const { ids, missing } = listSegments(names, marks);
-    this.#locks ??= names.filter(isLockName);
-    // The engine drops a segment from the marks before it removes the file.
-    const listed = missing.length === 0 ? [] : ((await readMarks())?.segments ?? []);
-    const lost = missing.find((id) => listed.includes(id));
-    if (lost !== undefined) throw this.#lost(segmentName(lost));
-    // Without the lock, a second process could open the log.
-    if (!this.#locks.some((name) => names.includes(name))) throw this.#lost('the lock');
+    for (const id of missing) {
+      const name = segmentName(id);
+      // The engine drops a segment from the marks before it removes the file.
+      if ((await this.#isGone(name)) && (await readMarks())?.segments.includes(id)) throw this.#lost(name);
+    }
+    await this.#compareLocks(names);
     const newest = ids.at(-1);
     if (newest !== undefined) await this.#compareNewest(segmentName(newest));
+  }
+
+  async #compareLocks(names: readonly string[]): Promise<void> {
+    if (this.#locks.length === 0) this.#locks = names.filter(isLockName);
+    if (this.#locks.length === 0) return;
+    for (const name of this.#locks) if (names.includes(name) || !(await this.#isGone(name))) return;
+    const problem = `the lock is gone from ${this.#folder}, so a second process could open the log`;
+    throw new PhxError('LOG_IO', `${problem}: find out what has removed it, and start this server again`);
+  }
+
+  /** Some file systems omit an existing file from a listing while other files are renamed or removed. */
+  #isGone(name: string): Promise<boolean> {
+    return stat(join(this.#folder, name)).then(
+      () => false,
+      (error: unknown) => (systemCode(error) === 'ENOENT' ? true : Promise.reject(error)),
+    );
   }
 
   async #compareNewest(name: string): Promise<void> {
