@@ -531,6 +531,9 @@ export class QueueConnection {
       if (method === 'ListPartitions' && reply.result === RetCode.SYS) {
         return new QueueError('upgrade_required', `store ${store_id} cannot list its partitions`);
       }
+      if (method === 'GetRoom' && reply.result === RetCode.SYS) {
+        return new QueueError('upgrade_required', `store ${store_id} cannot report its free memory`);
+      }
       return reply.result === RetCode.OK ? reply.body : failureOf(reply, store_id);
     } catch (error) {
       if (!(error instanceof PhxError) || error.code === 'ABORTED' || error.code === 'CLOSED') throw error;

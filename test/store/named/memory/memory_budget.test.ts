@@ -1,4 +1,5 @@
 import test, { type ExecutionContext } from 'ava';
+import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import { DRAINING_LEASES_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
 import { IS_FULL } from '../../../support/tiers.js';
 import { message, sendAll } from '../fixture.js';
@@ -164,8 +165,14 @@ test('a store that does not answer keeps its last limit', async (t) => {
   t.like(await t.throwsAsync(run(create('wider', { partitions: 64 }))), { reason: 'too_many_partitions' });
 });
 
-test('a store of an older release, which cannot say how much room it has, still gets queues', async (t) => {
+test('a store of an older release, which cannot say how much room it has, gets queues without a retry', async (t) => {
   const { second, run, create } = startTwoStores(t);
-  Reflect.deleteProperty(second.service.methods, 'GetRoom');
-  await t.notThrowsAsync(run(create('jobs', {})));
+  let calls = 0;
+  const GetRoom = async () => {
+    calls += 1;
+    return { result: RetCode.SYS, body: [] };
+  };
+  Object.assign(second.service.methods, { GetRoom });
+  await run(create('jobs', {}));
+  t.is(calls, 1);
 });
