@@ -1,4 +1,8 @@
+import { mock } from 'node:test';
 import test from 'ava';
+import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { SettingsError } from '../../src/ts/errors.js';
+import { ClusterLists } from '../../src/ts/gateway/api/cluster_lists.js';
 import type { NodeJson } from '../../src/ts/gateway/cluster/schemas.js';
 import { siteWarnings } from '../../src/ts/gateway/cluster/sites.js';
 import {
@@ -11,12 +15,14 @@ import {
 } from '../../src/ts/protocol/cluster_map.js';
 import { encodeJson, listOfAddresses, type MemberListReply } from '../../src/ts/protocol/member_list.js';
 import { STORES_MAX, type StoreChange, type StoreList } from '../../src/ts/protocol/store_list.js';
-import { mayBootstrap, whyStoreEnded } from '../../src/ts/serve/discovery.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
+import { confirmCluster, mayBootstrap, whyStoreEnded } from '../../src/ts/serve/discovery.js';
 import { MapExchange } from '../../src/ts/serve/map_exchange.js';
 import { applyStoreChange, initialLevelOf, nextStoreChange } from '../../src/ts/serve/store_changes.js';
 import { storesForQueue } from '../../src/ts/store/named/master/catalog/placement.js';
 import { encodeStoreListCommand } from '../../src/ts/store/named/replicated/catalog/store_list.js';
 import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
+import { topologyOfMap } from '../../src/ts/store_client/operator/cluster_map.js';
 import { until } from '../support/waiting.js';
 
 const ALONE = mapOfList(listOfAddresses('c0', ['a:1']));
@@ -104,6 +110,32 @@ test("a store becomes active only at the catalog's feature level", (t) => {
   t.is(stateAt(5, { level: 4 }), 'added');
   t.is(stateAt(5, { level: 5 }), 'active');
   t.is(stateAt(4, {}), 'active');
+});
+
+test.serial('the list of members says why a store of an older release stays added', async (t) => {
+  const store_list = nextStoreChange(ADDED, () => undefined, 5)?.list ?? ADDED.store_list;
+  const map = { ...ADDED, store_list };
+  const call = mock.method(RpcClient.prototype, 'call', async ({ ip }: { ip: string }) => {
+    const own = ip === 'a' ? { list: memberListOf(map, 1), map } : { ...(ip === 'd' && { level: 5 }) };
+    return { result: 0, body: encodeJson({ ...replyOf(SECOND.cluster), ...own }) };
+  });
+  t.teardown(() => call.mock.restore());
+  const context = { topology: () => topologyOfMap(map) };
+  const [upgraded, old] = await ClusterLists.use(context as never, (lists) => lists.describe(SECOND));
+  t.like(upgraded, { ready: true });
+  t.like(old, { ready: false });
+  t.regex(String(old?.reason), /has not reached feature level 5/);
+});
+
+test('a foreign node behind --join is no wrong setting, because the start works once a peer is back', async (t) => {
+  const list = listOfAddresses('c0', ['a:1', 'b:1', 'c:1']);
+  const lists = new Map([['x', listOfAddresses('other', ['x:1'])]]);
+  const call = async ({ ip }: { ip: string }) => ({ result: 0, body: encodeJson({ list: lists.get(ip) ?? null }) });
+  const settings = { data: 'data', self: 'a:1', peers: [], join: ['x:1'], logger: SILENT_LOGGER };
+  const confirm = () => confirmCluster({ settings, rpc: { call } } as never, { id: 1, list });
+  t.false((await t.throwsAsync(confirm, { message: /data of another cluster/ })) instanceof SettingsError);
+  lists.set('b', list);
+  await t.notThrowsAsync(confirm);
 });
 
 test('a store counts as full, but not as down, while its majority reports full disks', async (t) => {

@@ -31,7 +31,7 @@ import { catalogNodesOf, readStores } from '../store_client/operator/cluster_map
 import { askMembers, newestList } from '../store_client/operator/member_list.js';
 import { initialList } from './changes.js';
 import { mapOfRecord, type NodeRecord } from './data_folder.js';
-import { type NodeSettings, peerListener, refuseSettings } from './options.js';
+import { type NodeSettings, peerListener, refuse, refuseSettings } from './options.js';
 import { agreedList } from './record_repair.js';
 
 /** How long a node waits for a peer's member list. */
@@ -229,11 +229,10 @@ export async function confirmCluster({ settings, rpc }: DiscoveryOptions, record
     refuseSettings(`${ending}; to use this node again, start it with an empty folder instead of ${data}`);
   const has_never_had_peers = list.version === 0 && isAlone(confirmed) && map.store_list.last_id === CATALOG_STORE;
   const is_foreign = maps.length === 0 && join.some((address) => replies.get(address)?.list != null);
-  if (join.length > 0 && (has_never_had_peers || is_foreign)) {
-    refuseSettings(
-      `${data} holds the data of another cluster; a node needs an empty data folder to join ${join.join(', ')}`,
-    );
-  }
+  const other_cluster = `${data} holds the data of another cluster; a node needs an empty data folder to join ${join.join(', ')}`;
+  if (join.length > 0 && has_never_had_peers) refuseSettings(other_cluster);
+  // The same settings work once a node of this node's own cluster answers, so a supervisor should keep restarting it.
+  if (is_foreign) refuse(other_cluster);
   // Several such nodes would otherwise run as separate clusters, although their flags describe one.
   if (peers.length > 1 && has_never_had_peers) {
     refuseSettings(
