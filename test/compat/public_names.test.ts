@@ -63,7 +63,8 @@ test('configuration keys of later releases are in the schemas', async (t) => {
   t.deepEqual(missing(t, since('0.2.0'), 'schema_keys', await schemaKeys(CURRENT)), []);
 });
 
-test('a deployment from files has all released metrics, and the routes and JSON keys of 0.1.0', async (t) => {
+// The tests that wait for servers run first and alone, because the others can hold them up beyond their time limit.
+test.serial('a deployment from files has all released metrics, and the routes and JSON keys of 0.1.0', async (t) => {
   const deployment = await Deployment.forTest(t, NAMES_LAYOUT);
   const status_keys = released('0.1.0', 'status_keys');
   const names = await serverNames(deployment, CURRENT, (found) => status_keys.every((key) => found.has(key)));
@@ -75,7 +76,7 @@ test('a deployment from files has all released metrics, and the routes and JSON 
   );
 });
 
-test('released HTTP routes, their fields and the metrics of a node are served', async (t) => {
+test.serial('released HTTP routes, their fields and the metrics of a node are served', async (t) => {
   const names = await nodeNames(CURRENT);
   t.deepEqual(
     Object.entries(names).flatMap(([category, current]) => missing(t, since('0.2.0'), category, current)),

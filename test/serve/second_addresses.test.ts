@@ -50,10 +50,10 @@ async function outcomeOf(
     mastership: () => ({ role: 'master' }),
     featureLevel: () => 4,
     propose: async () => ({ result: true }),
-    upgrade: { members: replicas },
+    upgrade: { members: replicas, levels: [4] },
     membership: { newest: [], joining_replicas: [], configure: () => undefined, reconfigure: async () => undefined },
   };
-  members.start({ node, machine: { features: () => ({ member_list: { revision: 0 } }) } } as never);
+  members.start({ node, log: {}, machine: { features: () => ({ member_list: { revision: 0 } }) } } as never);
   t.teardown(() => members.close());
   const answer = await members.methods['ChangeMembers']?.(encodeJson(change), {} as never);
   const reply: ChangeReply = JSON.parse(Buffer.concat(answer?.body ?? []).toString());
