@@ -91,7 +91,13 @@ test.serial('every route refuses every key without its right, and nothing change
     'a revoked': revoked.secret,
     'an expired': expired.secret,
   };
-  const params: Record<string, string | undefined> = { queue: QUEUE, group: 'default', id: ready_id, key: keys[0]?.id };
+  const params: Record<string, string | undefined> = {
+    queue: QUEUE,
+    group: 'default',
+    id: ready_id,
+    key: keys[0]?.id,
+    account: '123456789012',
+  };
   // With these bodies, a request that got through would change something.
   const bodies: Record<string, unknown> = {
     updateQueue: { max_attempts: 9 },
@@ -109,7 +115,7 @@ test.serial('every route refuses every key without its right, and nothing change
   const failures: string[] = [];
   for (const endpoint of endpoints) {
     const { method, url, name, is_public } = endpoint;
-    const line = `${method} ${url.replace(/:(\w+)/g, (_, param) => params[param] ?? 'x').replace('*', 'x')}`;
+    const line = `${method} ${url.replace(/:(\w+)(?:\(.*?\))?/g, (_, param) => params[param] ?? 'x').replace('*', 'x')}`;
     const expect = async (who: string, secret: string | null, statuses: number[], query = ''): Promise<void> => {
       const { status } = await api.call(secret, line + query, bodies[name ?? '']);
       if (statuses.includes(status)) return;
