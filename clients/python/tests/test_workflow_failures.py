@@ -1016,27 +1016,3 @@ def test_the_hook_hears_of_a_last_attempt_only_if_its_spawn_has_stored_no_new_pa
     assert flow.run(handler, "blocking", attempts=2)["outcome"] == outcome
     flow.close()
     assert len(flow.dead_letters) == (outcome == "dead_lettered")
-
-
-def test_an_invoke_and_a_wait_end_while_an_action_runs_and_a_later_run_gets_them_in_the_same_order(flow):
-    order = []
-
-    async def handler(message):
-        step, woken = message.step, asyncio.Event()
-
-        async def slow():
-            await step.run("slow", woken.wait)
-            order.append("slow")
-
-        async def quick():
-            await step.invoke("child", "children", 1)
-            await step.sleep("nap", 1)
-            order.append("quick")
-            woken.set()
-
-        await asyncio.gather(slow(), quick())
-        await step.sleep("long", DAY_MS)
-
-    flow.client.create_queue("children").work(lambda child: None)
-    flow.run(handler)
-    assert (flow.skip()["outcome"], order) == ("acknowledged", ["quick", "slow"] * 2)

@@ -118,11 +118,11 @@ const JOURNAL: Payloads = {
   call: new Table({
     receipt: [1, 'text'], name: [2, 'text'], value: [3, 'text'], for: [4, 'text'], timeout_ms: [5, 'uint'],
     until: [6, 'text'], signals: [7, 'text', 'list'], spawn: [8, 'text'], pending: [9, PENDING_STEP, 'list'],
-    outer: [10, 'text'], start_only: [11, 'bool'], keep_lease: [12, 'bool'], ...JOURNAL_WRITE,
+    outer: [10, 'text'], start_only: [11, 'bool'], ...JOURNAL_WRITE,
   }),
   reply: new Table({
     value: [1, 'text'], suspended: [2, 'bool'], count: [3, 'uint'], index: [4, 'uint'], abort_requested: [5, 'bool'],
-    steps: [6, STEP, 'list'], due: [7, 'text', 'list'], attempt: [8, 'uint'], is_over: [9, 'bool'],
+    steps: [6, STEP, 'list'], due: [7, 'text', 'list'], attempt: [8, 'uint'],
   }),
 };
 

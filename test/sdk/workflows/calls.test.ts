@@ -11,7 +11,7 @@ import { NonRetryableError, type Queue, StepFailedError } from '../../../src/ts/
 import { skipWaits, untilIdle } from '../../../src/ts/testing.js';
 import { snippetsOf } from '../../guide/snippets.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
-import { all, gate, newName, open, range, readyBodies, SETTINGS, sharedServer } from '../client/fixture.js';
+import { all, newName, open, range, readyBodies, SETTINGS, sharedServer } from '../client/fixture.js';
 
 const DAY_MS = 86_400_000;
 const PATIENT = { timeoutMs: TEST_TIMEOUT_MS };
@@ -147,24 +147,6 @@ test.serial(
     t.deepEqual(keys, [keyOf(`${id}\ndefault\nfirst`), keyOf(`1\n${id}\ndefault\nlast`)]);
   },
 );
-
-test.serial('an invoke and a wait end while an action runs, and a later run gets them in the same order', async (t) => {
-  const { queue, children, result } = await setUp(t);
-  const orders: string[][] = [];
-  children.work(({ body }) => body);
-  queue.work(async ({ step }) => {
-    const [order, woken] = [[] as string[], gate()];
-    const slow = step.run('slow', () => woken.opened).then(() => order.push('slow'));
-    await step.invoke('child', children, 1).then(() => order.push('child'));
-    await step.sleep('nap', 1).then(() => order.push('nap'));
-    woken.open();
-    await slow;
-    orders.push(order);
-    await step.invoke('last', children, 1, { delayMs: 100 });
-  });
-  await result();
-  t.deepEqual([...new Set(orders.map(String))], ['child,nap,slow']);
-});
 
 test.serial('an invoke may time out, and a join may wait for one spawn', async (t) => {
   const { queue, children, result } = await setUp(t);

@@ -653,8 +653,7 @@ test('the time of a wait starts while an action beside it still runs', async (t)
     ({ step }) => Promise.all([step.waitFor('bid', { timeoutMs: 7 }), step.run('a', () => started.opened)]),
     { answer: (_, { body }) => void (body?.start_only && started.open()) },
   );
-  t.like(bodies('suspend')[0], { start_only: true, name: 'bid', timeout_ms: 7 });
-  t.is(bodies('suspend').filter(({ start_only }) => !start_only).length, 1);
+  t.like(bodies('suspend'), [{ start_only: true, name: 'bid', timeout_ms: 7 }, { start_only: undefined }]);
 });
 
 check('a wait may have an infinite timeout', 'suspend paid', null, ({ step }) =>
@@ -817,25 +816,3 @@ for (const [attempt, is_last] of [
     await handle(t, handler, { message: LAST, answer });
   });
 }
-
-test('a wait beside an action stays open if the server finishes nothing after all', async (t) => {
-  const refused = gate();
-  const { calls } = await handle(
-    t,
-    ({ step }) => Promise.all([step.waitFor('bid').then(() => t.fail()), step.run('a', () => refused.opened)]),
-    {
-      answer(_, { body }) {
-        if (body?.keep_lease) refused.open();
-        return body?.start_only || body?.keep_lease ? { body: { suspended: false, is_over: true } } : undefined;
-      },
-    },
-  );
-  t.true(calls.includes('steps a'));
-});
-
-test('the questions about a wait do not restart the time limit of a hanging action', async (t) => {
-  const { errors } = await handle(t, ({ step }) => Promise.all([step.waitFor('bid'), step.run('a', never)]), {
-    options: { timeoutMs: 1_600 },
-  });
-  t.regex(errors.join(), /did not finish within/);
-});

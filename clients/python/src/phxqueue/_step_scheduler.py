@@ -17,7 +17,7 @@ from . import _limits as limits
 from ._calls import Awaiting
 from ._delivery import Delivery
 from ._errors import PhxQueueError, StepLimitError, Suspended, argument_error, is_too_old, mistake, needing_level_5
-from ._io import backoff, complete, now, spawn
+from ._io import backoff, complete, now
 from ._journal import Journal
 from ._json import Json
 from ._step_awaits import Awaits
@@ -31,8 +31,6 @@ from ._step_writer import ROOM_S, NoRoom, Writer
 
 # The longest timer. A longer one would keep the run in memory after its message has been suspended.
 _TIMER_S_MAX = 1
-# The first pause before the server is asked about a wait beside running actions. Short actions cost no request.
-_WATCH_S = 0.1
 # The server's name for what each kind of wait waits for.
 _WAITS_FOR = {"sleep": "time", "signal": "signal", "any_signal": "any_signal", "join": "children"}
 
@@ -90,9 +88,6 @@ class Scheduler:
         self._needs_new_lease = False
         self._grace = Grace(self._io, self.writer)
         self._timer_at = math.inf
-        self._is_watching = False
-        # The pending calls of which the server has said that one is over.
-        self._over: list[StepCall] = []
         # Whether a single wait has suspended the message, with no backoff or child beside it.
         self.has_lone_wait = False
         # The calls that were open when the server suspended the message. The first one is named in its status.
@@ -329,8 +324,7 @@ class Scheduler:
             return True
         if self._running:
             self._start_wait()
-            return self._end_waits()
-        return not self._requests and self._end_lease()
+        return not self._running and not self._requests and self._end_lease()
 
     def _hand_over(self) -> bool:
         if (ready := self._ready.take(has_requests=self._requests > 0)) is None:
@@ -367,47 +361,6 @@ class Scheduler:
             if call.is_wait and "timeout_ms" in call.fields and not call.is_started:
                 call.is_started = True
                 self._request(self._poster("suspend", {**_fields_of(call), "start_only": True}), lambda _: None)
-
-    def _end_waits(self) -> bool:
-        """Ends a wait or an invoke beside running actions, so that a slow step holds up no other branch.
-
-        The server first only says that one is over. A late copy of either request thus finishes no entry unnoticed.
-        """
-        if self._over:
-            if self._requests:
-                return False
-            calls, self._over = self._over, []
-            if set(calls) <= set(self._list_watched()):
-                return self._suspend(*_split(calls), keeps_lease=True)
-        if not self._is_watching and self._list_watched():
-            self._is_watching = True
-            self._io.post(lambda: spawn(self._watch()))
-        return False
-
-    def _list_watched(self) -> list[StepCall]:
-        """Backoffs end in the worker."""
-        is_over = self._drained is not None or self._lease.choice is not None or self._lease.abort_reason is not None
-        if is_over or self._is_abort_due or not self._running:
-            return []
-        return [call for call in self._pending if not call.failed_attempts]
-
-    async def _watch(self) -> None:
-        for pause_s in backoff(_WATCH_S):
-            await asyncio.sleep(pause_s)
-            with self.lock:
-                if not (calls := self._list_watched()):
-                    self._is_watching = False
-                    return
-            try:
-                if await self.writer.is_over(_to_suspension(*_split(calls))):
-                    break
-            except PhxQueueError as error:
-                # Below feature level 5, only a suspension ends a wait. It also reports any other lasting error.
-                if is_too_old(error) or error.code == "closed":
-                    return
-        with self.lock:
-            self._is_watching, self._over = False, calls
-        self._wake()
 
     def _end_backoffs(self) -> None:
         """A backoff ends in the worker while other actions keep the message there."""
@@ -545,11 +498,16 @@ class Scheduler:
         for call in waits if has_backoffs and self.skipped_wait is None else list(self._pending):
             self._reject(call, Suspended())
 
-    def _suspend(self, wait: StepCall | None, others: list[StepCall], *, keeps_lease: bool = False) -> bool:
+    def _suspend(self, wait: StepCall | None, others: list[StepCall]) -> bool:
         others = sorted(others, key=lambda call: call.due)[: limits.PENDING_STEPS_MAX]
         calls = {call.name: call for call in ([wait] if wait else []) + others}
-        fields = {**_to_suspension(wait, others), **({"keep_lease": True} if keeps_lease else {})}
+        fields: Json = {} if wait is None else _fields_of(wait)
         open_calls = {**dict.fromkeys(calls.values()), **self._open}
+        if others:
+            fields["pending"] = [
+                {"name": call.name, **({"attempt": call.failed_attempts} if call.failed_attempts else {})}
+                for call in others
+            ]
 
         def take(reply: Json) -> None:
             entries = [entry for entry in reply.get("steps", []) if entry.get("name") in calls]
@@ -559,8 +517,6 @@ class Scheduler:
             self.has_lone_wait = bool(reply.get("suspended")) and not others
             if reply.get("suspended"):
                 self.suspended_calls = open_calls
-                return
-            if keeps_lease and not entries and "index" not in reply:
                 return
             if wait and not others and wait.kind != "any_signal" and ("index" in reply or not is_aborted):
                 entries = [{"name": wait.name, **reply}]
@@ -703,19 +659,6 @@ class Scheduler:
         self._pending.pop(call, None)
         self._stopped.pop(call, None)
         complete(call.turn, error)
-
-
-def _split(calls: list[StepCall]) -> tuple[StepCall | None, list[StepCall]]:
-    """Returns the latest wait, and as many of the other calls as one request takes."""
-    wait = next((call for call in reversed(calls) if call.is_wait), None)
-    return wait, [call for call in calls if not call.is_wait][: limits.PENDING_STEPS_MAX]
-
-
-def _to_suspension(wait: StepCall | None, others: list[StepCall]) -> Json:
-    pending = [
-        {"name": call.name, **({"attempt": call.failed_attempts} if call.failed_attempts else {})} for call in others
-    ]
-    return {**({} if wait is None else _fields_of(wait)), **({"pending": pending} if pending else {})}
 
 
 def _fields_of(wait: StepCall) -> Json:

@@ -69,11 +69,6 @@ class Writer:
             self._restart_timer()
         return reply
 
-    async def is_over(self, fields: Json) -> bool:
-        """Asks once whether a wait or an invoke is over. That is no progress, so the handler's time keeps running."""
-        path, body = f"/v1/queues/{self._message.queue}/suspend", self.encode({**fields, "start_only": True})
-        return bool((await self._session.transport.request("POST", path, body)).get("is_over"))
-
     def pause_timer(self) -> None:
         """Lifts the handler's time limit until `resume_timer`. Both run on the I/O thread."""
         self._pauses += 1

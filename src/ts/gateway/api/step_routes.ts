@@ -180,13 +180,7 @@ const suspend = route({
         signals: Type.Array(shortText('The name of a signal.'), { minItems: 1, maxItems: AWAITED_SIGNALS_MAX }),
         spawn: shortText('For `children`: waits only for those of this spawn.'),
         start_only: Type.Boolean({
-          description:
-            'Only fixes the deadline of the wait and asks for `is_over`, because actions still run. The lease continues.',
-        }),
-        keep_lease: Type.Boolean({
-          description:
-            'Records the ends of the wait and of invokes, but never suspends the message. Send it only after `is_over`, ' +
-            'because a late copy could otherwise record an end that the worker does not learn.',
+          description: 'Only fixes the deadline of the wait, because actions still run beside it. The lease continues.',
         }),
         pending: Type.Array(
           Type.Object(
@@ -214,7 +208,6 @@ const suspend = route({
       ...Type.AllOptional({
         steps: Type.Array(Step, { description: 'With `pending` or `any_signal`, instead of `value`: what has ended.' }),
         due: Type.Array(Type.String(), { description: 'The pending steps whose backoffs are over.' }),
-        is_over: Type.Boolean({ description: 'With `start_only`: set if the wait or an invoke is over.' }),
       }),
     }),
   },
@@ -228,7 +221,6 @@ const suspend = route({
     const { suspended, value, steps, due } = response;
     return {
       suspended,
-      is_over: response.is_over || undefined,
       value: value || undefined,
       steps: steps.length > 0 ? stepsJson(steps) : undefined,
       due: due.length > 0 ? due.flatMap((at) => wait.pending?.[at]?.name ?? []) : undefined,

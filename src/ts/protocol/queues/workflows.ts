@@ -47,10 +47,9 @@ export function isWait(kind: number): boolean {
 
 /** Whether a request has a field that needs the feature `workflow_control`. An older store would ignore it. */
 export function needsControl(request: Init<StepRequest>): boolean {
-  const { kind = StepKind.run, generation, catches_abort, until_ms, awaited, pending, outer } = request;
-  const keeps_lease = request.start_only || request.keep_lease;
+  const { kind = StepKind.run, generation, catches_abort, until_ms, awaited, pending, start_only, outer } = request;
   const has_field =
-    generation || catches_abort || until_ms || awaited?.length || pending?.length || keeps_lease || outer;
+    generation || catches_abort || until_ms || awaited?.length || pending?.length || start_only || outer;
   return kind > StepKind.join || Boolean(has_field);
 }
 

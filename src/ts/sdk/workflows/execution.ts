@@ -15,7 +15,6 @@ import { ReactionTimer } from './reaction_timer.js';
 import { StepClock, type StepSource } from './source.js';
 import { Stop } from './stop.js';
 import { decodeValue } from './values.js';
-import { WaitWatcher } from './wait_watcher.js';
 import { type Pending, toSuspension, type WaitFields, Waits } from './waits.js';
 
 /** Does the work of a step that is not recorded yet, and resolves to its new entry. */
@@ -35,7 +34,6 @@ export class Execution {
   readonly #stop: Stop;
   readonly #reaction: ReactionTimer;
   readonly #waits = new Waits();
-  readonly #watcher: WaitWatcher;
   readonly #changes = new ConditionVariable();
   readonly #schedule = oncePerTurn(() => this.#takeTurn());
   readonly #delivered_entries: number;
@@ -76,7 +74,6 @@ export class Execution {
     this.#rules = new CallRules(source, lease, this.#failures);
     this.#stop = new Stop(source, lease, () => this.#recordFailures());
     this.#reaction = new ReactionTimer(lease.step_clock, this.#schedule);
-    this.#watcher = new WaitWatcher(this.#waits, this.#writer, () => this.#may_end_waits);
   }
 
   /** Whether the handler has called a step. Merely reading `message.step` does not make it a workflow. */
@@ -103,14 +100,6 @@ export class Execution {
   get #is_last_attempt(): boolean {
     const { attempt, last_attempt } = this.#lease.json;
     return last_attempt === true && attempt === this.attempt;
-  }
-
-  /** Whether a wait or an invoke may end without a request to suspend, because actions run beside it. */
-  get #may_end_waits(): boolean {
-    const is_over =
-      (this.#ending ?? this.#stop.error ?? this.#lease.abort_reason ?? this.#lease.settlement) !== undefined;
-    const is_busy = this.#is_leaving || this.#failures.recordingIn(undefined) !== undefined;
-    return this.#open.size > this.#waits.size && !is_over && !is_busy && !this.#abort.is_due;
   }
 
   get #may_replay_abort(): boolean {
@@ -379,9 +368,8 @@ export class Execution {
     }
   }
 
-  /** Watches a wait beside running actions, and fixes its deadline. If that fails, as below feature level 5, the suspension does it. */
+  /** Fixes the deadline of a wait beside running actions. If that fails, as below feature level 5, the suspension does it. */
   #startWait(): void {
-    if (this.#waits.size > 0) this.#watcher.watch();
     const may_start = this.#ending === undefined && this.#stop.error === undefined;
     const wait = may_start ? this.#waits.takeUnstarted() : undefined;
     if (wait === undefined) return;

@@ -39,7 +39,6 @@ export interface WriteReply extends Pick<EntryJson, 'value' | 'index'> {
   readonly count?: number;
   readonly attempt?: number;
   readonly suspended?: boolean;
-  readonly is_over?: boolean;
   readonly step?: EntryJson;
   readonly steps?: readonly EntryJson[];
   readonly due?: readonly string[];
@@ -127,11 +126,6 @@ export class JournalWriter {
   /** Makes a request while no other is in progress. `getFields` sees the effects of all earlier replies. */
   writeAlone(route: Route, getFields: () => object): Promise<WriteReply> {
     return this.#request(route, REQUESTS_MAX, getFields);
-  }
-
-  /** Asks once whether a wait or an invoke is over. That is no progress, so the handler's time keeps running. */
-  async isOver(fields: object): Promise<boolean> {
-    return (await this.#post('suspend', { start_only: true, ...fields })).is_over === true;
   }
 
   /** Tells the server with which step's error the handler has ended. Only the note of an abort is worth a long wait. */

@@ -72,11 +72,6 @@ export class Waits {
     return wait;
   }
 
-  /** Whether a call is still pending. */
-  has(pending: Pending): boolean {
-    return this.#pending.get(pending.call.name) === pending;
-  }
-
   /** Makes a pending call fail. */
   fail({ call }: Pending, error: unknown): void {
     this.#take(call.name)?.reject(error);

@@ -46,10 +46,8 @@ export interface Wait extends JournalWrite {
   /** The only spawn whose children count. */
   readonly spawn?: string | undefined;
   readonly pending?: readonly { readonly name: string; readonly attempt?: number }[] | undefined;
-  /** Only fixes the deadline of the wait, and asks whether anything is over. It keeps the lease. */
+  /** Only fixes the deadline of the wait, and keeps the lease. */
   readonly start_only?: boolean | undefined;
-  /** Finishes what is over, but never suspends the message. */
-  readonly keep_lease?: boolean | undefined;
 }
 
 /** The failure of a step. The fields are those of `FailStepRequest`. */
@@ -163,20 +161,10 @@ export class WorkflowClient {
 
   /** Ends the lease until the wait or a pending step is over, or records the ends of those that are over. */
   async suspend(queue: string, wait: Wait, options?: CallOptions): Promise<StepResponse> {
-    const {
-      name = '',
-      for: what = 'time',
-      timeout_ms,
-      until_ms,
-      signals,
-      spawn,
-      pending,
-      start_only,
-      keep_lease,
-    } = wait;
+    const { name = '', for: what = 'time', timeout_ms, until_ms, signals, spawn, pending, start_only } = wait;
     if (name !== '' || !pending?.length) checkEntry(name, '');
     const awaited = spawn === undefined ? signals : [spawn];
-    const fields = { kind: WAIT_KINDS[what], name, timeout_ms, until_ms, awaited, pending, start_only, keep_lease };
+    const fields = { kind: WAIT_KINDS[what], name, timeout_ms, until_ms, awaited, pending, start_only };
     return this.#step(await this.#leaseOf(queue, wait, options), fields, options);
   }
 

@@ -280,20 +280,3 @@ test('a wait that is only started stays open although its signal has come', (t) 
   t.deepEqual(flows.entriesIn(order.step('bid', '', { kind: StepKind.signal, timeout_ms: 0, start_only: true })), []);
   t.deepEqual(order.wait('bid', 'signal', { timeout_ms: 0 }), ['signal bid 1']);
 });
-
-test('a request that keeps its lease finishes a wait that is over, and otherwise suspends nothing', (t) => {
-  const flows = new Flows();
-  const order = flows.begin();
-  const finish = () => flows.entriesIn(order.step('bid', '', { kind: StepKind.signal, keep_lease: true }));
-  t.deepEqual(finish(), []);
-  flows.signal(order.id, 'bid');
-  t.deepEqual(finish(), ['signal bid 1']);
-});
-
-test('a request that keeps its lease leaves a missed signal to the suspension', (t) => {
-  const flows = new Flows({}, TWO_GROUPS);
-  const order = flows.begin();
-  flows.fillWithSignals(order.id);
-  flows.signal(order.id, 'bid');
-  t.deepEqual(flows.entriesIn(order.step('bid', '', { kind: StepKind.signal, keep_lease: true })), []);
-});

@@ -34,7 +34,7 @@ import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Moment, StepResult } from '../../replicated/workflows/journal_writer.js';
 import { checkContinue } from '../../replicated/workflows/restarts.js';
 import { checkFailure, checkStep } from '../../replicated/workflows/steps.js';
-import { checkWait, isOver } from '../../replicated/workflows/waits.js';
+import { checkWait } from '../../replicated/workflows/waits.js';
 import { checkWaitingSend } from '../forwarding/waiting_send_methods.js';
 import { ANCESTORS_MAX, type Ancestors, blockedKey } from './ancestors.js';
 import { computedValue, readEntries, toUnread } from './journal_reader.js';
@@ -67,7 +67,6 @@ export async function recordStep(
   // The replicas check again. This check keeps refused and repeated steps out of the log.
   const [group, now] = [partition.group(target.group_id), momentOf(context, target)];
   const step = isWait(kind) ? checkWait(group, command, now) : checkStep(partition, group, command, now);
-  const is_over = request.start_only && isWait(kind) && isOver(group, command, now);
   context.unconfirmed.confirm(target, [lease]);
   let result: StepResult;
   if ('result' in step) result = step.result;
@@ -78,7 +77,6 @@ export async function recordStep(
       Object.assign(command, await withParent(context, reader, ancestors, target, request, step.delivery.ref));
     result = await context.apply(target, 'step', command);
   }
-  if (result !== null && is_over) return { is_over, abort_requested: request.catches_abort && result.is_aborted };
   if (result === null || pending.length > 0 || kind === StepKind.any_signal)
     return listing(reader, target, request, result);
   const [entry] = result.entries;
@@ -179,6 +177,7 @@ function commandOf(request: StepRequest): StepCommand {
   const awaited_max = is_any ? AWAITED_SIGNALS_MAX : Number(kind === StepKind.join);
   checkInteger('the number of awaited names', awaited.length, Number(is_any), awaited_max);
   checkInteger('the number of pending steps', pending.length, 0, isWait(kind) ? PENDING_STEPS_MAX : 0);
+  checkArgument(!request.start_only || pending.length === 0, 'start_only takes no pending steps', 'start_only');
   for (const each of awaited) checkStepName(each, is_any ? 'signals' : 'spawn');
   for (const each of pending) checkStepName(each.name, 'pending');
   const is_unique = pending.length < 2 || new Set(pending.map((each) => each.name)).size === pending.length;
@@ -186,7 +185,7 @@ function commandOf(request: StepRequest): StepCommand {
   // biome-ignore format: the fields share lines.
   return {
     id, lease, kind, timeout_ms, until_ms, first_index, done, sends, is_recursive: false,
-    start_only: request.start_only, keep_lease: request.keep_lease, outer_hash: 0,
+    start_only: request.start_only, outer_hash: 0,
     name_hash: has_wait ? hashOfStep(name) : 0, record: encode('JournalEntry', { name, value }),
     generation: request.generation, catches_abort: request.catches_abort, awaited_hashes: awaited.map(hashOf),
     open_record: is_any ? encode('JournalEntry', { name, value: JSON.stringify(awaited) }) : NO_RECORD,

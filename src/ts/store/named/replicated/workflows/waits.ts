@@ -72,7 +72,7 @@ export function checkWait(group: LeaseGroup, command: StepCommand, now: Moment):
   const earlier = name_hash === 0 ? undefined : group.workflows?.journals.find(journal, name_hash);
   if (earlier !== undefined && isAtGap(earlier)) throw new QueueError('workflow_limit', MISSED_SIGNAL);
   if (earlier !== undefined) checkKind(earlier, kind);
-  if (command.start_only && (earlier !== undefined || name_hash === 0)) return repeated(group, journal, []);
+  if (earlier !== undefined && command.start_only) return repeated(group, journal, []);
   const pending = pendingOf(group, journal, command);
   // A late copy must finish nothing more, because its worker would not learn of that.
   const finished = inFinishedOrder(earlier === undefined ? pending : [earlier, ...pending]);
@@ -91,17 +91,11 @@ export function checkWait(group: LeaseGroup, command: StepCommand, now: Moment):
   if (due.length > 0 || command.start_only) return { delivery, journal, wait, pending, due, ended: [] };
   const all = [...(wait ? [wait] : []), ...progressOfInvokes(group, journal, pending, now)];
   const over = all.filter(({ end_ms }) => end_ms <= now.wall_ms).sort((one, other) => one.end_ms - other.end_ms);
-  // A failure is answered with an error, which can carry neither other entries nor its place among running steps.
-  if (wait?.signal?.is_gap) return { delivery, journal, wait, pending, due, ended: command.keep_lease ? [] : [wait] };
+  // A failure is answered with an error, which cannot carry other entries.
+  if (wait?.signal?.is_gap) return { delivery, journal, wait, pending, due, ended: [wait] };
   const used_bytes = (journal?.bytes ?? 0) + (earlier === undefined ? record.length : 0);
   const ended = hasFeature(now.level, 'workflow_control') ? fitting(over, used_bytes, now.level) : over;
   return { delivery, journal, wait, pending, due, ended };
-}
-
-/** Whether a command with `keep_lease` would be answered with a finished entry. Throws QueueError. */
-export function isOver(group: LeaseGroup, command: StepCommand, now: Moment): boolean {
-  const step = checkWait(group, { ...command, start_only: false, keep_lease: true }, now);
-  return Boolean(('result' in step ? step.result?.entries : step.ended)?.length);
 }
 
 /** Records the ends of a wait and of invokes, or suspends the message. Throws QueueError. */
@@ -126,7 +120,6 @@ export function applyWait(
     if (wait?.signal?.is_gap && ended.includes(wait)) throw new QueueError('workflow_limit', MISSED_SIGNAL);
     return result;
   }
-  if (command.keep_lease) return writer.save();
   markPending(writer, pending, open);
   const [first] = pending.toSorted((one, other) => one.time_ms - other.time_ms || 0);
   const named = open ?? first;
