@@ -432,16 +432,12 @@ test('a check of children asks a store that is down for only one of its partitio
   t.is(asked.size, 1);
 });
 
-test('a child may have the key of an ancestor once that has ended', async (t) => {
+test('a child is refused the key of an ancestor after its end too, so that every run gets the same answer', async (t) => {
   const { begin, next } = await startWorkflows(t);
-  const [keyed, own] = [[message('a', { key: 'k' })], { queue: 'orders' }];
   const order = await begin({ key: 'k' });
   await order.spawn('a', 1);
   const child = await next('parts');
-  await child.spawn('a', 1);
-  await child.ack();
-  const grandchild = await next('parts');
-  await assertRefused(t, grandchild.spawn('a', keyed, own), 'invalid_argument', /earlier ancestor/);
   await order.ack();
-  t.is(await grandchild.spawn('a', keyed, own), 1);
+  const spawning = child.spawn('a', [message('a', { key: 'k' })], { queue: 'orders' });
+  await assertRefused(t, spawning, 'invalid_argument', /earlier ancestor/);
 });

@@ -5,7 +5,6 @@ import type { QueueContext } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import type { Handlers } from '../../service.js';
 import type { BacklogTools } from '../forwarding/backlog.js';
-import { Ancestors } from './ancestors.js';
 import { ChildChecker } from './child_checker.js';
 import { checkChildren, listChildren, reportChildren } from './child_methods.js';
 import { reportSteps } from './current_steps.js';
@@ -37,12 +36,11 @@ export class WorkflowService {
 
   constructor(tools: BacklogTools, connection: QueueConnection) {
     const { context, reader } = tools;
-    const ancestors = new Ancestors(tools, connection);
     this.#context = context;
     this.#checker = new ChildChecker(tools, connection);
     this.#releaser = new JournalReleaser(tools, connection);
     this.handlers = {
-      RecordStep: (target, request) => recordStep(context, reader, ancestors, target, request),
+      RecordStep: (target, request) => recordStep(context, reader, target, request),
       FailStep: (target, request) => failStep(context, reader, target, request),
       ContinueAsNew: (target, request) => continueAsNew(context, target, request),
       SignalMessage: (target, request) => signalMessage(context, target, request),

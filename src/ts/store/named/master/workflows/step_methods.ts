@@ -5,6 +5,7 @@ import {
   encode,
   type FailStepRequest,
   type Init,
+  type QueueMessage,
   type QueueTarget,
   type StepCommand,
   type StepRequest,
@@ -36,10 +37,11 @@ import { checkContinue } from '../../replicated/workflows/restarts.js';
 import { checkFailure, checkStep } from '../../replicated/workflows/steps.js';
 import { checkWait } from '../../replicated/workflows/waits.js';
 import { checkWaitingSend } from '../forwarding/waiting_send_methods.js';
-import { ANCESTORS_MAX, type Ancestors, blockedKey } from './ancestors.js';
 import { computedValue, readEntries, toUnread } from './journal_reader.js';
 import { hashOf, hashOfStep, optionalHash } from './names.js';
 
+/** A child carries this many of the keys, and of the queues, of its nearest ancestors. */
+const ANCESTORS_MAX = 64;
 const NO_RECORD = new Uint8Array(0);
 
 /** The time and the feature level that a command would have now. */
@@ -52,7 +54,6 @@ export function momentOf(context: QueueContext, target: QueueTarget): Moment {
 export async function recordStep(
   context: QueueContext,
   reader: RecordReader,
-  ancestors: Ancestors,
   target: QueueTarget,
   request: StepRequest,
 ): Promise<Init<StepResponse>> {
@@ -73,8 +74,7 @@ export async function recordStep(
   else {
     const grows = 'sends' in step ? step.sends.length > 0 || !step.earlier : step.wait && !step.wait.entry;
     if (grows) context.memory.checkRoomForStep(partition);
-    if (sends.length > 0)
-      Object.assign(command, await withParent(context, reader, ancestors, target, request, step.delivery.ref));
+    if (sends.length > 0) Object.assign(command, await withParent(context, reader, target, request, step.delivery.ref));
     result = await context.apply(target, 'step', command);
   }
   if (result === null || pending.length > 0 || kind === StepKind.any_signal)
@@ -209,7 +209,6 @@ async function listing(
 async function withParent(
   context: QueueContext,
   reader: RecordReader,
-  ancestors: Ancestors,
   target: QueueTarget,
   { sends, child_group_id, shares_details }: StepRequest,
   ref: MessageRef,
@@ -232,22 +231,21 @@ async function withParent(
     queue: queue.name, queue_uid: queue.queue_uid, partition: index, group: group.name,
     id: formatMessageId(queue, { index, id: ref.id }), child_group_id, shares_details, blocked_keys, ancestor_queues,
   };
-  /** The first child with each key that an ancestor has had. */
-  const conflicts = new Map<number, { at: number; key: string }>();
   const children = sends.map((send, at) => {
     const child = decode('QueueMessage', send.record);
     // A duplicate would never be stored, and its parent would count it as lost.
     checkArgument(child.dedup_id === '', 'a child must not have a dedup_id', `messages[${at}].dedup_id`);
-    const hash = child.key === '' ? undefined : blockedKey(send.queue_uid, child_group_id, child);
-    if (hash !== undefined && blocked_keys.includes(hash) && !conflicts.has(hash))
-      conflicts.set(hash, { at, key: child.key });
+    if (child.key !== '' && blocked_keys.includes(blockedKey(send.queue_uid, child_group_id, child))) {
+      // The refusal is not recorded, so it must not depend on whether that ancestor has ended.
+      const problem = `the key "${child.key}" could make this child wait for its parent or an earlier ancestor`;
+      throw new QueueError('invalid_argument', `${problem}: use another key or queue`, false, `messages[${at}].key`);
+    }
     child.parent = parent;
     return { ...send, record: encode('QueueMessage', child) };
   });
-  for (const [hash, { at, key }] of conflicts) {
-    if (!own_keys.includes(hash) && !(await ancestors.mayBlock(own.parent, hash))) continue;
-    const problem = `the key "${key}" would make this child wait for its parent or an earlier ancestor`;
-    throw new QueueError('invalid_argument', `${problem}: use another key or queue`, false, `messages[${at}].key`);
-  }
   return { sends: children, is_recursive: sends.every(({ queue_uid }) => ancestor_queues.includes(queue_uid)) };
+}
+
+function blockedKey(queue_uid: number, group_id: number, { tenant, key }: QueueMessage): number {
+  return hashOf(`${queue_uid} ${group_id} ${tenant.length}:${tenant}${key}`);
 }
