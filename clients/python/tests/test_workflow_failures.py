@@ -1016,3 +1016,19 @@ def test_the_hook_hears_of_a_last_attempt_only_if_its_spawn_has_stored_no_new_pa
     assert flow.run(handler, "blocking", attempts=2)["outcome"] == outcome
     flow.close()
     assert len(flow.dead_letters) == (outcome == "dead_lettered")
+
+
+def test_a_spawn_encodes_only_a_bounded_size_of_children_at_the_call(flow, monkeypatch):
+    bodies = []
+
+    async def handler(message):
+        body = ["early"]
+        spawning = message.step.spawn("all", "children", [{"body": body}] * 3)
+        body[0] = "late"
+        await spawning
+        await message.step.join("joined")
+
+    monkeypatch.setattr(phxqueue._step_children, "_EARLY_BYTES_MAX", len('["early"]') + 1)
+    flow.client.create_queue("children").work(lambda child: bodies.extend(child.body))
+    flow.run(handler)
+    assert sorted(bodies) == ["early", "early", "late"]

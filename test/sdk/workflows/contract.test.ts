@@ -562,6 +562,33 @@ test('a child has the body that it had at the call', async (t) => {
   t.deepEqual(accounts, ['ada', 'ada', 'bob', 'bob']);
 });
 
+for (const [schema, count] of [
+  ['no schema', 17],
+  ['an asynchronous schema', 32],
+] as const) {
+  test(`with ${schema}, a spawn encodes only ${count} large children at the call`, async (t) => {
+    let encoded = 0;
+    const body = 'x'.repeat(1_000_000);
+    const child = {
+      get body() {
+        encoded += 1;
+        return schema === 'no schema' ? body : 1;
+      },
+    };
+    const validate = async (value: unknown) => ({ value });
+    const options =
+      schema === 'no schema' ? {} : { schema: { '~standard': { version: 1, vendor: 'test', validate } } as const };
+    const handler: Handler = ({ step }, _, client) => {
+      const spawning = step.spawn('all', client.queue('any', options), Array(50).fill(child));
+      t.is(encoded, count);
+      return spawning;
+    };
+    await handle(t, handler, {
+      answer: (call) => (call === 'spawn all' ? problem(400, 'invalid_argument') : undefined),
+    });
+  });
+}
+
 const wrapped = (cause: unknown) => Promise.reject(new Error('the order has failed', { cause }));
 
 test('a final failure is kept for the next run if the handler ends with another error', async (t) => {

@@ -2,12 +2,12 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
-import type { Message, Queue, WorkOptions } from '../../../src/ts/index.js';
+import type { Client, Message, Queue, WorkOptions } from '../../../src/ts/index.js';
 import { type Answer, fakeServer, problem, type Seen } from '../client/fake_server.js';
 import { gate, open, SETTINGS } from '../client/fixture.js';
 import '../client/without_abort_check.js';
 
-export type Handler = (message: Message, queue: Queue) => unknown;
+export type Handler = (message: Message, queue: Queue, client: Client) => unknown;
 
 /** How a test's server and worker differ from the usual ones. */
 export interface Script {
@@ -46,11 +46,12 @@ export async function start(t: ExecutionContext, handler: Handler, script: Scrip
   });
   const warnings: string[] = [];
   const logger = { ...SILENT_LOGGER, warn: (_: unknown, line?: string) => void warnings.push(String(line)) };
-  const queue = (await open(t, url, { logger })).queue('any');
+  const client = await open(t, url, { logger });
+  const queue = client.queue('any');
   const options = { onError: (error: unknown) => errors.push(String(error)), ...script.options };
   const handle = (message?: Message): unknown => {
     started.open();
-    return message && handler(message, queue);
+    return message && handler(message, queue, client);
   };
   const worker = script.is_batch ? queue.workBatch(([one]) => handle(one), options) : queue.work(handle, options);
   await started.opened;

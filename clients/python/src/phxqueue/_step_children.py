@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import functools
 from collections.abc import AsyncIterable, AsyncIterator, Iterator, Sequence
@@ -24,8 +25,9 @@ from ._workflow import Workflow
 
 # The size of a request of a spawn that has several children. It is below the default limit of nginx.
 _PART_BYTES = 512 * 1024
-# So many children of a list are encoded at the call. The others wait for their part, which bounds the memory.
+# Children of a list are encoded at the call up to these limits. The others wait for their part, which bounds memory.
 _EARLY_CHILDREN_MAX = 10_000
+_EARLY_BYTES_MAX = 16 * 1024 * 1024
 _END: Any = object()
 
 
@@ -93,16 +95,17 @@ def freeze(workflow: Workflow, name: str, queue: QueueRef[Any], messages: Sequen
     if not workflow.is_async or name in workflow.journal.finished:
         return messages
 
-    def freeze_one(message: Any) -> Any:
-        try:
+    children, size = list(messages), 0
+    for at, message in enumerate(children[:_EARLY_CHILDREN_MAX]):
+        if size >= _EARLY_BYTES_MAX:
+            break
+        # The spawn reports a failure in its turn.
+        with contextlib.suppress(Exception):
             body, options = split_message(message)
             frozen = _Encoded(memoryview(queue._codec.encode(body)))
-            return {**{option: copy.copy(value) for option, value in options.items()}, "body": frozen}
-        except Exception:
-            # The spawn reports this in its turn.
-            return message
-
-    return [*map(freeze_one, messages[:_EARLY_CHILDREN_MAX]), *messages[_EARLY_CHILDREN_MAX:]]
+            children[at] = {**{option: copy.copy(value) for option, value in options.items()}, "body": frozen}
+            size += len(frozen)
+    return children
 
 
 async def spawn_children(workflow: Workflow, queue: QueueRef[Any], group: str, messages: Any, call: StepCall) -> None:

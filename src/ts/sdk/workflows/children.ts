@@ -17,8 +17,9 @@ import { decodeValue } from './values.js';
 
 /** The size of a part of a spawn that has several messages. It is below the default limit of nginx. */
 const PART_BYTES_MAX = 512 * 1024;
-/** So many children of an array are encoded at the call. The others wait for their part, which bounds the memory. */
+/** Children of an array are encoded at the call up to these limits. The others wait for their part, which bounds the memory. */
 const EARLY_CHILDREN_MAX = 10_000;
+const EARLY_BYTES_MAX = 16 * 1024 * 1024;
 const CHILD_CHECK = new NameCheck('field of a child', { body: true, ...MESSAGE_NAMES });
 
 /** One message of `Step.spawn`. */
@@ -77,8 +78,7 @@ export function spawnChildren<Input, Body>(
   const destination = checkingArguments(() => queue.forwardingFrom(execution.source.session, call.kind));
   // The spawn may have to wait for its turn, and the handler may change its objects meanwhile.
   const copy: BatchMessage<Input>[] | undefined = Array.isArray(children) ? [...children] : undefined;
-  const early = copy?.slice(0, EARLY_CHILDREN_MAX).map((child) => encodeChild(destination, child)) ?? [];
-  for (const encoding of early) encoding.catch(() => undefined);
+  const early = encodeFirst(destination, copy ?? []);
   let messages: object[] = [];
   let [seen, stored, bytes] = [0, 0, 0];
   const store = async (done: boolean): Promise<WriteReply> => {
@@ -103,22 +103,47 @@ export function spawnChildren<Input, Body>(
   });
 }
 
-async function encodeChild<Input>(
+function encodeFirst<Input>(
+  destination: Omit<SendDestination<Input>, 'sender'>,
+  children: readonly BatchMessage<Input>[],
+): (Outgoing | Promise<Outgoing>)[] {
+  const encodings: (Outgoing | Promise<Outgoing>)[] = [];
+  let bytes = 0;
+  for (const child of children) {
+    if (encodings.length === EARLY_CHILDREN_MAX || bytes >= EARLY_BYTES_MAX) break;
+    const encoding = encodeChild(destination, child);
+    // The spawn reports a failure in its turn.
+    if (encoding instanceof Promise) encoding.catch(() => undefined);
+    // An asynchronous schema hides the size.
+    bytes += encoding instanceof Promise ? PART_BYTES_MAX : encoding.bytes;
+    encodings.push(encoding);
+  }
+  return encodings;
+}
+
+/** Returns a promise only for an invalid child, or if the queue's schema is asynchronous. */
+function encodeChild<Input>(
   destination: Omit<SendDestination<Input>, 'sender'>,
   child: BatchMessage<Input>,
-): Promise<Outgoing> {
+): Outgoing | Promise<Outgoing> {
+  const refuse = (error: unknown) => Promise.reject(asMistake(error));
+  try {
+    checkChild(child);
+    const outgoing = toForwarded(destination, child.body, child);
+    return outgoing instanceof Promise ? outgoing.catch(refuse) : outgoing;
+  } catch (error) {
+    return refuse(error);
+  }
+}
+
+function checkChild(child: BatchMessage<unknown>): void {
   if (typeof child !== 'object' || child === null || !('body' in child)) {
     throw mistake(`each child must be an object such as { body }, not ${describeValue(child)}`);
   }
   if ((child.dedupId ?? undefined) !== undefined) {
     throw mistake('a child cannot have a dedupId: spawn stores it once anyway');
   }
-  try {
-    CHILD_CHECK.check(child);
-    return await toForwarded(destination, child.body, child);
-  } catch (error) {
-    throw asMistake(error);
-  }
+  CHILD_CHECK.check(child);
 }
 
 /** Converts the value of the entry of an `invoke` to the child's result. Throws `StepFailedError` if there is none. */
