@@ -14,6 +14,8 @@ export const [CHATS, ERRANDS] = ['chats', 'errands'];
 export const [SAID, ONCE, END] = ['said', 'once', 'end'];
 /** The names of the waits, from which operators redrive. */
 export const WAITS = ['read 0', 'read 1', 'read 2'];
+/** The name of the step with its own attempts beside a wait. It has a nested step, and operators redrive from it too. */
+export const chargeAt = (wait: string): string => `charge at ${wait}`;
 const ERROR = JSON.stringify({ name: 'Error', message: 'refused', last_attempt: false });
 const FAILURE_CHANCE = 0.12;
 
@@ -110,10 +112,26 @@ export class Turn {
     const known = (name: string | undefined) => this.#message.steps.find((each) => each.name === name);
     let attempt = known(retried)?.attempts ?? 0;
     let [is_due, is_invoked] = [attempt === 0, known(invoked) !== undefined];
+    const kind =
+      wait === ONCE ? { for: 'signal' as const } : { for: 'any_signal' as const, signals: [SAID, ONCE, END] };
+    const nested = `hold for ${retried}`;
+    let must_start = timeout_ms !== undefined && [retried, invoked].some(isOpen);
+    if (retried !== undefined && this.#values.get(retried) && this.#values.get(retried) !== this.#values.get(nested))
+      reporter.violate('step changed', `"${retried}" of ${this.#message.id} has lost its nested step`);
     for (let first = [wait, retried, invoked].find(isOpen); first; first = [wait, retried, invoked].find(isOpen)) {
       if (await this.#fails()) return false;
       if (this.#is_aborted) {
         if (!(await this.#catchAbort(first))) return false;
+      } else if (isOpen(wait) && must_start) {
+        must_start = false;
+        const start = { name: wait, timeout_ms, start_only: true, ...kind, ...this.#write };
+        const reply = await workflows.suspend(CHATS, start, this.#client.options());
+        this.#note(reply, wait);
+        if (reply.suspended || !isOpen(wait)) reporter.violate('step changed', `the start of "${wait}" has ended it`);
+        reporter.sometimes('a wait starts beside an action');
+      } else if (isOpen(retried) && is_due && isOpen(nested)) {
+        const step = { name: nested, outer: retried, value: String(random.next()), ...this.#write };
+        this.#note(await workflows.record(CHATS, step, this.#client.options()), nested);
       } else if (isOpen(invoked) && !is_invoked) {
         const messages = [{ body: Buffer.from(this.#errand(invoked)) }];
         const invoke = { name: invoked, queue: ERRANDS, messages, invoke: true, shares_details: true, ...this.#write };
@@ -125,15 +143,13 @@ export class Turn {
         if (attempt < 3 && random.chance(0.7)) await this.#fail({ name: retried, after: 'retry', attempt, delay_ms });
         else if (random.chance(0.5)) await this.#fail({ name: retried, after: 'continue' });
         else {
-          const step = { name: retried, value: String(random.next()), ...this.#write };
+          const step = { name: retried, value: this.#values.get(nested) ?? '', ...this.#write };
           this.#note(await workflows.record(CHATS, step, this.#client.options()), retried);
         }
       } else {
         const pending = [retried, invoked]
           .filter(isOpen)
           .map((name) => ({ name, attempt: name === retried ? attempt : 0 }));
-        const kind =
-          wait === ONCE ? { for: 'signal' as const } : { for: 'any_signal' as const, signals: [SAID, ONCE, END] };
         const request = { pending, ...(isOpen(wait) && { name: wait, timeout_ms, ...kind }), ...this.#write };
         const reply = await workflows.suspend(CHATS, request, this.#client.options());
         if (reply.suspended && pending.length === 2) reporter.sometimes('a backoff and an invoke are pending together');
@@ -204,7 +220,7 @@ function roundsOf(seed: number): Round[] {
   return waits.map((wait) => ({
     wait,
     timeout_ms: wait === ONCE || random.chance(0.2) ? random.pick([0, 100]) : undefined,
-    retried: random.chance(0.25) ? `charge at ${wait}` : undefined,
+    retried: random.chance(0.25) ? chargeAt(wait) : undefined,
     invoked: random.chance(0.25) ? `label at ${wait}` : undefined,
   }));
 }

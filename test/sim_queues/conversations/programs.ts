@@ -9,7 +9,7 @@ import { unlessPassing } from '../clients.js';
 import { listDelayed } from '../pages.js';
 import { LEASE_MS, type Process } from '../workflows/handler.js';
 import type { Reporter } from '../workflows/rules.js';
-import { CHATS, END, ERRANDS, leaseOf, ONCE, SAID, type Surroundings, Turn, WAITS } from './handler.js';
+import { CHATS, chargeAt, END, ERRANDS, leaseOf, ONCE, SAID, type Surroundings, Turn, WAITS } from './handler.js';
 import { Conversation, type SentSignal } from './rules.js';
 
 /** The rare paths of conversations that a large campaign must reach. */
@@ -18,6 +18,7 @@ export const CONVERSATION_PATHS: readonly string[] = [
   'a signal is repeated with its id',
   'a workflow continues as new',
   'a backoff and an invoke are pending together',
+  'a wait starts beside an action',
   'a handler catches an abort',
   'a workflow is redriven from a step',
 ];
@@ -157,7 +158,7 @@ export class Conversations implements Surroundings {
     const { admin, catalog, status } = client.queues;
     const [group, from_step] = [
       this.random.pick(this.#groups),
-      this.random.pick(['', ONCE, ...WAITS.slice(0, 2)]) || undefined,
+      this.random.pick(['', ONCE, ...WAITS.slice(0, 2).flatMap((wait) => [wait, chargeAt(wait)])]) || undefined,
     ];
     const count = await (this.#has_dead_letter_queue
       ? status.returnDeadLetters(
