@@ -98,7 +98,7 @@ check('a failure that nothing awaits is not recorded', 'steps b, steps c, dead',
 check('a wait continues beside a final failure that is caught', 'failure a, suspend reply', null, ({ step }) =>
   Promise.all([step.run('a', refuse).catch(ignore), step.waitFor('reply')]),
 );
-test('the wait for a reaction to a final failure does not use up a short time limit', async (t) => {
+test.serial('the wait for a reaction to a final failure does not use up a short time limit', async (t) => {
   const handler: Handler = ({ step }) => Promise.all([step.run('a', refuse).catch(ignore), step.waitFor('reply')]);
   const { calls } = await start(t, handler, { options: { timeoutMs: 900 } });
   await until('the run has ended', () => calls.includes('nack') || calls.includes('suspend reply'));
@@ -296,7 +296,8 @@ test('a close with a time limit lets a batch finish all of its steps', async (t)
 });
 
 for (const is_batch of [false, true]) {
-  test(`a recorded step restarts the time limit of ${is_batch ? 'a batch' : 'a handler'}`, async (t) => {
+  // The start of the concurrent tests can stall the event loop for longer than the limit.
+  test.serial(`a recorded step restarts the time limit of ${is_batch ? 'a batch' : 'a handler'}`, async (t) => {
     const timeoutMs = 1_000;
     const handler: Handler = async ({ step }) => {
       for (const n of range(12)) await step.run(`${n}`, () => delay(timeoutMs / 10));
@@ -566,7 +567,8 @@ for (const [schema, count] of [
   ['no schema', 17],
   ['an asynchronous schema', 32],
 ] as const) {
-  test(`with ${schema}, a spawn encodes only ${count} large children at the call`, async (t) => {
+  // The encoding would stall the timers of concurrent tests.
+  test.serial(`with ${schema}, a spawn encodes only ${count} large children at the call`, async (t) => {
     let encoded = 0;
     const body = 'x'.repeat(1_000_000);
     const child = {
