@@ -7,7 +7,18 @@ import { type Message, NonRetryableError, type StepContext, StepFailedError } fr
 import { until } from '../../support/waiting.js';
 import { problem } from '../client/fake_server.js';
 import { gate, range } from '../client/fixture.js';
-import { check, FULL, fail, type Handler, handle, never, type Script, slow, start } from './scripted.js';
+import {
+  check,
+  FULL,
+  fail,
+  type Handler,
+  type HandlerWithClient,
+  handle,
+  never,
+  type Script,
+  slow,
+  start,
+} from './scripted.js';
 
 const LAST = { attempt: 3, last_attempt: true };
 const RETRY = { retry: { maxAttempts: 2, backoffMinMs: 60_000 } };
@@ -580,7 +591,7 @@ for (const [schema, count] of [
     const validate = async (value: unknown) => ({ value });
     const options =
       schema === 'no schema' ? {} : { schema: { '~standard': { version: 1, vendor: 'test', validate } } as const };
-    const handler: Handler = ({ step }, _, client) => {
+    const handler: HandlerWithClient = ({ step }, _, client) => {
       const spawning = step.spawn('all', client.queue('any', options), Array(50).fill(child));
       t.is(encoded, count);
       return spawning;

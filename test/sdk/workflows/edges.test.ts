@@ -10,7 +10,19 @@ import { Journal } from '../../../src/ts/sdk/workflows/journal.js';
 import { Message } from '../../../src/ts/sdk/working/message.js';
 import { type Answer, fakeServer, problem } from '../client/fake_server.js';
 import { gate, open, range, SETTINGS } from '../client/fixture.js';
-import { check, FULL, fail, type Handler, handle, never, ONE, type Script, slow, start } from './scripted.js';
+import {
+  check,
+  FULL,
+  fail,
+  type Handler,
+  type HandlerWithClient,
+  handle,
+  never,
+  ONE,
+  type Script,
+  slow,
+  start,
+} from './scripted.js';
 
 const RETRY = { retry: { maxAttempts: 2, backoffMinMs: 60_000 } };
 const refuse = () => Promise.reject(new NonRetryableError('refused'));
@@ -176,7 +188,7 @@ test('a request whose outcome stays unknown is given up', async (t) => {
 });
 
 test('a step with retry whose value is not JSON fails alike in every run', async (t) => {
-  const unrecordable: Handler = ({ step }) => step.run('a', () => new Map(), RETRY);
+  const unrecordable: HandlerWithClient = ({ step }) => step.run('a', () => new Map(), RETRY);
   await handle(t, (...both) => t.throwsAsync(async () => unrecordable(...both), { instanceOf: StepFailedError }));
 });
 

@@ -7,7 +7,9 @@ import { type Answer, fakeServer, problem, type Seen } from '../client/fake_serv
 import { gate, open, SETTINGS } from '../client/fixture.js';
 import '../client/without_abort_check.js';
 
-export type Handler = (message: Message, queue: Queue, client: Client) => unknown;
+export type Handler = (message: Message, queue: Queue) => unknown;
+/** A handler that opens further queues. */
+export type HandlerWithClient = (message: Message, queue: Queue, client: Client) => unknown;
 
 /** How a test's server and worker differ from the usual ones. */
 export interface Script {
@@ -28,7 +30,7 @@ export const fail = () => Promise.reject(new Error('declined'));
 export const never = () => new Promise(() => undefined);
 
 /** Delivers one message to a worker, and resolves once the handler has started. */
-export async function start(t: ExecutionContext, handler: Handler, script: Script = {}) {
+export async function start(t: ExecutionContext, handler: HandlerWithClient, script: Script = {}) {
   const [calls, errors, started] = [[] as string[], [] as string[], gate()];
   const messages = [{ id: 'id', receipt: 'r', body: '1', headers: {}, attempt: 1, ...script.message }];
   const { url, seen } = await fakeServer(t, async (request) => {
@@ -60,7 +62,7 @@ export async function start(t: ExecutionContext, handler: Handler, script: Scrip
 }
 
 /** Like `start`, but also waits until the worker has finished with the message. */
-export async function handle(t: ExecutionContext, handler: Handler, script?: Script) {
+export async function handle(t: ExecutionContext, handler: HandlerWithClient, script?: Script) {
   const run = await start(t, handler, script);
   await run.worker.close();
   return run;
