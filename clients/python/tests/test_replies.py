@@ -415,6 +415,13 @@ def test_an_ack_is_repeated_although_too_many_wait_to_free_its_slot(queue, inter
     assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == 1
 
 
+@pytest.mark.parametrize(("status_code", "failures", "attempt"), [(500, 4, 1), (500, 5, 2), (404, 1, 2)])
+def test_a_step_makes_five_requests_while_their_outcome_is_unknown(queue, intercept, status_code, failures, attempt):
+    intercept("/steps", lambda _, number: number <= failures and reply_with(status_code))
+    queue.work(lambda message: message.step.run("charge", lambda: message.attempt), on_error=lambda *_: None)
+    assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == attempt
+
+
 def test_close_repeats_a_release_that_a_proxy_has_failed(url, queue, intercept):
     intercept("/release", lambda _, number: number == 1 and reply_with(500))
     sent = queue.send(1)

@@ -10,6 +10,8 @@ from ._json import Json, to_json
 
 # The most requests of one message at a time. Each needs a connection, and a handler may gather thousands of steps.
 _REQUESTS_MAX = 16
+# A request gets this many attempts if its outcome is unknown, although its error is not a passing one.
+_DOUBTFUL_ATTEMPTS_MAX = 5
 ROOM_S = 2
 """How long a request without a step's outcome keeps trying if it finds no room, and how long its message then waits."""
 
@@ -122,7 +124,7 @@ class Writer:
         self, method: str, route: str, body: bytes | None, wait_for_room: Callable[[PhxQueueError], None] | None
     ) -> Json:
         lease, transport, until = self._lease, self._session.transport, now() + ROOM_S
-        pauses = backoff(0.005, 0.2 if wait_for_room is None else 1)
+        pauses, doubts = backoff(0.005, 0.2 if wait_for_room is None else 1), 0
         while True:
             try:
                 async with self._slots:
@@ -135,7 +137,10 @@ class Writer:
             except PhxQueueError as error:
                 is_full = error.code in FULL_CODES
                 if not is_full and not is_transient(error):
-                    raise self._explain(error) from error.__cause__
+                    doubts += 1
+                    is_doubtful = error.outcome_unknown and error.code not in ("closed", "lease_lost")
+                    if not is_doubtful or doubts == _DOUBTFUL_ATTEMPTS_MAX:
+                        raise self._explain(error) from error.__cause__
                 if now() >= lease.until:
                     lost = PhxQueueError("lease_lost", f"the lease has ended before a step was recorded: {error}")
                     raise self._explain(lost) from error
