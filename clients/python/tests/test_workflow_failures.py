@@ -22,6 +22,7 @@ from support import TIMEOUT_S, status, until
 
 import phxqueue
 from phxqueue import NonRetryableError, PhxQueueError, StepFailedError
+from phxqueue._errors import warn_once
 from phxqueue._step_errors import abort_error, from_record, to_record
 from phxqueue._step_tasks import Tasks, _has_failed
 from phxqueue._transport import Transport
@@ -715,20 +716,25 @@ def test_a_step_that_comes_too_late_for_a_suspension_is_reported(flow):
 
 
 @both_forms
-def test_a_thread_of_an_action_cannot_call_send_on_ack(flow, form):
+def test_a_thread_of_an_action_is_warned_of_send_on_ack(flow, form, caplog):
     async def handler(message):
         def action():
             with ThreadPoolExecutor(1) as pool:
                 # A step that the thread has called must not exempt it.
                 started.append(pool.submit(message.step.run, "inner", int).result())
-                return str(pool.submit(message.send_on_ack, "flows", 1).exception())
+                pool.submit(message.send_on_ack, follow_ups.name, 1).result()
 
         started = []
-        refusal = await done(message.step.run("a", action))
+        await done(message.step.run("a", action))
         await done(*started)
-        return refusal
 
-    assert "outside of steps" in flow.run(handler, form)["result"]
+    warn_once.cache_clear()
+    follow_ups = flow.client.create_queue("follow-ups")
+    bodies = []
+    follow_ups.work(lambda message: bodies.append(message.body))
+    flow.run(handler, form)
+    assert bodies == [1]
+    assert sum("outside of steps" in line for line in caplog.messages) == 1
 
 
 def test_a_redrive_from_a_step_repeats_the_steps_inside_it(flow):

@@ -16,7 +16,7 @@ from . import _limits as limits
 from ._bodies import Body, Codec, MessageOptions, bytes_of, decode_body, encode_forwarded
 from ._calls import Awaiting, Blocking, eager_operation, wait_on
 from ._delivery import Delivery, QueueRef
-from ._errors import PhxQueueError, argument_error, logger, members_of
+from ._errors import PhxQueueError, argument_error, logger, members_of, warn_once
 from ._io import complete
 from ._journal import UNFINISHED_KINDS
 from ._json import Json, to_json, well_formed
@@ -122,7 +122,11 @@ class BaseMessage(Delivery, Generic[Body]):
         """
         queue = self._target(queue, "send_on_ack")
         if self._workflow is not None and self._workflow.is_in_action:
-            raise argument_error("call send_on_ack outside of steps: a later run skips them, and would lose the send")
+            problem = "call send_on_ack outside of steps: a later run skips them, and would lose the send"
+            if self._workflow.is_in_step:
+                raise argument_error(problem)
+            # The thread may work for the handler instead, or the message may never need a later run.
+            warn_once(f"a thread has called send_on_ack during a step of queue {self.queue}; {problem}")
         self._session.check_process()
         self._report_if_late("send_on_ack")
         with SendSpans(queue.name, self._session.transport.url) as spans:

@@ -88,9 +88,14 @@ class Workflow:
         return self.message._is_last_attempt if noted is None else noted[0]
 
     @property
+    def is_in_step(self) -> bool:
+        """Whether the caller is the function or the iterable of a step."""
+        return self._find_scope().call is not None
+
+    @property
     def is_in_action(self) -> bool:
-        """Whether the caller is the function or the iterable of a step, or a thread that works for it."""
-        return self._find_scope().call is not None or (self._is_foreign and bool(self.scheduler.list_own_actions()))
+        """Like `is_in_step`, but also true in a thread that seems to work for a step."""
+        return self.is_in_step or (self._is_foreign and bool(self.scheduler.list_own_actions()))
 
     @property
     def _is_foreign(self) -> bool:
