@@ -56,7 +56,7 @@ test('a workflow records a step, waits for a signal and joins its children', asy
   });
   t.deepEqual(await orders.ok('POST', 'steps', { receipt, name: 'mail' }), { index: 1 });
   const spawn = { name: 'parts', queue: parts.name, messages: [{ body: 'a' }, { body: 'b' }] };
-  t.deepEqual(await orders.ok('POST', 'spawn', { receipt, ...spawn }), { count: 2, index: 2 });
+  t.deepEqual(await orders.ok('POST', 'spawn', { receipt, ...spawn }), { count: 2, index: 2, attempt: 1 });
   t.deepEqual(await orders.ok('POST', 'messages/by-dedup-id/signals/a%2Fb', { dedup_id: 'd' }), {
     duplicate: false,
     late: false,
