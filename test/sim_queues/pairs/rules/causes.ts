@@ -20,8 +20,10 @@ export function isFor({ command }: Change, { group }: Job): boolean {
 
 /** Whether a command is a replay that covers a job. */
 export function replays(change: Change, job: Job): boolean {
-  const { original, status, is_aborted, group, partition } = job;
+  const { status, is_aborted, group, partition } = job;
   const { replay } = change.command;
+  // The command may first convert a partition of level 2, which returns the groups' redriven messages to the table.
+  const original = job.original ?? change.after.get(job.name)?.original;
   if (!replay || !isFor(change, job) || !original || original.time_ms < replay.since_ms) return false;
   if (change.now.level < 4 && partition.shared?.redriven.has(original.position)) return false;
   // A new group inherits the aborts that were for all groups.
@@ -99,6 +101,7 @@ export function checkCauses(change: Change, observer: Observer): void {
     if (before.has(name) || command.install || command.returns) continue;
     const is_new = stored.has(is.id) && !command.send?.returned;
     if (is_new) observer.check(is.is_open || is.status?.outcome === 'replaced', 'every group gets a new message', is);
+    else if (replays(change, is)) observer.check(is.is_open, 'a replay delivers its message', is);
     else observer.check(!is.is_open || returns(change, is), 'nothing repeats without a cause', is);
   }
 }
