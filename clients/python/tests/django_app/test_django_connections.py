@@ -6,7 +6,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from asgiref.sync import sync_to_async
+from asgiref.sync import async_to_sync, sync_to_async
 from django.db import connections, transaction
 from postgres_server import drop_connections
 from project.models import Entry
@@ -67,6 +67,40 @@ def test_a_transaction_that_a_handler_leaves_open_is_rolled_back(call, alias):
 
     call(leave_open)
     assert call(Entry.objects.using(alias).count) == 0
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("commits", [False, True])
+def test_a_handler_stays_in_the_atomic_block_of_its_caller(admin, is_async, commits):
+    objects = Entry.objects
+
+    async def create(text):
+        await objects.acreate(text=text)
+
+    handle = async_to_sync(manage_connections(create)) if is_async else manage_connections(objects.create)
+    with transaction.atomic():
+        objects.create(text="caller")
+        handle(text="handler")
+        assert objects.count() == 2
+        transaction.set_rollback(not commits)
+    assert objects.count() == (2 if commits else 0)
+
+
+def test_a_handler_stays_in_a_transaction_that_its_caller_manages_by_hand(admin):
+    transaction.set_autocommit(False)
+    Entry.objects.create(text="caller")
+    assert manage_connections(Entry.objects.count)() == 1
+
+
+def test_a_handler_keeps_its_connection_when_it_calls_another(call):
+    def handle():
+        backend_pid()
+        first = connections["default"].connection
+        manage_connections(backend_pid)()
+        return connections["default"].connection is first
+
+    assert call(handle)
+    until_pool_is_whole()
 
 
 def test_a_connection_that_cannot_be_closed_does_not_fail_the_handler(call, caplog):

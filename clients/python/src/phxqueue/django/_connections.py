@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import inspect
+import threading
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Any, TypeVar, cast
@@ -16,11 +17,15 @@ from .._runners import Finally
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
+# Its `is_in_handler` is set while the thread runs a blocking handler.
+_thread = threading.local()
+
 
 def manage_connections(handler: Function) -> Function:
     """Decorates a blocking or async handler, so that it gets working database connections and gives them back.
 
     `manage.py phxqueue_work` and `python -m phxqueue work` do this themselves. Use it with `Queue.work`.
+    It leaves a connection alone on which the caller has a transaction open.
     """
     check_pooled_connections()
 
@@ -42,8 +47,15 @@ def manage_connections(handler: Function) -> Function:
 
 def around() -> AbstractContextManager[object]:
     """Encloses a call of a blocking handler, whose thread will make further calls."""
-    _release(_keep_if_usable)
-    return Finally(lambda: _release(_keep_if_usable))
+    was_in_handler, kept = getattr(_thread, "is_in_handler", False), _connections_of_caller()
+    _release(_keep_if_usable, kept)
+    _thread.is_in_handler = True
+
+    def end() -> None:
+        _thread.is_in_handler = was_in_handler
+        _release(_keep_if_usable, kept)
+
+    return Finally(end)
 
 
 def around_async() -> AbstractAsyncContextManager[object]:
@@ -59,11 +71,17 @@ class _OwnThread:
 
     async def __aenter__(self) -> None:
         await self._context.__aenter__()
+        try:
+            # Under `async_to_sync` or within another handler, the queries run in the caller's thread after all.
+            self._kept = await sync_to_async(_connections_of_caller)()
+        except BaseException:
+            await self._context.__aexit__(None, None, None)
+            raise
 
     async def __aexit__(self, *outcome: object) -> None:
         try:
             # The thread ends here. After a cancellation, this waits for the query that it may still be running.
-            await asyncio.shield(sync_to_async(_release)(lambda connection: connection.close()))
+            await asyncio.shield(sync_to_async(_release)(lambda connection: connection.close(), self._kept))
         finally:
             await self._context.__aexit__(*outcome)
 
@@ -73,10 +91,24 @@ def check_pooled_connections() -> None:
     connection_created.connect(_replace_if_dropped)
 
 
-def _release(release: Callable[[Any], object]) -> None:
-    """Never raises, because the handler may have committed its work."""
-    reset_queries()
+def _connections_of_caller() -> list[Any]:
+    """Lists the connections that have a transaction open, or that belong to a handler around the call."""
+    return [
+        each
+        for each in connections.all(initialized_only=True)
+        if each.in_atomic_block
+        or getattr(_thread, "is_in_handler", False)
+        or (each.connection is not None and each.autocommit != each.settings_dict["AUTOCOMMIT"])
+    ]
+
+
+def _release(release: Callable[[Any], object], kept: list[Any]) -> None:
+    """Releases all connections but those of `kept`. Never raises, because the handler may have committed its work."""
+    if not kept:
+        reset_queries()
     for connection in connections.all(initialized_only=True):
+        if connection in kept:
+            continue
         try:
             release(connection)
         except Exception:
