@@ -202,6 +202,17 @@ test('Retry-After delays the retry by at most an hour', async (t) => {
   t.is(receiver.requests.length, 1);
 });
 
+test("Retry-After does not shorten a message's own backoff", async (t) => {
+  const receiver = await startReceiver(t, (_request, response) => {
+    response.writeHead(503, { 'retry-after': '3600' }).end();
+  });
+  const { name, queue, group } = await pushingQueue({ url: receiver.url }, AT_ONCE);
+  const { id } = await queue.send(1, { retry: { backoffMinMs: 5 * HOUR_MS, backoffMaxMs: 5 * HOUR_MS } });
+  await assertEventually(t, async () => (await group.info()).delayed, 1);
+  const [status] = (await call(`GET /v1/queues/${name}/messages/${id}`)).body.groups;
+  t.is(Math.round((Date.parse(status.due_at) - Date.now()) / HOUR_MS), 5);
+});
+
 for (const [when, maxAttempts, retry] of [
   ['before the last attempt', 5, {}],
   ["in the group's last attempt", 1, {}],

@@ -270,10 +270,15 @@ export class GroupPusher {
   }
 
   /** `Retry-After` only lengthens the backoff, so that a receiver cannot use up a message's attempts early. */
-  #delayOf({ attempt }: ReceivedMessage, { retry_after_ms }: WebhookReply): { delay_ms?: number } {
+  #delayOf(
+    { attempt }: ReceivedMessage,
+    { retry_after_ms }: WebhookReply,
+  ): { delay_ms?: number; min_delay_ms?: number } {
+    if (retry_after_ms <= 0) return {};
+    // Only the store knows a message's own backoff, but one of 0.4.0 ignores `min_delay_ms`.
     const { backoff_min_ms, backoff_max_ms } = this.#assignment;
     const backoff_ms = Math.min(backoff_max_ms, backoff_min_ms * 2 ** Math.min(attempt - 1, 52));
-    return retry_after_ms > 0 ? { delay_ms: Math.max(retry_after_ms, backoff_ms) } : {};
+    return { delay_ms: Math.max(retry_after_ms, backoff_ms), min_delay_ms: retry_after_ms };
   }
 
   /**

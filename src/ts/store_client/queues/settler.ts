@@ -57,6 +57,8 @@ export interface NackOptions extends SettleOptions {
    * @default the group's backoff
    */
   readonly delay_ms?: number;
+  /** Makes the wait the backoff, but at least this time. A store before release 0.5.0 uses `delay_ms` instead. */
+  readonly min_delay_ms?: number;
   /** The error. It is cut to 8 KiB, or to 1 KiB below feature level 3. */
   readonly reason?: string;
   /**
@@ -170,6 +172,7 @@ export class Settler {
     const action = {
       action: SettleAction.NACK,
       duration_ms: delay_ms,
+      min_duration_ms: options.min_delay_ms,
       reason: Buffer.from(await this.#storableError(queue, reason, options)),
       dead,
       any_lease: options.any_lease,

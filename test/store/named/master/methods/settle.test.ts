@@ -102,6 +102,17 @@ test('the release of an expired lease gives back its attempt only if no handler 
   t.like(await master.receive(), [{ attempt: 1 }]);
 });
 
+test('a nack with a minimum waits for that or for the backoff, whichever is longer', async (t) => {
+  for (const min_duration_ms of [1_000, 9_000]) {
+    const master = await startLeased(t, { backoff_min_ms: 5_000, backoff_max_ms: 5_000 });
+    const commands = recordCommands(master.store);
+    await t.throwsAsync(settle(master, 'NACK', FIRST, { min_duration_ms: -1 }), { message: /min_delay_ms/ });
+    await settle(master, 'NACK', FIRST, { duration_ms: HOUR_MS, min_duration_ms });
+    const settlement = { duration_ms: Math.max(5_000, min_duration_ms), min_duration_ms: 0 };
+    t.like(commands, [{ settle: { settlement } }]);
+  }
+});
+
 test('a release can keep the first attempt, and gives later ones back', async (t) => {
   const master = await startLeased(t);
   for (const lease of [1, 2]) {

@@ -5,6 +5,7 @@ import { checkBatch, LEASE_MS_MAX } from '../../../../protocol/queues/limits.js'
 import { SettleAction } from '../../../../protocol/queues/methods.js';
 import type { QueueContext } from '../../context.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
+import { backoffMs } from '../../replicated/leases/settle.js';
 import { proposeAckWithSends } from '../forwarding/waiting_send_methods.js';
 import { detailsOf } from '../results/settlement.js';
 import { currentLeases } from './current_leases.js';
@@ -37,6 +38,7 @@ export class Settling {
       if (is_nack || action === SettleAction.RELEASE) checkInteger('delay_ms', duration_ms, 0, DELAY_MS_MAX);
       else checkInteger('lease_ms', duration_ms, 1, LEASE_MS_MAX);
     }
+    checkInteger('min_delay_ms', settlement.min_duration_ms, 0, DELAY_MS_MAX);
     const partition = this.#context.partition(target);
     const group = partition.group(target.group_id);
     const details = detailsOf(this.#context, target, settlement);
@@ -46,7 +48,7 @@ export class Settling {
     const lease_ms = duration_ms === -1 ? undefined : duration_ms;
     const command = is_nack
       ? {
-          settlement: { action, ids, leases, duration_ms, dead, ...details },
+          settlement: { action, ids, leases, duration_ms: this.#waitOfNack(group, settlement), dead, ...details },
           jitter_seed: this.#context.options.environment.random() % 2 ** 32,
         }
       : {
@@ -97,6 +99,14 @@ export class Settling {
         ? this.#extended(target, group, { ...settlement, leases }, applied)
         : { applied };
     });
+  }
+
+  /** The master turns a minimum into a plain wait, which replicas of every release apply alike. */
+  #waitOfNack(group: LeaseGroup, { ids, duration_ms, min_duration_ms }: Settlement): number {
+    if (min_duration_ms === 0) return duration_ms;
+    const random = this.#context.options.environment.random() % 2 ** 32;
+    const backoffs = ids.map((id) => backoffMs(group.retriesOf(id), group.unsettled.get(id)?.attempts ?? 1, random));
+    return Math.max(min_duration_ms, ...backoffs);
   }
 
   #extended(target: QueueTarget, group: LeaseGroup, settlement: Settlement, applied: boolean[]): Init<SettleResponse> {
