@@ -23,21 +23,35 @@ export interface InstrumentOptions {
   readonly tracerProvider?: TracerProvider | undefined;
 }
 
+/** For each provider: how many calls of `instrument` have not been stopped, and the functions that unsubscribe it. */
+const SUBSCRIPTIONS = new WeakMap<TracerProvider, { calls: number; stops: (() => void)[] }>();
+
 /**
  * Makes a span for each message that this process sends, and one for each handler call. The global propagator carries
  * the context in the message's headers, so a handler's span is a child of its send and has a link to it. The span
- * of a batch has the links alone. Returns a function that stops this.
+ * of a batch has the links alone. Returns a function that stops this. Several calls with one provider make each span
+ * once, until all of them are stopped.
  */
 export function instrument({ tracerProvider = trace.getTracerProvider() }: InstrumentOptions = {}): () => void {
-  const tracer = tracerProvider.getTracer('phxqueue');
-  const stops = [
+  const shared = SUBSCRIPTIONS.get(tracerProvider) ?? { calls: 0, stops: [] };
+  SUBSCRIPTIONS.set(tracerProvider, shared);
+  if (shared.calls === 0) shared.stops = subscribe(tracerProvider.getTracer('phxqueue'));
+  shared.calls += 1;
+  let is_stopped = false;
+  return () => {
+    if (is_stopped) return;
+    is_stopped = true;
+    shared.calls -= 1;
+    if (shared.calls === 0) for (const stop of shared.stops) stop();
+  };
+}
+
+function subscribe(tracer: Tracer): (() => void)[] {
+  return [
     queue_events.send.subscribe((event) => traceSend(tracer, event)),
     queue_events.handle.subscribe((event) => traceHandler(tracer, event)),
     queue_events.handleBatch.subscribe((event) => traceBatch(tracer, event)),
   ];
-  return () => {
-    for (const stop of stops) stop();
-  };
 }
 
 function traceSend(tracer: Tracer, { queue, url, headers, outcome }: SendEvent): void {

@@ -27,6 +27,19 @@ context.setGlobalContextManager({
 
 const spansNamed = (name: string) => exporter.getFinishedSpans().filter((span) => span.name === name);
 
+test.serial('two calls of instrument make each span once, until both are stopped', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
+  const [stopFirst, stopSecond] = [instrument(), instrument()];
+  t.teardown(stopSecond);
+  await queue.send(1);
+  stopFirst();
+  stopFirst();
+  await queue.send(2);
+  stopSecond();
+  await queue.send(3);
+  t.is(spansNamed(`send ${queue.name}`).length, 2);
+});
+
 test.serial('a trace continues from the sender through each attempt into the handler', async (t) => {
   t.teardown(instrument());
   const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
