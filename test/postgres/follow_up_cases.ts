@@ -4,7 +4,7 @@ import type pg from 'pg';
 import type { Message, Queue } from '../../src/ts/index.js';
 import { inbox, outbox } from '../../src/ts/postgres.js';
 import { problem, proxy } from '../sdk/client/fake_server.js';
-import { newName, open, range, readyBodies, SETTINGS } from '../sdk/client/fixture.js';
+import { gate, newName, open, range, readyBodies, SETTINGS } from '../sdk/client/fixture.js';
 import { assertEventually, until } from '../support/waiting.js';
 import {
   assertNumbers,
@@ -59,6 +59,50 @@ export function followUpCases(url: string): void {
       await assertNumbers(t, shipments, 1);
     },
   );
+
+  postgresTest("a rollback drops the handler's follow-ups, and keeps those of its caller", async (t) => {
+    const [pool, { orders, shipments }] = [await installedPool(t), await setUp(t)];
+    await pool.query('create table late (n integer unique initially deferred)');
+    await orders.send(1);
+    const message = await receiveOne(orders);
+    message.sendOnAck(shipments, 1);
+    // The first fails in the handler, and the second at the commit.
+    for (const text of ['select 1 / 0', 'insert into late values (1), (1)']) {
+      const failing = inbox.once(pool, async (_, tx) => {
+        message.sendOnAck(shipments, 2);
+        await tx.query(text);
+      });
+      await t.throwsAsync(failing(message));
+    }
+    await message.ack();
+    await assertEventually(t, () => readyBodies(shipments), [1]);
+  });
+
+  postgresTest('a rollback keeps the follow-ups that a workflow or another transaction adds meanwhile', async (t) => {
+    const [pool, other, { orders, shipments }] = [await installedPool(t), await installedPool(t), await setUp(t)];
+    await orders.sendBatch([{ body: 1 }, { body: 2 }]);
+    for (const is_step of [true, false]) {
+      const [message, started, added] = [await receiveOne(orders), gate(), gate()];
+      const fail = () =>
+        inbox
+          .once(pool, async () => {
+            started.open();
+            await added.opened;
+            throw new Error('declined');
+          })(message)
+          .catch(() => 'caught');
+      const failing = is_step ? message.step.run('fail', fail) : fail();
+      await started.opened;
+      const add = async (): Promise<void> => {
+        message.sendOnAck(shipments, is_step ? 1 : 2);
+        added.open();
+        await failing;
+      };
+      await (is_step ? add() : inbox.once(other, add)(message));
+      await message.ack();
+    }
+    await assertEventually(t, async () => (await readyBodies(shipments)).sort(), [1, 2]);
+  });
 
   // Only a commit that has written waits for a synchronous standby, which then has all earlier commits too.
   postgresTest('a repeated delivery and a repeated batch commit a write before they rely on a row', async (t) => {

@@ -327,6 +327,21 @@ export function inboxCases(url: string): void {
     await assertEventually(t, () => readyBodies(emails), [2]);
   });
 
+  postgresTest("a handler may switch the session's user, and commits as that user", async (t) => {
+    const { pool, queue } = await setUp(t);
+    await pool.query(`create role visitor; grant all on bookings to visitor;
+      create function check_user() returns trigger language plpgsql as $$
+        begin assert session_user = 'visitor' and current_user = 'visitor'; return null; end $$;
+      create constraint trigger late after insert on bookings initially deferred
+        for each row execute function check_user()`);
+    await queue.send(1);
+    await inbox.once(pool, async (message: Message<number>, tx) => {
+      await tx.query('set local session authorization visitor');
+      await book(message, tx);
+    })(await receiveOne(queue));
+    t.is(await countRows(pool, 'bookings'), 1);
+  });
+
   postgresTest('a handler may make its transaction read-only, and commits once and as its own role', async (t) => {
     const pool = await installedPool(t, undefined, { max: 1 });
     const queue = await (await open(t, url)).createQueue<number>(newName(), SETTINGS);

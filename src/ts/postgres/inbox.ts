@@ -41,7 +41,7 @@ const ROW = 'message_id = $1 and queue = $2 and group_name = $3';
 const UNFINISHED = '{"unfinished":true}';
 const CLAIM = `insert into phxqueue.inbox (message_id, queue, group_name, expires_at, ack)
   values ($1, $2, $3, now() + $4 * interval '1 ms', '${UNFINISHED}') on conflict do nothing
-  returning current_setting('role') as role, txid_current()::text as xid,
+  returning current_setting('role') as role, session_user::text as login, txid_current()::text as xid,
     current_setting('standard_conforming_strings') as standard_strings, current_setting('transaction_isolation') as isolation,
     current_setting('synchronous_commit') as durability`;
 /**
@@ -49,9 +49,10 @@ const CLAIM = `insert into phxqueue.inbox (message_id, queue, group_name, expire
  * standby has it. The commit of this write waits for both.
  */
 const TOUCH_ROW = `update phxqueue.inbox set expires_at = expires_at where ${ROW} returning ack::text`;
-/** Sets the role for the rest of the transaction, and returns the one before. */
-const SWAP_ROLE = `with old as materialized (select current_setting('role') as role)
-  select role, set_config('role', $1, true) from old`;
+/** Sets the role and the session's user for the rest of the transaction, and returns those before. */
+const SWAP_ROLE = `with old as materialized (select current_setting('role') as role, session_user::text as login)
+  select role, login, case when login <> $2::text then set_config('session_authorization', $2::text, true) end,
+    set_config('role', $1, true) from old`;
 /** The values of `synchronous_commit`, weakest first. */
 const DURABILITIES = "array['off', 'local', 'remote_write', 'on', 'remote_apply']";
 /**
@@ -122,6 +123,7 @@ interface StoredAck {
 /** What `CLAIM` returns. */
 interface Claim {
   readonly role: string;
+  readonly login: string;
   readonly xid: string;
   readonly standard_strings: string;
   readonly isolation: string;
@@ -137,6 +139,9 @@ interface Handled<Result> extends Pick<StoredAck, 'follow_ups'> {
 
 /** The transactions that have ended in each delivery. */
 const ROW_USERS = new WeakMap<Lease, { pool: Pool; step: Action | undefined; handler: unknown }[]>();
+
+/** The transactions of each delivery whose handlers have started outside a step, and that have not ended. */
+const OPEN_TRANSACTIONS = new WeakMap<Lease, Set<{ is_alone: boolean }>>();
 
 const GUARDED_POOLS = new WeakSet<Pool>();
 
@@ -297,6 +302,38 @@ async function transact<Body, Result>(
   }
   connection.standard_strings = claimed.standard_strings === 'on';
   connection.isolation = claimed.isolation;
+  return undoSendsOnFailure(lease, () => handleAndCommit(pool, connection, message, handler, keep_ms, sender, claimed));
+}
+
+/** The follow-ups of a transaction roll back with it. Otherwise a caller that catches its error would send them. */
+async function undoSendsOnFailure<Result>(lease: Lease, run: () => Promise<Result>): Promise<Result> {
+  // A step cannot add follow-ups, so any that appear meanwhile are the workflow's.
+  if (lease.execution?.actions.current !== undefined) return run();
+  const [earlier, own] = [lease.sends, { is_alone: true }];
+  const open = (OPEN_TRANSACTIONS.get(lease) ?? new Set()).add(own);
+  OPEN_TRANSACTIONS.set(lease, open);
+  for (const each of open) each.is_alone &&= open.size === 1;
+  try {
+    return await run();
+  } catch (error) {
+    // Beside a transaction in another database, this could drop the follow-ups of that one.
+    if (own.is_alone) lease.sends = earlier;
+    throw error;
+  } finally {
+    open.delete(own);
+  }
+}
+
+async function handleAndCommit<Body, Result>(
+  pool: Pool,
+  connection: InboxConnection,
+  message: Message<Body>,
+  handler: InboxHandler<Body, Result>,
+  keep_ms: number,
+  sender: FollowUps | undefined,
+  claimed: Claim,
+): Promise<Handled<Result>> {
+  const [lease, row] = [Message.leaseOf(message), rowOf(message)];
   const result = await callHandler(handler, message, connection);
   // A handler that has given its message back expects to be called again.
   if (!lease.may_ack) {
@@ -305,7 +342,8 @@ async function transact<Body, Result>(
   }
   await connection.checkHandler().catch(explainCaught);
   // The handler may have switched to a role without rights on our tables, as for row-level security.
-  const { role: handler_role } = (await connection.query(SWAP_ROLE, [claimed.role]).catch(explainCaught)).rows[0];
+  const { role, login } = (await connection.query(SWAP_ROLE, [claimed.role, claimed.login]).catch(explainCaught))
+    .rows[0];
   // The value of a step must survive a crash after the commit. The sends are then the workflow's, and wait for its ack.
   const is_step = lease.execution?.actions.current !== undefined;
   const sends = is_step ? undefined : lease.sends && (await Promise.all(lease.sends));
@@ -320,7 +358,7 @@ async function transact<Body, Result>(
   const finished = await connection.query(FINISH, [...row, ack, claimed.xid, claimed.durability]);
   if (finished.rowCount === 0) throw new PhxQueueError('rolled_back', 'the handler has rolled its transaction back');
   // Deferred triggers run at the commit.
-  if (handler_role !== claimed.role) await connection.query(SWAP_ROLE, [handler_role]);
+  if (role !== claimed.role || login !== claimed.login) await connection.query(SWAP_ROLE, [role, login]);
   if (await connection.commit()) return { result, follow_ups };
   throw caughtError();
 }
