@@ -65,6 +65,18 @@ export function relayCases(url: string): void {
     await t.notThrowsAsync((await open(t, older.url)).queue(queue.name).source('a').delete({ force: true }));
   });
 
+  postgresTest('the relay records the ids of the stored part of a batch that is partly refused', async (t) => {
+    const { pool, client } = await setUp(t);
+    const queue = await client.createQueue(newName(), { ...SETTINGS, partitions: 4, maxBytes: 20_000 });
+    const send = "select phxqueue.send($1, to_json(repeat('x', 1000)), key => 'k' || n) from generate_series(0, 39) n";
+    await pool.query(send, [queue.name]);
+    const { codes } = startRelay(t, pool, client);
+    await until('the queue is full', () => codes.some((code) => String(code).endsWith('_full')));
+    const countWithoutId = async () =>
+      (await all(queue.peek())).length - (await countRows(pool, 'phxqueue.message_ids, unnest(outbox_ids)'));
+    await assertEventually(t, countWithoutId, 0);
+  });
+
   postgresTest('a message is found by the id of its outbox row, for as long as the row is kept', async (t) => {
     const { pool, client, queue } = await setUp(t);
     const rows = [await outbox.send(pool, queue, 0, { key: 'a' }), await outbox.send(pool, queue, 1, { tenant: 'b' })];

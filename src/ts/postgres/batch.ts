@@ -14,25 +14,30 @@ export interface NumberedBatch {
   readonly messages: readonly unknown[];
 }
 
-/**
- * Sends a batch. Resolves to an error unless every partition has stored its part, and otherwise to the messages' ids.
- * The id is '' if the queue already had the message's number.
- */
+/** What has become of a batch. */
+export interface BatchOutcome {
+  /** The messages' ids, or none without a reply. An id is '' if the queue has refused the message, or had its number. */
+  readonly ids: readonly string[];
+  /** Set unless every partition has stored its part. */
+  readonly error: PhxQueueError | undefined;
+}
+
+/** Sends a batch. */
 export async function postBatch(
   session: Session,
   queue: string,
   { id, previous, first, messages }: NumberedBatch,
   signal?: AbortSignal,
-): Promise<PhxQueueError | string[]> {
+): Promise<BatchOutcome> {
   const body = { messages, source: { id, first_sequence: first, previous_sequence: previous } };
   try {
     const options = { body, repeatable: true, signal };
     const reply = await session.call<{ results?: ResultJson[] }>({ kind: FrameKind.SEND, queue }, options);
-    if (reply?.results?.length !== messages.length) return new PhxQueueError('bad_reply', 'the reply lacks results');
+    if (reply?.results?.length !== messages.length) throw new PhxQueueError('bad_reply', 'the reply lacks results');
     const problem = reply.results.find(({ error }) => error !== undefined)?.error;
-    return problem === undefined ? reply.results.map((result) => result.id ?? '') : fromProblem(problem);
+    return { ids: reply.results.map((result) => result.id ?? ''), error: problem && fromProblem(problem) };
   } catch (error) {
-    if (error instanceof PhxQueueError) return error;
+    if (error instanceof PhxQueueError) return { ids: [], error };
     throw error;
   }
 }

@@ -130,8 +130,8 @@ export class FollowUps {
       const batch = await this.#nextBatch(queue, rows_max);
       if (!batch) return;
       const { id, first, previous, messages } = batch;
-      const error = await postBatch(this.#session, queue, batch);
-      if (!(error instanceof PhxQueueError)) {
+      const { error } = await postBatch(this.#session, queue, batch);
+      if (error === undefined) {
         await runQuery(this.#database, CONFIRM, [queue, id, first + messages.length]);
         if (batch.is_last) return;
         rows_max = Math.min(2 * rows_max, BATCH_MESSAGES_MAX);

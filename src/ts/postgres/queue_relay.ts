@@ -114,16 +114,16 @@ export class QueueRelay {
     if (batch === null) return false;
     const { id, source, previous, first, numbered_through, messages } = batch;
     if (numbered_through !== null) this.#current = { id, numbered_through };
-    const outcome = await postBatch(this.#context.session, this.name, batch, this.#context.signal);
-    if (!(outcome instanceof PhxQueueError)) {
-      if (this.#records_ids) await recordIds(this.#context.database, this.name, messages, outcome);
+    const { ids, error } = await postBatch(this.#context.session, this.name, batch, this.#context.signal);
+    // If some partitions have stored their parts, the repetition of the batch does not return those ids again.
+    if (this.#records_ids) await recordIds(this.#context.database, this.name, messages, ids);
+    if (error === undefined) {
       await this.#call('confirm', source, previous, first + messages.length - 1);
       const is_full = messages.length === this.#rows_max;
       this.#rows_max = Math.min(2 * this.#rows_max, BATCH_MESSAGES_MAX);
       // A notification or a poll finds new rows, but not those that were numbered earlier.
       return is_full || numbered_through === null;
     }
-    const error = outcome;
     if (messages.length > 1 && (isAboutRows(error) || error.code.endsWith('_full'))) {
       // Halving finds the row at fault, or the part for which the queue has room.
       this.#rows_max = Math.ceil(messages.length / 2);

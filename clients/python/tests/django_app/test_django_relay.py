@@ -9,6 +9,7 @@ from postgres_server import connect, drop_connections
 from support import stored, until
 
 from phxqueue.django import _relay, _relay_connection, send
+from phxqueue.django._queue_relay import QueueRelay
 from phxqueue.django._relay import running_relay
 from phxqueue.django._relay_connection import RelayConnection
 
@@ -149,6 +150,22 @@ def test_the_id_of_each_message_is_recorded_until_its_row_is_deleted(admin, clie
     with running_relay(client):
         until(lambda: not one(admin, "select 1 from phxqueue.sent union all select 1 from phxqueue.message_ids"))
     assert stored(client, queue) == ["1", "2"]
+
+
+def test_the_ids_of_the_stored_part_of_a_refused_batch_are_recorded(admin, client, queue, monkeypatch):
+    request, refusals = QueueRelay._request, [{"error": {"code": "queue_full", "status": 429}}]
+
+    def refuse_last_once(self, method, *rest):
+        reply = yield from request(self, method, *rest)
+        if method == "POST" and refusals:
+            reply["results"][-1] = refusals.pop()
+        return reply
+
+    monkeypatch.setattr(QueueRelay, "_request", refuse_last_once)
+    outbox_ids = send_all(queue, 1, 2)
+    with running_relay(client):
+        until_relayed(admin)
+    assert one(admin, "select outbox_ids from phxqueue.message_ids") == outbox_ids[:1]
 
 
 def test_the_relay_reads_at_read_committed_whatever_the_default(admin, monkeypatch):

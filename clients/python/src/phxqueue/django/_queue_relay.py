@@ -110,7 +110,7 @@ class QueueRelay:
         if is_new:
             self._source = (batch["id"], batch["numbered_through"])
         try:
-            ids = yield from self._post(batch)
+            yield from self._post(batch)
         except PhxQueueError as error:
             if len(messages) > 1 and (_is_about_rows(error) or error.code.endswith("_full")):
                 # Halving finds the row at fault, or the part for which the queue has room.
@@ -121,22 +121,22 @@ class QueueRelay:
             else:
                 raise
             return True
-        self._record_ids(messages, ids)
         self._database.call("confirm", batch["source"], batch["previous"], batch["first"] + len(messages) - 1)
         is_full = len(messages) == self._rows_max
         self._rows_max = min(2 * self._rows_max, BATCH_MESSAGES_MAX)
         # A poll finds new rows, but not those that were numbered earlier.
         return is_full or not is_new
 
-    def _post(self, batch: Json) -> Step[list[str | None]]:
-        """Returns the ids of the messages once all are stored. One that the queue already had gets none."""
+    def _post(self, batch: Json) -> Step[None]:
+        """Records the ids of the messages that the queue has stored, and raises unless it has all of them."""
         source = {"id": batch["id"], "first_sequence": batch["first"], "previous_sequence": batch["previous"]}
         reply = yield from self._request("POST", "messages", {"messages": batch["messages"], "source": source})
         if len(results := reply.get("results", [])) != len(batch["messages"]):
             raise PhxQueueError("bad_reply", "the reply lacks results")
+        # If some partitions have stored their parts, the repetition of the batch does not return those ids again.
+        self._record_ids(batch["messages"], [result.get("id") for result in results])
         if problem := next((result["error"] for result in results if "error" in result), None):
             raise from_problem(problem)
-        return [result.get("id") for result in results]
 
     def _record_ids(self, messages: list[Any], ids: list[str | None]) -> None:
         """Lets programs that use the Node.js package find a message by its `outbox-id`."""
