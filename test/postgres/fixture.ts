@@ -153,6 +153,17 @@ export async function assertNumbers<Body>(t: ExecutionContext, queue: Queue<Body
   t.deepEqual(byKey((await readyBodies(queue)).map(Number)), byKey(Array.from({ length: last }, (_, at) => at + 1)));
 }
 
+/** Returns a function that counts the process's warnings from here on that contain `text`. */
+export function countWarnings(t: ExecutionContext, text: string): () => number {
+  let count = 0;
+  const onWarning = ({ message }: Error): void => {
+    if (message.includes(text)) count += 1;
+  };
+  process.on('warning', onWarning);
+  t.teardown(() => void process.off('warning', onWarning));
+  return () => count;
+}
+
 /** Counts the rows of a table, which may be followed by a condition. */
 export async function countRows(pool: pg.Pool, from: string): Promise<number> {
   const [row] = (await pool.query<{ count: string }>(`select count(*) from ${from}`)).rows;

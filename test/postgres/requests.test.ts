@@ -13,6 +13,7 @@ import { attach } from '../../src/ts/postgres/message_ids.js';
 import { RelayConnection } from '../../src/ts/postgres/relay_connection.js';
 import { PhxQueueError } from '../../src/ts/sdk/errors.js';
 import type { Session } from '../../src/ts/sdk/session.js';
+import { countWarnings } from './fixture.js';
 
 /** A session whose every request ends with `outcome`. */
 function sessionWith(outcome: unknown): Session {
@@ -25,7 +26,7 @@ const refusal = (code: string, details: object) => new PhxQueueError(code, code,
 test('a batch does not count as stored unless the reply has a result for each message', async (t) => {
   const batch = { id: 'source', previous: 0, first: 1, messages: [{}, {}] };
   for (const reply of [undefined, {}, { results: [{ id: 'a' }] }]) {
-    t.like(await postBatch(sessionWith(reply), 'orders', batch), { code: 'bad_reply' });
+    t.like(await postBatch(sessionWith(reply), 'orders', batch), { error: { code: 'bad_reply' } });
   }
 });
 
@@ -99,6 +100,27 @@ test('a query between the last check of a handler and the commit prevents the co
   await connection.checkHandler();
   await t.throwsAsync(tx.query('select'), { message: /after its end/ });
   await t.throwsAsync(connection.commit(), { message: /after its end/ });
+});
+
+// The warning comes once per process, so no other test of this file may cause it.
+test('transactions that overlap on tx cause a warning, unlike nested or consecutive ones', async (t) => {
+  const warnings = countWarnings(t, 'await each transaction');
+  const client = { on: () => client, query: async () => ({ rows: [] }) };
+  const connection = new InboxConnection({ options: {} } as Pool, client as unknown as PoolClient);
+  const warningsAfter = async (handler: (tx: PoolClient) => Promise<unknown>): Promise<number> => {
+    await connection.lend(handler, () => undefined);
+    await nextTurn();
+    return warnings();
+  };
+  const inTransaction = async (tx: PoolClient, work: () => Promise<unknown> = () => tx.query('select')) => {
+    await tx.query('begin');
+    await work();
+    await tx.query('commit');
+  };
+  t.is(await warningsAfter((tx) => inTransaction(tx, () => inTransaction(tx))), 0, 'nested');
+  const texts = ['begin', 'commit', 'begin', 'commit'];
+  t.is(await warningsAfter((tx) => Promise.all(texts.map((text) => tx.query(text)))), 0, 'consecutive');
+  t.is(await warningsAfter((tx) => Promise.all([inTransaction(tx), inTransaction(tx)])), 1);
 });
 
 test('tx refuses wrong arguments as pg does', async (t) => {

@@ -3,7 +3,7 @@ import type { ExecutionContext } from 'ava';
 import type pg from 'pg';
 import { inbox } from '../../src/ts/postgres.js';
 import { newName, open, SETTINGS } from '../sdk/client/fixture.js';
-import { installedPool, postgresTest, receiveOne } from './fixture.js';
+import { countWarnings, installedPool, postgresTest, receiveOne } from './fixture.js';
 
 async function runAll(tx: pg.PoolClient, queries: readonly string[]): Promise<void> {
   for (const query of queries) await tx.query(query);
@@ -34,12 +34,7 @@ export function scopeCases(url: string): void {
     "SET LOCAL outlasts a handler's COMMIT, and the first statement that it affects causes a warning",
     async (t) => {
       const { attempt } = await setUp(t);
-      let warnings = 0;
-      const onWarning = ({ message }: Error): void => {
-        if (message.includes('SET LOCAL outlasts')) warnings += 1;
-      };
-      process.on('warning', onWarning);
-      t.teardown(() => void process.off('warning', onWarning));
+      const warnings = countWarnings(t, 'SET LOCAL outlasts');
       const set = 'set local app.tenant = 7';
       for (const program of [
         `begin; ${set}; select; commit; rollback`,
@@ -51,13 +46,13 @@ export function scopeCases(url: string): void {
         'begin; set app.tenant = 7; reset app.tenant; commit; select',
       ]) {
         await attempt((tx) => runAll(tx, program.split('; ')));
-        t.is(warnings, 0, program);
+        t.is(warnings(), 0, program);
       }
       await attempt(async (tx) => {
         await runAll(tx, ['begin', set, 'commit', 'begin', 'rollback', 'select']);
         t.deepEqual((await tx.query("select current_setting('app.tenant') as tenant")).rows, [{ tenant: '7' }]);
       });
-      t.is(warnings, 1);
+      t.is(warnings(), 1);
     },
   );
 
@@ -73,16 +68,21 @@ export function scopeCases(url: string): void {
     t.deepEqual(rows, [{ n: 1 }, { n: 1 }]);
   });
 
-  postgresTest('a handler fails clearly if its transaction needs a snapshot or a level of its own', async (t) => {
-    const { pool, attempt } = await setUp(t, 'repeatable read');
-    await pool.query('create table counts as select 0 as n');
+  // This warning, too, comes once per process.
+  postgresTest("a BEGIN that ignores the session's raised isolation level causes a warning", async (t) => {
+    const { attempt } = await setUp(t, 'repeatable read');
+    const warnings = countWarnings(t, "has raised the session's");
     const setLevel = (level: string): string => `set session characteristics as transaction isolation level ${level}`;
-    await t.throwsAsync(
-      attempt((tx) => runAll(tx, [setLevel('serializable'), 'begin', 'commit'])),
-      { code: 'rolled_back', message: /default_transaction_isolation/ },
-    );
     await attempt((tx) => runAll(tx, [setLevel('serializable'), 'begin isolation level repeatable read', 'commit']));
     await attempt((tx) => runAll(tx, [setLevel('read committed'), 'begin', 'commit']));
+    t.is(warnings(), 0);
+    await attempt((tx) => runAll(tx, [setLevel('serializable'), 'begin', 'select', 'commit']));
+    t.is(warnings(), 1);
+  });
+
+  postgresTest('a handler fails clearly if its retry needs a snapshot of its own', async (t) => {
+    const { pool, attempt } = await setUp(t, 'repeatable read');
+    await pool.query('create table counts as select 0 as n');
     const conflict = (values: number[]) =>
       attempt(async (tx) => {
         await pool.query('update counts set n = n + 1');

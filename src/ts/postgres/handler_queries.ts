@@ -97,7 +97,8 @@ export class HandlerQueries {
     const all_values = values && typeof values !== 'function' ? values : config.values;
     // As in `pg`, the caller may change its object while the query waits for its turn.
     const copy = withChanges(config, { text: config.text, name: config.name, values: all_values, callback: undefined });
-    const result = this.#inTurn(() => this.#run(copy));
+    const must_wait = this.is_busy;
+    const result = this.#inTurn(() => this.#run(copy, must_wait));
     if (typeof done !== 'function') return result;
     // As in `pg`, an error that the callback throws is uncaught.
     result.then(
@@ -145,12 +146,12 @@ export class HandlerQueries {
     return query;
   }
 
-  async #run(config: Config): Promise<QueryResult | QueryResult[]> {
+  async #run(config: Config, has_waited: boolean): Promise<QueryResult | QueryResult[]> {
     const text = this.#textOf(config) ?? '';
     const statements = this.#split(text);
     const has_values = Array.isArray(config.values) && config.values.length > 0;
     const is_prepared = has_values || Boolean(config.name || config.rows) || config.queryMode === 'extended';
-    this.transactions.startText();
+    this.transactions.startText(has_waited);
     if (statements.length > 1 && !is_prepared) return this.#runEach(config, text, statements);
     // PostgreSQL refuses a prepared query that has several statements.
     const [statement = { text, head: [] }] = statements.length === 1 ? statements : [];

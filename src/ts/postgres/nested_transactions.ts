@@ -26,6 +26,12 @@ const NAMES_DEFAULT_LEVEL = /default_transaction_isolation|session\s+characteris
 const KEPT_SETTING =
   "in a handler of inbox.once, SET LOCAL outlasts the handler's COMMIT and applies to its later statements: " +
   'if you want that, set it before the BEGIN; otherwise use SET, and restore the earlier value before the COMMIT';
+const OVERLAP =
+  'a handler of inbox.once has begun a transaction on tx while a query of another was running: ' +
+  'await each transaction before the next, or the ROLLBACK of one can undo the writes that the other has committed';
+const IGNORED_LEVEL =
+  "a BEGIN in a handler of inbox.once keeps the isolation level of the inbox's transaction, " +
+  "although the handler has raised the session's: set default_transaction_isolation for the whole pool";
 const ENDING = /^\w+(?: work| transaction)?(?: and (?:no chain|(chain)))?$/;
 
 /** What a statement does to the transaction. */
@@ -91,6 +97,8 @@ export class NestedTransactions {
   /** Whether a SET LOCAL is in effect although its transaction has committed. */
   #has_kept_setting = false;
   #may_have_new_default = false;
+  /** Whether the current text has waited for another query, and finds a transaction open that may be another caller's. */
+  #may_overlap = false;
   /** The text and the values of the last statement that has had a serialization failure. */
   #last_conflict: unknown[] | undefined;
 
@@ -112,8 +120,9 @@ export class NestedTransactions {
     return error;
   }
 
-  /** Notes that the next statement is the first of its text. */
-  startText(): void {
+  /** Notes that the next statement is the first of its text. `has_waited` means that another query was running at its call. */
+  startText(has_waited = false): void {
+    this.#may_overlap = has_waited && this.#levels.length > 0;
     this.#has_bare_statement_in_text = false;
   }
 
@@ -178,6 +187,8 @@ export class NestedTransactions {
   }
 
   async #translate({ head, text }: Statement, effect: 'begin' | 'commit' | 'rollback'): Promise<QueryResult> {
+    // Statements do not show their caller, so a refusal would also hit transactions that do not harm each other.
+    if (effect === 'begin' && this.#may_overlap) warnOnce('overlap in the inbox', OVERLAP);
     const command = (head[0] === 'start' ? 'start' : effect).toUpperCase();
     try {
       const result = await (effect === 'begin'
@@ -211,11 +222,11 @@ export class NestedTransactions {
     return this.#send(begin);
   }
 
-  /** Within a transaction, BEGIN silently ignores the session's isolation level. */
+  /** Within a transaction, BEGIN silently ignores the session's isolation level. Not every handler depends on it. */
   async #checkDefaultLevel(): Promise<void> {
     const [{ level }] = (await this.#send("select current_setting('default_transaction_isolation') as level")).rows;
     if (SNAPSHOT_LEVELS.indexOf(level) > SNAPSHOT_LEVELS.indexOf(this.#isolation)) {
-      throw this.fail(`the handler cannot change to ${level}: set default_transaction_isolation for the whole pool`);
+      warnOnce('isolation level in the inbox', IGNORED_LEVEL);
     }
   }
 
