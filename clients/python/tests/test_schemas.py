@@ -3,6 +3,7 @@
 import dataclasses
 import json
 import uuid
+from collections.abc import Iterable
 from decimal import Decimal
 from typing import Annotated, Any
 
@@ -226,3 +227,42 @@ def test_a_step_keeps_its_values_and_refuses_a_secret(queue):
     queue.work(handle, on_error=lambda *_: None)
     assert queue.result(queue.send("alias").id, timeout_ms=TIMEOUT_MS) == "JPY"
     assert "secret as asterisks" in until_state(queue, queue.send("secret"), "dead")["reason"]
+
+
+@dataclasses.dataclass
+class Payout:
+    ids: list[int]
+
+
+@dataclasses.dataclass
+class Reversal:
+    ids: list[int]
+
+
+class Lazy(BaseModel):
+    ids: Iterable[int]
+
+
+@pytest.mark.parametrize(
+    ("schema", "wrap"),
+    [(Payout, Payout), (Lazy, lambda ids: {"ids": ids}), (dict[str, list[int]], lambda ids: {"ids": ids})],
+)
+def test_an_iterator_is_stored_with_its_elements(schema, wrap):
+    assert json.loads(Converter(schema).to_json(wrap(map(int, "12")))) == {"ids": [1, 2]}
+
+
+def test_an_iterator_with_an_invalid_element_is_refused_in_a_body_and_recorded_whole_by_a_step():
+    with pytest.raises(ValueError, match="valid integer"):
+        Converter(list[int]).to_json(iter([1, "x"]))
+    assert Converter(list[int]).to_jsonable(iter([1, "x"])) == [1, "x"]
+
+
+def test_a_key_that_needs_a_second_encoding_does_not_empty_an_iterator():
+    with pytest.raises(TypeError, match="keys must be"):
+        JSON.encode({"first": Lazy(ids=iter([1])), uuid.uuid4(): 2})
+
+
+def test_a_member_of_a_union_that_is_read_back_as_another_causes_a_warning(caplog):
+    for body in (Payout([1]), {"ids": [1]}, Reversal([1])):
+        sent_as(Payout | Reversal, body)
+    assert ["Reversal is read back as Payout" in line for line in caplog.messages] == [True]

@@ -53,7 +53,7 @@ def to_json(value: object) -> bytes:
         text = _ENCODER.encode(value)
     except TypeError as error:
         # The encoder converts only values, and refuses a key such as a UUID.
-        if not str(error).startswith("keys must be"):
+        if not str(error).startswith("keys must be") or has_iterator(value):
             raise
         text = _ENCODER.encode(_convert_with_keys(value))
     # JSON can hold an unpaired surrogate only as an escape.
@@ -71,15 +71,26 @@ def warn_of_masked_secret(value: object, data: bytes) -> None:
 
 def masks_secret(value: object, data: bytes) -> bool:
     """Whether `data`, the JSON of `value`, has asterisks in the place of a secret such as pydantic's `SecretStr`."""
-    return _MASK in data and any(to_json(secret) not in data for secret in _secrets_in(value, set()))
+    return _MASK in data and any(to_json(secret) not in data for secret in _secrets_in(value))
 
 
-def _secrets_in(value: Any, seen: set[int]) -> Iterator[str]:
+def has_iterator(value: object) -> bool:
+    """Whether a value contains an iterator such as a generator, which a second encoding would find empty."""
+    return any(isinstance(part, Iterator) for part in _parts_of(value, set()))
+
+
+def _secrets_in(value: object) -> Iterator[str]:
+    for part in _parts_of(value, set()):
+        if hasattr(type(part), "get_secret_value"):
+            secret = part.get_secret_value()
+            yield secret.decode(errors="replace") if isinstance(secret, bytes) else str(secret)
+
+
+def _parts_of(value: Any, seen: set[int]) -> Iterator[Any]:
+    """Yields a value and all that it contains, without advancing an iterator."""
+    yield value
     parts: Collection[object] = ()
-    if hasattr(type(value), "get_secret_value"):
-        secret = value.get_secret_value()
-        yield secret.decode(errors="replace") if isinstance(secret, bytes) else str(secret)
-    elif dataclasses.is_dataclass(type(value)):
+    if dataclasses.is_dataclass(type(value)):
         parts = [getattr(value, field.name, None) for field in dataclasses.fields(value)]
     elif hasattr(type(value), "__pydantic_serializer__"):
         parts = [*vars(value).values(), getattr(value, "__pydantic_extra__", None)]
@@ -89,7 +100,7 @@ def _secrets_in(value: Any, seen: set[int]) -> Iterator[str]:
         # A field that is excluded from the JSON may refer to its owner.
         if id(part) not in seen:
             seen.add(id(part))
-            yield from _secrets_in(part, seen)
+            yield from _parts_of(part, seen)
 
 
 def well_formed(text: str) -> str:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._errors import argument_error, warn_once
-from ._json import MASKED_SECRET, Json, masks_secret, to_json, warn_of_masked_secret
+from ._json import MASKED_SECRET, Json, has_iterator, masks_secret, to_json, warn_of_masked_secret
 
 # The keys and indexes that lead to a value in JSON.
 _Path = list[str | int]
@@ -34,43 +34,46 @@ class Converter:
 
     def to_json(self, value: object) -> bytes:
         """Encodes a body. Raises if it does not match."""
-        data = self._encode(value)
+        data = self._encode(value, must_match=True)
         warn_of_masked_secret(value, data)
         return data
 
     def to_jsonable(self, value: object) -> object:
         """Converts the value of a step to the types of JSON, even if it does not match. Raises if it loses a secret."""
-        from pydantic import ValidationError
-
-        try:
-            data = self._encode(value)
-        except ValidationError:
-            data = self._write(_dump_plainly, value)
+        data = self._encode(value, must_match=False)
         if masks_secret(value, data):
             raise ValueError(MASKED_SECRET)
         return json.loads(data)
 
-    def _encode(self, value: object) -> bytes:
+    def _encode(self, value: object, *, must_match: bool) -> bytes:
         """Prefers the plain form, which also has the fields of a subclass and the extra keys of a dictionary.
 
-        Only the adapter knows the serializers in the annotations of a dataclass, a TypedDict or a list.
+        Only the adapter knows the serializers in the annotations of a dataclass, a TypedDict or a list. It gets no
+        value with an iterator, because the plain form has used that up.
         """
         from pydantic_core import PydanticSerializationError, ValidationError
 
+        data = None
         try:
             read = self.validate_json(data := self._write(_dump_plainly, value))
         except (PydanticSerializationError, UnicodeError, ValidationError):
-            with contextlib.suppress(ValueError):
-                self.validate_json(data := self._write(self._dump_by_adapter, value))
-                return data
-            raise
+            if not has_iterator(value):
+                with contextlib.suppress(ValueError):
+                    self.validate_json(other := self._write(self._dump_by_adapter, value))
+                    return other
+            if must_match or data is None:
+                raise
+            return data
+        if type(read) is not type(value) and {type(read), type(value)} <= self._classes:
+            names = f"a value of type {type(value).__qualname__} is read back as {type(read).__qualname__}"
+            warn_once(f"{names}: give each class of the union a Literal field that tells them apart")
         # A model has used its serializers already.
         if hasattr(type(value), "__pydantic_serializer__"):
             return data
         # A comparison may raise too, for example that of two arrays.
         with contextlib.suppress(Exception):
             if read != value and self.validate_json(other := self._write(self._dump_by_adapter, value)) != read:
-                return other
+                return data if has_iterator(value) else other
         return data
 
     def _dump_by_adapter(self, value: object) -> object:
@@ -83,10 +86,16 @@ class Converter:
         return to_json(jsonable)
 
     @functools.cached_property
+    def _classes(self) -> set[type]:
+        return {node["cls"] for node in self._find_class_nodes()}
+
+    def _find_class_nodes(self) -> list[Mapping[str, Any]]:
+        return [node for node in _nodes_of(self._adapter.core_schema) if node.get("type") in ("model", "dataclass")]
+
+    @functools.cached_property
     def _fields_by_class(self) -> dict[type, list[_Field]]:
         """Is empty if no field has an alias."""
-        nodes = [node for node in _nodes_of(self._adapter.core_schema) if node.get("type") in ("model", "dataclass")]
-        found = {node["cls"]: _fields_of(node) for node in nodes}
+        found = {node["cls"]: _fields_of(node) for node in self._find_class_nodes()}
         is_plain = all(
             [each.name] in each.paths and [each.alias] in each.paths for fields in found.values() for each in fields
         )
