@@ -44,6 +44,22 @@ def test_a_handler_learns_of_the_end_of_its_own_message_only(queue, call, code):
     gate.set()
 
 
+@pytest.mark.parametrize("call", ["abort", "cancel"])
+def test_a_handler_that_has_extended_its_lease_learns_of_its_end(queue, call):
+    messages = []
+
+    def handle(message):
+        message.extend(100 * TIMEOUT_MS)
+        messages.append(message)
+        message.aborted.wait(TIMEOUT_S)
+
+    queue.work(handle, on_error=lambda *_: None)
+    sent = queue.send(1)
+    until(lambda: messages)
+    getattr(queue, call)(sent.id)
+    assert messages[0].aborted.wait(TIMEOUT_S)
+
+
 def test_a_handler_that_ends_soon_costs_no_request(queue, watches, monkeypatch):
     monkeypatch.setattr(_aborts, "_QUIET_S", TIMEOUT_S)
     queue.work(lambda _: time.sleep(0.3))

@@ -11,20 +11,25 @@ import signal
 from unittest.mock import AsyncMock, Mock
 
 import pytest
-from support import TIMEOUT_MS, TIMEOUT_S, status, until_state
+from support import PATIENT, TIMEOUT_MS, TIMEOUT_S, status, until_state
 
 import phxqueue
 from phxqueue._command import add_flags, run_pool
 from phxqueue._handlers import Setup
 from phxqueue._io import now
+from phxqueue._lease import Lease
+from phxqueue._message import Message
 from phxqueue._pool import health, parent, supervision
 from phxqueue._pool.calls import Calls
 from phxqueue._pool.child import Child
 from phxqueue._pool.loading import find_handlers
+from phxqueue._pool.process import _check
 from phxqueue._pool.protocol import PoolOptions
 from phxqueue._pool.rescue import Rescue, describe_server
 from phxqueue._pool.table import Entry, Kind, Table, TableReader
 from phxqueue._pool.turns import Turns
+from phxqueue._runners import ThreadRunner
+from phxqueue._settler import Settler
 
 one, empty = phxqueue.Handlers(), phxqueue.Handlers()
 one.on("orders")(print)
@@ -382,3 +387,51 @@ def test_a_message_that_was_given_up_before_its_batch_does_not_count_as_started(
 def test_a_client_certificate_that_cannot_be_read_fails_the_start(capsys):
     assert run_pool(dataclasses.asdict(options_of("--client-cert-file=missing.pem")), ["pool_jobs:handlers"]) == 2
     assert "cannot read a PEM client certificate" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("is_stopping", "state"), [(False, "settled"), (True, "in_flight")])
+def test_a_retiring_process_repeats_an_ack_unless_the_pool_stops(
+    client, queue, reader, monkeypatch, is_stopping, state
+):
+    # The heartbeat would continue on the shared I/O thread.
+    monkeypatch.setattr(supervision.Supervision, "_beat", Mock())
+    process = supervision.Supervision(
+        options_of("--max-messages=1"), Table(reader.descriptor), [client._session], Mock()
+    )
+    outage, add = [phxqueue.PhxQueueError("unreachable", "no server answers", retryable=True)], Settler.add
+
+    async def fail():
+        if is_stopping:
+            process.stop()
+        return outage.pop()
+
+    def fail_once(settler, path, *args):
+        return asyncio.ensure_future(fail()) if outage and path.endswith("/ack") else add(settler, path, *args)
+
+    monkeypatch.setattr(Settler, "add", fail_once)
+    supervisor = supervision.WorkerSupervisor(process, 0, is_async=False)
+    worker = queue._work(Message, lambda _: None, {"on_error": lambda *_: None}, ThreadRunner, None, supervisor)
+    process.io.post(process.add_worker, 0, worker)
+    sent = queue.send(1)
+    process.finished.result(TIMEOUT_S)
+    with phxqueue.connect(client._settings.urls[0], **PATIENT) as other:
+        assert status(other.queue(queue.name), sent)["state"] == state
+
+
+@pytest.mark.parametrize("is_settled", [False, True])
+@in_loop
+async def test_an_expired_lease_stays_in_the_table_until_it_is_settled(is_settled):
+    lease = Lease(Mock(add=lambda *_: asyncio.ensure_future(asyncio.sleep(0))), "", {"receipt": "r"}, 1, 0)
+    lease.keeper = Mock()
+    lease.choose("ack")
+    if is_settled:
+        await lease.settle()
+    lease._expire()
+    assert lease.keeper.forget.called == is_settled
+
+
+@pytest.mark.parametrize(("http_status", "is_outage"), [(500, True), (404, False)])
+def test_a_process_starts_if_a_proxy_reports_an_outage(http_status, is_outage):
+    session = Mock(call=Mock(side_effect=phxqueue.PhxQueueError("bad_reply", "", status=http_status)))
+    with contextlib.nullcontext() if is_outage else pytest.raises(phxqueue.PhxQueueError):
+        _check(session)

@@ -168,6 +168,71 @@ def test_a_handler_can_close_its_worker_or_its_client(url, queue, closed):
     assert [status(queue, sent)["state"] for sent in (first, second)] == ["settled", "ready"]
 
 
+@pytest.mark.parametrize("closed", ["worker", "client"])
+def test_close_waits_in_a_task_that_has_outlived_its_handler(url, queue, closed):
+    async def use(queue):
+        started, gate, closing = asyncio.Event(), asyncio.Event(), asyncio.Queue()
+
+        async def shut_down():
+            asyncio.get_running_loop().call_later(0.1, gate.set)
+            await (worker if closed == "worker" else queue._client).close()
+            closing.put_nowait(gate.is_set())
+
+        async def handle(message):
+            if message.body == "slow":
+                started.set()
+                return await gate.wait()
+            await started.wait()
+            tasks.append(asyncio.create_task(shut_down()))
+
+        tasks, worker = [], queue.work(handle, concurrency=2)
+        return await closing.get()
+
+    queue.send_batch([{"body": "slow"}, {"body": "stop"}])
+    assert run_async(url, queue, use)
+
+
+def test_an_async_handler_can_close_its_worker_in_a_task_that_it_awaits(url, queue):
+    async def use(queue):
+        async def close():
+            await worker.close()
+
+        worker = queue.work(lambda _: asyncio.create_task(close()))
+        return await worker.join(TIMEOUT_MS)
+
+    queue.send(1)
+    assert run_async(url, queue, use)
+
+
+def test_a_step_that_has_outlived_its_handler_can_close_its_worker(url, queue):
+    async def use(queue):
+        started, tasks = asyncio.Event(), []
+
+        async def close():
+            started.set()
+            await asyncio.wait(tasks[:1])
+            await worker.close()
+
+        async def handle(message):
+            tasks.extend([asyncio.current_task(), asyncio.create_task(message.step.run("close", close))])
+            await started.wait()
+
+        worker = queue.work(handle, on_error=lambda *_: None)
+        return await worker.join(TIMEOUT_MS)
+
+    queue.send(1)
+    assert run_async(url, queue, use)
+
+
+def test_the_context_of_a_blocking_handler_that_has_ended_waits_for_close(queue):
+    contexts = []
+    queue.work(lambda _: contexts.append((contextvars.copy_context(), phxqueue._worker.waiting_worker())))
+    queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS)
+    [(context, worker)] = contexts
+    assert worker is not None
+    assert context.run(phxqueue._worker.waiting_worker) is None
+
+
 def test_a_handler_that_hangs_frees_its_slot_after_its_time(queue):
     queue.update(max_attempts=1)
     hanging, release = queue.send("hang"), threading.Event()

@@ -18,7 +18,7 @@ from ._options import read_choice, read_settings, to_seconds
 from ._queue import AsyncQueue, BaseQueue, Queue, finished
 from ._session import Session
 from ._transport import Settings, headers_for, parse_urls
-from ._worker import current_worker
+from ._worker import waiting_worker
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -111,7 +111,7 @@ class BaseClient:
         After `timeout_ms` it aborts the handlers and releases their messages, which takes at most 3 s more. In a
         handler, it starts closing and does not wait.
         """
-        session, worker = self._session, current_worker.get()
+        session, worker = self._session, waiting_worker()
         closing = session.close(to_seconds("timeout_ms", timeout_ms, may_be_zero=True))
         return finished() if worker is not None and worker.session is session else closing
 

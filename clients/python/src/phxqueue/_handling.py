@@ -102,7 +102,13 @@ class Handling:
     """Calls the functions that an application has given to one worker: its codec, its handler and its hooks."""
 
     def __init__(
-        self, session: Session, job: Job, runner: Runner, context: contextvars.Context, is_closing: Callable[[], bool]
+        self,
+        session: Session,
+        job: Job,
+        runner: Runner,
+        context: contextvars.Context,
+        is_closing: Callable[[], bool],
+        gives_up: Callable[[], bool],
     ) -> None:
         # The messages whose handlers run or have yet to start.
         self.running: set[Held] = set()
@@ -118,6 +124,7 @@ class Handling:
         self._runner = runner
         self._context = context
         self._is_closing = is_closing
+        self._gives_up = gives_up
         self._changes = session.changes
         self._host = Host(runner, job.throws_on_abort, is_closing)
         self._is_closed = False
@@ -276,7 +283,7 @@ class Handling:
     async def _give_back(self, lease: Lease) -> None:
         """Releases a message until a server answers or the worker stops."""
         with contextlib.suppress(PhxQueueError):
-            await settle_repeatedly(lease, self._is_closing)
+            await settle_repeatedly(lease, self._gives_up)
 
     def _may_start(self, held: Held) -> bool:
         return not self._is_closing() and held.lease.choice is None and held.message.abort_reason is None
@@ -514,7 +521,7 @@ class Handling:
                 # The lease keeps its choice, unless the server has refused the sends of an ack.
                 if lease.choice is not None:
                     repeats = repeats or Repeats(lease)
-                    if not repeats.may_help(error, self._is_closing()):
+                    if not repeats.may_help(error, self._gives_up()):
                         raise
                     # If too many messages wait already, this one keeps its slot.
                     self._free_slot(held)

@@ -96,6 +96,7 @@ class Lease:
         self._path = path
         self._lock = threading.Lock()
         self._settling: Outcome | None = None
+        self._is_settled = False
         # Concurrent extensions could reach the server in either order.
         self._extending = asyncio.Lock()
         self._timer: RoughTimer | None = None
@@ -169,6 +170,7 @@ class Lease:
         settling = self._settling
         error = await settling
         if error is None:
+            self._is_settled = True
             return
         if error.code == "lease_lost":
             self.loss = error
@@ -205,8 +207,7 @@ class Lease:
         """Reports progress with an extension."""
         async with self._extending:
             try:
-                left_ms = min(math.ceil((self.until - now()) * 1000), LEASE_MS_MAX)
-                await self._set_deadline(max(self.lease_ms, left_ms), progress=progress)
+                await self._set_deadline(self._renewal_ms(), progress=progress)
             except PhxQueueError:
                 # A report that crosses the message's own settlement is no longer needed.
                 if self.choice is None:
@@ -223,16 +224,23 @@ class Lease:
         """Stops extending the lease, and forgets its handler."""
         self.on_abort.clear()
         self.timer = None
+        self._leave_keeper()
         self._stop_extending()
 
-    def _stop_extending(self) -> None:
+    def _leave_keeper(self) -> None:
         if self.keeper is not None:
             self.keeper.forget(self)
+
+    def _stop_extending(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
 
     def _left_share(self) -> float:
         return (self.until - now()) * 1000 / self.lease_ms
+
+    def _renewal_ms(self) -> int:
+        """The duration of an extension that keeps what is left of a longer one."""
+        return math.ceil(max(self.lease_ms, min((self.until - now()) * 1000, LEASE_MS_MAX)))
 
     def _watch(self, pause_share: float, left_share: float) -> None:
         wait_s = max(pause_share, left_share - _DUE_SHARE) * self.lease_ms / 1000
@@ -241,7 +249,7 @@ class Lease:
     async def _tick(self) -> None:
         if not self._is_live():
             return
-        renewal = spawn(self._renew())
+        renewal = spawn(self._renew(needs_reply=False))
         while not renewal.done() and self._left_share() > 0:
             await asyncio.wait([renewal], timeout=self.until - now())
         if self._is_live() and self._left_share() <= 0:
@@ -259,12 +267,15 @@ class Lease:
         else:
             # The handler may still be running, and its time limit must be able to cancel it.
             self._stop_extending()
+            # The pool kills a retiring process without messages, which would end the repetitions of a settlement.
+            if self._is_settled or self.is_suspended:
+                self._leave_keeper()
 
-    async def _renew(self) -> None:
+    async def _renew(self, *, needs_reply: bool) -> None:
         async with self._extending:
             try:
-                if self._left_share() < 1:
-                    await self._set_deadline(self.lease_ms)
+                if needs_reply or self._left_share() < 1:
+                    await self._set_deadline(self._renewal_ms())
             except PhxQueueError:
                 # The failure shows when the lease is lost. Until then the timer tries again.
                 pass
@@ -306,7 +317,7 @@ def read_leases(settler: Settler, path: str, reply: Json, asked_at: float) -> li
 
 async def renew_all(leases: list[Lease]) -> None:
     """Extends leases in one request, whose reply tells of aborts and lost leases. It never fails."""
-    await asyncio.gather(*(lease._renew() for lease in leases))
+    await asyncio.gather(*(lease._renew(needs_reply=True) for lease in leases))
 
 
 async def keep_all(leases: list[Lease]) -> None:

@@ -6,7 +6,7 @@ import signal
 import threading
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
-from contextvars import Context
+from contextvars import Context, ContextVar
 from typing import Any, Protocol
 
 from ._errors import logger
@@ -21,6 +21,8 @@ NOT_BLOCKING = "the function is async or a generator, so it would never run: use
 NOT_CALLED = "the function is a generator, so it would never run"
 
 _thread = threading.local()
+# Tells whether the call that has created this context is still running.
+_is_running: ContextVar[Callable[[], bool]] = ContextVar("phxqueue_is_running", default=lambda: False)
 
 
 class Abandoned(Exception):
@@ -84,10 +86,15 @@ class ThreadRunner:
             self._jobs.put(None)
 
     def _call(self, call: Call) -> Any:
-        if self._around is None:
-            return block_on_call(call)
-        with self._around():
-            return block_on_call(call)
+        is_running = True
+        _is_running.set(lambda: is_running)
+        try:
+            if self._around is None:
+                return block_on_call(call)
+            with self._around():
+                return block_on_call(call)
+        finally:
+            is_running = False
 
     def _serve(self) -> None:
         _thread.is_runner = True
@@ -127,6 +134,7 @@ class LoopRunner:
                 done(None, Abandoned())
                 return
             running = await_call(call) if self._around is None else _await_inside(self._around, call)
+            context.run(_is_running.set, lambda: not (tasks and tasks[0].done()))
             tasks.append(context.run(self._loop.create_task, running))
             self._tasks.add(tasks[0])
             tasks[0].add_done_callback(finish)
@@ -159,6 +167,11 @@ def _gets_ctrl_c() -> bool:
     """Whether a KeyboardInterrupt on this thread may come from a signal, and not from the handler's own code."""
     is_main = threading.current_thread() is threading.main_thread()
     return is_main and signal.getsignal(signal.SIGINT) is signal.default_int_handler
+
+
+def is_in_running_call() -> bool:
+    """Whether the caller is a handler or a hook, or a task of one that has not returned yet."""
+    return _is_running.get()()
 
 
 def is_runner_thread() -> bool:

@@ -15,6 +15,10 @@ class Supervisor(Protocol):
     def is_paused(self) -> bool:
         """Whether the worker must not receive, because a suspect runs alone."""
 
+    @property
+    def is_stopping(self) -> bool:
+        """Whether the pool is stopping, as opposed to replacing this process."""
+
     def begin_receive(self, request_id: str) -> None:
         """Notes a receive in progress, whose reply a frozen process could not read."""
 

@@ -19,7 +19,7 @@ from ._lease import Lease, keep_all
 from ._limits import BATCH_MESSAGES_MAX
 from ._logs import flush_logs
 from ._repeats import CLOSE_GRACE_S
-from ._runners import MakeRunner
+from ._runners import MakeRunner, is_in_running_call
 from ._session import (
     POLL_MS,
     POLL_S_MIN,
@@ -29,7 +29,7 @@ from ._session import (
     release_all,
     release_unstarted,
 )
-from ._workflow import in_handler_context
+from ._workflow import in_handler_context, is_in_held_workflow
 
 # The longest time for which the workers stop receiving at a stretch, for a message that may crash the process.
 _PAUSE_S_MAX = 10
@@ -39,7 +39,12 @@ _PAUSES_MAX = 3
 _QUICK_S = 0.002
 
 current_worker: contextvars.ContextVar[WorkerLoop | None] = contextvars.ContextVar("phxqueue_worker", default=None)
-"""The worker that has called the running function. That function must not wait for the worker to close."""
+"""The worker that has called the running function. A task inherits it, and may outlive that call."""
+
+
+def waiting_worker() -> WorkerLoop | None:
+    """Returns the worker that may be waiting for the caller. The caller must not wait for that worker to close."""
+    return current_worker.get() if is_in_running_call() or is_in_held_workflow() else None
 
 
 class WorkerLoop:
@@ -53,7 +58,9 @@ class WorkerLoop:
         context = contextvars.copy_context()
         context.run(current_worker.set, self)
         context.run(in_handler_context.set, True)
-        self._handling = Handling(session, job, runner(lambda: self.close(0)), context, lambda: self._is_closing)
+        self._handling = Handling(
+            session, job, runner(lambda: self.close(0)), context, lambda: self._is_closing, lambda: self._gives_up
+        )
         self._aborts = AbortWatch(session, job.path, self._handling.running)
         self._is_stopped = False
         self._is_interrupted = False
@@ -67,6 +74,12 @@ class WorkerLoop:
     @property
     def _is_closing(self) -> bool:
         return self._is_stopped or self.session.is_closing
+
+    @property
+    def _gives_up(self) -> bool:
+        """Whether an outage ends the repetitions of a settlement. Nobody waits for a process that a pool replaces."""
+        is_replaced = self._job.supervisor is not None and not self._job.supervisor.is_stopping
+        return self.session.is_closing or self._is_interrupted or (self._is_stopped and not is_replaced)
 
     @property
     def timeout_s(self) -> float:
@@ -230,7 +243,7 @@ class WorkerLoop:
         return []
 
     async def _give_back(self, leases: list[Lease]) -> None:
-        await release_unstarted(leases, lambda: self._is_closing)
+        await release_unstarted(leases, lambda: self._gives_up)
 
     async def _fill(self, batch: list[Held], batching: Batching) -> None:
         """Adds messages until the batch is full or has waited long enough. A key's messages come in one reply."""

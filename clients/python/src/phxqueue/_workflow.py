@@ -417,3 +417,8 @@ def _ignore_suspension(task: asyncio.Task[Any]) -> None:
     """Keeps asyncio from logging the task's `Suspended` as an exception that was never retrieved."""
     if not task.cancelled() and (error := task.exception()) is not None and not is_suspension(error):
         logger.warning("a task has failed after its workflow had stopped", exc_info=error)
+
+
+def is_in_held_workflow() -> bool:
+    """Whether the caller belongs to a step whose message is unsettled. A worker waits for it even after the handler."""
+    return any(workflow._lease.timer is not None for workflow, _ in _actions.get())

@@ -289,7 +289,8 @@ def _check(session: Session) -> None:
             session.call(lambda: session.transport.request("GET", "/v1/queues?limit=1&counts=false", fail_fast=True))
         )
     except PhxQueueError as error:
-        if not error.retryable:
+        # A proxy may report an outage with any status from 500 on.
+        if not error.retryable and (error.status or 0) < 500:
             raise
 
 

@@ -46,7 +46,7 @@ class Supervision:
         self._admitted = 0
         self._admitting = threading.Lock()
         self._is_retiring = False
-        self._is_stopping = False
+        self.is_stopping = False
         self._retirement: asyncio.Task[None] | None = None
         # The dead letters of other processes that await their worker, and the ids of all whose hooks have not ended.
         self._dead_letters: list[Json] = []
@@ -116,7 +116,7 @@ class Supervision:
 
     def stop(self) -> None:
         """Also winds workflows down, and does not wait for a handler that has timed out."""
-        self._is_stopping = True
+        self.is_stopping = True
         self._begin_retirement(None)
         self._wind_down()
         self._changes.notify()
@@ -166,7 +166,7 @@ class Supervision:
         for worker in list(self.workers.values()):
             await asyncio.wrap_future(worker.join(math.inf))
         # A handler that has timed out may be cleaning up. The parent limits this wait.
-        await self._changes.until(lambda: self._is_stopping or not self.calls)
+        await self._changes.until(lambda: self.is_stopping or not self.calls)
         for closing in [asyncio.wrap_future(session.close(math.inf)) for session in self._sessions]:
             await any_done(math.inf, closing)
         complete(self.finished, None)
@@ -187,6 +187,10 @@ class WorkerSupervisor:
     @property
     def is_paused(self) -> bool:
         return self._supervision.is_paused
+
+    @property
+    def is_stopping(self) -> bool:
+        return self._supervision.is_stopping
 
     @property
     def kept_at(self) -> float:
