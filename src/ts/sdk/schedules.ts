@@ -91,7 +91,7 @@ const SCHEDULE_OPTIONS = new OptionReader<Declaration<unknown>>('schedule', {
 /** Converts the options of a schedule to the body of its request. Rejects with `invalid_argument` or `invalid_body`. */
 export async function scheduleRequest<Input, Body>(
   given: ScheduleOptions<Input> | ScheduleInfo,
-  format: BodyFormat<Input, Body>,
+  format: Pick<BodyFormat<Input, Body>, 'encode'>,
 ): Promise<object> {
   const options = SCHEDULE_OPTIONS.read<Declaration<Input>>(given);
   const { cron, timezone, everyMs: every_ms, missed, overlap, paused, body } = options;

@@ -62,8 +62,8 @@ export class Session {
   #requests = 0;
   #closing: Promise<void> | undefined;
   #is_closed = false;
-  /** Whether `close` has stopped waiting. */
-  #has_ended = false;
+  /** Fires when `close` has stopped waiting. */
+  readonly #ended = new AbortController();
 
   constructor(transport: Transport, logger: Logger) {
     this.#transport = transport;
@@ -127,6 +127,22 @@ export class Session {
     }
   }
 
+  /** Waits for an asynchronous schema as long as for a request. Rejects with `timeout` or `closed` after that. */
+  limitSchema<Checked>(checking: Promise<Checked>): Promise<Checked> {
+    const { timeout_ms } = this.#transport;
+    let end: (() => void) | undefined;
+    return new Promise<Checked>((resolve, reject) => {
+      const problem = `the schema did not check the body within ${timeout_ms} ms`;
+      const stop = startTimeLimit(() => reject(new PhxQueueError('timeout', problem, { retryable: true })), timeout_ms);
+      const forget = onAbort(this.#ended.signal, () => reject(closedError()));
+      end = () => {
+        stop();
+        forget();
+      };
+      checking.then(resolve, reject);
+    }).finally(end);
+  }
+
   /** Makes a long poll that `close` ends through `controller`, instead of waiting for it. */
   async poll<Reply>(queue: string, path: string, options: RequestOptions, controller: AbortController): Promise<Reply> {
     this.#receives.set(controller, queue);
@@ -174,7 +190,7 @@ export class Session {
 
   async #close(workers_stopped: Promise<unknown>): Promise<void> {
     try {
-      await Promise.race([workers_stopped.then(() => this.#drain()), this.#changes.until(() => this.#has_ended)]);
+      await Promise.race([workers_stopped.then(() => this.#drain()), this.#untilEnded()]);
     } finally {
       this.#end();
     }
@@ -195,14 +211,18 @@ export class Session {
       this.#transport.failFast();
       cancelGrace = startTimeLimit(() => this.#end(), CLOSE_GRACE_MS);
     }, timeout_ms);
-    await this.#changes.until(() => this.#has_ended);
+    await this.#untilEnded();
     stopTimer(timer);
     cancelGrace?.();
   }
 
+  #untilEnded(): Promise<void> {
+    return this.#changes.until(() => this.#ended.signal.aborted);
+  }
+
   #end(): void {
     this.#is_closed = true;
-    this.#has_ended = true;
+    this.#ended.abort();
     this.#transport.close();
     this.#changes.notify();
   }

@@ -19,6 +19,7 @@ from ._bodies import (
     MessageOptions,
     StoredMessage,
     bytes_of,
+    check_batch_times,
     decode_result,
     encode_message,
     split_message,
@@ -52,7 +53,7 @@ from ._supervisor import Supervisor
 from ._tracing import SendSpans
 from ._transport import Transport
 from ._work_options import LeaseOptions, WorkOptions, check_batching, check_options, check_work, throws_on_abort
-from ._worker import WorkerLoop, current_worker
+from ._worker import WorkerLoop, waiting_worker
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -117,7 +118,7 @@ class BaseWorker:
         if self._loop.session.is_inherited:
             return finished()
         closing = self._loop.close(limit_s)
-        return finished() if current_worker.get() is self._loop else closing
+        return finished() if waiting_worker() is self._loop else closing
 
 
 class Worker(BaseWorker, Blocking):
@@ -395,6 +396,8 @@ class BaseQueue(QueueRef[Body]):
         session = self._client._session
         with SendSpans(self.name, session.transport.url) as spans:
             encoded = [encode_message(self._codec, body, spans.start(options)) for body, options in messages]
+            if len(encoded) > 1:
+                check_batch_times(encoded)
         call = SendCall(encoded, is_batch=is_batch)
         if spans.ends:
             call.future.on_end = spans.end

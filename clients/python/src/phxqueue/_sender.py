@@ -2,6 +2,7 @@
 
 import functools
 import math
+import re
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -73,7 +74,9 @@ class SendCall:
         if not errors:
             return complete(self.future, results)
         first = errors[0]
-        error = SendBatchError(first.code, f"{len(errors)} of {len(results)} messages failed: {first.detail}")
+        # The server counts the messages of its request, which may be any part of the batch.
+        detail = re.sub(r"^messages\[\d+\]", f"messages[{results.index(first)}]", first.detail)
+        error = SendBatchError(first.code, f"{len(errors)} of {len(results)} messages failed: {detail}")
         error.retryable, error.status, error.results = first.retryable, first.status, results
         error.outcome_unknown = len(errors) < len(results) or any(each.outcome_unknown for each in errors)
         complete(self.future, None, error)
