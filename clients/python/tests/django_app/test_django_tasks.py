@@ -321,6 +321,19 @@ def test_task_finished_is_sent_once_for_the_last_failure(retrying):
     assert (result.status, result.attempts, result.errors[-1].exception_class) == ("FAILED", 8, Declined)
 
 
+def test_task_finished_is_sent_if_the_worker_has_to_repeat_the_ack(monkeypatch):
+    def ack_in_outage(message, result):
+        message._lease.choose("ack")
+        raise phxqueue.PhxQueueError("unreachable", "no server answers", retryable=True)
+
+    monkeypatch.setattr(phxqueue.Message, "ack", ack_in_outage)
+    with receiving(signals.task_finished) as ended:
+        echo.enqueue(1)
+        work()
+        until(lambda: ended)
+    assert [result.status for _, result in ended] == ["SUCCESSFUL"]
+
+
 # What Django leaves to a backend.
 
 

@@ -2,11 +2,12 @@
 
 import os
 import socket
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import Any
 
-from .._errors import NonRetryableError, PhxQueueError, is_final
+from .._errors import NonRetryableError, PhxQueueError, is_final, is_transient, is_unexplained
 from .._json import Json, to_json
 from .._limits import DELAY_MS_MAX
 from .._message import Message
@@ -70,13 +71,22 @@ class TaskHandler:
             record = success_record(run, normalize_json(value))
         except BaseException as error:
             reason, is_dead = failure_record(run, error), not may_retry or is_final(error)
-            message.nack(reason, dead=is_dead)
+            _settle(lambda: message.nack(reason, dead=is_dead))
             if is_dead or message.last_attempt:
                 send_finished(outcome="dead_lettered", errors=[*earlier["errors"], {"reason": reason}])
             raise
         # A receiver of the signal may read the result from the queue, and its error must not fail the task.
-        message.ack(record)
+        _settle(lambda: message.ack(record))
         send_finished(outcome="acknowledged", result=to_json(record).decode())
+
+
+def _settle(request: Callable[[], object]) -> None:
+    """An outage must not prevent `task_finished`, because the worker repeats the request once the handler has ended."""
+    try:
+        request()
+    except PhxQueueError as error:
+        if not (is_transient(error) or is_unexplained(error)):
+            raise
 
 
 def _now() -> str:
