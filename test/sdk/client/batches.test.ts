@@ -1,7 +1,6 @@
 /** A batch worker with several messages of one key, against a scripted server. */
 import test from 'ava';
-import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
-import { Lease } from '../../../src/ts/sdk/working/lease.js';
+import { assertEventually } from '../../support/waiting.js';
 import { gate } from './fixture.js';
 import { scripted } from './scripted_worker.js';
 
@@ -61,16 +60,20 @@ test('a worker that closes during a batch calls onDeadLetter for a later message
 });
 
 test('the release of a message behind a failed one of its key is repeated after an outage', async (t) => {
-  const release = Lease.prototype.releaseUnstarted;
-  const outage = [new PhxQueueError('unreachable', 'no server answers', { retryable: true })];
-  const { client, offer, sees, actions, onError } = await scripted(t);
-  // The other tests of this file run meanwhile, and have no message with this id.
-  Lease.prototype.releaseUnstarted = function (this: Lease) {
-    return this.json.id === 'behind' && outage.length > 0 ? Promise.reject(outage.pop()) : release.call(this);
-  };
-  t.teardown(() => void Object.assign(Lease.prototype, { releaseUnstarted: release }));
+  const outage = [502];
+  const { client, offer, actions, onError } = await scripted(t, (action) =>
+    action === 'release' ? outage.pop() : undefined,
+  );
   offer('q', { id: 'a', key: 'k' }, { id: 'behind', key: 'k' });
   client.queue('q').work(() => Promise.reject(new Error('down')), { perKey: 2, concurrency: 2, onError });
-  await sees('release behind');
-  t.deepEqual([actions, outage], [['nack a', 'release behind'], []]);
+  const settlements = () => actions.filter((action) => !action.startsWith('extend'));
+  await assertEventually(t, settlements, ['nack a', 'release behind', 'release behind']);
+});
+
+test('a nack that is given an error stores it as the reason', async (t) => {
+  const { client, offer, sees, seen } = await scripted(t);
+  offer('q', { id: 'a' });
+  client.queue('q').work((message) => message.nack(new Error('card declined') as object));
+  await sees('nack a');
+  t.regex(seen.find(({ path }) => path.endsWith('/nack'))?.body.reason, /card declined/);
 });

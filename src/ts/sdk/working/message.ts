@@ -293,7 +293,11 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   }
 
   async #nack(options: NackOptions): Promise<void> {
-    const { delayMs, reason: given, dead } = NACK_OPTIONS.read(options);
+    const {
+      delayMs,
+      reason: given = options instanceof Error ? options : undefined,
+      dead,
+    } = NACK_OPTIONS.read(options);
     const reason = given === undefined ? undefined : toReason(given);
     try {
       checkRange('delayMs', delayMs, 0, DELAY_MS_MAX);
