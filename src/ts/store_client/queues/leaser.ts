@@ -91,11 +91,12 @@ export class Leaser {
   ): Promise<Leased | undefined> {
     const readiness = this.#readinessOf(target);
     const now_ms = this.#connection.environment.monotonic_ms();
-    if (now_ms - wait.since_ms < LONG_WAIT_MS || wait.signal?.aborted)
-      return this.leaseFromAny(target, request, options);
+    // By its age, a master knows whether the receive has been cancelled.
+    const aged = { waited_ms: Math.floor(now_ms - wait.since_ms), ...request };
+    if (now_ms - wait.since_ms < LONG_WAIT_MS || wait.signal?.aborted) return this.leaseFromAny(target, aged, options);
     if (now_ms < readiness.asked_ms + SHARED_ANSWER_MS) return undefined;
     readiness.asked_ms = now_ms;
-    return this.leaseFromAny(target, request, options);
+    return this.leaseFromAny(target, aged, options);
   }
 
   /** Leases from any partition that has messages now. */

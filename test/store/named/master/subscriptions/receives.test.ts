@@ -5,6 +5,7 @@ import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { Init, LeaseRequest } from '../../../../../src/ts/protocol/messages.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
 import { CANCELLATIONS_MAX, Repetitions } from '../../../../../src/ts/store/named/master/subscriptions/repetitions.js';
+import { Readiness } from '../../../../../src/ts/store_client/queues/readiness.js';
 import { message } from '../../fixture.js';
 import { startMaster } from '../fixture.js';
 import { CountingCaller, type Master, trackTimers } from './fixture.js';
@@ -50,6 +51,19 @@ test('a request that is cancelled during its lease costs the message no attempt'
   await master.run(receive(master, { max: 0, request_id: 'r', cancels: true }));
   await master.run(receiving);
   t.like(await master.receive(), [{ attempt: 1 }]);
+});
+
+test.serial('a cancelled receive takes no message in the last call of its wait', async (t) => {
+  const { client, run, send, clock } = await startMaster(t, { partitions: 3 });
+  // The watches miss the message, as they do if it arrives just before the end.
+  const { next } = Readiness.prototype;
+  t.teardown(() => void Object.assign(Readiness.prototype, { next }));
+  Readiness.prototype.next = () => sleep(clock, 2_000).then(() => null);
+  const waiting = client.receive('jobs', { request_id: 'r', repeated: false, wait_ms: 2_000 });
+  await run(sleep(clock, 1_000));
+  await run(client.receive('jobs', { request_id: 'r', cancel: true }));
+  await send('a');
+  t.deepEqual(await run(waiting), []);
 });
 
 test('a master forgets the oldest of too many cancellations', async (t) => {
