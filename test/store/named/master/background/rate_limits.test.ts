@@ -16,6 +16,12 @@ async function withBacklog(t: ExecutionContext, rate_per_s: number, partitions =
   return { queue, receiveNow, ...rig };
 }
 
+async function withSlowRate(t: ExecutionContext, partitions: number) {
+  const rig = startVirtual(t);
+  const { queue } = await rig.run(rig.client.catalog.createQueue('jobs', { rate_per_s: 1 / 600, partitions }));
+  return { queue, ...rig };
+}
+
 for (const [partitions, max] of [
   [1, 1],
   [1, 50],
@@ -79,6 +85,28 @@ test('tokens that a blocked key leaves unused go to the next receive', async (t)
   t.is((await run(client.receive('jobs', { max: 10 }))).length, 1);
   await run(sendAll(client, 'jobs', ...Array(10).fill(message('b'))));
   t.is((await run(client.receive('jobs', { max: 10 }))).length, 4);
+});
+
+for (const partitions of [1, 4]) {
+  test(`a new group of ${partitions} partitions gets one message at once, and no second one by a restart`, async (t) => {
+    const { store, queue, clock, client, run } = await withSlowRate(t, partitions);
+    const key = ['a', 'b', 'c', 'd', 'e', 'f'].find((each) => partitionOfKey(queue, each) === partitions - 1) ?? 'a';
+    await run(sendAll(client, 'jobs', message('a', { key }), message('b', { key })));
+    const leased = await run(client.receive('jobs'));
+    t.is(leased.length, 1);
+    await run(sendAll(client, 'jobs', ...Array(8).fill(message('c'))));
+    t.deepEqual(await run(client.receive('jobs')), []);
+    store.restart();
+    await clock.advance(2_000);
+    t.deepEqual(await run(client.receive('jobs')), []);
+  });
+}
+
+test('a group of one partition keeps its first token through a restart', async (t) => {
+  const { store, client, run } = await withSlowRate(t, 1);
+  await run(sendAll(client, 'jobs', message('a')));
+  store.restart();
+  t.is((await run(client.receive('jobs'))).length, 1);
 });
 
 test('a restart grants no extra burst', async (t) => {

@@ -26,12 +26,14 @@ interface Allowance {
 /**
  * Enforces `rate_per_s`. The master of a queue's first partition keeps each group's token bucket in memory, and the
  * masters of the other partitions call it. A bucket fills from the moment when its replica became master, so a failover
- * grants no extra burst.
+ * grants no extra burst. Only a group that has never delivered gets its first token at once.
  */
 export class RateLimits {
   readonly #context: QueueContext;
   readonly #connection: QueueConnection;
   readonly #allowances = new WeakMap<LeaseGroup, Allowance>();
+  /** The groups for which an earlier master may have granted tokens. */
+  readonly #inherited = new WeakSet<LeaseGroup>();
   /** When this replica became master, by Paxos group. */
   readonly #leading_since_ms = new Map<number, number>();
 
@@ -45,7 +47,10 @@ export class RateLimits {
     if (is_master) this.#leading_since_ms.set(paxos_group, this.#now_ms());
     else this.#leading_since_ms.delete(paxos_group);
     for (const { groups } of this.#context.state(paxos_group).values()) {
-      for (const group of groups.values()) this.#allowances.delete(group);
+      for (const group of groups.values()) {
+        this.#allowances.delete(group);
+        this.#inherited.add(group);
+      }
     }
   }
 
@@ -89,11 +94,19 @@ export class RateLimits {
     if (limit_per_min === 0) return { granted: wanted, wait_ms: 0 };
     const allowance = this.#allowanceOf(group);
     const now_ms = this.#now_ms();
-    const since_ms = this.#leading_since_ms.get(this.#context.paxosGroupOf(partition)) ?? now_ms;
-    allowance.bucket ??= new TokenBucket(limit_per_min, since_ms);
+    allowance.bucket ??= new TokenBucket(limit_per_min, this.#fillsSinceMs(partition, group, now_ms));
     // A bucket adopts a new rate only after a call, and would otherwise pay out all that it saved under a higher one.
     allowance.bucket.take(0, limit_per_min, now_ms);
     return allowance.bucket.take(wanted, limit_per_min, now_ms);
+  }
+
+  #fillsSinceMs(partition: Partition, group: LeaseGroup, now_ms: number): number {
+    const since_ms = this.#leading_since_ms.get(this.#context.paxosGroupOf(partition));
+    if (since_ms === undefined) return now_ms;
+    // This partition does not know of the leases in the others.
+    const may_have_delivered =
+      group.leases.last > 0 || (this.#inherited.has(group) && partition.settings.partitions > 1);
+    return may_have_delivered ? since_ms : Math.min(since_ms, now_ms - 1_000 / group.settings.rate_per_s - 1);
   }
 
   #spareTokens({ spare_tokens, spare_until_ms }: Allowance): number {
