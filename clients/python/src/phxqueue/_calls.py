@@ -154,22 +154,22 @@ class listing(Generic[Params, Result]):
         return self._iterate.__get__(instance, owner)
 
 
-def block_on_pages(read: ReadPage, field: str = "messages") -> Iterator[dict[str, Any]]:
-    """Yields the elements of a list in each page."""
+def block_on_pages(read: ReadPage) -> Iterator[dict[str, Any]]:
+    """Yields the messages of each page."""
     after = None
     while True:
         page = block_on(read(after))
-        yield from page[field]
+        yield from page["messages"]
         if (after := page["next"]) is None:
             return
 
 
-async def await_pages(read: ReadPage, field: str = "messages") -> AsyncIterator[dict[str, Any]]:
-    """Yields the elements of a list in each page."""
+async def await_pages(read: ReadPage) -> AsyncIterator[dict[str, Any]]:
+    """Yields the messages of each page."""
     after = None
     while True:
         page = await wait_on(read(after))
-        for message in page[field]:
+        for message in page["messages"]:
             yield message
         if (after := page["next"]) is None:
             return

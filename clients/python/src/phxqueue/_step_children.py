@@ -13,8 +13,8 @@ from urllib.parse import urlencode
 
 from . import _limits as limits
 from ._bodies import BYTES, BatchMessage, decode_result, encode_forwarded, split_message
-from ._calls import await_pages, block_on_pages
-from ._delivery import Delivery, QueueRef
+from ._calls import block_on, wait_on
+from ._delivery import QueueRef
 from ._errors import PhxQueueError, argument_error, checking_arguments
 from ._journal import decode_value
 from ._json import Json, to_json
@@ -60,11 +60,12 @@ class BaseJoined:
     acknowledged: int
     failed: int
     timed_out: bool
-    parent: InitVar[Delivery]
+    workflow: InitVar[Workflow]
     spawn: InitVar[str | None] = None
 
-    def __post_init__(self, parent: Delivery, spawn: str | None) -> None:
-        self._session = parent._session
+    def __post_init__(self, workflow: Workflow, spawn: str | None) -> None:
+        parent = workflow.message
+        self._session, self._reading = parent._session, workflow.scheduler.reading
         finished = self.acknowledged + self.failed
         fields = {"group": parent.group, "finished": finished, "limit": limits.BATCH_MESSAGES_MAX}
         query = urlencode(fields if spawn is None else {**fields, "spawn": spawn})
@@ -79,15 +80,28 @@ class Joined(BaseJoined):
 
     def children(self) -> Iterator[Child]:
         """Lists, by index, the children that had failed or had a result when the join ended."""
-        return map(_to_child, block_on_pages(self._read, "children"))
+        after = None
+        while True:
+            with self._reading():
+                page = block_on(self._read(after))
+            yield from map(_to_child, page["children"])
+            if (after := page["next"]) is None:
+                return
 
 
 class AsyncJoined(BaseJoined):
     """The value of `AsyncStep.join`."""
 
-    def children(self) -> AsyncIterator[Child]:
+    async def children(self) -> AsyncIterator[Child]:
         """Lists, by index, the children that had failed or had a result when the join ended."""
-        return (_to_child(child) async for child in await_pages(self._read, "children"))
+        after = None
+        while True:
+            with self._reading():
+                page = await wait_on(self._read(after))
+            for child in page["children"]:
+                yield _to_child(child)
+            if (after := page["next"]) is None:
+                return
 
 
 def freeze(workflow: Workflow, name: str, queue: QueueRef[Any], messages: Sequence[Any]) -> Sequence[Any]:

@@ -17,14 +17,8 @@ _MEMBERS_MAX = 10
 _CLASSES_MAX = 32
 
 
-class StepFailedError(NonRetryableError):
-    """The final failure of a step, as every run of its handler gets it.
-
-    It is also an instance of the original error's class, so that the same `except` clause catches it in every run.
-    It has none of that error's other attributes.
-    """
-
-    __module__ = "phxqueue"
+class RecordedError(Exception):
+    """An error as a journal keeps it. It is a `StepFailedError` if the first run got a non-retryable one."""
 
     # These defaults hide the properties that the original class may have under the same names.
     step: str = ""
@@ -45,19 +39,34 @@ class StepFailedError(NonRetryableError):
         return self.message
 
     def __repr__(self) -> str:
-        return f"StepFailedError({self.step!r}, {self.name!r}, {self.message!r}, {self.code!r})"
+        return f"{type(self).__name__}({self.step!r}, {self.name!r}, {self.message!r}, {self.code!r})"
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return from_record, (self.step, to_record(self))
+        return from_record, (self.step, to_record(self, is_caught=True))
 
 
-def to_record(error: BaseException) -> Json:
-    """Describes an error within the limits of the server."""
+class StepFailedError(RecordedError, NonRetryableError):
+    """The final failure of a step, as every run of its handler gets it.
+
+    It is also an instance of the original error's class, so that the same `except` clause catches it in every run.
+    It has `step`, `name`, `message` and `code`, and none of that error's other attributes.
+    """
+
+    __module__ = "phxqueue"
+
+
+def to_record(error: BaseException, *, is_caught: bool = False) -> Json:
+    """Describes an error within the limits of the server.
+
+    If the handler has got the error itself, `except NonRetryableError` must match in later runs only if it did then.
+    """
     kind = type(error)
-    name, path = (error.name, error._type) if isinstance(error, StepFailedError) else (kind.__name__, _paths_of(kind))
+    name, path = (error.name, error._type) if isinstance(error, RecordedError) else (kind.__name__, _paths_of(kind))
     record: Json = {"name": name[:_LABEL_LENGTH_MAX], "message": ""}
     if path is not None and len(path) <= _LABEL_LENGTH_MAX:
         record["type"] = path
+    if is_caught and not isinstance(error, NonRetryableError):
+        record["retryable"] = True
     # The methods of an application's error may raise.
     with contextlib.suppress(Exception):
         record["message"] = well_formed(str(error)).encode()[:ERROR_BYTES_MAX].decode(errors="ignore")
@@ -70,26 +79,28 @@ def to_record(error: BaseException) -> Json:
     if (members := members_of(error))[0] is not error:
         # `except*` goes by classes, so the first member of each class comes before the others.
         firsts = {id(each) for each in {type(each): each for each in reversed(members)}.values()}
-        records = map(to_record, sorted(members, key=lambda each: id(each) not in firsts)[:_MEMBERS_MAX])
+        kept = sorted(members, key=lambda each: id(each) not in firsts)[:_MEMBERS_MAX]
+        records = (to_record(each, is_caught=is_caught) for each in kept)
         record["members"] = [{**each, "message": each["message"][: _LABEL_LENGTH_MAX // 2]} for each in records]
     return record
 
 
-def from_record(step: str, record: Json) -> StepFailedError:
+def from_record(step: str, record: Json) -> RecordedError:
     """Returns the error of a record. If the original class allows no subclass, the error has its nearest base."""
     fields = (step, record["name"], record["message"], record.get("code"))
-    error = StepFailedError(*fields)
+    form = RecordedError if record.get("retryable") else StepFailedError
+    error = form(*fields)
     # The server and other clients name no class.
     default = PhxQueueError if record["name"] == "PhxQueueError" else Exception
     classes = _find_classes(record.get("type")) or (default,)
     members = [from_record(step, each) for each in record.get("members", [])]
     for bases in (classes, *((base,) for base in classes[0].__mro__)):
-        if issubclass(StepFailedError, bases[0]):
+        if issubclass(form, bases[0]):
             break
         with contextlib.suppress(Exception):
-            kind = _combine(bases)
+            kind = _combine(form, bases)
             combined = kind.__new__(kind, *((record["message"], members) if members else ()))
-            StepFailedError.__init__(combined, *fields)
+            form.__init__(combined, *fields)
             # Some classes cannot be printed without the attributes that their own constructor sets.
             traceback.format_exception_only(combined)
             error = combined
@@ -110,7 +121,7 @@ def uncover(error: Exception) -> Exception:
     return error.__cause__ if is_replaced and isinstance(error.__cause__, StopIteration) else error
 
 
-def abort_error(step: str) -> StepFailedError:
+def abort_error(step: str) -> RecordedError:
     """The error with which a step fails once its message has been aborted."""
     return from_record(step, to_record(PhxQueueError("abort_requested", "the message has been aborted")))
 
@@ -147,8 +158,8 @@ def _find_classes(paths: str | None) -> tuple[type, ...]:
 
 
 @functools.lru_cache(maxsize=256)
-def _combine(bases: tuple[type, ...]) -> type[StepFailedError]:
-    return type("StepFailedError", (StepFailedError, *bases), {"__module__": "phxqueue", "__getattr__": _lacks})
+def _combine(form: type[RecordedError], bases: tuple[type, ...]) -> type[RecordedError]:
+    return type(form.__name__, (form, *bases), {"__module__": "phxqueue", "__getattr__": _lacks})
 
 
 def _lacks(error: StepFailedError, name: str) -> NoReturn:

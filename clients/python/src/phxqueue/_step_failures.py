@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from ._errors import PhxQueueError, argument_error, is_mistake, logger, members_of
 from ._json import Json
 from ._step_calls import Scope, StepCall
-from ._step_errors import StepFailedError, is_abort
+from ._step_errors import RecordedError, is_abort
 
 
 @dataclass(eq=False)
@@ -90,12 +90,12 @@ class Failures:
     def find_unseen(self, *, is_waiting: bool = False) -> BaseException | None:
         """Returns the error of a task whose step has failed, and that nobody has awaited.
 
-        The journal keeps a `StepFailedError`, so a handler that `is_waiting` may still await that afterwards.
+        The journal keeps a `RecordedError`, so a handler that `is_waiting` may still await that afterwards.
         """
         # An abort fails several calls, and the handler need await only one of them.
         has_seen_abort = any(is_abort(each.error) and not _is_unseen(each) for each in self._all)
         for task, failure in {each.call.task: each for each in self._all}.items():
-            if is_waiting and isinstance(failure.error, StepFailedError) and not is_abort(failure.error):
+            if is_waiting and isinstance(failure.error, RecordedError) and not is_abort(failure.error):
                 continue
             if task is not None and _is_unseen(failure):
                 error = task.exception()
@@ -119,7 +119,7 @@ class Failures:
         return None
 
     def has_recorded(self, error: BaseException) -> bool:
-        """Whether later runs get a `StepFailedError` in place of this error, or of each error of this group."""
+        """Whether later runs get a `RecordedError` in place of this error, or of each error of this group."""
         recorded = {id(failure.error) for failure in self._all if failure.is_recorded}
         return all(id(member) in recorded for member in members_of(error))
 

@@ -7,10 +7,11 @@ of these that it can: it hands one ready call to the handler, starts the admitte
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import math
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future
 
 from . import _limits as limits
@@ -76,6 +77,8 @@ class Scheduler:
         # The number of entries that the handler has got before its end.
         self._handed_entries = 0
         self._requests = 0
+        # The number of callers that wait for a page of children.
+        self._reads = 0
         # While a request must be alone, this list has the others.
         self._held_requests: list[Callable[[], None]] | None = None
 
@@ -142,6 +145,20 @@ class Scheduler:
             has_work = bool(self._open or self._ready or self._drained)
         if has_work:
             self._wake()
+
+    @contextlib.contextmanager
+    def reading(self) -> Iterator[None]:
+        """Encloses a request that reads for the handler, so that no wait beside it cuts its caller off."""
+        with self.lock:
+            self._reads += 1
+        try:
+            yield
+        finally:
+            with self.lock:
+                self._reads -= 1
+                has_work = bool(self._open)
+            if has_work:
+                self._wake()
 
     def is_blocked_in_call(self, task: asyncio.Task[object]) -> bool:
         """Whether a task awaits one of the calls itself."""
@@ -324,7 +341,8 @@ class Scheduler:
             return True
         if self._running:
             self._start_wait()
-        return not self._running and not self._requests and self._end_lease()
+        is_reading = self._reads > 0 and self._drained is None
+        return not (self._running or self._requests or is_reading) and self._end_lease()
 
     def _hand_over(self) -> bool:
         if (ready := self._ready.take(has_requests=self._requests > 0)) is None:

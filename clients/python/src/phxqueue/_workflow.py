@@ -37,6 +37,7 @@ from ._step_errors import from_record, is_abort, to_record, uncover
 from ._step_failures import Failure, Failures
 from ._step_scheduler import Scheduler
 from ._step_tasks import Tasks
+from ._step_transactions import check_no_transaction
 from ._step_writer import NoRoom
 
 Result = TypeVar("Result")
@@ -282,6 +283,8 @@ class Workflow:
         if outer is not None and (action or call.is_spawn):
             raise mistake(argument_error(f'{step} cannot {action or "spawn"} inside step "{outer.name}": move it out'))
         self.journal.check_kind(name, call.kind)
+        if call.kind == "run" and not self.is_async and name not in self.journal.finished:
+            check_no_transaction(name)
         with self.scheduler.lock:
             if name and name in self._names:
                 problem = f'the handler has used the step name "{name}" twice'
@@ -352,7 +355,8 @@ class Workflow:
             pass
         elif call.name not in self.journal.finished and ((was_last and not call.is_inside_retry) or is_final(error)):
             failure.is_final = True
-            failure.fields = {"name": call.name, "then": "continue", "kind": call.kind, "error": to_record(error)}
+            failure.fields = {"name": call.name, "then": "continue", "kind": call.kind}
+            failure.fields["error"] = to_record(error, is_caught=True)
             failure.fields |= {"last_attempt": was_last, **({"aborted": True} if self.is_abort(error) else {})}
             failure.fields |= call.outer_fields
         elif not call.is_nested:

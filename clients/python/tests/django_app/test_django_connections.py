@@ -8,10 +8,13 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from asgiref.sync import async_to_sync, sync_to_async
 from django.db import connections, transaction
+from django.test import override_settings
 from postgres_server import drop_connections
 from project.models import Entry
 from support import TIMEOUT_MS, TIMEOUT_S, until
 
+from phxqueue import PhxQueueError
+from phxqueue._errors import warn_once
 from phxqueue.django import manage_connections
 
 
@@ -169,3 +172,22 @@ def test_an_async_handler_behind_a_plain_decorator_gives_its_connection_back(adm
 
     assert asyncio.run(manage_connections(functools.wraps(handle)(lambda: handle()))()) == 0
     until_pool_is_whole()
+
+
+def test_a_step_inside_a_transaction_is_refused_before_its_action(admin, queue, caplog):
+    queue.send(1)
+    [message] = until(lambda: queue.receive(wait_ms=1_000))
+    message.step.run("own", transaction.atomic(lambda: Entry.objects.create(text="own").id))
+    with transaction.atomic(), pytest.raises(PhxQueueError, match="open the transaction inside the step"):
+        message.step.run("book", lambda: Entry.objects.create(text="book").id)
+    assert Entry.objects.count() == 1
+
+    test_case = transaction.atomic()
+    test_case._from_testcase = True
+    with test_case:
+        assert message.step.run("tested", lambda: 1) == 1
+
+    warn_once.cache_clear()
+    with transaction.atomic(), override_settings(INSTALLED_APPS=["project"]):
+        assert message.step.run("without the app", lambda: 1) == 1
+    assert sum("would stay recorded" in line for line in caplog.messages) == 1

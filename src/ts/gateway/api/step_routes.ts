@@ -93,7 +93,11 @@ const recordStep = route({
 });
 
 const ErrorText = Type.String({ maxLength: KEY_BYTES_MAX });
-const ERROR_LABELS = Type.AllOptional({ code: Type.Union([ErrorText, Type.Number()]), type: ErrorText });
+const ERROR_LABELS = Type.AllOptional({
+  code: Type.Union([ErrorText, Type.Number()]),
+  type: ErrorText,
+  retryable: Type.Boolean({ description: 'The error is no `NonRetryableError`, so later runs must not get one.' }),
+});
 const ErrorMembers = Type.Array(
   Type.Object({ name: ErrorText, message: ErrorText, ...ERROR_LABELS }, { title: 'ErrorMember' }),
   { maxItems: 10, description: "The errors in a group, such as Python's `ExceptionGroup`." },

@@ -12,7 +12,6 @@ import type { Call } from './call.js';
 import { asMistake, checkingArguments, mistake, StepFailedError } from './errors.js';
 import type { Execution } from './execution.js';
 import type { WriteReply } from './journal_writer.js';
-import type { StepSource } from './source.js';
 import { decodeValue } from './values.js';
 
 /** The size of a part of a spawn that has several messages. It is below the default limit of nginx. */
@@ -160,24 +159,29 @@ export function toInvokeResult<Result>(step: string, text: string | undefined): 
 }
 
 /** Converts the value of a join's entry. */
-export function toJoinResult<Result>(source: StepSource, text: string | undefined, spawn?: string): JoinResult<Result> {
+export function toJoinResult<Result>(
+  execution: Execution,
+  text: string | undefined,
+  spawn?: string,
+): JoinResult<Result> {
   const { total, acknowledged, failed, timed_out } = decodeValue<ChildCounts & { timed_out: boolean }>(text);
-  const children = () => listChildren<Result>(source, acknowledged + failed, spawn);
+  const children = () => listChildren<Result>(execution, acknowledged + failed, spawn);
   const joined = { total, acknowledged, failed, timedOut: timed_out, children };
   return Object.defineProperty(joined, 'children', { enumerable: false });
 }
 
 async function* listChildren<Result>(
-  source: StepSource,
+  execution: Execution,
   finished: number,
   spawn: string | undefined,
 ): AsyncGenerator<ChildOutcome<Result>, void> {
   if (finished === 0) return;
-  const { session, queue, group, id } = source;
+  const { session, queue, group, id } = execution.source;
   let after: string | number | undefined;
   do {
     const query = { group, spawn, finished, after, limit: BATCH_MESSAGES_MAX };
-    const page: ChildrenPage = await session.request('GET', pathOf(queue, 'messages', id, 'children'), { query });
+    const path = pathOf(queue, 'messages', id, 'children');
+    const page = await execution.read<ChildrenPage>(session.request('GET', path, { query }));
     for (const json of page.children) {
       const { result, result_base64, result_omitted, ...child } = json;
       yield { ...child, ...toResult<Result>(json) };

@@ -14,6 +14,8 @@ export interface ErrorSummary {
   readonly code?: string | number | undefined;
   /** The names of the error's classes that extend `NonRetryableError`, separated by spaces. */
   readonly type?: string | undefined;
+  /** Set if the handler has got an error that is no `NonRetryableError`, as on the message's last attempt. */
+  readonly retryable?: boolean | undefined;
 }
 
 /**
@@ -34,6 +36,29 @@ export class StepFailedError extends NonRetryableError {
     this.code = code;
     if (typeof type === 'string') ORIGINAL_CLASSES.set(this, type.split(' '));
   }
+}
+
+/** Stands for a recorded error that was no `NonRetryableError`. A `StepFailedError` would take the handler into another branch. */
+class RecordedError extends Error {
+  readonly step: string;
+  readonly code: string | number | undefined;
+
+  constructor(step: string, { name, message, code }: ErrorSummary) {
+    super(message);
+    this.name = name;
+    this.step = step;
+    this.code = code;
+  }
+}
+
+/** Returns the error that a handler gets for a recorded failure. */
+export function fromRecord(step: string, summary: ErrorSummary): Error {
+  return summary.retryable === true ? new RecordedError(step, summary) : new StepFailedError(step, summary);
+}
+
+/** Whether an error has the form in which every later run gets it. */
+export function hasRecordedForm(error: unknown): boolean {
+  return error instanceof StepFailedError || error instanceof RecordedError;
 }
 
 const mistakes = new WeakSet<PhxQueueError>();

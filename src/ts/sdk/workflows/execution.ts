@@ -6,7 +6,7 @@ import { Abort, abortError, isAbortError } from './abort.js';
 import { type Action, Actions } from './actions.js';
 import { type Call, type CallKind, StepCall } from './call.js';
 import { CallRules } from './call_rules.js';
-import { type ErrorSummary, isMistake, StepFailedError } from './errors.js';
+import { type ErrorSummary, fromRecord, isMistake, StepFailedError } from './errors.js';
 import { FailureLog, isFinal, isKept } from './failure_log.js';
 import { type Entry, type EntryJson, Journal } from './journal.js';
 import { checkLevel, checkNotSettled, isFull, JournalWriter, type Route, type WriteReply } from './journal_writer.js';
@@ -45,6 +45,8 @@ export class Execution {
   #is_leaving = false;
   /** The last of the spawns in progress. They run one after another, so that every attempt gives the same indexes. */
   #last_spawn: Promise<unknown> | undefined;
+  /** The number of requests in progress that read for the handler. */
+  #reads = 0;
   /** The number of values that the handler has got before its end. */
   #values = 0;
   /** Whether an earlier run has recorded a failure with an abort. */
@@ -185,6 +187,15 @@ export class Execution {
     if (route !== 'spawn') return writing;
     return writing.catch((error: unknown) => {
       throw isFull(error) ? this.#stop.postpone(error) : error;
+    });
+  }
+
+  /** Awaits a request that reads for the handler. The run is not idle meanwhile, so no wait cuts that branch off. */
+  read<Reply>(request: Promise<Reply>): Promise<Reply> {
+    this.#reads += 1;
+    return request.finally(() => {
+      this.#reads -= 1;
+      this.#scheduleIfNeeded();
     });
   }
 
@@ -333,7 +344,7 @@ export class Execution {
       if (entry.kind === 'failure') {
         const failure = decodeValue<ErrorSummary & { last_attempt?: boolean }>(entry.value);
         last_attempt = failure.last_attempt === true;
-        throw new StepFailedError(call.name, failure);
+        throw fromRecord(call.name, failure);
       }
       call.resolve(read(entry.value));
       this.#failures.noteValue(call);
@@ -358,6 +369,7 @@ export class Execution {
     if (this.#order.deliverNext(this.#writer.is_busy)) this.#scheduleIfNeeded();
     else if (this.#is_leaving) return;
     else if (this.#open.size > this.#waits.size) this.#startWait();
+    else if (this.#reads > 0 && this.#ending === undefined) return;
     else if (!this.#writer.is_busy && this.#open.size === this.#waits.size) this.#whenIdle();
   }
 

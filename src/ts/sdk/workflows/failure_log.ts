@@ -3,7 +3,7 @@ import { isNonRetryable, PhxQueueError } from '../errors.js';
 import { type Abort, isAbortError } from './abort.js';
 import type { Action } from './actions.js';
 import { type Call, outerOf } from './call.js';
-import { isMistake, isTooOld, StepFailedError, summarize } from './errors.js';
+import { hasRecordedForm, isMistake, isTooOld, StepFailedError, summarize } from './errors.js';
 import type { Journal } from './journal.js';
 import type { JournalWriter } from './journal_writer.js';
 import type { OutcomeOrder } from './outcome_order.js';
@@ -48,7 +48,7 @@ export function isFinal(error: unknown, last_attempt: boolean): boolean {
 
 /** Whether the journal keeps a failure for later runs although nothing awaits it, so that the handler may await it there. */
 export function isKept({ error }: Failure): boolean {
-  return error instanceof StepFailedError && !isAbortError(error);
+  return hasRecordedForm(error) && !isAbortError(error);
 }
 
 /** Lists the failures of a run in the order in which their callers got them. */
@@ -163,7 +163,7 @@ export class FailureLog {
       outer: outerOf(call),
       // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
       then: 'continue',
-      error: summarize(error),
+      error: { ...summarize(error), retryable: isNonRetryable(error) ? undefined : true },
       last_attempt,
       aborted,
     };

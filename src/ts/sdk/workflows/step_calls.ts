@@ -67,7 +67,7 @@ export function newStep(execution: Execution): Step {
         return { for: 'children', spawn: read.spawn, timeout_ms: timeoutOf(read) };
       });
       const spawn = options?.spawn ?? undefined;
-      return execution.start(name, 'join', join, (text) => toJoinResult(execution.source, text, spawn));
+      return execution.start(name, 'join', join, (text) => toJoinResult(execution, text, spawn));
     },
     invoke(name, queue, body, options) {
       const invoke = async (call: Call): Promise<EntryJson> => {
