@@ -141,8 +141,8 @@ class CaseRun {
         return check(events.find(({ start }) => start !== undefined)?.start, value);
       case 'idempotency_keys':
         for (const [at, { name, idempotency_key }] of events.flatMap(({ run }) => run ?? []).entries()) {
-          const generation = step.generations?.[at] ? `${step.generations[at]}\n` : '';
-          const hash = createHash('sha256').update(`${generation}${this.#ids.get(value)}\ndefault\n${name}`);
+          const version = step.versions?.[at] ? `${step.versions[at]}\n` : '';
+          const hash = createHash('sha256').update(`${version}${this.#ids.get(value)}\ndefault\n${name}`);
           check(idempotency_key, hash.digest('hex').slice(0, 32));
         }
         return;

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import type { ExecutionContext } from 'ava';
 import pg from 'pg';
-import type { Message } from '../../src/ts/index.js';
+import { type Message, NonRetryableError } from '../../src/ts/index.js';
 import { type InboxHandler, inbox } from '../../src/ts/postgres.js';
 import { gate, newName, open, readyBodies, SETTINGS } from '../sdk/client/fixture.js';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
@@ -398,16 +398,43 @@ export function inboxCases(url: string): void {
     t.is(await countRows(pool, 'bookings'), 1);
   });
 
-  postgresTest('a step gets a new row in each generation, and generation 0 has the row of release 0.4.0', async (t) => {
-    const { pool, queue } = await setUp(t);
+  postgresTest(
+    'a step gets a new row after continueAsNew, and its first one is the row of release 0.4.0',
+    async (t) => {
+      const { pool, queue } = await setUp(t);
+      const { id } = await queue.send(1);
+      queue.work(async (message) => {
+        await message.step.run('bill', () => inbox.once(pool, book)(message));
+        if (message.step.carried === undefined) await message.step.continueAsNew(1);
+      });
+      await queue.result(id, { timeoutMs: TEST_TIMEOUT_MS });
+      const { rows } = await pool.query('select message_id from phxqueue.inbox order by length(message_id)');
+      t.deepEqual(rows, [{ message_id: `${id}/bill` }, { message_id: `${id}/bill\n1` }]);
+    },
+  );
+
+  postgresTest('a replay repeats no write of a child, or of a step that a redrive has repeated', async (t) => {
+    const { pool, queue, client } = await setUp(t);
+    const children = await client.createQueue<number>(newName(), SETTINGS);
+    await queue.update({ historyMs: 3_600_000 });
     const { id } = await queue.send(1);
+    let ends = 0;
+    children.work(inbox.once(pool, book));
     queue.work(async (message) => {
+      await message.step.invoke('pay', children, 2);
       await message.step.run('bill', () => inbox.once(pool, book)(message));
-      if (message.step.carried === undefined) await message.step.continueAsNew(1);
+      if (++ends === 1) throw new NonRetryableError('wrong bill');
     });
-    await queue.result(id, { timeoutMs: TEST_TIMEOUT_MS });
-    const { rows } = await pool.query('select message_id from phxqueue.inbox order by length(message_id)');
-    t.deepEqual(rows, [{ message_id: `${id}/bill` }, { message_id: `${id}/bill\n1` }]);
+    const result = () => queue.result(id, { timeoutMs: TEST_TIMEOUT_MS });
+    await t.throwsAsync(result(), { message: /wrong bill/ });
+    // The database has lost the first bill.
+    await pool.query('delete from phxqueue.inbox where message_id = $1', [`${id}/bill`]);
+    await queue.redriveDeadLetters({ ids: [id] }, { fromStep: 'bill' });
+    await result();
+    t.is(await countRows(pool, 'bookings'), 3);
+    await queue.group().replay(0);
+    await until('the replay has ended', () => ends >= 3);
+    t.is(await countRows(pool, 'bookings'), 3);
   });
 
   postgresTest("a step's time limit rolls its transaction back, so that the retry can commit", async (t) => {

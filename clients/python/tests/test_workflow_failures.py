@@ -1038,3 +1038,57 @@ def test_a_spawn_encodes_only_a_bounded_size_of_children_at_the_call(flow, monke
     flow.client.create_queue("children").work(lambda child: bodies.extend(child.body))
     flow.run(handler)
     assert sorted(bodies) == ["early", "early", "late"]
+
+
+@both_forms
+def test_an_ordinary_error_on_the_last_attempt_takes_the_same_branch_in_every_run(flow, form):
+    branches = []
+
+    async def handler(message):
+        try:
+            await done(message.step.run("charge", lambda: fail(ConnectionError("down"))))
+        except NonRetryableError:
+            branches.append("declined")
+        except ConnectionError:
+            branches.append("down")
+            await done(message.step.sleep("nap", DAY_MS))
+
+    flow.run(handler, form, attempts=1)
+    assert flow.skip()["outcome"] == "acknowledged"
+    assert branches == ["down", "down"]
+
+
+def test_a_redrive_changes_only_the_keys_of_the_steps_that_have_succeeded(flow):
+    quotes, charges = [], []
+
+    def charge(context):
+        charges.append(context.idempotency_key)
+        raise NonRetryableError
+
+    def handler(message):
+        message.step.run("quote", lambda context: quotes.append(context.idempotency_key))
+        message.step.run("charge", charge)
+
+    flow.run(handler, "blocking")
+    flow.queue.redrive_dead_letters(all=True, from_step="quote")
+    flow.settle()
+    assert [len(quotes), len(set(quotes)), len(charges), len(set(charges))] == [2, 2, 2, 1]
+
+
+def test_a_pending_invoke_does_not_cut_off_the_listing_of_children(flow):
+    flow.client.create_queue("parts").work(lambda message: message.body)
+    # No worker takes these children, so the invoke stays pending.
+    flow.client.create_queue("audits")
+    summed = threading.Event()
+
+    async def handler(message):
+        audit = asyncio.ensure_future(message.step.invoke("audit", "audits", 1))
+        await message.step.spawn("parts", "parts", [{"body": 2}])
+        joined = await message.step.join("joined", spawn="parts")
+        results = [child.result async for child in joined.children()]
+        await message.step.run("sum", lambda: results == [2] and summed.set())
+        await audit
+
+    flow.start(handler)
+    assert summed.wait(TIMEOUT_S)
+    until(lambda: status(flow.queue, flow.sent).get("waiting_step") == "audit")

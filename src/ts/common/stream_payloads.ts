@@ -44,10 +44,11 @@ const ORIGIN = new Table({
   sent_at: [6, 'text'], dedup_id: [7, 'text'], failed_step: [8, 'text'],
 });
 
+const REPEATS = new Table({ name_hash: [1, 'text'], count: [2, 'uint'] });
 // biome-ignore format: the fields share lines.
 const STEP = new Table({
   name: [1, 'text'], kind: [2, 'text'], value: [3, 'text'], at: [4, 'text'], index: [5, 'uint'], attempts: [6, 'uint'],
-  generation: [7, 'uint'], abort_requested: [8, 'bool'],
+  generation: [7, 'uint'], abort_requested: [8, 'bool'], continuations: [9, 'uint'], repeats: [10, REPEATS, 'list'],
 });
 const PARENT = new Table({ queue: [1, 'text'], group: [2, 'text'], id: [3, 'text'] });
 
@@ -56,7 +57,7 @@ const RECEIVED = new Table({
   ...CONTENT, ...STORED,
   id: [12, 'text'], sent_at: [13, 'text'], receipt: [14, 'text'], attempt: [15, 'uint'], isolate: [40, 'bool'],
   keep_results: [41, 'bool'], origin: [42, ORIGIN], buffer_type: [43, 'uint'], last_attempt: [44, 'bool'],
-  steps: [45, STEP, 'list'], parent: [46, PARENT],
+  steps: [45, STEP, 'list'], parent: [46, PARENT], stable_id: [47, 'text'],
 }, ['headers']);
 
 // biome-ignore format: the fields share lines.

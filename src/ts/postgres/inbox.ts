@@ -260,25 +260,29 @@ function refuseAck(): never {
   );
 }
 
-/** Opens the transaction with a new row of the inbox, or else reads the row that an earlier delivery has committed. */
+/** Opens the transaction with new rows of the inbox, or else reads the row that an earlier delivery has committed. */
 async function claim(
   connection: InboxConnection,
-  row: string[],
+  rows: readonly string[][],
   keep_ms: number,
-): Promise<Claim | { ack: StoredAck | null }> {
+): Promise<Claim | { ack: StoredAck | null; row: string[] }> {
   for (let claims = 0; claims < CLAIMS_MAX; claims += 1) {
     await connection.begin();
+    let row: string[] = [];
     try {
-      // This waits for the transaction of another delivery of the same message.
-      const [claimed] = (await connection.query(CLAIM, [...row, keep_ms])).rows;
-      if (claimed !== undefined) return claimed;
+      for (row of rows) {
+        // This waits for the transaction of another delivery of the same message.
+        const [claimed] = (await connection.query(CLAIM, [...row, keep_ms])).rows;
+        if (claimed === undefined) break;
+        if (row === rows.at(-1)) return claimed;
+      }
     } catch (error) {
       // Above read committed, this is how PostgreSQL reports that the other delivery has committed.
       if (codeOf(error) !== SERIALIZATION_FAILURE) rethrowWithRemedy(error);
     }
     await connection.rollback();
     const [found] = (await connection.outside.query(TOUCH_ROW, row)).rows as { ack: string | null }[];
-    if (found !== undefined) return { ack: JSON.parse(found.ack ?? 'null') };
+    if (found !== undefined) return { ack: JSON.parse(found.ack ?? 'null'), row };
   }
   throw new PhxQueueError('rolled_back', "other transactions keep changing the message's row in phxqueue.inbox");
 }
@@ -292,10 +296,9 @@ async function transact<Body, Result>(
   sender: FollowUps | undefined,
 ): Promise<Handled<Result>> {
   const lease = Message.leaseOf(message);
-  const row = rowOf(message);
-  const claimed = await claim(connection, row, keep_ms);
+  const claimed = await claim(connection, rowsOf(message), keep_ms);
   if ('ack' in claimed) {
-    if (claimed.ack?.unfinished) throw partlyCommittedError(row[0]);
+    if (claimed.ack?.unfinished) throw partlyCommittedError(claimed.row[0]);
     const { sends, follow_ups, result } = claimed.ack ?? {};
     if (sends !== undefined || follow_ups !== undefined) lease.sends = sends;
     return { result: result && JSON.parse(result), follow_ups, is_repeated: true };
@@ -355,8 +358,10 @@ async function handleAndCommit<Body, Result>(
   if (follow_ups !== undefined) lease.sends = undefined;
   const stored = follow_ups === undefined ? { sends } : { follow_ups };
   const ack = toAscii(JSON.stringify({ ...stored, ...kept }));
-  const finished = await connection.query(FINISH, [...row, ack, claimed.xid, claimed.durability]);
-  if (finished.rowCount === 0) throw new PhxQueueError('rolled_back', 'the handler has rolled its transaction back');
+  for (const each of rowsOf(message)) {
+    const finished = await connection.query(FINISH, [...each, ack, claimed.xid, claimed.durability]);
+    if (finished.rowCount === 0) throw new PhxQueueError('rolled_back', 'the handler has rolled its transaction back');
+  }
   // Deferred triggers run at the commit.
   if (role !== claimed.role || login !== claimed.login) await connection.query(SWAP_ROLE, [role, login]);
   if (await connection.commit()) return { result, follow_ups };
@@ -367,15 +372,22 @@ function explainCaught(error: unknown): never {
   throw codeOf(error) === IN_FAILED_TRANSACTION ? caughtError() : error;
 }
 
-/** The primary key of a message's row in the inbox. Each step of a workflow has its own row in each generation. */
-function rowOf<Body>(message: Message<Body>): string[] {
+/** The primary key of a message's row in the inbox. Each version of a workflow's step has its own row. */
+function rowOf<Body>(message: Message<Body>, identity = identityOf(message)): string[] {
   const { actions, journal } = Message.leaseOf(message).execution ?? {};
   const step = actions?.current?.call.name;
-  // JSON has escaped any line feed in the name. Generation 0 keeps the rows of release 0.4.0.
-  const generation = journal?.generation ? `\n${journal.generation}` : '';
+  const version = step && journal?.versionOf(step);
+  // JSON has escaped any line feed in the name.
+  const ending = version ? `\n${version}` : '';
   // PostgreSQL's text cannot hold the character NUL, which JSON escapes.
-  const suffix = step === undefined ? '' : `/${JSON.stringify(step).slice(1, -1)}${generation}`;
-  return [identityOf(message) + suffix, message.queue, message.group];
+  const suffix = step === undefined ? '' : `/${JSON.stringify(step).slice(1, -1)}${ending}`;
+  return [identity + suffix, message.queue, message.group];
+}
+
+/** A replay of its parent sends a child again under a new id. Workers of release 0.4.0 know only the row of the id. */
+function rowsOf<Body>(message: Message<Body>): string[][] {
+  const { stable_id } = Message.leaseOf(message).json;
+  return stable_id === undefined ? [rowOf(message)] : [rowOf(message), rowOf(message, stable_id)];
 }
 
 function caughtError(): PhxQueueError {

@@ -16,6 +16,8 @@ export interface ReceivedJson extends MessageJson {
   readonly attempt: number;
   readonly isolate: boolean;
   readonly last_attempt?: boolean;
+  /** A child shares it with the one that a replay of its parent sends instead. */
+  readonly stable_id?: string;
   readonly keep_results?: boolean;
   readonly steps?: readonly StepJson[];
 }
@@ -29,8 +31,10 @@ export interface StepJson {
   readonly at: string;
   /** The failed attempts of a `retry`. */
   readonly attempts?: number;
-  /** Only a `start` has these two. */
+  /** Only a `start` has these four. */
   readonly generation?: number;
+  readonly continuations?: number;
+  readonly repeats?: readonly { readonly name_hash: string; readonly count: number }[];
   readonly abort_requested?: boolean;
 }
 

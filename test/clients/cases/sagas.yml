@@ -22,7 +22,7 @@
     - { status: a, until: { outcome: dead_lettered, failed_step: hotel } }
     - { events: [run hotel, run hotel, run undo], only: run }
     - { call: redrive, returns: 1 }
-    - { events: [caught down original false, caught down original true, caught down hotel true], only: caught }
+    - { events: [caught down original false, caught down original true, caught down original true], only: caught }
 
 - title: a failure with which the handler ends is not recorded, so a redrive tries the step again
   steps:
@@ -39,7 +39,7 @@
     - { status: a, until: { outcome: dead_lettered } }
     - { call: redrive, options: { from_step: y }, returns: 1 }
     - { events: [run x, run y, run y], only: run }
-    - { idempotency_keys: a, generations: [0, 0, 1] }
+    - { idempotency_keys: a, versions: ["", "", "0.1"] }
 
 - title: a step with retry waits without a worker or an attempt, and shows only its last outcome
   queues: { q: { max_attempts: 1 } }
@@ -148,7 +148,7 @@
           - { continue_as_new: { name: carried, value: [2] } }
           - { wait_for: { name: go } }
     - events: [start a 1, run x, step x null, start a 1, run x, step x null, "step carried [2]", step go 1, end a]
-    - { idempotency_keys: a, generations: [0, 1] }
+    - { idempotency_keys: a, versions: ["", "1"] }
     - { http: GET /v1/queues/$other, until: { sent: 2 } }
 
 - title: a value of 1 MiB is recorded, and a larger one makes a dead letter without a second call

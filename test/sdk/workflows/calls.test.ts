@@ -125,7 +125,7 @@ test.serial('sleepUntil waits for years, and not for the past', async (t) => {
 });
 
 test.serial(
-  'invokes wait together, and a redrive from one sends a new child and gives later steps new keys',
+  'invokes wait together, and a redrive from one sends only that child again, and new steps keep their keys',
   async (t) => {
     const { queue, children, id, result } = await setUp(t);
     let is_repaired = false;
@@ -144,7 +144,7 @@ test.serial(
     t.is(await queue.redriveDeadLetters({ ids: [id] }, { fromStep: 'part-2' }), 1);
     t.deepEqual(await result(), [10, 20, 30]);
     const keyOf = (text: string) => createHash('sha256').update(text).digest('hex').slice(0, 32);
-    t.deepEqual(keys, [keyOf(`${id}\ndefault\nfirst`), keyOf(`1\n${id}\ndefault\nlast`)]);
+    t.deepEqual(keys, [keyOf(`${id}\ndefault\nfirst`), keyOf(`${id}\ndefault\nlast`)]);
   },
 );
 

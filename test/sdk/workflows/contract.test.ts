@@ -1,4 +1,5 @@
 // Checks the order of outcomes, recorded failures, stops and aborts against a scripted server.
+import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
@@ -856,3 +857,58 @@ for (const [attempt, is_last] of [
     await handle(t, handler, { message: LAST, answer });
   });
 }
+
+test("a step's key has the number of continuations, and that of its own repeats", async (t) => {
+  const keys: string[] = [];
+  const repeats = [{ name_hash: hash('sha256', 'quote').slice(0, 13), count: 1 }];
+  const handler: Handler = async ({ step }) => {
+    for (const name of ['quote', 'bill']) await step.run(name, ({ idempotencyKey }) => keys.push(idempotencyKey));
+  };
+  await handle(t, handler, {
+    message: { steps: [{ name: '', kind: 'start', generation: 3, continuations: 2, repeats }] },
+  });
+  const expected = ['2.1\nid\ndefault\nquote', '2\nid\ndefault\nbill'];
+  t.deepEqual(
+    keys,
+    expected.map((text) => hash('sha256', text).slice(0, 32)),
+  );
+});
+
+for (const [kind, action] of [
+  ['an ordinary error', fail],
+  ['a NonRetryableError', refuse],
+] as const) {
+  test(`${kind} on the last attempt takes the same branch in a later run, which makes a dead letter`, async (t) => {
+    const branches: boolean[] = [];
+    const handler: Handler = ({ step }) =>
+      step.run('hotel', action).catch(async (error) => {
+        branches.push(error instanceof NonRetryableError);
+        await step.run('undo', slow);
+        throw error;
+      });
+    const [record] = (await handle(t, handler, { message: LAST })).bodies('step-failures');
+    const { calls } = await handle(t, handler, { message: { steps: [failure('hotel', record.error)] } });
+    t.deepEqual(branches, [action === refuse, action === refuse]);
+    t.deepEqual(calls, ['steps undo', 'dead']);
+  });
+}
+
+check(
+  'a pending invoke does not cut off the listing of children',
+  'messages, steps sum, suspend',
+  null,
+  async ({ step }, queue) => {
+    const audit = step.invoke('audit', queue, 1);
+    for await (const { index } of (await step.join('joined')).children()) await step.run('sum', () => index);
+    await audit;
+  },
+  {
+    message: {
+      steps: [
+        { name: 'joined', kind: 'join', value: '{"total":1,"acknowledged":1,"failed":0}' },
+        { name: 'audit', kind: 'open_invoke' },
+      ],
+    },
+    answer: (call) => (call === 'messages' ? { body: { children: [{ index: 0 }], next: null } } : undefined),
+  },
+);

@@ -30,6 +30,9 @@ class Journal:
                 self.add(entry)
         start = self.unfinished.pop("", {})
         self.generation: int = start.get("generation", 0)
+        self._continuations: int = start.get("continuations", 0)
+        # How often redrives have made each step repeat its effect, by the hash of its name.
+        self._repeats: dict[str, int] = {each["name_hash"]: each["count"] for each in start.get("repeats", [])}
         self.carried: str | None = start.get("value")
         self.has_pending_abort: bool = start.get("abort_requested", False)
 
@@ -72,9 +75,10 @@ class Journal:
         return mistake(PhxQueueError("workflow_limit", problem))
 
     def idempotency_key(self, name: str) -> str:
-        """Generation 0 has the key of release 0.4.0."""
-        generation = [str(self.generation)] if self.generation else []
-        identity = "\n".join((*generation, self._message.id, self._message.group, name))
+        """The first effect of a step has no version, and so the key of release 0.4.0."""
+        repeats = self._repeats and self._repeats.get(hashlib.sha256(name.encode()).hexdigest()[:13])
+        version = f"{self._continuations}.{repeats}" if repeats else str(self._continuations or "")
+        identity = "\n".join((*([version] if version else []), self._message.id, self._message.group, name))
         return hashlib.sha256(identity.encode()).hexdigest()[:32]
 
 

@@ -23,7 +23,7 @@ class StepContext:
 
     idempotency_key: str
     """The same in every attempt of this step, message and group. Pass it to services that deduplicate requests.
-    `continue_as_new` and a redrive with `from_step` change it."""
+    It changes with `continue_as_new`, and if a redrive removes the step's value. A replay uses the latest one."""
     attempt: int = 1
     """Counts from 1: the step's own attempts if it has `retry`, and otherwise those of the message."""
 

@@ -30,6 +30,9 @@ export const Received = Type.Object(
     attempt: Type.Integer({ description: '1 for the first delivery.' }),
     isolate: Type.Boolean({ description: 'The last two leases expired: run nothing beside this message.' }),
     last_attempt: Type.Boolean({ description: 'Whether a failure now makes a dead letter.' }),
+    stable_id: Type.Optional(
+      Type.String({ description: 'For a child: the same for the one that a replay of its parent sends instead.' }),
+    ),
     steps: Type.Optional(Steps),
     keep_results: Type.Optional(
       Type.Boolean({ description: "Set if a client should store its handler's return value." }),
@@ -267,6 +270,7 @@ function receivedJson(message: ReceivedMessage, keeps_bytes: boolean): Static<ty
   json.attempt = message.attempt;
   json.isolate = message.isolate;
   json.last_attempt = message.last_attempt;
+  if (message.parent?.stable_id) json.stable_id = message.parent.stable_id;
   if (message.keep_results) json.keep_results = true;
   if (message.steps.length > 0) json.steps = stepsJson(message.steps);
   return json;

@@ -16,6 +16,15 @@ export const Step = Type.Object(
       index: Type.Integer({ ...Count, description: 'In the reply to a write: its place among the finished entries.' }),
       attempts: Type.Integer({ ...Count, description: 'For a `retry`: the attempts that have failed.' }),
       generation: Type.Integer({ ...Count, description: 'For the `start`: the generation of the run.' }),
+      continuations: Type.Integer({
+        ...Count,
+        description: 'For the `start`: how often the workflow has continued as new.',
+      }),
+      repeats: Type.Array(Type.Object({ name_hash: Type.String(), count: Count }), {
+        description:
+          'For the `start`: how often redrives have made steps repeat their effects. `name_hash` is the first 13 hex ' +
+          "digits of the SHA-256 of a step's name.",
+      }),
       abort_requested: Type.Boolean({ description: 'For the `start`: the next unrecorded call must fail.' }),
     }),
   },
@@ -36,13 +45,15 @@ export function stepsJson(entries: readonly JournalEntry[]): Static<typeof Steps
 
 /** Converts an entry. */
 export function stepJson(entry: JournalEntry): Static<typeof Step> {
-  const { name, kind, at_ms, rank, attempts, generation, abort_requested } = entry;
+  const { name, kind, at_ms, rank, attempts, generation, continuations, repeats, abort_requested } = entry;
   const json: Static<typeof Step> = { name, kind: STEP_KINDS[kind] ?? 'failure', at: formatInstant(at_ms) };
   const value = kind === EntryKind.invoke ? outcomeText(entry.outcome) : entryValue(entry);
   if (value !== '') json.value = value;
   if (rank > 0) json.index = rank - 1;
   if (kind === EntryKind.retry) json.attempts = attempts;
   if (kind === EntryKind.start) json.generation = generation;
+  if (continuations > 0) json.continuations = continuations;
+  if (repeats.length > 0) json.repeats = repeats;
   if (abort_requested) json.abort_requested = true;
   return json;
 }

@@ -1,4 +1,5 @@
 /** What one run knows of its message's journal. */
+import { hash } from 'node:crypto';
 import { PhxQueueError } from '../errors.js';
 import { JOURNAL_BYTES_MAX, JOURNAL_ENTRIES_MAX } from '../limits.js';
 import type { StepJson } from '../wire.js';
@@ -35,6 +36,9 @@ export class Journal {
   readonly #invoked = new Set<string>();
   /** The unfinished steps that have begun, each of which needs an entry. */
   readonly #reserved = new Set<string>();
+  readonly #continuations: number = 0;
+  /** How often redrives have made each step repeat its effect, by the hash of its name. */
+  readonly #repeats: ReadonlyMap<string, number> | undefined;
   #bytes = 0;
 
   constructor(delivered: readonly StepJson[] = []) {
@@ -49,6 +53,8 @@ export class Journal {
         this.#reserved.add(entry.name);
       } else if (entry.kind === 'start') {
         this.generation = entry.generation ?? 0;
+        this.#continuations = entry.continuations ?? 0;
+        this.#repeats = entry.repeats && new Map(entry.repeats.map(({ name_hash, count }) => [name_hash, count]));
         this.carried = entry.value;
         this.has_abort = entry.abort_requested === true;
       } else {
@@ -65,6 +71,12 @@ export class Journal {
   /** Returns the finished entry of a step. */
   get(name: string): Entry | undefined {
     return this.#entries.get(name);
+  }
+
+  /** Tells the effects of one step apart, in its key and its inbox row. It is empty for the first, as in release 0.4.0. */
+  versionOf(name: string): string {
+    const repeats = this.#repeats?.get(hash('sha256', name).slice(0, 13));
+    return repeats === undefined ? String(this.#continuations || '') : `${this.#continuations}.${repeats}`;
   }
 
   /** How many attempts of a step with `retry` had failed before this delivery. */

@@ -127,8 +127,8 @@ function backoffMs({ backoffMinMs, backoffMaxMs }: Retry, failures: number): num
 }
 
 function newContext({ source: { id, group }, journal }: Execution, action: Action, attempt: number): StepContext {
-  // Generation 0 keeps the keys of release 0.4.0.
-  const prefix = journal.generation > 0 ? `${journal.generation}\n` : '';
+  const version = journal.versionOf(action.call.name);
+  const prefix = version && `${version}\n`;
   return {
     idempotencyKey: hash('sha256', `${prefix}${id}\n${group}\n${action.call.name}`).slice(0, 32),
     attempt,

@@ -29,7 +29,7 @@ type PlainJson =
 export interface StepContext {
   /**
    * The same in every attempt of this step, message and group. Pass it to a service that must act only once. It changes
-   * with `continueAsNew` and with a redrive from a step.
+   * with `continueAsNew`, and if a redrive removes the step's value. A replay uses the latest one.
    */
   readonly idempotencyKey: string;
   /** Counts the attempts of this step from 1. Without `retry`, they are those of the message since its last new step. */

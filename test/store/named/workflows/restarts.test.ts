@@ -263,3 +263,34 @@ test('an abort counts although a redrive has put off taking back an earlier one'
   await abort();
   t.like((await poll()).at(-1), { id: order.id, steps: [{ generation: 1, abort_requested: true }] });
 });
+
+test('a child shares its stable id only with the same child in a replay', async (t) => {
+  const { begin, next, poll, run, client, redrive } = await startWorkflows(t);
+  const sendChildren = async (order: Awaited<ReturnType<typeof next>>, ...bodies: string[]) => {
+    await order.invoke('pay');
+    await order.spawn(
+      'payouts',
+      bodies.map((body) => message(body)),
+    );
+    const ids: unknown[] = [];
+    for (let count = 0; count <= bodies.length; count += 1) ids.push((await next('parts')).parent?.stable_id);
+    return ids;
+  };
+  const first = await sendChildren(await begin(), 'ada', 'ada', 'bob');
+  t.is(new Set(first).size, 4);
+  await run(client.admin.replay('orders', 'default', 0));
+  const replayed = await next();
+  const second = await sendChildren(replayed, 'ada', 'ada', 'cy');
+  t.deepEqual(
+    second.map((id) => first.indexOf(id)),
+    [0, 1, 2, -1],
+  );
+  await replayed.continueAsNew();
+  const continued = await next();
+  const third = await sendChildren(continued, 'ada');
+  await continued.nack({ dead: true });
+  await redrive('pay');
+  const fourth = await sendChildren(await next());
+  t.is(new Set([...first, ...third, ...fourth]).size, 7);
+  t.deepEqual(await poll('parts'), []);
+});

@@ -73,7 +73,7 @@ export function register(program: Command): void {
     examples: [
       'phxqueue dead-letters redrive emails "$id"',
       'phxqueue dead-letters redrive emails --reason timeout',
-      'phxqueue dead-letters redrive trips "$id" --from-step hotel',
+      'phxqueue dead-letters redrive trips "$id" --from-step flight',
     ],
   })
     .option(

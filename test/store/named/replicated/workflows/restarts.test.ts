@@ -1,14 +1,24 @@
 /** What a journal keeps when its workflow continues as new, and when its message is redriven. */
 import test from 'ava';
 import { AfterFailure } from '../../../../../src/ts/protocol/queues/workflows.js';
-import { hashOf } from '../../../../../src/ts/store/named/master/workflows/names.js';
+import { deliveredEntries } from '../../../../../src/ts/store/named/master/workflows/journal_reader.js';
+import { hashOf, hashText } from '../../../../../src/ts/store/named/master/workflows/names.js';
 import { INSTANCE_STEPS_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
+import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
 import { ENTRY_OVERHEAD_BYTES } from '../../../../../src/ts/store/named/replicated/workflows/journals.js';
 import { ackWith, forwarded } from '../../forwarding/fixture.js';
 import { keyed, level4Replica, refusalOf } from '../leases/fixture.js';
 import { Flows, Handler, joinEntry, recordOf } from './fixture.js';
 
 const replyBytes = (flows: Flows, id: number) => flows.workflows.journals.replyBytes(flows.group(), id);
+
+/** What the keys of a run depend on: its continuations, and the repeats of some steps. */
+function versionsOf(flows: Flows, id: number, ...names: string[]): number[] {
+  const [first] = deliveredEntries(flows.group(), id);
+  const { continuations = 0, repeats = [] } = first === undefined ? {} : flows.build(first);
+  const countOf = (name: string) => repeats.find(({ name_hash }) => name_hash === hashText(hashOf(name)))?.count ?? 0;
+  return [continuations, ...names.map(countOf)];
+}
 
 /** Adds a dead letter whose restart from the step "b" uses up the steps of a command. */
 function addLargeDeadLetter(flows: Flows): void {
@@ -124,7 +134,11 @@ test('the entries that a redrive removes stop counting against the size of the j
   for (const name of ['a', 'b', 'c']) order.step(name);
   order.die();
   flows.redriveFrom('b');
-  t.is(replyBytes(flows, order.id), recordOf('a', '1').length + ENTRY_OVERHEAD_BYTES);
+  t.is(flows.journal(order.id).bytes, recordOf('a', '1').length);
+  t.true(
+    replyBytes(flows, order.id) > recordOf('a', '1').length + ENTRY_OVERHEAD_BYTES,
+    'a delivery has their repeats',
+  );
 });
 
 test('a redrive removes the entries of its step only once', (t) => {
@@ -140,15 +154,115 @@ test('a redrive removes the entries of its step only once', (t) => {
   t.deepEqual(flows.delivered(order.id), ['start', 'run a 2']);
 });
 
-test('a redrive from an open entry removes it and what began after it, and keeps an earlier open one', (t) => {
+test('a redrive from an open entry removes only that, because nothing has got its outcome', (t) => {
   const flows = new Flows();
   const order = flows.begin();
   order.invoke('earlier');
   order.invoke('named');
+  order.invoke('next');
   order.step('later');
   order.die();
   flows.redriveFrom('named');
-  t.deepEqual(flows.delivered(order.id), ['start', 'open_invoke earlier']);
+  t.deepEqual(flows.delivered(order.id), ['start', 'run later 1', 'open_invoke earlier', 'open_invoke next']);
+});
+
+test('a redrive from an open invoke removes a join that has counted its child', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  flows.endChildren([order.invoke('named')]);
+  order.wait('all', 'join');
+  order.step('later');
+  order.die();
+  flows.redriveFrom('named');
+  t.deepEqual(flows.delivered(order.id), ['start']);
+});
+
+const namesIn = (flows: Flows, id: number) => flows.delivered(id).flatMap((each) => each.split(' ')[1] ?? []);
+
+test('a redrive keeps the invokes and the steps with retries that began before its step had ended', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  const [bob, cy] = [order.invoke('bob'), order.invoke('cy'), order.invoke('dee'), order.invoke('aborted')];
+  order.retry('charge', 0);
+  flows.endChildren([bob], { failed: true });
+  order.await('bob');
+  flows.endChildren([cy]);
+  order.await('cy');
+  order.step('hold', '1', { outer_hash: hashOf('charge') });
+  order.step('charge');
+  order.fail('aborted');
+  order.invoke('refund');
+  order.die();
+  flows.redriveFrom('bob');
+  t.deepEqual(namesIn(flows, order.id), ['cy', 'hold', 'charge', 'dee']);
+  const second = flows.next();
+  second.invoke('notice');
+  second.die();
+  flows.redriveFrom('cy');
+  t.deepEqual(namesIn(flows, order.id), ['hold', 'charge', 'dee'], 'a second redrive sees the same order');
+});
+
+test('a redrive from a nested step removes the step around it, although that began earlier', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  order.retry('charge', 0);
+  order.step('hold', '1', { outer_hash: hashOf('charge') });
+  order.step('charge');
+  order.die();
+  flows.redriveFrom('hold');
+  t.deepEqual(flows.delivered(order.id), ['start']);
+});
+
+test('a failure that is inserted before a step does not hide that an invoke has followed that step', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  order.step('quote');
+  order.invoke('pay');
+  order.fail('cache', { before_hash: hashOf('quote') });
+  order.die();
+  flows.redriveFrom('quote');
+  t.deepEqual(namesIn(flows, order.id), ['cache']);
+});
+
+test('a redrive gives new keys only to the steps whose values it removes', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  order.step('kept');
+  order.step('quote');
+  order.retry('backoff', 0);
+  order.fail('failed');
+  order.step('alert');
+  order.die();
+  flows.redriveFrom('quote');
+  t.deepEqual(versionsOf(flows, order.id, 'kept', 'quote', 'backoff', 'failed', 'alert'), [0, 0, 1, 0, 0, 1]);
+  const second = flows.next();
+  second.step('quote');
+  second.die();
+  flows.redriveFrom('quote');
+  t.deepEqual(versionsOf(flows, order.id, 'quote', 'alert'), [0, 2, 1]);
+});
+
+test('each run of a replay has the keys that the last redrive has given to that run', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  order.step('quote');
+  order.die();
+  flows.redriveFrom('quote');
+  flows.next().continueAsNew();
+  const second = flows.next();
+  second.step('bill');
+  second.die();
+  flows.redriveFrom('bill');
+  flows.next();
+  flows.replay();
+  const replayed = flows.next();
+  flows.advance(1_000);
+  t.deepEqual(versionsOf(flows, order.id, 'quote', 'bill'), [0, 1, 0]);
+  replayed.continueAsNew();
+  t.deepEqual(versionsOf(flows, order.id, 'quote', 'bill'), [1, 0, 1]);
+  flows.workflows.dropJournal(1, order.id);
+  flows.workflows.journals.sweep(new StepBudget(10));
+  t.is(flows.workflows.journals.rows.count, 0, 'the repeats end with the journal');
 });
 
 test('a redrive keeps an entry that began after its step, but was finished before it', (t) => {

@@ -10,6 +10,7 @@ import { type Entry, inFinishedOrder } from '../../replicated/workflows/journal_
 import { ENTRY_OVERHEAD_BYTES, type Journal, type SourcedEntry } from '../../replicated/workflows/journals.js';
 import { isJoined } from '../../replicated/workflows/spawned.js';
 import type { Workflows } from '../../replicated/workflows/state.js';
+import { hashText } from './names.js';
 
 const NO_BYTES = new Uint8Array(0);
 const BLANK = decode('JournalEntry', NO_BYTES);
@@ -36,7 +37,10 @@ export function deliveredEntries(group: LeaseGroup, id: number): UnreadEntry[] {
   const entries = workflows.journals.entries.entriesOf(journal);
   const pending = entries.filter((each) => isRetry(each) || (each.is_open && each.kind === StepKind.invoke));
   const listed = [...workflows.journals.withSources(journal, inFinishedOrder(entries)), ...pending];
-  return [...startOf(workflows, journal), ...listed.map((each) => toUnread(each, 0))];
+  const repeats = workflows.journals
+    .repeatsOf(journal)
+    .map(({ name_hash, count }) => ({ name_hash: hashText(name_hash), count }));
+  return [...startOf(workflows, journal, true, repeats), ...listed.map((each) => toUnread(each, 0))];
 }
 
 /** Prepares an entry for a reply. A list of finished entries needs no `rank`, because its order shows that. */
@@ -158,13 +162,18 @@ async function readDetails(
 }
 
 /** The entry `start`, unless it would say nothing. */
-function startOf({ journals, aborts }: Workflows, journal: Journal, has_value = true): UnreadEntry[] {
+function startOf(
+  { journals, aborts }: Workflows,
+  journal: Journal,
+  has_value: boolean,
+  repeats: JournalEntry['repeats'] = [],
+): UnreadEntry[] {
   const [row, abort_requested] = [journals.sections.generation.get(journal), aborts.isPendingIn(journal)];
-  if (row === undefined && !abort_requested) return [];
-  const { generation = 0, since_ms: at_ms = 0, length = 0 } = row ?? {};
+  if (row === undefined && !abort_requested && repeats.length === 0) return [];
+  const { generation = 0, continuations = 0, since_ms: at_ms = 0, length = 0 } = row ?? {};
   const build = ([record = NO_BYTES]: readonly Uint8Array[]): JournalEntry => {
     const carried = valueFields(EntryKind.start, decode('JournalEntry', record).value);
-    return { ...BLANK, kind: EntryKind.start, generation, at_ms, abort_requested, ...carried };
+    return { ...BLANK, kind: EntryKind.start, generation, continuations, repeats, at_ms, abort_requested, ...carried };
   };
   return [row && has_value && locationOf(row) ? { length, records: [row], build } : { length: 0, records: [], build }];
 }

@@ -13,6 +13,13 @@ export function hashOf(text: string): number {
   return Number(Buffer.from(digestOf(text)).readBigUInt64BE() >> 11n);
 }
 
+/** Converts a name's hash to the first 13 hex digits of its SHA-256, which a client can compute. */
+export function hashText(name_hash: number): string {
+  return Math.floor(name_hash / 2)
+    .toString(16)
+    .padStart(13, '0');
+}
+
 /** Like `hashOf`, for the checked name of a step. Most messages repeat the same few names. */
 export function hashOfStep(name: string): number {
   const known = step_hashes.get(name);

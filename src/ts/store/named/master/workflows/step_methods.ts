@@ -1,4 +1,5 @@
 /** Handles the requests with which the holder of a lease writes to a journal. */
+import { hash } from 'node:crypto';
 import {
   type ContinueRequest,
   decode,
@@ -31,6 +32,7 @@ import {
 } from '../../../../protocol/queues/workflows.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
+import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Moment, StepResult } from '../../replicated/workflows/journal_writer.js';
 import { checkContinue } from '../../replicated/workflows/restarts.js';
@@ -210,7 +212,7 @@ async function withParent(
   context: QueueContext,
   reader: RecordReader,
   target: QueueTarget,
-  { sends, child_group_id, shares_details }: StepRequest,
+  { name, kind, first_index, sends, child_group_id, shares_details }: StepRequest,
   ref: MessageRef,
 ): Promise<Pick<StepCommand, 'sends' | 'is_recursive'>> {
   const partition = context.partition(target);
@@ -231,6 +233,13 @@ async function withParent(
     queue: queue.name, queue_uid: queue.queue_uid, partition: index, group: group.name,
     id: formatMessageId(queue, { index, id: ref.id }), child_group_id, shares_details, blocked_keys, ancestor_queues,
   };
+  const has_stable_ids = context.hasFeature(context.paxosGroupOf(target), 'workflow_control');
+  const step = [
+    own.parent?.stable_id || parent.id,
+    group.name,
+    name,
+    ...versionOf(partition.group(target.group_id), ref.id, name),
+  ];
   const children = sends.map((send, at) => {
     const child = decode('QueueMessage', send.record);
     // A duplicate would never be stored, and its parent would count it as lost.
@@ -240,10 +249,22 @@ async function withParent(
       const problem = `the key "${child.key}" could make this child wait for its parent or an earlier ancestor`;
       throw new QueueError('invalid_argument', `${problem}: use another key or queue`, false, `messages[${at}].key`);
     }
-    child.parent = parent;
+    // A replayed spawn may list other children, so their indexes alone would confuse them.
+    const content = () => [first_index + at, child.tenant, child.key, hash('sha256', child.body)];
+    const digest = () => hash('sha256', JSON.stringify(kind === StepKind.invoke ? step : [...step, ...content()]));
+    child.parent = { ...parent, stable_id: has_stable_ids ? digest().slice(0, 32) : '' };
     return { ...send, record: encode('QueueMessage', child) };
   });
   return { sends: children, is_recursive: sends.every(({ queue_uid }) => ancestor_queues.includes(queue_uid)) };
+}
+
+/** How often a workflow has continued as new, and how often redrives have repeated a step since. */
+function versionOf(group: LeaseGroup, id: number, name: string): [continuations: number, repeats: number] {
+  const journals = group.workflows?.journals;
+  const [journal, name_hash] = [journals?.get(group, id), hashOfStep(name)];
+  if (journals === undefined || journal === undefined) return [0, 0];
+  const repeats = journals.repeatsOf(journal).find((each) => each.name_hash === name_hash);
+  return [journals.continuationsOf(journal), repeats?.count ?? 0];
 }
 
 function blockedKey(queue_uid: number, group_id: number, { tenant, key }: QueueMessage): number {

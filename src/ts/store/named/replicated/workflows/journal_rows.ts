@@ -88,7 +88,19 @@ const CHILD = {
 } as const;
 
 /** Exists once the generation is above 0. The record is the carried value, if the workflow has continued as new. */
-const GENERATION = { generation: 'id', since_ms: 'time_ms', ...LOCATION } as const;
+const GENERATION = {
+  generation: 'id',
+  /** How often the workflow has continued as new. */
+  continuations: 'lane',
+  since_ms: 'time_ms',
+  ...LOCATION,
+} as const;
+
+/** Exists once a redrive has made a step repeat its effect. It has the number of the range with the `REPEAT` rows. */
+const REPEAT_RANGE = { number: 'id' } as const;
+
+/** How often redrives have made a step repeat its effect, in the run after this many continuations. */
+const REPEAT = { continuations: 'key_hash', name_hash: 'id', count: 'lane' } as const;
 
 /** Exists if the handler catches aborts. The record is the abort's reason. */
 const ABORT = {
@@ -138,6 +150,8 @@ const SPAWN = {
 
 /** A row of the section `children`. */
 export type ChildRow = Row<typeof CHILD>;
+/** A row of the section `repeats`. */
+export type RepeatRow = Row<typeof REPEAT>;
 /** A row of the section `spawns`. */
 export type SpawnRow = Row<typeof SPAWN>;
 
@@ -154,6 +168,9 @@ export function sectionsOf(rows: MessageTable) {
     failed_step: new Section(rows, LOCATION, AFTER_CHILDREN + 3),
     signal_counts: new Section(rows, SIGNAL_COUNTS, AFTER_CHILDREN + 4),
     removed_children: new Section(rows, REMOVED_CHILDREN, AFTER_CHILDREN + 5),
+    repeat_range: new Section(rows, REPEAT_RANGE, AFTER_CHILDREN + 6),
+    /** This section fills a range of its own, which a replay passes on to the next journal. */
+    repeats: new Section(rows, REPEAT, 0, JOURNAL_POSITIONS),
     awaited: new Section(rows, AWAITED, AFTER_CHILDREN + 100, AWAITED_SIGNALS_MAX),
     signal_ids: new Section(rows, SIGNAL_ID, AFTER_CHILDREN + 1_000, SIGNAL_IDS_KEPT),
     spawns: new Section(rows, SPAWN, AFTER_CHILDREN + 2_000, JOURNAL_ENTRIES_MAX),
@@ -179,6 +196,8 @@ export interface Entry extends RecordLocation {
   readonly outer_hash: number;
   /** The order in which the entries were finished, from 1. It is 0 for an open one, and below feature level 5. */
   readonly rank: number;
+  /** The next rank at the time of its first record. It can depend only on entries of lower ranks. It is 0 below level 5. */
+  readonly start_rank: number;
   /** Set if the entry records a final failure. Its value is the error, or is empty if a wait has reached a missed signal. */
   readonly is_failure: boolean;
   /** Set for the backoffs and invokes that the last suspension has named. */
@@ -203,6 +222,7 @@ export interface Signal extends RecordLocation {
 const Flag = { open: 8, failure: 16, pending: 32, late: 64, gap: 128 } as const;
 const KIND_BITS = 7;
 const RANK_UNIT = 2 ** 16;
+const START_RANK_UNIT = 2 ** 32;
 /** The kind of a signal's row. It is no `StepKind`, so a sender cannot forge a step. */
 const SIGNAL_KIND = 7;
 
@@ -210,7 +230,8 @@ const ENTRY = {
   name_hash: 'key_hash',
   flags: 'attempts',
   time_ms: 'time_ms',
-  total: 'id',
+  /** `start_rank` times `START_RANK_UNIT`, plus `total`. */
+  start_and_total: 'id',
   /** `acknowledged` times `JOURNAL_POSITIONS`, plus `failed`. A run has its `outer_hash` instead. */
   detail: 'lane',
   ...LOCATION,
@@ -252,13 +273,14 @@ export class EntrySection extends Section<typeof ENTRY> {
   }
 
   putEntry(entry: Entry): void {
-    const { position: key, name_hash, total, time_ms, instance, offset, length, checksum } = entry;
+    const { position: key, name_hash, time_ms, instance, offset, length, checksum } = entry;
+    const start_and_total = entry.start_rank * START_RANK_UNIT + entry.total;
     const marks =
       (entry.is_open ? Flag.open : 0) + (entry.is_failure ? Flag.failure : 0) + (entry.is_pending ? Flag.pending : 0);
     const flags = entry.kind + marks + entry.rank * RANK_UNIT;
     const detail =
       entry.kind === StepKind.run ? entry.outer_hash : entry.acknowledged * JOURNAL_POSITIONS + entry.failed;
-    this.put({ key, name_hash, flags, time_ms, total, detail, instance, offset, length, checksum });
+    this.put({ key, name_hash, flags, time_ms, start_and_total, detail, instance, offset, length, checksum });
   }
 
   putSignal(signal: Signal): void {
@@ -295,13 +317,14 @@ export function inFinishedOrder<Each extends Entry>(entries: readonly Each[]): E
 }
 
 function toEntry(row: Row<typeof ENTRY>): Entry {
-  const { key, name_hash, flags, time_ms, total, detail, instance, offset, length, checksum } = row;
+  const { key, name_hash, flags, time_ms, start_and_total, detail, instance, offset, length, checksum } = row;
   const outer_hash = (flags & KIND_BITS) === StepKind.run ? detail : 0;
   const ended_children = detail - outer_hash;
   // biome-ignore format: the fields share lines.
   return {
     position: key, kind: flags & KIND_BITS, name_hash, is_open: (flags & Flag.open) !== 0, time_ms,
-    total, acknowledged: Math.floor(ended_children / JOURNAL_POSITIONS), failed: ended_children % JOURNAL_POSITIONS,
+    total: start_and_total % START_RANK_UNIT, start_rank: Math.floor(start_and_total / START_RANK_UNIT),
+    acknowledged: Math.floor(ended_children / JOURNAL_POSITIONS), failed: ended_children % JOURNAL_POSITIONS,
     rank: Math.floor(flags / RANK_UNIT), is_failure: (flags & Flag.failure) !== 0, is_pending: (flags & Flag.pending) !== 0,
     outer_hash, instance, offset, length, checksum,
   };

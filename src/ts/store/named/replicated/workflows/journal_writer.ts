@@ -130,12 +130,13 @@ export class JournalWriter {
     const { entries } = workflows.journals;
     const { kind, name_hash, is_open, time_ms, total = 0, acknowledged = 0, failed = 0, is_failure = false } = content;
     const is_ranked = !is_open && this.#has_ranks;
+    const start_rank = earlier?.start_rank ?? (this.#has_ranks ? journal.finished + 1 : 0);
     journal.finished += Number(is_ranked);
     // biome-ignore format: the fields share lines.
     const entry = {
       position: earlier?.position ?? entries.nextKey(journal), kind, name_hash, is_open, time_ms, total, acknowledged,
       failed, rank: is_ranked ? journal.finished : 0, is_failure, is_pending: false, instance, offset, length, checksum,
-      outer_hash: content.outer_hash ?? 0,
+      outer_hash: content.outer_hash ?? 0, start_rank,
     };
     entries.putEntry(entry);
     journal.entries += Number(earlier === undefined);

@@ -6,12 +6,21 @@ import type { MessageRef, RecordLocation } from '../leases/message_ref.js';
 import { MessageTable } from '../leases/message_table.js';
 import { locationOf, type Row, RowTable } from '../leases/row_table.js';
 import type { StepBudget } from '../leases/step_budget.js';
-import { type Entry, EntrySection, JOURNAL_POSITIONS, type JournalNumber, sectionsOf } from './journal_rows.js';
+import {
+  type Entry,
+  EntrySection,
+  JOURNAL_POSITIONS,
+  type JournalNumber,
+  type RepeatRow,
+  sectionsOf,
+} from './journal_rows.js';
 
 /** The numbers of journals start again here, so that every position is a safe integer. */
 const NUMBER_MAX = 2 ** 32;
 /** What an entry adds to a reply besides its record. */
 export const ENTRY_OVERHEAD_BYTES = 128;
+/** What a row of the section `repeats` adds to a reply. */
+const REPEAT_BYTES = 48;
 /** The cost in steps of deleting a row. */
 const DELETE_COST = 0.1;
 const FINISHED_UNIT = 2 ** 16;
@@ -90,11 +99,9 @@ export class Journals {
 
   /** Returns an empty journal. The caller must save it, and give it a row, which reserves its number. */
   create(id: number): Journal {
-    do this.#last_number = (this.#last_number % NUMBER_MAX) + 1;
-    while (this.#firstRow(this.#last_number) !== undefined || this.#dropped.has(this.#last_number));
     // biome-ignore format: the fields share lines.
     return {
-      key: id, number: this.#last_number, parent: 0, entries: 0, bytes: 0, finished_and_wait: 0,
+      key: id, number: this.#newNumber(), parent: 0, entries: 0, bytes: 0, finished_and_wait: 0,
       phase: Phase.queued, since_ms: 0, ended_bytes: 0, finished: 0, wait: 0,
     };
   }
@@ -118,7 +125,50 @@ export class Journals {
     if (table.count === 0) this.by_group.delete(group_id);
     this.ended_bytes -= journal.ended_bytes;
     this.#dropped.add(journal.number);
+    const range = this.sections.repeat_range.get(journal);
+    if (range !== undefined) this.#dropped.add(range.number);
     return journal;
+  }
+
+  /** Like `drop`, for a replay. A new journal takes over the repeats, so that each step has the key of its last effect. */
+  clear(group: LeaseGroup, id: number): Row<typeof JOURNAL> | undefined {
+    const { repeat_range } = this.sections;
+    const journal = this.get(group, id);
+    const range = journal && repeat_range.get(journal);
+    if (journal !== undefined && range !== undefined) repeat_range.clear(journal);
+    this.drop(group.entry.group_id, id);
+    if (range === undefined) return journal;
+    const successor = this.create(id);
+    repeat_range.put({ ...range, key: repeat_range.keyOf(successor) });
+    this.save(group, successor);
+    return journal;
+  }
+
+  /** How often a workflow has continued as new. */
+  continuationsOf(journal: JournalNumber): number {
+    return this.sections.generation.get(journal)?.continuations ?? 0;
+  }
+
+  /** The steps of the present run whose effects a redrive has repeated. */
+  repeatsOf(journal: JournalNumber): RepeatRow[] {
+    const range = this.sections.repeat_range.get(journal);
+    return range === undefined ? [] : this.sections.repeats.list(range, this.continuationsOf(journal));
+  }
+
+  /** Notes that some steps of the present run are to repeat their effects. */
+  countRepeats(journal: JournalNumber, name_hashes: readonly number[]): void {
+    if (name_hashes.length === 0) return;
+    const { repeat_range, repeats } = this.sections;
+    const range = repeat_range.get(journal) ?? { key: repeat_range.keyOf(journal), number: this.#newNumber() };
+    repeat_range.put(range);
+    const continuations = this.continuationsOf(journal);
+    const rows = new Map(this.repeatsOf(journal).map((row) => [row.name_hash, row]));
+    for (const name_hash of name_hashes) {
+      const { key, count } = rows.get(name_hash) ?? { key: repeats.nextKey(range), count: 0 };
+      // Beyond a million rows, a step keeps its key, which repeats no effect.
+      if (key < repeats.keyOf(range, JOURNAL_POSITIONS))
+        repeats.put({ key, continuations, name_hash, count: count + 1 });
+    }
   }
 
   /** Deletes some rows of dropped journals. */
@@ -176,7 +226,8 @@ export class Journals {
   /** The size that the journal of a message adds to a reply. */
   replyBytes(group: LeaseGroup, id: number): number {
     const journal = this.get(group, id);
-    return journal === undefined ? 0 : journal.bytes + journal.entries * ENTRY_OVERHEAD_BYTES;
+    if (journal === undefined) return 0;
+    return journal.bytes + journal.entries * ENTRY_OVERHEAD_BYTES + this.repeatsOf(journal).length * REPEAT_BYTES;
   }
 
   /** Writes `last number u64 | ended_bytes u64 | groups u32 | groups x (id u32, table)`, the rows and the dropped set. */
@@ -199,6 +250,12 @@ export class Journals {
       table.decode(reader);
     }
     for (const part of [this.rows, this.#dropped]) part.decode(reader);
+  }
+
+  #newNumber(): number {
+    do this.#last_number = (this.#last_number % NUMBER_MAX) + 1;
+    while (this.#firstRow(this.#last_number) !== undefined || this.#dropped.has(this.#last_number));
+    return this.#last_number;
   }
 
   #firstRow(number: number): MessageRef | undefined {

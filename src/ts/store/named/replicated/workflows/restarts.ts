@@ -2,7 +2,7 @@
 import { hasFeature } from '../../../../common/feature_levels.js';
 import type { ContinueCommand } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
-import { StepKind } from '../../../../protocol/queues/workflows.js';
+import { isWait, StepKind } from '../../../../protocol/queues/workflows.js';
 import { followsRefusedAck } from '../forwarding/ack_with_sends.js';
 import type { CommandContext } from '../leases/command.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
@@ -67,7 +67,7 @@ export function applyContinue(
 
 /**
  * Restarts the attempts of a redriven message's steps. Unless `from_step_hash` is 0, it also removes the entry of that name
- * and all later ones. If the command has no steps left, that happens before the journal is next used.
+ * and all that could depend on it. If the command has no steps left, that happens before the journal is next used.
  */
 export function restart(group: LeaseGroup, id: number, from_step_hash: number, now: CommandContext): void {
   const journals = group.workflows?.journals;
@@ -94,9 +94,7 @@ export function finishRestart(group: LeaseGroup, id: number): void {
   const { journals, aborts } = workflows;
   const [entries, signals] = [journals.entries.entriesOf(journal), journals.entries.signalsOf(journal)];
   const removed = removedFrom(entries, request.from_step_hash);
-  const kept = withoutRankGaps(
-    entries.filter((each) => !removed.has(each.name_hash) && !(each.is_open && each.kind === StepKind.run)),
-  );
+  const kept = without(entries, removed);
   const rows = removed.size === 0 ? signals : unreadAgain(entries, signals, removed);
   const waits_at = journals.entries.entryAt(journal, journal.wait)?.name_hash;
   journals.entries.rewrite(journal, [...kept, ...rows]);
@@ -106,6 +104,9 @@ export function finishRestart(group: LeaseGroup, id: number): void {
   if (removed.size > 0) {
     removeChildren(workflows, journal, entries, removed);
     raiseGeneration(workflows, journal, workflows.wall_ms);
+    journals.countRepeats(journal, [
+      ...namesOf(entries.filter((each) => removed.has(each.name_hash) && hadEffect(each))),
+    ]);
     const abort = aborts.of(group, id);
     if (abort?.state === AbortState.caught && removed.has(abort.name_hash)) group.control?.dropAbort(id);
   }
@@ -119,24 +120,57 @@ export function finishRestart(group: LeaseGroup, id: number): void {
   journals.save(group, journal);
 }
 
-/** The names of an entry, of the steps inside it, of the entries that were finished after it, and of the open ones that began after it. */
+/** The names of an entry, of the steps inside it, and of the entries that could depend on it. */
 function removedFrom(entries: readonly Entry[], name_hash: number): Set<number> {
   const first = entries.find((each) => each.name_hash === name_hash);
   const nested = entries.filter(({ outer_hash }) => outer_hash !== 0 && outer_hash === name_hash);
   // A step that has only failed attempts is not recorded.
-  if (first === undefined || (first.is_open && first.kind === StepKind.run))
-    return new Set(nested.map((each) => each.name_hash));
+  if (first === undefined || (first.is_open && first.kind === StepKind.run)) return namesOf(nested);
   const order = inFinishedOrder(entries);
-  const later = first.is_open ? order.filter((each) => each.position > first.position).at(0) : first;
-  const finished = later === undefined ? [] : order.slice(order.indexOf(later));
+  // An open entry has no outcome, but a join may have counted its children.
+  const countsChildren = ({ kind, position }: Entry) => kind === StepKind.join && position > first.position;
+  const cause = first.is_open ? order.find((each) => hasChildren(first) && countsChildren(each)) : first;
+  const finished = cause === undefined ? [] : order.slice(order.indexOf(cause));
   const open = entries.filter(({ is_open, position }) => is_open && position >= first.position);
-  return new Set([...nested, ...finished, ...open].map((each) => each.name_hash));
+  const others = entries.filter((each) => each !== first && each.name_hash !== first.outer_hash);
+  const beside = namesOf(others.filter((each) => beganBefore(each, cause)));
+  const later = [...finished, ...open].filter(
+    (each) => !beside.has(each.name_hash) && (each.is_failure || !beside.has(each.outer_hash)),
+  );
+  return namesOf([first, ...nested, ...later]);
 }
 
-/** Nested steps may have been finished before entries that stay. The next entry's rank follows from the number of entries. */
-function withoutRankGaps(entries: readonly Entry[]): Entry[] {
-  const finished = inFinishedOrder(entries).map((each, at) => (each.rank > at + 1 ? { ...each, rank: at + 1 } : each));
-  return [...finished, ...entries.filter(({ is_open }) => is_open)];
+/**
+ * Whether an entry with an effect began before another was finished, if that ever was. Waits and recorded failures are
+ * left out: a join may count removed children, and a failure may be that of an abort which the redrive drops.
+ */
+function beganBefore({ kind, is_failure, start_rank }: Entry, other: Entry | undefined): boolean {
+  if (isWait(kind) || is_failure) return false;
+  return other === undefined || (start_rank > 0 && start_rank <= other.rank);
+}
+
+function hasChildren({ kind, total }: Entry): boolean {
+  return total > 0 && (kind === StepKind.spawn || kind === StepKind.invoke);
+}
+
+/** A step without a value may or may not have had its effect, and only its old key keeps it from having that twice. */
+function hadEffect(entry: Entry): boolean {
+  return hasChildren(entry) || (entry.kind === StepKind.run && !entry.is_open && !entry.is_failure);
+}
+
+function namesOf(entries: readonly Entry[]): Set<number> {
+  return new Set(entries.map(({ name_hash }) => name_hash));
+}
+
+/** Returns the entries that stay, without gaps in their ranks. The next entry's rank follows from the number of entries. */
+function without(entries: readonly Entry[], removed: ReadonlySet<number>): Entry[] {
+  // By each old rank: the new one of the first entry that stays from there on.
+  const ranks = [0, 1];
+  for (const { name_hash } of inFinishedOrder(entries))
+    ranks.push((ranks.at(-1) ?? 0) + Number(!removed.has(name_hash)));
+  return entries
+    .filter((each) => !removed.has(each.name_hash) && !(each.is_open && each.kind === StepKind.run))
+    .map((each) => ({ ...each, rank: ranks[each.rank] ?? 0, start_rank: ranks[each.start_rank] ?? 0 }));
 }
 
 /** The signals of a journal after some entries have been removed. A gap that a removed wait has reached is forgotten. */
@@ -168,9 +202,7 @@ function removeChildren(
 ): void {
   const { spawns, children } = workflows.journals.sections;
   const parent = workflows.spawned.parents.get(journal.parent);
-  const with_children = entries.filter(
-    ({ kind, total }) => total > 0 && (kind === StepKind.spawn || kind === StepKind.invoke),
-  );
+  const with_children = entries.filter(hasChildren);
   if (parent === undefined || with_children.every(({ name_hash }) => removed.has(name_hash))) {
     detachChildren(workflows, journal);
     return;
@@ -222,11 +254,12 @@ function detachChildren(workflows: Workflows, journal: Journal): void {
   }
 }
 
-/** Without `carried`, the carried value stays. */
+/** With `carried`, the workflow continues as new. Otherwise the carried value stays. */
 function raiseGeneration({ journals }: Workflows, journal: Journal, since_ms: number, carried?: RecordLocation): void {
   const section = journals.sections.generation;
   const earlier = section.get(journal);
   const { instance, offset, length, checksum } = carried ?? earlier ?? NO_RECORD;
   const generation = (earlier?.generation ?? 0) + 1;
-  section.put({ key: section.keyOf(journal), generation, since_ms, instance, offset, length, checksum });
+  const continuations = (earlier?.continuations ?? 0) + Number(carried !== undefined);
+  section.put({ key: section.keyOf(journal), generation, continuations, since_ms, instance, offset, length, checksum });
 }

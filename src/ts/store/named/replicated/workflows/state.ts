@@ -170,6 +170,12 @@ export class Workflows {
     if (journal !== undefined) this.detachParent(journal);
   }
 
+  /** Like `dropJournal`, for a message that is replayed. */
+  clearJournal(group: LeaseGroup, id: number): void {
+    const journal = this.journals.clear(group, id);
+    if (journal !== undefined) this.detachParent(journal);
+  }
+
   /** Changes the number of a journal's unfinished children whose spawns have been removed, and returns it. */
   countRemovedChildren(journal: JournalNumber, change: number): number {
     const section = this.journals.sections.removed_children;

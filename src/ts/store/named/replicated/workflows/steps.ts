@@ -141,11 +141,16 @@ export function applyFailure(
 
 /** Moves the last finished entry before that of a name, because the handler has seen them in this order. */
 function moveBefore({ workflows: { journals }, journal }: JournalWriter, last: Entry, name_hash: number): Entry {
-  const order = inFinishedOrder(journals.entries.entriesOf(journal)).slice(0, -1);
+  const entries = journals.entries.entriesOf(journal);
+  const order = inFinishedOrder(entries).slice(0, -1);
   const index = order.findIndex((each) => each.name_hash === name_hash);
   if (index < 0) return last;
-  for (const [at, entry] of order.toSpliced(index, 0, last).entries()) {
-    if (entry.rank !== at + 1) journals.entries.putEntry({ ...entry, rank: at + 1 });
-  }
+  const put = (entry: Entry, rank: number): void => {
+    const start_rank = entry.start_rank + Number(entry.start_rank > index + 1);
+    if (rank !== entry.rank || start_rank !== entry.start_rank)
+      journals.entries.putEntry({ ...entry, rank, start_rank });
+  };
+  for (const [at, entry] of order.toSpliced(index, 0, last).entries()) put(entry, at + 1);
+  for (const entry of entries) if (entry.is_open) put(entry, 0);
   return { ...last, rank: index + 1 };
 }

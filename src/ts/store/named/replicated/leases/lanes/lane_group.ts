@@ -204,7 +204,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       // A replay runs the message again, so its old outcome and result are cleared. An `open` summary is no outcome.
       // It records that this group has redriven the message, without which a later purge would not show in its status.
       if (this.outcomes.summary(ref.id)?.ending !== 'open') this.outcomes.clear(ref.id);
-      if (this.control?.replayed.delete(position)) this.workflows?.dropJournal(this.entry.group_id, ref.id);
+      if (this.control?.replayed.delete(position)) this.workflows?.clearJournal(this, ref.id);
       this.workflows?.countHistory(ref.id);
       this.source.control?.earlier.open(ref.id);
       this.#schedule(ref);
@@ -532,7 +532,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     if (originals.some((each) => this.waiting.has(each.position))) {
       this.settle(delivery, 'superseded');
       this.control?.endIfAborted(ref.id);
-      this.workflows?.dropJournal(this.entry.group_id, ref.id);
+      this.workflows?.clearJournal(this, ref.id);
     } else {
       this.#unscheduled_taken.delete(position);
       const place = delivery.is_slot_freed ? 'backoff' : placeOf(delivery.state, delivery.previous !== null);
