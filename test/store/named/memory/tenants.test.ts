@@ -58,6 +58,21 @@ test('a new group is refused if the tenants of the backlog would not fit, unless
   await run(client.catalog.putGroup('jobs', 'late', { start: 'latest' }));
 });
 
+test('a full queue without groups gets its first group, and stays within the budget', async (t) => {
+  const { clock, client, run, used } = start(t, 3 * MIB);
+  await run(client.catalog.createQueue('jobs', { groups: [] }));
+  let count = 0;
+  for (let left = 40; left > 0; left -= 1) {
+    if ((await run(reasonOf(sendMany(client, 'jobs', BATCH, (at) => ownTenant(count + at))))) !== 'ok') break;
+    count += BATCH;
+    await clock.advance(1_000);
+  }
+  await run(client.catalog.putGroup('jobs', 'first', {}));
+  await clock.advance(1_000);
+  t.true(used() < 3 * MIB, `${count} messages take ${used()} bytes`);
+  t.is(await run(settleAll(client, 'jobs', { group: 'first' })), count);
+});
+
 test('a new group is refused if its tenants would not fit into a later store', async (t) => {
   const { cluster, client, run } = startVirtual(t);
   cluster.addStore(2).memory_limits.state_bytes_max = STATE_BYTES_MAX;

@@ -262,7 +262,8 @@ export class MemoryBudget {
       largest_bytes = Math.max(largest_bytes, bytes);
     }
     const { state_bytes_max, heap_bytes_max } = this.limits;
-    const bytes = this.accounts.total.fixed_bytes + INDEX_FACTOR * state_bytes + this.#pending_bytes;
+    const { fixed_bytes, reserved_bytes } = this.accounts.total;
+    const bytes = fixed_bytes + reserved_bytes + INDEX_FACTOR * state_bytes + this.#pending_bytes;
     return 2 * bytes < Math.min(state_bytes_max, heap_bytes_max) && 2 * largest_bytes < SEND_STATE_BYTES_MAX;
   }
 

@@ -18,10 +18,13 @@ export function tenantsOfCommand(partition: Partition, command: Init<PartitionCo
   return first === undefined ? 0 : Math.min(missingTenants(partition, group), messages.sumFrom(first.position).count);
 }
 
-/** The tenants that the new ones among a queue's groups get in a partition. */
+/**
+ * The tenants that the new ones among a queue's groups get in a partition. Those of a first group do not count: their
+ * memory is reserved (usage.ts), and nothing could drain the queue if that group were refused.
+ */
 export function tenantsOfGroups({ groups, shared, delayed }: Partition, wanted: readonly GroupEntry[]): number {
   let count = 0;
-  for (const { group_id, starts_at_latest } of wanted) {
+  for (const { group_id, starts_at_latest } of wanted.slice(groups.size === 0 ? 1 : 0)) {
     if (!groups.has(group_id)) count += delayed.lane_count + (starts_at_latest ? 0 : (shared?.lanes.count ?? 0));
   }
   return count;

@@ -25,6 +25,8 @@ export class Usage {
   /** The parts of `live_bytes` that are on the JavaScript heap, and that belong to dead letters. */
   heap_bytes = 0;
   dead_bytes = 0;
+  /** The part of `heap_bytes` that queues without groups keep free for the tenants of their first group. */
+  reserved_bytes = 0;
   /** The number of groups, counted once for each partition. */
   groups = 0;
 
@@ -40,6 +42,7 @@ export class Usage {
     this.live_bytes += sign * other.live_bytes;
     this.heap_bytes += sign * other.heap_bytes;
     this.dead_bytes += sign * other.dead_bytes;
+    this.reserved_bytes += sign * other.reserved_bytes;
     this.groups += sign * other.groups;
   }
 }
@@ -75,13 +78,15 @@ export function usageOf(partition: Partition): Usage {
     history_bytes += bytes_each * history_count;
     usage.dead_bytes += Math.floor(bytes_each * dead.count);
   }
+  const waiting_tenants = Math.floor((1 - history_share) * (shared?.lanes.count ?? 0)) + delayed.lane_count;
+  usage.reserved_bytes = groups.size === 0 ? waiting_tenants * STATE_WEIGHTS.tenant : 0;
   const weights_bytes = STATE_WEIGHTS.partition + groups.size * STATE_WEIGHTS.group;
   usage.groups = groups.size;
   usage.fixed_bytes = fixedBytes(groups.size);
   usage.history_bytes = Math.floor(history_bytes);
   usage.history_heap_bytes = Math.floor(history_share * lanes_bytes);
   const index_bytes = links_bytes + future_lanes_bytes + (shared?.index_bytes ?? 0);
-  usage.live_bytes = state_bytes - weights_bytes + index_bytes - usage.history_bytes;
-  usage.heap_bytes = Math.floor(heap_bytes);
+  usage.live_bytes = state_bytes - weights_bytes + index_bytes + usage.reserved_bytes - usage.history_bytes;
+  usage.heap_bytes = Math.floor(heap_bytes) + usage.reserved_bytes;
   return usage;
 }
