@@ -151,6 +151,16 @@ test('send --lines names the lines that failed between stored ones', async (t) =
   t.like(sent, { status: 1, stderr });
 });
 
+test('send --lines fills a queue that has no room for a whole batch', async (t) => {
+  const full = { error: { code: 'queue_full', detail: 'the queue is full', retryable: true } };
+  const replies = [[full, full, full], [{ id: 'a' }], [full, full], [{ id: 'b' }], [full]].map((results) => ({
+    results,
+  }));
+  const { url } = await scriptedServer(t, replies);
+  const sent = await new Run(PHXQUEUE, ['send', 'q', '--lines', '--url', url], { input: 'a\nb\nc\n' }).ended();
+  t.like(sent, { status: 1, stderr: 'Sent 2 messages, up to line 2.\nerror: the queue is full\n' });
+});
+
 test('lines are the same wherever the chunks end, and a long line fails after those before it', async (t) => {
   const input = Buffer.from('ab\n\n€\r\n1234\n12345\nz');
   for (let cut = 0; cut <= input.length; cut += 1) {

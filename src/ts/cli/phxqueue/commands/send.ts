@@ -140,9 +140,9 @@ async function sendLines(send: Send, options: SendOptions): Promise<void> {
   let first_binary: Line | undefined;
   try {
     await withProgress(async (report) => {
-      for await (const lines of readLines(process.stdin, { line_bytes_max: BODY_BYTES_MAX, lines_max })) {
+      const chunks = readLines(process.stdin, { line_bytes_max: BODY_BYTES_MAX, lines_max });
+      for await (const { lines, results } of sendChunks(send, chunks)) {
         first_binary ??= lines.find(({ bytes }) => !isUtf8(bytes));
-        const results = await send(lines.map(({ bytes }) => bytes));
         for (const [index, { number }] of lines.entries()) {
           const result = results[index];
           if (options.json) process.stdout.write(jsonLine({ line: number, ...result }));
@@ -167,6 +167,20 @@ async function sendLines(send: Send, options: SendOptions): Promise<void> {
   if (first_binary !== undefined)
     printWarning(`line ${first_binary.number} is not UTF-8; such lines were sent as bytes`);
   if (!options.json) print(`Sent ${formatCount(sent, 'message')}.`);
+}
+
+/** Yields the results of each request. A queue takes a batch whole or not at all, so one that does not fit is halved. */
+async function* sendChunks(
+  send: Send,
+  chunks: AsyncIterable<Line[]> | Iterable<Line[]>,
+): AsyncGenerator<{ lines: Line[]; results: readonly Result[] }> {
+  for await (const lines of chunks) {
+    const results = await send(lines.map(({ bytes }) => bytes));
+    const half = Math.floor(lines.length / 2);
+    if (half > 0 && results.every(({ error }) => error?.code === 'queue_full'))
+      yield* sendChunks(send, [lines.slice(0, half), lines.slice(half)]);
+    else yield { lines, results };
+  }
 }
 
 function fieldsOf(options: SendOptions): UncheckedFields {
