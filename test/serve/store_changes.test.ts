@@ -14,7 +14,7 @@ import {
   mergeMaps,
 } from '../../src/ts/protocol/cluster_map.js';
 import { encodeJson, listOfAddresses, type MemberListReply } from '../../src/ts/protocol/member_list.js';
-import { STORES_MAX, type StoreChange, type StoreList } from '../../src/ts/protocol/store_list.js';
+import { INITIAL_STORE_LIST, STORES_MAX, type StoreChange, type StoreList } from '../../src/ts/protocol/store_list.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { confirmCluster, mayBootstrap, whyStoreEnded } from '../../src/ts/serve/discovery.js';
 import { MapExchange } from '../../src/ts/serve/map_exchange.js';
@@ -220,4 +220,21 @@ test('the status warns of each store that cannot lose one of its sites', (t) => 
   t.deepEqual(warningsFor(null, null, 'c'), []);
   t.regex(String(warningsFor('a', 'a', 'b')), /^Site a holds a majority of store 2 \(2 of 3 nodes\)/);
   t.regex(String(warningsFor('a', 'a', 'b', 'c')), /^Site a holds half of store 2/);
+});
+
+test('a store that was restored from the backup of an earlier cluster learns why it cannot rejoin', async (t) => {
+  const list = listOfAddresses('c0-2-g1', ['a:1']);
+  const call = async () => ({ result: 0, body: encodeJson({ list: listOfAddresses('other', ['x:1']) }) });
+  const settings = { data: 'data', self: 'a:1', peers: [], join: ['x:1'], logger: SILENT_LOGGER };
+  const confirming = confirmCluster({ settings, rpc: { call } } as never, { id: 1, list, map: mapOfList(list) });
+  await t.throwsAsync(confirming, { message: /--rejoin needs a backup of that one/ });
+});
+
+test('a restored store that has been removed learns how its messages can be read', async (t) => {
+  const [list, first] = [listOfAddresses('c0-2-g1', ['a:1']), listOfAddresses('c0', ['x:1'])];
+  const map = { ...mapOfList(first), store_list: { ...INITIAL_STORE_LIST, version: 3, last_id: 2 } };
+  const call = async () => ({ result: 0, body: encodeJson({ list: first, map }) });
+  const settings = { data: 'data', self: 'a:1', peers: [], join: ['x:1'], logger: SILENT_LOGGER };
+  const confirming = confirmCluster({ settings, rpc: { call } } as never, { id: 1, list, map: mapOfList(list) });
+  await t.throwsAsync(confirming, { message: /store 2 was removed .* separate cluster/ });
 });

@@ -225,11 +225,23 @@ export async function confirmCluster({ settings, rpc }: DiscoveryOptions, record
   const map = mergeMaps(own_map, ...maps);
   const confirmed = { id, list, ...((record.map !== undefined || isWorthSharing(map)) && { map }) };
   const ending = whyStoreEnded(map, list);
+  const { store_id, generation } = replicaSetOf(list);
+  if (generation !== '' && removedStores(map.store_list).includes(store_id)) {
+    refuseSettings(
+      `${ending}, and no restore brings it back. To read messages that only its backup has, restore all stores as a ` +
+        'separate cluster with --paused. To use this node again, start it with an empty folder',
+    );
+  }
   if (ending !== null)
     refuseSettings(`${ending}; to use this node again, start it with an empty folder instead of ${data}`);
   const has_never_had_peers = list.version === 0 && isAlone(confirmed) && map.store_list.last_id === CATALOG_STORE;
   const is_foreign = maps.length === 0 && join.some((address) => replies.get(address)?.list != null);
-  const other_cluster = `${data} holds the data of another cluster; a node needs an empty data folder to join ${join.join(', ')}`;
+  const remedy =
+    generation === ''
+      ? `a node needs an empty data folder to join ${join.join(', ')}`
+      : `check --join ${join.join(', ')}. If all stores were restored since the backup, they are a new cluster, and ` +
+        '--rejoin needs a backup of that one; without such a backup, restore all stores again';
+  const other_cluster = `${data} holds the data of another cluster; ${remedy}`;
   if (join.length > 0 && has_never_had_peers) refuseSettings(other_cluster);
   // The same settings work once a node of this node's own cluster answers, so a supervisor should keep restarting it.
   if (is_foreign) refuse(other_cluster);

@@ -217,6 +217,7 @@ async function restore(file: string, flags: RestoreFlags): Promise<void> {
     else if (others.length > 0) {
       print(`The cluster also needs store ${others.join(', ')}, restored with --store and ${same_flags}`);
       print('Start the nodes of the later stores with --self, and with --join and the address of a node of store 1.');
+      print('Take a new backup once the cluster runs. This one cannot replace a single store of the new cluster.');
     }
     if (paused !== undefined) printPaused(pausedFileIn(data_dir), paused);
   });

@@ -93,7 +93,8 @@ async function resumeOne(api: Api, path: string, { queue, name }: NameInQueue): 
     return paused;
   } catch (error) {
     if (!(error instanceof PhxQueueError && GONE.includes(error.code))) throw error;
-    printWarning(`"${name}" of queue "${queue}" no longer exists`);
+    const hint = 'if the restore has brought its queue back as NAME.recovered-ID, it is still paused there';
+    printWarning(`"${name}" of queue "${queue}" no longer exists under that name; ${hint}`);
     return false;
   }
 }
