@@ -61,6 +61,7 @@ const FEATURE_LEVELS = {
   step_listings: [5, 'listing the workflows that wait at a step'],
   idle_queues: [5, 'waiting until the queues are idle'],
   skipped_waits: [5, 'skipping the waits of a queue'],
+  renumbered_dead_letters: [5, 'renumbering the dead letters of an older copy of a partition'],
   time_resets: [5, 'setting the time back'],
   complete_change_records: [5, 'recording every answer to a change'],
   complete_returns: [5, 'returning a message with all that it had'],

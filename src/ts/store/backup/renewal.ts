@@ -3,7 +3,7 @@ import { EntryState } from '../../protocol/queues/methods.js';
 import { placementOf } from '../../protocol/queues/placement.js';
 import { CATALOG_GROUP } from '../named/replicated/catalog/feature.js';
 import { type Catalog, installedEntry } from '../named/replicated/catalog/state.js';
-import { skipCounters } from '../named/replicated/counter_floor.js';
+import { renumberOutgoing, skipCounters } from '../named/replicated/counter_floor.js';
 import { groupOfQueue } from '../shared/paxos_group.js';
 import type { GroupState } from '../state/group_state.js';
 import type { RestorePause } from './pause.js';
@@ -55,10 +55,15 @@ export class StoreRenewal {
     return last + ID_GAP + (hash('sha256', String(this.#raise(0)), 'buffer').readUInt32LE() % spread);
   }
 
-  #renewCatalog(catalog: Catalog): void {
+  #renewCatalog(catalog: Catalog, rejoins: boolean): void {
     catalog.last_queue_uid = this.#skipIds(catalog.last_queue_uid);
     catalog.version = this.#raise(catalog.version);
+    const { restored_versions } = catalog.moves;
     for (const entry of catalog.entries()) {
+      // Another store may have run on, and have a later version of the queue.
+      const may_be_outdated = rejoins || entry.partitions.some(({ store_id }) => store_id !== this.#store_id);
+      if (may_be_outdated && !restored_versions.has(entry.queue_uid))
+        restored_versions.set(entry.queue_uid, entry.version);
       const based_on = catalog.version;
       const renewed = { ...entry, version: based_on + 1, last_group_id: this.#skipIds(entry.last_group_id) };
       const queue = this.#pause?.pauseEntry(renewed) ?? renewed;
@@ -79,13 +84,14 @@ export class StoreRenewal {
     catalog.moves.is_restored = catalog.cluster_id !== 0 && rejoins;
     counter_floor.floor = this.#raise(counter_floor.floor);
     this.adoptCatalog(group);
-    if (this.#catalog === catalog) this.#renewCatalog(catalog);
+    if (this.#catalog === catalog) this.#renewCatalog(catalog, rejoins);
     Object.assign(member_list, { revision: 0, content: new Uint8Array() });
     skipCursors(group, this.#raise);
     if (this.#catalog !== null) this.#matchCatalog(group, this.#catalog);
     for (const partition of partitions.values()) {
       partitions.change(partition, () => {
         skipCounters(partition, this.#raise);
+        renumberOutgoing(partition);
         // A source may have a dead letter again that it had redriven, and that lies below the highest forwarded one.
         partition.sources.clear();
       });

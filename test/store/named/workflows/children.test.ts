@@ -441,3 +441,21 @@ test('a child is refused the key of an ancestor after its end too, so that every
   const spawning = child.spawn('a', [message('a', { key: 'k' })], { queue: 'orders' });
   await assertRefused(t, spawning, 'invalid_argument', /earlier ancestor/);
 });
+
+test('a child is not lost while a restored catalog that lacks its queue waits for a store', async (t) => {
+  const world = await startWorkflows(t, { stores: [2] });
+  const { cluster, clock, client, run, store, next } = world;
+  const silent = cluster.addStore(3);
+  const restore = store.backUp();
+  await run(client.catalog.createQueue('later', { stores: [2] }));
+  const id = await waitingParent(world, 1, { queue: 'later' });
+  await clock.advance(1_000);
+  silent.is_reachable = false;
+  restore();
+  await clock.advance(40_000);
+  silent.is_reachable = true;
+  await clock.until('the catalog is reconciled', () => store.queues.reconciler.is_done);
+  t.like(await world.details(id), { children: { failed: 0 } });
+  await (await next('later')).ack();
+  t.deepEqual(await join(world), joined(1, 1, 0));
+});

@@ -9,6 +9,7 @@ import { SectionReader, SectionWriter } from '../../shared/sections.js';
 import type { Feature } from '../../state/feature.js';
 import { DeliveryState } from './leases/delivery.js';
 import type { LeaseGroup } from './leases/lease_group.js';
+import type { MessageTable } from './leases/message_table.js';
 import type { Partition } from './leases/partition.js';
 
 /** Raised counters count from the start of the year 2024. */
@@ -55,6 +56,27 @@ export function raisedCounter(counter: number, time_ms: number): number {
 export function skipCounters(partition: Partition, raise: (counter: number) => number): void {
   partition.skipPositions(raise(partition.end_position));
   for (const group of partition.groups.values()) endLeases(group, raise(group.leases.last));
+}
+
+/**
+ * Gives the dead letters and the returning messages of such a partition new positions, after `skipCounters`. A position
+ * is also the sequence number for the target, which may have seen a higher one without ever storing this message.
+ */
+export function renumberOutgoing(partition: Partition): void {
+  for (const { dead, reasons } of partition.groups.values()) renumber(partition, dead, reasons);
+  renumber(partition, partition.returning, partition.control?.returning_steps.refs);
+}
+
+/** `details` has further references at some of the positions of `table`. */
+function renumber(partition: Partition, table: MessageTable, details: MessageTable | undefined): void {
+  for (let left = table.count, ref = table.first; left > 0 && ref !== undefined; left -= 1, ref = table.first) {
+    const [position, detail] = [partition.newPosition(), details?.get(ref.position)];
+    table.remove(ref.position);
+    table.append({ ...ref, position });
+    if (detail === undefined) continue;
+    details?.remove(ref.position);
+    details?.append({ ...detail, position });
+  }
 }
 
 /** Makes the messages in flight ready again, unless they were aborted, and all receipts void. Attempts stay counted. */

@@ -102,7 +102,13 @@ async function examinedParts(t: ExecutionContext, parts: number, limit: number, 
   const { store } = await startMaster(t);
   const { context, connection } = store.queues;
   const deleted = () => Promise.reject(new QueueError('queue_not_found', 'the queue has been deleted'));
-  const tools = { context, reader: new RecordReader(context), findQueue: deleted, knownQueue: deleted };
+  const tools = {
+    context,
+    reader: new RecordReader(context),
+    findQueue: deleted,
+    findUnlessDeleted: deleted,
+    knownQueue: deleted,
+  };
   const spawned = new Spawned();
   const parent = { key: 1, id: 1, group_id: 1, journal: 1, detail_bytes: 0, is_aborted: 0, ...NO_CHILDREN };
   const child = { queue_uid: 7, queue: 'parts', partition: 0 };

@@ -101,6 +101,9 @@ export class CatalogMaster {
     const change = await this.#serially(() => this.#record(name, decide, step));
     const { after } = change;
     if (after === undefined || after.state === EntryState.READY) return change;
+    // Applications confirm their queues at every start. Only a pause must have reached the partitions by the reply.
+    const is_only_confirmed = this.#mayBeOutdated(after) && after.state === EntryState.UPDATING;
+    if (is_only_confirmed && !after.groups.some(({ paused }) => paused)) return change;
     await this.#finish(after).catch((error: unknown) => {
       if (!(error instanceof PhxError)) throw error;
       const reason = error instanceof QueueError && !error.retryable ? error.reason : 'unavailable';
@@ -183,13 +186,14 @@ export class CatalogMaster {
     this.#allowance.refresh();
     for (const name of catalog.pending) {
       const entry = catalog.get(name);
-      if (entry === undefined) continue;
+      if (entry === undefined || this.#mayBeOutdated(entry)) continue;
       if (!this.#installing.has(entry.version) && !this.#delayed.has(entry)) this.#delayed.set(entry, '');
       this.#tasks.start(name, () => this.#finish(entry));
     }
     for (const { pub_id } of this.#context.options.view().pubs) {
       const name = `pub-${pub_id}`;
-      if (catalog.get(name)?.state !== EntryState.READY) continue;
+      const entry = catalog.get(name);
+      if (entry?.state !== EntryState.READY || this.#mayBeOutdated(entry)) continue;
       this.#tasks.start(name, async () => {
         await this.change(name, (directory) => followFiles(directory, requireQueue(directory, name, 0)));
       });
@@ -198,6 +202,17 @@ export class CatalogMaster {
 
   get #catalog(): Catalog {
     return this.#context.options.machine.features(CATALOG_GROUP).catalog;
+  }
+
+  /** Whether partitions may have newer settings and groups, so that installing this entry could delete messages. */
+  #mayBeOutdated({ queue_uid, state }: QueueEntry): boolean {
+    return state !== EntryState.DELETING && this.#catalog.moves.restored_versions.has(queue_uid);
+  }
+
+  #checkCurrent(entry: QueueEntry): void {
+    if (!this.#mayBeOutdated(entry)) return;
+    const problem = `the catalog was restored, and has not compared queue "${entry.name}" with its partitions yet`;
+    throw new QueueError('unavailable', problem);
   }
 
   #checkLoad(): void {
@@ -221,6 +236,7 @@ export class CatalogMaster {
       await this.#writeRecord(step, record, version);
       return { after: decided, created: false };
     }
+    this.#checkCurrent(decided);
     this.#allowance.requireFor(before, decided);
     const cluster_id = directory.catalog.cluster_id || (await this.#newClusterId(step));
     const now_ms = Math.floor(environment.wall_ms());
@@ -284,6 +300,7 @@ export class CatalogMaster {
   }
 
   async #install(queue: QueueEntry): Promise<void> {
+    this.#checkCurrent(queue);
     const is_deleting = queue.state === EntryState.DELETING;
     const summary = installedEntry(queue);
     // A store that is lost may be removed before or while its partitions of a deleted queue are being closed.

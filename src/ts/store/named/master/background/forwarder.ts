@@ -67,7 +67,13 @@ export class Forwarder {
   constructor(context: QueueContext, connection: QueueConnection, reader: RecordReader) {
     this.#context = context;
     this.#connection = connection;
-    this.tools = { context, reader, findQueue: this.#findQueue.bind(this), knownQueue: this.#knownQueue.bind(this) };
+    this.tools = {
+      context,
+      reader,
+      findQueue: this.#findQueue.bind(this),
+      findUnlessDeleted: this.#findUnlessDeleted.bind(this),
+      knownQueue: this.#knownQueue.bind(this),
+    };
     this.#warnings = new ThrottledLogger(context.options.logger);
   }
 
@@ -202,6 +208,16 @@ export class Forwarder {
       if (hasReason(error, 'queue_not_found')) return undefined;
       throw error;
     }
+  }
+
+  async #findUnlessDeleted(name: string, queue_uid?: number): Promise<QueueEntry | undefined> {
+    const queue = await this.#findQueue(name);
+    if (queue !== undefined && (queue_uid ?? queue.queue_uid) === queue.queue_uid) return queue;
+    const connection = this.#connection;
+    // A restored catalog refuses to locate a queue that it lacks, until it has heard from all stores.
+    if (await connection.levels.has('moves', CALL_OPTIONS, [await connection.findCatalog(CALL_OPTIONS)]))
+      await connection.callCatalog('LocatePartition', { queue: name }, CALL_OPTIONS, { queue_uid: queue_uid ?? 0 });
+    return undefined;
   }
 
   async #knownQueue(name: string, queue_uid: number): Promise<QueueEntry> {

@@ -70,7 +70,9 @@ export class Reconciler {
   async confirm(): Promise<void> {
     const { logger, view } = this.#context.options;
     if (!this.#master.directory().catalog.moves.is_restored) return;
-    await this.#followMoves((await this.#survey(view().stores.map(({ store_id }) => store_id))).holdings);
+    const { holdings, heard } = await this.#survey(view().stores.map(({ store_id }) => store_id));
+    await this.#followMoves(holdings);
+    await this.#catchUp(holdings, heard);
     await this.#trustPlacements();
     logger.warn('an operator has confirmed the partitions of the restored catalog');
   }
@@ -102,10 +104,16 @@ export class Reconciler {
     const uids = (): number[] => Array.from(catalog().entries(), ({ queue_uid }) => queue_uid);
     const [known, last_uid] = [new Set(uids()), catalog().last_queue_uid];
     const ids = stores.map(({ id }) => id);
-    const { holdings, failures } = await this.#survey(ids);
-    for (const failure of failures) if (!hasReason(failure, 'upgrade_required')) throw failure;
+    const { holdings, heard, failures } = await this.#survey(ids);
+    const outages = failures.filter((failure) => !hasReason(failure, 'upgrade_required'));
+    if (outages.length > 0) {
+      // A silent store holds up only its own queues, unless a partition may have moved there unnoticed.
+      if (!this.#is_restored) await this.#catchUp(holdings, heard);
+      throw outages[0];
+    }
     if (this.#is_restored) this.#checkAllHeard(ids, holdings);
     await this.#followMoves(holdings);
+    await this.#catchUp(holdings, heard);
     if (failures.length > 0) {
       // A store of release 0.3.0 cannot list its partitions, but none has moved there.
       await this.#trustPlacements();
@@ -164,6 +172,38 @@ export class Reconciler {
     }
   }
 
+  /** Adopts the newer settings and groups of the restored queues whose stores have answered, and lets them change again. */
+  async #catchUp(holdings: Holdings, heard: readonly number[]): Promise<void> {
+    const { logger, view } = this.#context.options;
+    const settled = [...heard, ...(view().removed_stores ?? [])];
+    const { catalog } = this.#master.directory();
+    const restored = catalog.entries().filter(({ queue_uid }) => catalog.moves.restored_versions.has(queue_uid));
+    for (const listed of restored) {
+      if (!holdings.follow(listed).partitions.every(({ store_id }) => settled.includes(store_id))) continue;
+      const { name, queue_uid } = listed;
+      let adopted: QueueEntry | undefined;
+      await this.#master.changeMoves((directory) => {
+        const [entry, version] = [
+          directory.catalog.get(name),
+          directory.catalog.moves.restored_versions.get(queue_uid),
+        ];
+        if (entry === undefined || version === undefined) return null;
+        const [queue, moves] = [holdings.catchUp(directory, entry, version), { compared_queue: queue_uid }];
+        if (queue === entry) return { moves };
+        adopted = queue;
+        return { queue, moves };
+      });
+      if (adopted === undefined) continue;
+      const [groups, pushing] = [adopted.groups, adopted.groups.filter(({ push }) => push)].map((list) =>
+        list.map((group) => group.name),
+      );
+      logger.warn(
+        { queue: name, groups, pushing },
+        'listing settings and groups that the catalog lacked after a restore',
+      );
+    }
+  }
+
   /** Throws unless these are all the stores. Only another store can tell which ones were added after a backup. */
   #checkAllHeard(ids: readonly number[], { known_stores }: Holdings): void {
     const { removed_stores = [] } = this.#context.options.view();
@@ -177,12 +217,19 @@ export class Reconciler {
     if (this.#is_restored) await this.#master.changeMoves(() => ({ moves: { is_reconciled: true } }));
   }
 
-  /** Collects the partitions of the stores that answer, and the errors of the others. */
-  async #survey(ids: readonly number[]): Promise<{ holdings: Holdings; failures: unknown[] }> {
+  /**
+   * Collects the partitions of the stores that answer, and the errors of the others. `heard` includes the stores of
+   * release 0.3.0, which answer that they cannot list any.
+   */
+  async #survey(ids: readonly number[]): Promise<{ holdings: Holdings; heard: number[]; failures: unknown[] }> {
     const holdings = new Holdings();
     const results = await Promise.allSettled(ids.map(async (id) => [id, await this.#list(id)] as const));
     for (const result of results) if (result.status === 'fulfilled') holdings.add(...result.value);
-    return { holdings, failures: results.flatMap((result) => (result.status === 'rejected' ? result.reason : [])) };
+    const silent = results.map(
+      (result) => result.status === 'rejected' && !hasReason(result.reason, 'upgrade_required'),
+    );
+    const failures = results.flatMap((result) => (result.status === 'rejected' ? result.reason : []));
+    return { holdings, heard: ids.filter((_, at) => !silent[at]), failures };
   }
 
   /** Asks the master of each Paxos group of a store. */

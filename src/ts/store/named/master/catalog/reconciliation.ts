@@ -1,6 +1,12 @@
 /** Finds the entries with which the catalog agrees with its stores again after a restore. None of them drops a message. */
 import { NAME_LENGTH_MAX } from '../../../../common/api_limits.js';
-import type { PartitionAddress, PartitionsResponse, Placement, QueueEntry } from '../../../../protocol/messages.js';
+import type {
+  GroupEntry,
+  PartitionAddress,
+  PartitionsResponse,
+  Placement,
+  QueueEntry,
+} from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { FIRST_PARTITION_NUMBER } from '../../../../protocol/queues/limits.js';
 import { EntryState } from '../../../../protocol/queues/methods.js';
@@ -25,6 +31,8 @@ export class Holdings {
   readonly known_stores = new Set<number>();
   /** By queue uid and index: the completed placement with the highest epoch. */
   readonly #newest = new Map<number, Map<number, Placement>>();
+  /** By queue uid, also for pubs: the entries that the partitions have. */
+  readonly #installed = new Map<number, QueueEntry[]>();
   /** By store id and Paxos group: the uids of deleted queues. */
   readonly #closed = new Map<number, ReadonlySet<number>[]>();
 
@@ -41,8 +49,10 @@ export class Holdings {
       this.#newest.set(queue_uid, newest.set(placement.index, placement));
     }
     for (const { queue_id, config } of replies.flatMap(({ partitions }) => partitions)) {
-      if (config?.queue?.pub_id !== 0) continue;
+      if (config?.queue === undefined) continue;
       const { queue, index } = config;
+      this.#installed.set(queue.queue_uid, [...(this.#installed.get(queue.queue_uid) ?? []), queue]);
+      if (queue.pub_id !== 0) continue;
       const others = this.held.get(queue.queue_uid) ?? [];
       this.held.set(queue.queue_uid, [...others, { queue, index, address: { store_id, queue_id } }]);
     }
@@ -55,6 +65,28 @@ export class Holdings {
     if (newer.length === 0) return entry;
     const state = entry.state === EntryState.DELETING ? entry.state : EntryState.UPDATING;
     return { ...newer.reduce(withPlacement, entry), state };
+  }
+
+  /**
+   * Returns a restored entry with the settings and groups that its partitions have got since `restored_version`, or
+   * `entry` if they have got none.
+   */
+  catchUp(directory: Directory, entry: QueueEntry, restored_version: number): QueueEntry {
+    const [newest] = (this.#installed.get(entry.queue_uid) ?? [])
+      // The restore and moves raise the version of an entry, but keep the time of its last change.
+      .filter(({ version, updated_at_ms }) => version > restored_version && updated_at_ms !== entry.updated_at_ms)
+      .sort((one, other) => other.version - one.version);
+    if (newest === undefined) return entry;
+    const settings = { ...settingsOf(newest), tags: settingsOf(entry).tags };
+    if (!this.#hasTarget(directory, entry.name, settings.dead_letter_queue, true)) settings.dead_letter_queue = '';
+    return {
+      ...entry,
+      state: entry.state === EntryState.CREATING ? entry.state : EntryState.UPDATING,
+      settings,
+      groups: newest.groups.map((group) => withRestoredPush(group, entry)),
+      last_group_id: Math.max(entry.last_group_id, newest.last_group_id),
+      updated_at_ms: newest.updated_at_ms,
+    };
   }
 
   /** The copies that the stores hold of partitions that have moved elsewhere. */
@@ -100,10 +132,7 @@ export class Holdings {
       { length: settings.partitions },
       (_, at) => moved.find(({ index }) => index === at) ?? held.find(({ index }) => index === at)?.address,
     );
-    const target = settings.dead_letter_queue;
-    // The catalog may lack the target too, and list it after this queue.
-    const is_coming = is_catalog_older && [...this.held.values()].some(([first]) => first?.queue.name === target);
-    const has_target = (is_coming || directory.find(target) !== undefined) && !leadsTo(directory, target, name);
+    const has_target = this.#hasTarget(directory, name, settings.dead_letter_queue, is_catalog_older);
     const partitions = this.#fill(queue, found);
     return {
       ...queue,
@@ -117,6 +146,14 @@ export class Holdings {
         moved.includes(each) ? each : { ...each, ...partitions[each.index], starts_empty: true },
       ),
     };
+  }
+
+  /** Whether a queue may keep its `dead_letter_queue`. */
+  #hasTarget(directory: Directory, name: string, target: string, is_catalog_older: boolean): boolean {
+    if (target === '' || leadsTo(directory, target, name)) return false;
+    if (directory.find(target) !== undefined) return true;
+    // The catalog may lack the target too, and list it after this queue.
+    return is_catalog_older && [...this.held.values()].some(([first]) => first?.queue.name === target);
   }
 
   #isClosed({ queue_uid }: QueueEntry, { store_id, queue_id }: PartitionAddress): boolean {
@@ -149,4 +186,14 @@ export class Holdings {
     };
     return found.map((address, index) => address ?? place(index));
   }
+}
+
+/**
+ * Partitions do not have the credentials of push. A group therefore pushes only if the restored catalog has some for its
+ * present URL, and then it also keeps the pause of a paused restore.
+ */
+function withRestoredPush(group: GroupEntry, { groups }: QueueEntry): GroupEntry {
+  const restored = groups.find(({ group_id }) => group_id === group.group_id);
+  if (restored?.push === undefined || restored.push.url !== group.push?.url) return { ...group, push: undefined };
+  return { ...group, push: restored.push, paused: group.paused || restored.paused };
 }

@@ -56,11 +56,16 @@ export interface BacklogTools {
   readonly reader: RecordReader;
   /** Asks the catalog for the queue that has this name now. */
   findQueue(name: string): Promise<QueueEntry | undefined>;
+  /**
+   * Like `findQueue`, for a caller that gives up data if the queue is gone. It rejects instead while a restored catalog
+   * may still lack the queue. If `queue_uid` is given, another queue of that name does not count.
+   */
+  findUnlessDeleted(name: string, queue_uid?: number): Promise<QueueEntry | undefined>;
   /** Resolves to the queue with this name and id, usually from a cache. Rejects if the queue has been deleted. */
   knownQueue(name: string, queue_uid: number): Promise<QueueEntry>;
 }
 
-/** Tells a deleted queue from one that a restored catalog lacks until it has compared itself with the stores. */
+/** Tells a deleted queue from one that a restored catalog has listed again just after a lookup. */
 export class Absence {
   #since_ms = Number.POSITIVE_INFINITY;
 

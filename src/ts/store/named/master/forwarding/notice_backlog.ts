@@ -34,14 +34,13 @@ export function noticeBacklog(tools: BacklogTools, holder: Partition, to: ChildS
     target,
     refsIn: ({ control }) => control?.workflows?.children.from(to)?.notices.refs,
     async read(partition, refs) {
-      const finding = has_failed ? tools.findQueue(to.queue) : tools.knownQueue(to.queue, queue_uid);
+      const finding = has_failed ? tools.findUnlessDeleted(to.queue, queue_uid) : tools.knownQueue(to.queue, queue_uid);
       has_failed = true;
       const reading = tools.reader.read(
         partition.queue_id,
         refs.filter(({ length }) => length > 0),
       );
-      const [named, stored] = await Promise.all([finding, reading]);
-      const queue = named?.queue_uid === queue_uid ? named : undefined;
+      const [queue, stored] = await Promise.all([finding, reading]);
       if (!absence.isCertain(queue, tools.context.options.environment.monotonic_ms()))
         throw new QueueError('queue_not_found', `the catalog lacks queue "${to.queue}"`);
       const [records, idOf] = [stored.values(), messageIdFormatter(partition.queue, partition.index)];

@@ -1,9 +1,10 @@
 /** Settles the copies that no move is driving: those that a restore, a forced end or a late request has left behind. */
 
 import { PhxError } from '../../../../errors.js';
-import type { LocalPlacement, LocateResponse, Move } from '../../../../protocol/messages.js';
+import type { LocalPlacement, LocateResponse, Move, QueueEntry } from '../../../../protocol/messages.js';
 import type { ArgumentsOf } from '../../../../protocol/queues/methods.js';
 import { isSameAddress, placementAt } from '../../../../protocol/queues/placement.js';
+import { featuresOf } from '../../../../protocol/queues/settings.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection.js';
 import type { QueueContext } from '../../context.js';
 import type { MoveStep } from '../../replicated/moves/apply.js';
@@ -61,7 +62,7 @@ export class CopyResolver {
     if (own.frozen_for === 0 && !(await this.#connection.levels.has('moves', STEP_OPTIONS, [catalog]))) {
       return this.#confirm(own, queue, 0);
     }
-    const { placement, is_moving } = await this.#locate(own, { queue, index });
+    const { placement, is_moving, queue: current } = await this.#locate(own, { queue, index });
     if (is_moving) return;
     if (placement === undefined) {
       // The reconciler lists a restored queue again.
@@ -70,6 +71,8 @@ export class CopyResolver {
     }
     const here = { store_id: this.#context.options.view().store_id ?? 0, queue_id: own.queue_id };
     if (isSameAddress(placement, here)) {
+      if (own.is_unconfirmed && current !== undefined && current.version > partition.queue.version)
+        await this.#install(own, current, index);
       await this.#confirm(own, queue, placement.epoch);
       if (own.frozen_for !== 0) await this.#apply(own, { step: 'thaw', epoch: own.frozen_for });
       return;
@@ -87,6 +90,12 @@ export class CopyResolver {
     if (state !== 'absent' || placement.starts_empty) return;
     await this.#locate(own, { queue, index, survivor: placementAt(here, index, placement.epoch) });
     logger.warn(fields, 'the newest copy of a partition is lost: offering an older one');
+  }
+
+  /** A restored copy must not serve with its old settings, such as a `retention_ms` that has been lifted since. */
+  async #install(own: CopyId, queue: QueueEntry, index: number): Promise<void> {
+    for (const use of featuresOf(queue)) this.#context.checkFeature(this.#context.paxosGroupOf(own), use);
+    await this.#context.apply(own, 'install', { queue, index });
   }
 
   /** Lets a copy serve, after the catalog has paused the groups that a paused restore has listed. */

@@ -35,7 +35,7 @@ import type { QueueConnection } from '../../../../store_client/queues/connection
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
-import type { Catalog } from '../../replicated/catalog/state.js';
+import { type Catalog, installedEntry } from '../../replicated/catalog/state.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { outOfStep } from '../../replicated/moves/arrival.js';
 import type { Handlers } from '../../service.js';
@@ -344,7 +344,8 @@ export class MoveService {
       throw new QueueError('unavailable', `the restored catalog does not list queue "${queue}" yet`);
     if (entry === undefined || entry.state === EntryState.DELETING) return { is_moving };
     checkInteger('index', index, 0, entry.partitions.length - 1);
-    if (survivor === undefined) return { is_moving, placement: placementOf(entry, index) };
+    const current = catalog.moves.restored_versions.has(queue_uid) ? undefined : installedEntry(entry);
+    if (survivor === undefined) return { is_moving, placement: placementOf(entry, index), queue: current };
     // A partition that has never moved is not lost: an install creates it.
     checkInteger('epoch', survivor.epoch, 1);
     await this.#replace(entry.name, queue_uid, placementAt(survivor, index, survivor.epoch));

@@ -103,8 +103,7 @@ export class ChildChecker {
 
   /** Checks the partitions of one queue, one after another. A store that fails does not hold up the others. */
   async #checkQueue(partition: Partition, spawned: Spawned, { queue: name, queue_uid }: ChildTarget): Promise<void> {
-    const named = await this.#tools.findQueue(name);
-    const queue = named?.queue_uid === queue_uid ? named : undefined;
+    const queue = await this.#tools.findUnlessDeleted(name, queue_uid);
     const failures = new Map<number | undefined, unknown>();
     for (const to of [...spawned.targets.values()].filter((each) => each.queue_uid === queue_uid)) {
       const store_id = queue?.partitions[to.partition]?.store_id;

@@ -45,7 +45,7 @@ export class JournalReleaser {
   async #release(partition: Partition, workflows: Workflows, absence: Absence): Promise<void> {
     const { context } = this.#tools;
     const name = partition.settings.dead_letter_queue;
-    const queue = name === '' ? undefined : await this.#tools.findQueue(name);
+    const queue = name === '' ? undefined : await this.#tools.findUnlessDeleted(name);
     if (!absence.isCertain(queue, context.options.environment.monotonic_ms())) return;
     const { wall_ms } = context.now(context.paxosGroupOf(partition));
     const oldest_ms = Math.min(wall_ms, queue === undefined ? EMPTY : await this.#oldestInChain(queue));
@@ -59,7 +59,7 @@ export class JournalReleaser {
     for (const queue of chain) {
       const name = settingsOf(queue).dead_letter_queue;
       const next =
-        name === '' || chain.some((each) => each.name === name) ? undefined : await this.#tools.findQueue(name);
+        name === '' || chain.some((each) => each.name === name) ? undefined : await this.#tools.findUnlessDeleted(name);
       if (next !== undefined) chain.push(next);
     }
     let oldest_ms = EMPTY;

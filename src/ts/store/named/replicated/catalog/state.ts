@@ -74,7 +74,10 @@ export class Catalog {
     for (const { store_id, queue_id } of queue.pub_id === 0 ? queue.partitions : []) {
       this.last_partitions.set(store_id, Math.max(this.last_partitions.get(store_id) ?? 0, queue_id));
     }
-    this.partition_count -= this.get(queue.name)?.partitions.length ?? 0;
+    const before = this.get(queue.name);
+    if (before !== undefined && (before.queue_uid !== queue.queue_uid || queue.state === EntryState.DELETING))
+      this.moves.restored_versions.delete(before.queue_uid);
+    this.partition_count -= before?.partitions.length ?? 0;
     this.pending.delete(queue.name);
     this.#entries.delete(queue.name);
     if (!remove) this.#add(queue, encode('QueueEntry', queue));

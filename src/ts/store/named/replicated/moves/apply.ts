@@ -8,7 +8,7 @@ import { assert } from '../../../../errors.js';
 import type { Init, MoveCommand } from '../../../../protocol/messages.js';
 import { checkArgument } from '../../../../protocol/queues/errors.js';
 import type { FeatureStates } from '../../../state/features.js';
-import { raisedCounter, skipCounters } from '../counter_floor.js';
+import { raisedCounter, renumberOutgoing, skipCounters } from '../counter_floor.js';
 import type { CommandContext } from '../leases/command.js';
 import type { Partition } from '../leases/partition.js';
 import type { GroupPartitions } from '../leases/state.js';
@@ -135,7 +135,10 @@ export function resumesService(command: MoveCommand | undefined): boolean {
 function skipLostNumbers(state: GroupPartitions, { queue_uid, queue_id }: CopyId): void {
   const partition = state.find(queue_uid, queue_id);
   if (partition === undefined) return;
-  state.change(partition, () => skipCounters(partition, (counter) => raisedCounter(counter, state.wall_ms)));
+  state.change(partition, () => {
+    skipCounters(partition, (counter) => raisedCounter(counter, state.wall_ms));
+    if (hasFeature(state.level, 'renumbered_dead_letters')) renumberOutgoing(partition);
+  });
 }
 
 function arrivalOf({ epoch }: MoveCommand, { id, placements }: Subject): Arrival {
