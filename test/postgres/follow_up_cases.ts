@@ -78,29 +78,47 @@ export function followUpCases(url: string): void {
     await assertEventually(t, () => readyBodies(shipments), [1]);
   });
 
-  postgresTest('a rollback keeps the follow-ups that a workflow or another transaction adds meanwhile', async (t) => {
+  postgresTest('a rollback drops only its own follow-ups if other code adds some meanwhile', async (t) => {
     const [pool, other, { orders, shipments }] = [await installedPool(t), await installedPool(t), await setUp(t)];
-    await orders.sendBatch([{ body: 1 }, { body: 2 }]);
-    for (const is_step of [true, false]) {
+    const adders = ['workflow', 'caller', 'transaction that ends first', 'transaction that ends last'];
+    await orders.sendBatch(adders.map((_, body) => ({ body })));
+    for (const [number, adder] of adders.entries()) {
       const [message, started, added] = [await receiveOne(orders), gate(), gate()];
       const fail = () =>
         inbox
           .once(pool, async () => {
+            if (adder !== 'workflow') message.sendOnAck(shipments, -1);
             started.open();
             await added.opened;
             throw new Error('declined');
           })(message)
           .catch(() => 'caught');
-      const failing = is_step ? message.step.run('fail', fail) : fail();
+      const failing = adder === 'workflow' ? message.step.run('fail', fail) : fail();
       await started.opened;
       const add = async (): Promise<void> => {
-        message.sendOnAck(shipments, is_step ? 1 : 2);
+        message.sendOnAck(shipments, number);
+        if (adder === 'transaction that ends first') return;
         added.open();
         await failing;
       };
-      await (is_step ? add() : inbox.once(other, add)(message));
+      await (adder.startsWith('transaction') ? inbox.once(other, add)(message) : add());
+      added.open();
+      await failing;
       await message.ack();
     }
+    await assertEventually(t, async () => (await readyBodies(shipments)).sort(), [0, 1, 2, 3]);
+  });
+
+  postgresTest('a skipped handler keeps the follow-ups of a transaction that is still open', async (t) => {
+    const [pool, other, { orders, shipments }] = [await installedPool(t), await installedPool(t), await setUp(t)];
+    await orders.send(1);
+    const [message, forward] = [await receiveOne(orders), forwardTo(pool, shipments)];
+    await forward(message);
+    await inbox.once(other, async () => {
+      message.sendOnAck(shipments, 2);
+      await forward(message);
+    })(message);
+    await message.ack();
     await assertEventually(t, async () => (await readyBodies(shipments)).sort(), [1, 2]);
   });
 

@@ -13,6 +13,7 @@ import { encodeValue } from '../sdk/workflows/values.js';
 import type { Lease } from '../sdk/working/lease.js';
 import { Message } from '../sdk/working/message.js';
 import { resultFields } from '../sdk/working/outcome.js';
+import { TransactionSends } from '../sdk/working/transaction_sends.js';
 import { work_listeners } from '../sdk/working/worker.js';
 import { checkNotGenerator } from '../sdk/working/worker_options.js';
 import { takeConnection } from './connections.js';
@@ -139,9 +140,6 @@ interface Handled<Result> extends Pick<StoredAck, 'follow_ups'> {
 
 /** The transactions that have ended in each delivery. */
 const ROW_USERS = new WeakMap<Lease, { pool: Pool; step: Action | undefined; handler: unknown }[]>();
-
-/** The transactions of each delivery whose handlers have started outside a step, and that have not ended. */
-const OPEN_TRANSACTIONS = new WeakMap<Lease, Set<{ is_alone: boolean }>>();
 
 const GUARDED_POOLS = new WeakSet<Pool>();
 
@@ -295,36 +293,17 @@ async function transact<Body, Result>(
   keep_ms: number,
   sender: FollowUps | undefined,
 ): Promise<Handled<Result>> {
-  const lease = Message.leaseOf(message);
+  const pending = new TransactionSends(Message.leaseOf(message));
   const claimed = await claim(connection, rowsOf(message), keep_ms);
   if ('ack' in claimed) {
     if (claimed.ack?.unfinished) throw partlyCommittedError(claimed.row[0]);
     const { sends, follow_ups, result } = claimed.ack ?? {};
-    if (sends !== undefined || follow_ups !== undefined) lease.sends = sends;
+    if (sends !== undefined || follow_ups !== undefined) pending.replace(sends ?? []);
     return { result: result && JSON.parse(result), follow_ups, is_repeated: true };
   }
   connection.standard_strings = claimed.standard_strings === 'on';
   connection.isolation = claimed.isolation;
-  return undoSendsOnFailure(lease, () => handleAndCommit(pool, connection, message, handler, keep_ms, sender, claimed));
-}
-
-/** The follow-ups of a transaction roll back with it. Otherwise a caller that catches its error would send them. */
-async function undoSendsOnFailure<Result>(lease: Lease, run: () => Promise<Result>): Promise<Result> {
-  // A step cannot add follow-ups, so any that appear meanwhile are the workflow's.
-  if (lease.execution?.actions.current !== undefined) return run();
-  const [earlier, own] = [lease.sends, { is_alone: true }];
-  const open = (OPEN_TRANSACTIONS.get(lease) ?? new Set()).add(own);
-  OPEN_TRANSACTIONS.set(lease, open);
-  for (const each of open) each.is_alone &&= open.size === 1;
-  try {
-    return await run();
-  } catch (error) {
-    // Beside a transaction in another database, this could drop the follow-ups of that one.
-    if (own.is_alone) lease.sends = earlier;
-    throw error;
-  } finally {
-    open.delete(own);
-  }
+  return pending.run(() => handleAndCommit(pool, connection, message, handler, keep_ms, sender, claimed, pending));
 }
 
 async function handleAndCommit<Body, Result>(
@@ -335,6 +314,7 @@ async function handleAndCommit<Body, Result>(
   keep_ms: number,
   sender: FollowUps | undefined,
   claimed: Claim,
+  pending: TransactionSends,
 ): Promise<Handled<Result>> {
   const [lease, row] = [Message.leaseOf(message), rowOf(message)];
   const result = await callHandler(handler, message, connection);
@@ -349,13 +329,13 @@ async function handleAndCommit<Body, Result>(
     .rows[0];
   // The value of a step must survive a crash after the commit. The sends are then the workflow's, and wait for its ack.
   const is_step = lease.execution?.actions.current !== undefined;
-  const sends = is_step ? undefined : lease.sends && (await Promise.all(lease.sends));
+  const encoding = is_step ? undefined : sender ? pending.take() : pending.list();
+  const sends = encoding && (await Promise.all(encoding));
   const kept = is_step
     ? { result: checkingArguments(() => encodeValue('inbox.once in a step', result)) }
     : lease.json.keep_results && resultFields(result);
   if (sends && !sender) FollowUpSenders.of(pool, Message.sessionOf(message), message.queue).reportMissingTable();
   const follow_ups = sends && (await sender?.store(connection, row, sends, keep_ms));
-  if (follow_ups !== undefined) lease.sends = undefined;
   const stored = follow_ups === undefined ? { sends } : { follow_ups };
   const ack = toAscii(JSON.stringify({ ...stored, ...kept }));
   for (const each of rowsOf(message)) {

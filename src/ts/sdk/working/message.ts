@@ -18,6 +18,7 @@ import type { Step } from '../workflows/step.js';
 import { newStep } from '../workflows/step_calls.js';
 import type { Lease } from './lease.js';
 import { resultFields, toProgress, toReason } from './outcome.js';
+import { TransactionSends } from './transaction_sends.js';
 
 /** Where a message failed before it moved to a dead-letter queue. */
 export interface MessageOrigin {
@@ -237,9 +238,8 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     if (lease.execution?.actions.current !== undefined) {
       throw mistake('call sendOnAck outside of steps: a later run skips the step, and would lose the message');
     }
-    const sends = lease.sends ?? [];
-    if (sends.length === ACK_SENDS_MAX) throw argumentError(`an ack may send at most ${ACK_SENDS_MAX} messages`);
-    lease.sends = [...sends, queue.prepareAckSend(this.#from.session, body, options)];
+    if (lease.sends?.length === ACK_SENDS_MAX) throw argumentError(`an ack may send at most ${ACK_SENDS_MAX} messages`);
+    TransactionSends.add(lease, queue.prepareAckSend(this.#from.session, body, options));
   }
 
   /** Reports a failure. The message is retried, or becomes a dead letter after its last attempt. */
