@@ -152,12 +152,13 @@ fullTest('a store that is lost for good can be removed once its queues are delet
   t.deepEqual(await place(first, 'orders', { partitions: 2 }), [1, 1]);
 });
 
-fullTest('the first store is restored alone, and the other store follows its older catalog', async (t) => {
+fullTest('the first store is restored alone, and keeps the later groups that the other store has', async (t) => {
   const [cluster, first, second] = await startTwoStores(t);
   await place(first, 'orders', { partitions: 4, groups: ['default', 'audit'], ...BOTH });
   const backup = join(cluster.folder, 'backup');
   await cli(first, 'backup', 'create', backup).succeeded();
-  await request([first], 'DELETE', '/v1/queues/orders/groups/default');
+  await request([first], 'DELETE', '/v1/queues/orders/groups/audit');
+  await request([first], 'PUT', '/v1/queues/orders/groups/later', {});
   await first.kill();
   const restored = await cluster.newNode();
   await writeFolder(restored, 'backup', 'restore', backup, '--store', '1', '--rejoin');
@@ -165,11 +166,11 @@ fullTest('the first store is restored alone, and the other store follows its old
   await untilStores([second], [1, 2]);
   const orders = await Orders.create({ nodes: [second] }, 'orders', { lease_ms: undefined });
   const groupsIn = async (): Promise<unknown> => {
-    const { groups } = await request<{ groups: { ready: number }[] }>([second], 'GET', '/v1/queues/orders');
-    return groups.map(({ ready }) => ready);
+    const queue = await request<{ groups: { name: string; ready: number }[] }>([second], 'GET', '/v1/queues/orders');
+    return Object.fromEntries(queue.groups.map(({ name, ready }) => [name, ready]));
   };
-  await assertEventually(t, groupsIn, [4, 4]);
-  await request([second], 'DELETE', '/v1/queues/orders/groups/audit');
+  await assertEventually(t, groupsIn, { default: 4, later: 4 });
+  await request([second], 'DELETE', '/v1/queues/orders/groups/later');
   t.deepEqual(await orders.drain(), orders.sent);
 });
 

@@ -118,6 +118,34 @@ for (const rejoins of [true, false]) {
   });
 }
 
+test('the later groups of another store win over those of a restored partition of the same queue', async (t) => {
+  const { client, clock, run, first, source } = await startMoves(t, { partitions: 2, stores: [1, 2], groups: ['v1'] });
+  const restore = first.backUp();
+  await clock.advance(1);
+  await run(client.catalog.putGroup('jobs', 'v2'));
+  restore();
+  await clock.advance(SETTLE_MS);
+  for (const store of [first, source]) t.like(store.partition('jobs').queue.groups, [{ name: 'v1' }, { name: 'v2' }]);
+});
+
+test('an unfinished change in a restored catalog does not replace the later groups of a partition', async (t) => {
+  const { client, clock, run, first, source, target, send, receive } = await startMoves(t, { history_ms: 0 });
+  source.is_reachable = false;
+  await run(client.catalog.setPaused('jobs', 'default', true, { timeout_ms: 100 }).catch(() => undefined));
+  const restore = first.backUp();
+  source.is_reachable = true;
+  await run(client.catalog.putGroup('jobs', 'later'));
+  await send('a');
+  target.is_reachable = false;
+  restore();
+  // Confirming a queue with a paused group would install its entry.
+  const confirming = run(client.catalog.createQueue('jobs', {}, { timeout_ms: 2_000 }));
+  await t.throwsAsync(confirming, { message: /has not compared queue "jobs"/ });
+  target.is_reachable = true;
+  await clock.advance(SETTLE_MS);
+  t.deepEqual(bodiesOf(await receive({ group: 'later' })), ['a']);
+});
+
 test('a restored queue does not change before its store has answered, even after a confirmation', async (t) => {
   const { client, clock, run, first, source, catalog, restore, backlog } = await withOlderCatalog(t);
   source.is_reachable = false;
