@@ -76,8 +76,8 @@ export function RedriveFromStep(props: { queue: string; id: string; status: Mess
   const dialog = (
     <FormDialog title="Redrive from a step" verb="Redrive" submit={submit}>
       <p>
-        The workflow forgets this step and all later ones, and runs them again with new idempotency keys. Their side
-        effects happen again, and a spawn sends new children.
+        The workflow forgets this step and the later ones that could depend on it, and runs them again. Those that had
+        succeeded get new idempotency keys, so their side effects happen again. A spawn sends new children.
       </p>
       <Choice label="Step" name="step" choices={choices} />
     </FormDialog>

@@ -235,7 +235,7 @@ const listWorkers = route({
 });
 
 const REDRIVE_FIELDS = {
-  from_step: shortText('Removes this step and all later ones from the journal of each workflow that has it.'),
+  from_step: shortText('Removes this step and the later ones that could depend on it from each journal that has it.'),
 };
 
 function removalRoute(action: 'redrive' | 'drop', summary: string): Route {

@@ -294,3 +294,35 @@ test('a child shares its stable id only with the same child in a replay', async 
   t.is(new Set([...first, ...third, ...fourth]).size, 7);
   t.deepEqual(await poll('parts'), []);
 });
+
+test('a child that a replay sends to another queue has another stable id', async (t) => {
+  const { begin, next, run, client } = await startWorkflows(t);
+  await (await begin()).invoke('pay');
+  const first = await next('parts');
+  await run(client.admin.replay('orders', 'default', 0));
+  await (await next()).invoke('pay', { queue: 'orders' });
+  const second = await next();
+  t.truthy(second.parent?.stable_id);
+  t.not(second.parent?.stable_id, first.parent?.stable_id);
+});
+
+test('at level 4, a child has no stable id', async (t) => {
+  const { begin, next, cluster } = await startWorkflows(t);
+  for (const { log } of cluster.stores) log.level = 4;
+  await (await begin()).spawn('payouts', 1);
+  t.is((await next('parts')).parent?.stable_id, '');
+});
+
+test('the repeats of a step outlast a replay and a checkpoint', async (t) => {
+  const { begin, next, run, client, redrive, restart } = await startWorkflows(t);
+  const order = await begin();
+  await order.step('quote');
+  await order.nack({ dead: true });
+  await redrive('quote');
+  await next();
+  await run(client.admin.replay('orders', 'default', 0));
+  const replayed = await next();
+  restart();
+  await replayed.nack();
+  t.like((await next()).start, { generation: 0, repeats: [{ count: 1 }] });
+});

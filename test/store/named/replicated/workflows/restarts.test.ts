@@ -5,6 +5,7 @@ import { deliveredEntries } from '../../../../../src/ts/store/named/master/workf
 import { hashOf, hashText } from '../../../../../src/ts/store/named/master/workflows/names.js';
 import { INSTANCE_STEPS_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
+import { JOURNAL_POSITIONS } from '../../../../../src/ts/store/named/replicated/workflows/journal_rows.js';
 import { ENTRY_OVERHEAD_BYTES } from '../../../../../src/ts/store/named/replicated/workflows/journals.js';
 import { ackWith, forwarded } from '../../forwarding/fixture.js';
 import { keyed, level4Replica, refusalOf } from '../leases/fixture.js';
@@ -240,6 +241,26 @@ test('a redrive gives new keys only to the steps whose values it removes', (t) =
   second.die();
   flows.redriveFrom('quote');
   t.deepEqual(versionsOf(flows, order.id, 'quote', 'alert'), [0, 2, 1]);
+});
+
+test('the repeats of a journal stop at the end of their range, and leave the next journal alone', (t) => {
+  const flows = new Flows();
+  const order = flows.begin();
+  order.step('quote');
+  order.die();
+  flows.redriveFrom('quote');
+  const second = flows.next();
+  const neighbour = flows.begin();
+  neighbour.step('own');
+  const { repeat_range, repeats } = flows.workflows.journals.sections;
+  const range = repeat_range.get(flows.journal(order.id)) ?? { number: 0 };
+  t.is(flows.journal(neighbour.id).number, range.number + 1);
+  repeats.put({ key: repeats.keyOf(range, JOURNAL_POSITIONS - 1), continuations: 9, name_hash: 1, count: 1 });
+  for (const name of ['quote', 'bill']) second.step(name);
+  second.die();
+  flows.redriveFrom('quote');
+  t.deepEqual(versionsOf(flows, order.id, 'quote', 'bill'), [0, 2, 0]);
+  t.is(flows.workflows.journals.find(flows.journal(neighbour.id), hashOf('own'))?.rank, 1);
 });
 
 test('each run of a replay has the keys that the last redrive has given to that run', (t) => {

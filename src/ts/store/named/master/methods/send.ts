@@ -273,7 +273,7 @@ export function prepareNew(
   prepared.max_delay_ms = message.max_delay_ms;
   prepared.retry = message.retry;
   if (message.parent !== undefined)
-    prepared.parent = { ...message.parent, group: '', id: '', blocked_keys: [], ancestor_queues: [] };
+    prepared.parent = { ...message.parent, group: '', id: '', stable_id: '', blocked_keys: [], ancestor_queues: [] };
   if (message.origin !== undefined && partition.has_lanes) {
     checkKey('schedule', message.origin.schedule);
     prepared.schedule = message.origin.schedule;

@@ -249,13 +249,18 @@ async function withParent(
       const problem = `the key "${child.key}" could make this child wait for its parent or an earlier ancestor`;
       throw new QueueError('invalid_argument', `${problem}: use another key or queue`, false, `messages[${at}].key`);
     }
-    // A replayed spawn may list other children, so their indexes alone would confuse them.
-    const content = () => [first_index + at, child.tenant, child.key, hash('sha256', child.body)];
-    const digest = () => hash('sha256', JSON.stringify(kind === StepKind.invoke ? step : [...step, ...content()]));
-    child.parent = { ...parent, stable_id: has_stable_ids ? digest().slice(0, 32) : '' };
+    const spawn_index = kind === StepKind.spawn ? first_index + at : undefined;
+    child.parent = { ...parent, stable_id: has_stable_ids ? stableId(step, send.queue, child, spawn_index) : '' };
     return { ...send, record: encode('QueueMessage', child) };
   });
   return { sends: children, is_recursive: sends.every(({ queue_uid }) => ancestor_queues.includes(queue_uid)) };
+}
+
+/** Identifies a child across replays of its parent. The queue counts because the child's own children inherit the id. */
+function stableId(step: readonly unknown[], queue: string, child: QueueMessage, spawn_index?: number): string {
+  // A replayed spawn may list other children, so their indexes alone would confuse them.
+  const content = spawn_index === undefined ? [] : [spawn_index, child.tenant, child.key, hash('sha256', child.body)];
+  return hash('sha256', JSON.stringify([...step, queue, ...content])).slice(0, 32);
 }
 
 /** How often a workflow has continued as new, and how often redrives have repeated a step since. */
