@@ -5,7 +5,7 @@ import type { Message, Queue } from '../../src/ts/index.js';
 import { inbox, outbox } from '../../src/ts/postgres.js';
 import { problem, proxy } from '../sdk/client/fake_server.js';
 import { gate, newName, open, range, readyBodies, SETTINGS } from '../sdk/client/fixture.js';
-import { assertEventually, until } from '../support/waiting.js';
+import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import {
   assertNumbers,
   begin,
@@ -180,6 +180,24 @@ export function followUpCases(url: string): void {
     const sources = await shipments.sources();
     t.is(sources.length, 1);
     await t.throwsAsync(shipments.source(sources[0]?.id ?? '').delete(), { message: /force/ });
+  });
+
+  postgresTest('a child that a replay sends again restores the lost follow-ups of the first one', async (t) => {
+    const [pool, { client, orders, shipments }] = [await installedPool(t), await setUp(t)];
+    const parents = await client.createQueue<number>(newName(), { ...SETTINGS, historyMs: 3_600_000 });
+    const handler = forwardTo(pool, shipments);
+    const deliver = async (): Promise<void> => {
+      await handler(await receiveOne(orders));
+      await until('all are sent', async () => (await countRows(pool, 'phxqueue.follow_ups where not is_sent')) === 0);
+    };
+    parents.work(({ step }) => step.spawn('orders', orders, [{ body: 1 }]));
+    await parents.result((await parents.send(1)).id, { timeoutMs: TEST_TIMEOUT_MS });
+    await deliver();
+    await shipments.delete();
+    await client.createQueue(shipments.name);
+    await parents.group().replay(0);
+    await deliver();
+    t.deepEqual(await readyBodies(shipments), [1]);
   });
 
   postgresTest('a repeated delivery sends its follow-ups again only if their queue has lost them', async (t) => {

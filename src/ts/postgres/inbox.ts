@@ -119,6 +119,8 @@ interface StoredAck {
   readonly sends?: Awaited<NonNullable<Lease['sends']>[number]>[];
   /** The queues for which the table `follow_ups` has got messages. */
   readonly follow_ups?: string[] | undefined;
+  /** For a child with follow-ups: the row to which they belong. A child that a replay sends again has another one. */
+  readonly owner?: string[] | undefined;
 }
 
 /** What `CLAIM` returns. */
@@ -132,7 +134,7 @@ interface Claim {
 }
 
 /** The end of a transaction. */
-interface Handled<Result> extends Pick<StoredAck, 'follow_ups'> {
+interface Handled<Result> extends Pick<StoredAck, 'follow_ups' | 'owner'> {
   readonly result: Result;
   /** Whether an earlier delivery has committed. */
   readonly is_repeated?: true;
@@ -186,7 +188,7 @@ function once<Body, Result>(
     connection.release();
     noteRowUser(Message.leaseOf(message), pool, handler);
     if (handled.follow_ups !== undefined && sender !== undefined) {
-      if (handled.is_repeated) await sender.takeBackLost(rowOf(message));
+      if (handled.is_repeated) await sender.takeBackLost(handled.owner ?? rowOf(message));
       await sender.send(handled.follow_ups);
     }
     return handled.result;
@@ -297,9 +299,9 @@ async function transact<Body, Result>(
   const claimed = await claim(connection, rowsOf(message), keep_ms);
   if ('ack' in claimed) {
     if (claimed.ack?.unfinished) throw partlyCommittedError(claimed.row[0]);
-    const { sends, follow_ups, result } = claimed.ack ?? {};
+    const { sends, follow_ups, owner, result } = claimed.ack ?? {};
     if (sends !== undefined || follow_ups !== undefined) pending.replace(sends ?? []);
-    return { result: result && JSON.parse(result), follow_ups, is_repeated: true };
+    return { result: result && JSON.parse(result), follow_ups, owner, is_repeated: true };
   }
   connection.standard_strings = claimed.standard_strings === 'on';
   connection.isolation = claimed.isolation;
@@ -316,7 +318,7 @@ async function handleAndCommit<Body, Result>(
   claimed: Claim,
   pending: TransactionSends,
 ): Promise<Handled<Result>> {
-  const [lease, row] = [Message.leaseOf(message), rowOf(message)];
+  const [lease, row, rows] = [Message.leaseOf(message), rowOf(message), rowsOf(message)];
   const result = await callHandler(handler, message, connection);
   // A handler that has given its message back expects to be called again.
   if (!lease.may_ack) {
@@ -336,9 +338,9 @@ async function handleAndCommit<Body, Result>(
     : lease.json.keep_results && resultFields(result);
   if (sends && !sender) FollowUpSenders.of(pool, Message.sessionOf(message), message.queue).reportMissingTable();
   const follow_ups = sends && (await sender?.store(connection, row, sends, keep_ms));
-  const stored = follow_ups === undefined ? { sends } : { follow_ups };
+  const stored = follow_ups === undefined ? { sends } : { follow_ups, owner: rows.length > 1 ? row : undefined };
   const ack = toAscii(JSON.stringify({ ...stored, ...kept }));
-  for (const each of rowsOf(message)) {
+  for (const each of rows) {
     const finished = await connection.query(FINISH, [...each, ack, claimed.xid, claimed.durability]);
     if (finished.rowCount === 0) throw new PhxQueueError('rolled_back', 'the handler has rolled its transaction back');
   }
