@@ -319,7 +319,7 @@ class BaseQueue(QueueRef[Body]):
     ) -> Future[int]:
         """Delivers dead letters again with their attempts reset, and returns their number.
 
-        A workflow that has recorded the step `from_step` forgets it and all later ones, and so runs them again.
+        A workflow that has recorded the step `from_step` runs it again, and the steps that could depend on it.
         """
         step = {} if from_step is None else {"from_step": limits.check_step_name(from_step)}
         session, request = self._client._session, to_json({**_check_selection(selection), **step})

@@ -107,7 +107,7 @@ export function AllActions(props: { queue: string; filter: LetterFilter; can_dro
         label="From step"
         name="from_step"
         placeholder="None"
-        hint="A workflow runs this step and all later ones again."
+        hint="A workflow runs this step again, and the later ones that could depend on it."
       />
     </FormDialog>
   );

@@ -60,7 +60,7 @@ export interface NewTime {
 export interface DeadLetterFilter {
   readonly ids?: readonly string[] | undefined;
   readonly reason?: string | undefined;
-  /** A redrive removes this step and all later ones from the journals. */
+  /** A redrive removes this step from the journals, with the later ones that could depend on it. */
   readonly from_step?: string | undefined;
 }
 

@@ -78,7 +78,7 @@ export function register(program: Command): void {
   })
     .option(
       '--from-step <name>',
-      'Run this step again, and all later ones. A message that lacks the step is redriven as usual.',
+      'Run this step again, and those that could depend on it. A message without it is redriven as usual.',
     )
     .action(async (queue: string, ids: string[], options: Selection) => {
       checkSelection(ids, options);
