@@ -15,8 +15,9 @@ export async function recordIds(
   messages: readonly unknown[],
   ids: readonly string[],
 ): Promise<void> {
-  const pairs = (messages as readonly { headers?: Record<string, string> }[])
-    .map(({ headers }, at) => ({ outbox_id: headers?.[OUTBOX_ID_HEADER] ?? '', id: ids[at] }))
+  // A row that the queue has refused can be any JSON, such as null.
+  const pairs = (messages as readonly ({ headers?: Record<string, string> } | null)[])
+    .map((message, at) => ({ outbox_id: message?.headers?.[OUTBOX_ID_HEADER] ?? '', id: ids[at] }))
     .filter(({ outbox_id, id }) => id && OUTBOX_ID.test(outbox_id));
   if (pairs.length === 0) return;
   const insert = 'insert into phxqueue.message_ids (queue, outbox_ids, message_ids) values ($1, $2, $3)';

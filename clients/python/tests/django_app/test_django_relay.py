@@ -91,6 +91,16 @@ def test_a_row_that_the_queue_can_never_take_is_set_aside_alone(admin, client, q
     assert one(admin, "select count(*) from phxqueue.failed") == 1
 
 
+def test_rows_that_are_not_messages_are_set_aside(admin, client, queue):
+    for message in ("null", "[]", '{"body": "1", "headers": 5}'):
+        admin.execute("insert into phxqueue.outbox (queue, message) values (%s, %s)", [queue.name, message])
+    send_all(queue, 1)
+    with running_relay(client):
+        until_relayed(admin)
+    assert stored(client, queue) == ["1"]
+    assert one(admin, "select count(*) from phxqueue.failed") == 3
+
+
 def test_a_full_queue_delays_no_other_and_loses_nothing(admin, client, queue):
     full = client.create_queue(f"a-{queue.name}", max_bytes=1_000)
     send_all(full, *["x" * 600] * 3)
