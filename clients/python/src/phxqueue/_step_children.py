@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import copy
 import functools
-from collections.abc import AsyncIterable, AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator, Sequence
 from concurrent.futures import Future
 from dataclasses import InitVar, dataclass
 from typing import Any
@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 from . import _limits as limits
 from ._bodies import BYTES, BatchMessage, decode_result, encode_forwarded, split_message
 from ._calls import block_on, wait_on
-from ._delivery import QueueRef
+from ._delivery import Delivery, QueueRef
 from ._errors import PhxQueueError, argument_error, checking_arguments
 from ._journal import decode_value
 from ._json import Json, to_json
@@ -60,12 +60,13 @@ class BaseJoined:
     acknowledged: int
     failed: int
     timed_out: bool
-    workflow: InitVar[Workflow]
+    parent: InitVar[Delivery]
     spawn: InitVar[str | None] = None
 
-    def __post_init__(self, workflow: Workflow, spawn: str | None) -> None:
-        parent = workflow.message
-        self._session, self._reading = parent._session, workflow.scheduler.reading
+    def __post_init__(self, parent: Delivery, spawn: str | None) -> None:
+        self._session = parent._session
+        # It encloses each request for a page. A step sets it, so that no wait suspends the handler meanwhile.
+        self._reading: Callable[[], contextlib.AbstractContextManager[None]] = contextlib.nullcontext
         finished = self.acknowledged + self.failed
         fields = {"group": parent.group, "finished": finished, "limit": limits.BATCH_MESSAGES_MAX}
         query = urlencode(fields if spawn is None else {**fields, "spawn": spawn})

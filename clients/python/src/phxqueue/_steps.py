@@ -136,8 +136,10 @@ class BaseStep:
         self, name: str, spawn: str | None, timeout_ms: Duration | None, kind: type[Join]
     ) -> Coroutine[Any, Any, Join]:
         def read(text: str | None) -> Join:
-            counts, flow = decode_value(text), self._workflow
-            return kind(counts["total"], counts["acknowledged"], counts["failed"], counts["timed_out"], flow, spawn)
+            counts, parent = decode_value(text), self._workflow.message
+            joined = kind(counts["total"], counts["acknowledged"], counts["failed"], counts["timed_out"], parent, spawn)
+            joined._reading = self._workflow.scheduler.reading
+            return joined
 
         with checking_arguments():
             fields = {**_to_timeout(timeout_ms), **({} if spawn is None else {"spawn": limits.check_step_name(spawn)})}
