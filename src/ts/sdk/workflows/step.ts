@@ -126,8 +126,8 @@ export interface ReceivedSignal<Value = unknown> {
  */
 export interface Step {
   /**
-   * Calls `action` and records its value, of up to 1 MiB as JSON. Later runs get that value without the call. Only a
-   * crash or a lost lease repeats an action that has succeeded. A final failure is recorded if the handler continues.
+   * Calls `action` and records its value, of up to 1 MiB as JSON. Later runs get that value without the call. A crash,
+   * a lost lease or a timeout before the record repeats the action. A final failure is recorded if the handler continues.
    */
   run<Value>(
     name: string,
