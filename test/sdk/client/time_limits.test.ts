@@ -27,13 +27,15 @@ test.serial('close ends after its timeoutMs, whatever the calls in progress wait
   await queue.receive();
   queue.work(() => Promise.all([started.open(), gate().opened]), { onError: () => undefined });
   await started.opened;
-  const calls = [queue.send(1), client.queue('busy').send(1), queue.delete()].map((call) => t.throwsAsync(call));
-  void client.queue('checked', { schema: z.any().refine(() => gate().opened) }).send(1);
+  const checked = client.queue('checked', { schema: z.any().refine(() => gate().opened) });
+  const calls = [queue.send(1), client.queue('busy').send(1), queue.delete(), checked.send(1)].map((call) =>
+    t.throwsAsync(call),
+  );
   void client.close();
   await client.close({ timeoutMs: 10 });
   t.like(
     await Promise.all(calls),
-    [true, false, true].map((outcomeUnknown) => ({ code: 'closed', outcomeUnknown })),
+    [true, false, true, false].map((outcomeUnknown) => ({ code: 'closed', outcomeUnknown })),
   );
 });
 
