@@ -61,7 +61,8 @@ def test_the_error_reaches_on_error_and_names_its_dead_letter(url, queue, kind, 
 
 def test_a_frozen_error_passes_the_context_managers_of_the_pool_and_of_django(monkeypatch):
     calls = []
-    monkeypatch.setattr(_connections, "_release", calls.append)
+    monkeypatch.setattr(_connections, "_connections_of_caller", list)
+    monkeypatch.setattr(_connections, "_release", lambda release, _: calls.append(release))
 
     async def fail():
         async with _Enclosure(os.getpid(), _connections.around_async()):
