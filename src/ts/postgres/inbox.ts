@@ -6,7 +6,7 @@ import { argumentError, PhxQueueError, warnOnce } from '../sdk/errors.js';
 import { checkRange } from '../sdk/limits.js';
 import { OptionReader } from '../sdk/options.js';
 import { inbox_messages, OUTBOX_ID_HEADER } from '../sdk/outbox_ids.js';
-import { onAbort } from '../sdk/waiting.js';
+import { unlessAborted } from '../sdk/waiting.js';
 import type { Action } from '../sdk/workflows/actions.js';
 import { checkingArguments, mistake } from '../sdk/workflows/errors.js';
 import { encodeValue } from '../sdk/workflows/values.js';
@@ -181,6 +181,7 @@ function once<Body, Result>(
       const sender = await senders.forDelivery(connection.outside, message.queue, json.receipt);
       return [await transact(pool, connection, message, handler, keepMs, sender), sender];
     };
+    // A handler that hangs must not keep its locks, for which the next delivery would wait.
     const [handled, sender] = await unlessAborted(work(), loss_signal).catch((error: unknown) => {
       connection.close();
       throw error;
@@ -217,15 +218,6 @@ function takeUnlessAborted(pool: Pool, signal: AbortSignal): Promise<PoolClient>
   return unlessAborted(taking, signal).catch((error: unknown) => {
     taking.then((client) => client.release(), ignoreError);
     throw error;
-  });
-}
-
-/** A handler that hangs must not keep its locks, for which the next delivery would wait. */
-function unlessAborted<Result>(work: Promise<Result>, signal: AbortSignal): Promise<Result> {
-  return new Promise((resolve, reject) => {
-    if (signal.aborted) reject(signal.reason);
-    const forget = onAbort(signal, () => reject(signal.reason));
-    work.then(resolve, reject).finally(forget);
   });
 }
 

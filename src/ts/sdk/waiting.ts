@@ -112,6 +112,19 @@ export function onAbort(signal: AbortSignal, callback: () => void): () => void {
   };
 }
 
+/** Settles like `work`, but rejects as soon as the signal fires. By default, the error is the signal's reason. */
+export function unlessAborted<Result>(
+  work: Promise<Result>,
+  signal: AbortSignal,
+  toError: (signal: AbortSignal) => unknown = ({ reason }) => reason,
+): Promise<Result> {
+  return new Promise((resolve, reject) => {
+    if (signal.aborted) reject(toError(signal));
+    const forget = onAbort(signal, () => reject(toError(signal)));
+    work.then(resolve, reject).finally(forget);
+  });
+}
+
 function listenTo(signal: AbortSignal): AbortListener {
   const callbacks = new Set<() => void>();
   const fire = (): void => {

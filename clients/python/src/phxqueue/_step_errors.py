@@ -6,7 +6,7 @@ import math
 import traceback
 from typing import Any, NoReturn
 
-from ._errors import NonRetryableError, PhxQueueError, logger, members_of
+from ._errors import NonRetryableError, PhxQueueError, members_of, warn_once
 from ._json import Json, well_formed
 from ._limits import ERROR_BYTES_MAX
 from ._options import as_text
@@ -167,10 +167,7 @@ def _lacks(error: StepFailedError, name: str) -> NoReturn:
     raise AttributeError(f"the recorded failure of a step has no attribute {name!r}")
 
 
-@functools.lru_cache(maxsize=256)
 def _warn_of_lost_class(step: str, path: str) -> None:
-    """The cache keeps each further run from repeating the warning."""
-    problem = "the recorded failure of step %r is no instance of %s, which is not imported or allows no subclass"
-    logger.warning(
-        f"{problem}: an except clause for that class misses it, so catch the error inside the step", step, path
-    )
+    problem = f"the recorded failure of step {step!r} is no instance of {path}"
+    reason = "which is not imported or allows no subclass"
+    warn_once(f"{problem}, {reason}: an except clause for that class misses it, so catch the error inside the step")

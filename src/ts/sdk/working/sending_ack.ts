@@ -1,7 +1,8 @@
 import { Backoff, type BackoffLimits } from '../../common/backoff.js';
 import { now } from '../clock.js';
-import { asPhxQueueError, PhxQueueError } from '../errors.js';
+import { PhxQueueError } from '../errors.js';
 import { pause } from '../waiting.js';
+import { isFull } from '../workflows/journal_writer.js';
 import { StepClock } from '../workflows/source.js';
 import type { Held, LeaseKeeper } from './lease_keeper.js';
 
@@ -40,7 +41,7 @@ export async function ackWithSends(
     try {
       return await lease.finish('ack', fields);
     } catch (error) {
-      if (!lacksRoom(error)) throw error;
+      if (!isFull(error)) throw error;
       if (attempts === 1) onFull(error);
     }
     if (attempts === 1 && !keeper.setAside(held)) return lease.finish('release', { delay_ms: POSTPONE_MS });
@@ -66,7 +67,7 @@ export async function ackInHandler(
   try {
     return await lease.settle('ack', fields);
   } catch (error) {
-    if (!lacksRoom(error)) throw error;
+    if (!isFull(error)) throw error;
     if (acking.worker_ack === undefined) onFull(error);
   }
   lease.step_clock ??= new StepClock();
@@ -96,7 +97,7 @@ async function repeatAck(
     try {
       return await lease.settle('ack', fields);
     } catch (error) {
-      if (!lacksRoom(error)) throw error;
+      if (!isFull(error)) throw error;
     }
     keep();
     await pause(backoff.next());
@@ -104,8 +105,4 @@ async function repeatAck(
   await (acking.worker_ack ?? lease.finish('release'));
   if (lease.settlement === 'ack') return;
   throw new PhxQueueError('suspended', 'the worker has given the message back, because its follow-ups have no room');
-}
-
-function lacksRoom(error: unknown): boolean {
-  return ['queue_full', 'store_full'].includes(asPhxQueueError(error).code);
 }
