@@ -133,6 +133,16 @@ interface Claim {
   readonly durability: string;
 }
 
+/** The primary keys of a message's rows in the inbox. The first one is that of its own id. */
+type Rows = readonly [string[], ...string[][]];
+
+/** A transaction that has claimed its rows. */
+interface OpenTransaction {
+  readonly rows: Rows;
+  readonly claimed: Claim;
+  readonly pending: TransactionSends;
+}
+
 /** The end of a transaction. */
 interface Handled<Result> extends Pick<StoredAck, 'follow_ups' | 'owner'> {
   readonly result: Result;
@@ -288,7 +298,8 @@ async function transact<Body, Result>(
   sender: FollowUps | undefined,
 ): Promise<Handled<Result>> {
   const pending = new TransactionSends(Message.leaseOf(message));
-  const claimed = await claim(connection, rowsOf(message), keep_ms);
+  const rows = rowsOf(message);
+  const claimed = await claim(connection, rows, keep_ms);
   if ('ack' in claimed) {
     if (claimed.ack?.unfinished) throw partlyCommittedError(claimed.row[0]);
     const { sends, follow_ups, owner, result } = claimed.ack ?? {};
@@ -297,7 +308,8 @@ async function transact<Body, Result>(
   }
   connection.standard_strings = claimed.standard_strings === 'on';
   connection.isolation = claimed.isolation;
-  return pending.run(() => handleAndCommit(pool, connection, message, handler, keep_ms, sender, claimed, pending));
+  const open = { rows, claimed, pending };
+  return pending.run(() => handleAndCommit(pool, connection, message, handler, keep_ms, sender, open));
 }
 
 async function handleAndCommit<Body, Result>(
@@ -307,10 +319,10 @@ async function handleAndCommit<Body, Result>(
   handler: InboxHandler<Body, Result>,
   keep_ms: number,
   sender: FollowUps | undefined,
-  claimed: Claim,
-  pending: TransactionSends,
+  { rows, claimed, pending }: OpenTransaction,
 ): Promise<Handled<Result>> {
-  const [lease, row, rows] = [Message.leaseOf(message), rowOf(message), rowsOf(message)];
+  const lease = Message.leaseOf(message);
+  const [row] = rows;
   const result = await callHandler(handler, message, connection);
   // A handler that has given its message back expects to be called again.
   if (!lease.may_ack) {
@@ -359,7 +371,7 @@ function rowOf<Body>(message: Message<Body>, identity = identityOf(message)): st
 }
 
 /** A replay of its parent sends a child again under a new id. Workers of release 0.4.0 know only the row of the id. */
-function rowsOf<Body>(message: Message<Body>): string[][] {
+function rowsOf<Body>(message: Message<Body>): Rows {
   const { stable_id } = Message.leaseOf(message).json;
   return stable_id === undefined ? [rowOf(message)] : [rowOf(message), rowOf(message, stable_id)];
 }
