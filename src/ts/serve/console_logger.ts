@@ -17,7 +17,7 @@ export const UNREAD_LOG_BYTES_MAX = 8 * 1024 * 1024;
 
 /**
  * Returns a logger that writes the lines of `lowest` and higher levels, as text or as one JSON object per line. It does
- * not wait for a pipe or a terminal that nobody reads.
+ * not wait if the reader of its pipe or terminal has stopped reading.
  */
 export function consoleLogger(lowest: LogLevel, format: 'text' | 'json', output: Writable = process.stdout): Logger {
   for (const stream of [output, process.stderr]) stopBlocking(stream);

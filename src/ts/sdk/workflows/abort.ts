@@ -6,7 +6,7 @@ import { StepFailedError } from './errors.js';
 const ABORT = { name: 'PhxQueueError', message: 'an abort of the message was requested', code: 'abort_requested' };
 
 /** The error with which an abort fails a step. */
-export function abortError(step: string): StepFailedError {
+export function abortFailure(step: string): StepFailedError {
   return new StepFailedError(step, ABORT);
 }
 
@@ -95,6 +95,6 @@ export class Abort {
     if (this.is_due) this.#first_failure = Number.POSITIVE_INFINITY;
     this.#state = 'thrown';
     this.#lease.forgetAbortRequest();
-    return abortError(step);
+    return abortFailure(step);
   }
 }

@@ -2,7 +2,7 @@
 import { isNonRetryable } from '../errors.js';
 import { ConditionVariable, endOfTurn, oncePerTurn } from '../waiting.js';
 import type { Lease } from '../working/lease.js';
-import { Abort, abortError, isAbortError } from './abort.js';
+import { Abort, abortFailure, isAbortError } from './abort.js';
 import { type Action, Actions } from './actions.js';
 import { type Call, type CallKind, StepCall } from './call.js';
 import { CallRules } from './call_rules.js';
@@ -489,7 +489,7 @@ export class Execution {
     if (stop.error !== undefined && !precedes_restart) throw stop.error;
     if (this.#ending?.has_thrown) throw stop.begin('the handler has failed, so no further step starts');
     this.checkLease();
-    if ((this.#abort.is_due && call.is_abortable) || this.#abort.covers(call)) throw abortError(call.name);
+    if ((this.#abort.is_due && call.is_abortable) || this.#abort.covers(call)) throw abortFailure(call.name);
     if (precedes_restart || worker === undefined || this.#lease.cannot_wait_in !== undefined) return;
     if (worker.writes_without_space > 0) throw stop.postpone();
     if (worker.is_handing_over || this.#writer.has_lost_slot) throw stop.handOver();

@@ -121,7 +121,7 @@ export class LeaseKeeper {
     this.startTime(held, now_ms);
   }
 
-  /** Starts the time limit of a message anew, and makes sure that the timer will extend its lease. */
+  /** Restarts the time limit of a message, and makes sure that the timer will extend its lease. */
   startTime(held: Held, now_ms = now()): void {
     held.timeout_at_ms = now_ms + this.#timeout_ms;
     this.#watch(held);
