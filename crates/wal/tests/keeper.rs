@@ -87,7 +87,9 @@ fn marks_are_written_before_a_segment_is_removed_and_the_spare_is_made_of_it() {
     waiter.settle(&log);
     // The file of the marks is known by the name that it was made under.
     let retired = ["write marks.new", "sync marks.new", "rename 0000000001.seg.old", "sync_folder log"];
-    assert_eq!(files.take_log(), retired);
+    // A timer may write the marks once more, before or after these calls.
+    let asked = files.take_log();
+    assert!(asked.windows(retired.len()).any(|calls| calls == retired), "{asked:?}");
     fill(&log, &waiter, 1, 7..=7);
     let asked = files.take_log();
     let spare = "0000000004.seg.new";
@@ -143,7 +145,7 @@ fn spares_of_32_mib_are_written_for_batches_of_a_few_items_and_reserved_for_thos
     }
 }
 
-/// A spare of 8 parts, each of which takes 50 ms.
+/// A spare of 8 parts, each of which takes 300 ms, so that a stall of a second does not change the order.
 #[test]
 fn marks_are_written_while_a_spare_is_made_and_one_that_is_unfinished_at_a_close_is_made_anew() {
     let temporary = folder();
@@ -157,7 +159,7 @@ fn marks_are_written_while_a_spare_is_made_and_one_that_is_unfinished_at_a_close
     let path = temporary.path().join(&spare);
     std::fs::remove_file(&path).unwrap();
 
-    files.set_spare_sync(Duration::from_millis(50));
+    files.set_spare_sync(Duration::from_millis(300));
     files.take_log();
     let (log, waiter) = open(large(), Arc::new(files.clone()));
     let log = log.unwrap();
