@@ -63,6 +63,7 @@ const SDK_TESTS = /^sdk\/client\/\w+$/;
  */
 const FULL_RUST_TESTS = ['append', 'rotate', 'compact', 'snapshot', 'mistakes_of_the_file_layer_are_found'];
 const SLOWEST_FILES = 20;
+const FAILURE_LINES_MAX = 40;
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const tests = join(root, 'dist', 'test');
@@ -195,9 +196,11 @@ function bin(...parts) {
 }
 
 /** A program that exits with an error counts as a failure, even if it names no failed test. */
-function resultOf({ title, status }, passed, failed = 0) {
+function resultOf({ title, status, output }, passed, failed = 0) {
   if (status === 0) return { passed, failed };
-  return { passed, failed: Math.max(failed, 1), text: `  ✘ ${title}: see "== ${title}" above` };
+  // A CI service may keep only the end of the log, so the summary repeats the end of the program's output.
+  const lines = output.trim().split('\n').slice(-FAILURE_LINES_MAX);
+  return { passed, failed: Math.max(failed, 1), text: [`  ✘ ${title}`, ...lines].join('\n      ') };
 }
 
 /** Runs a program. It prints the output at the end, because the TypeScript tests may be printing meanwhile. */
