@@ -266,12 +266,12 @@ impl Log {
         self.shared.tell_settled(&mut state);
     }
 
-    /// Counters.
     /// How many more bytes of records fit into the newest segment.
     pub fn tail_bytes(&self) -> u64 {
         self.shared.state().queue.tail_bytes()
     }
 
+    /// Counters.
     pub fn stats(&self) -> Stats {
         let state = self.shared.state();
         let segments = &state.contents.segments;
