@@ -74,7 +74,7 @@ spec:
       containers:
         - name: phxqueue
           # Replace this with the name under which you have pushed the image.
-          image: registry.example/phxqueue:0.4.0
+          image: registry.example/phxqueue:0.5.0
           env:
             - name: POD_NAME
               valueFrom:
