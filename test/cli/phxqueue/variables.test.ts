@@ -58,12 +58,14 @@ fullTest('a node finds its data although the variables have quotes, comments or 
   t.regex((await third.stop()).stderr, /^warning: using the data folder "data\\r"/);
 });
 
-test.serial('a node survives SIGHUP, and announces the keep-alive that it was given', async (t) => {
-  const node = await serve(t, { cwd: scratchFolder(t), env: { PHXQUEUE_KEEP_ALIVE: '620s' } });
+test.serial('a node ignores SIGUSR1 and SIGHUP, and announces the keep-alive that it was given', async (t) => {
+  const env = { PHXQUEUE_KEEP_ALIVE: '620s', NODE_OPTIONS: '--inspect-port=127.0.0.1:0' };
+  const node = await serve(t, { cwd: scratchFolder(t), env });
+  node.run.child.kill('SIGUSR1');
   node.run.child.kill('SIGHUP');
   await node.run.prints('SIGHUP is ignored');
   t.is(await keepAliveOf(node.url), 'timeout=620');
-  await node.stop();
+  t.notRegex((await node.stop()).stderr, /Debugger listening/);
 });
 
 fullTest('a gateway announces the keep-alive that it was given', async (t) => {

@@ -1,5 +1,5 @@
 /** Workers that fail to start, and parents that were started in unusual ways. */
-import { spawn } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -52,6 +52,12 @@ fullTest('workers serve for a parent that was started with --input-type and -e',
   store.put(0, [queueItem('a')]);
   await store.until(() => store.acknowledged(0) === 1, 'a worker has handled the item');
   t.pass();
+});
+
+fullTest('a worker handles SIGUSR1, so that Node.js does not open its inspector', (t) => {
+  const worker = JSON.stringify(new URL('../../../src/ts/consumer/workers/worker.js', import.meta.url));
+  const source = `await import(${worker}); process.exit(process.listenerCount('SIGUSR1') === 1 ? 0 : 9);`;
+  t.is(spawnSync(process.execPath, ['--input-type=module', '-e', source]).status, 0);
 });
 
 test("a worker inherits Node.js options, except those that concern only the parent's program", (t) => {

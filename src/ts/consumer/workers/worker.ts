@@ -141,6 +141,8 @@ process.on('message', (message) => {
 process.on('disconnect', () => process.exit(1));
 // These signals reach the whole process group. The parent receives them too, and decides when workers stop.
 for (const signal of ['SIGINT', 'SIGHUP'] as const) process.on(signal, () => undefined);
+// Without a listener, Node.js answers this signal by opening its inspector, a port that runs any code.
+process.on('SIGUSR1', () => undefined);
 process.on('SIGTERM', () => stop(own_grace_ms));
 // A closed standard output must not stop the handlers.
 process.stdout.on('error', () => undefined);
