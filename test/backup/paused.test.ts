@@ -1,7 +1,8 @@
 /** `backup restore --paused` and `backup resume`, on real nodes. */
 import { join } from 'node:path';
+import { addStore, startFirstNode, startJoining } from '../../harness/serve_stores.js';
 import { request, startCluster } from '../serve/fixture.js';
-import { cli, writeFolder } from '../serve/stores_fixture.js';
+import { cli, place, untilStores, writeFolder } from '../serve/stores_fixture.js';
 import { fullTest } from '../support/tiers.js';
 
 fullTest('a paused restore starts without pushes and schedules, and one command resumes them', async (t) => {
@@ -27,3 +28,30 @@ fullTest('a paused restore starts without pushes and schedules, and one command 
   t.deepEqual(again.json, [{ pushes: 0, schedules: 0 }]);
   t.regex(again.stderr, /"nightly" of queue "orders" is not paused/);
 });
+
+fullTest(
+  'a later store that rejoins with --paused also pauses a group that was resumed after the backup',
+  async (t) => {
+    const cluster = await startCluster(t, { nodes: 0 });
+    await startFirstNode(cluster);
+    await addStore(cluster);
+    const [first, group] = [cluster.node(0), '/v1/queues/orders/groups/default'];
+    await place(first, 'orders', { stores: [2] });
+    await request([first], 'PUT', `${group}/push`, { url: 'http://127.0.0.1:1/' });
+    await cli(first, 'group', 'pause', 'orders', 'default').succeeded();
+    const backup = join(cluster.folder, 'backup');
+    await cli(first, 'backup', 'create', backup).succeeded();
+    await request([first], 'POST', `${group}/resume`, {});
+    await cluster.node(1).kill();
+    const restored = await cluster.newNode();
+    await writeFolder(restored, 'backup', 'restore', backup, '--store', '2', '--rejoin', '--paused');
+    await startJoining(restored, first).ready();
+    await untilStores([first], [1, 2]);
+    // The partition takes a message only once it serves.
+    await cli(first, 'send', 'orders', 'a').succeeded();
+    t.like(await request([first], 'GET', group), { paused: true });
+    t.regex(restored.output.join('\n'), /pausing a group that paused.json does not list.*orders/);
+    await cli(first, 'group', 'resume', 'orders', 'default').succeeded();
+    t.like(await request([first], 'GET', group), { paused: false });
+  },
+);

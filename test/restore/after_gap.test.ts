@@ -114,11 +114,11 @@ test('the messages of a durable source after a gap are stored, and its number hi
   t.deepEqual([...([...partitions.values()][0]?.durable_sources.sequences ?? [])], [['db', 1]]);
 });
 
-test('one store of several gets a warning if its feature level rises', async (t) => {
+test('one store of several gets a warning if its feature level rises, or if it is paused', async (t) => {
   const alone = serveTarget({ data: 'unused', cluster_id: newClusterId(START_MS), peers: [], self: 'localhost:1' });
   const target = asOneOfSeveralStores(alone, { cluster: 'c0', store_id: 2, generation: alone.cluster_id });
-  const warningsAt = async (level: number): Promise<string> => {
-    const rebuilder = new Rebuilder(target);
+  const warningsAt = async (level: number, paused = false): Promise<string> => {
+    const rebuilder = new Rebuilder({ ...target, paused });
     for (let group = 0; group < target.identity.groups; group += 1) {
       const values = Readable.from([batchValue(NO_BALLOT, [[encodeLevelRecord(level)]])]);
       await rebuilder.rebuild({ group, checkpoint: null, values });
@@ -127,4 +127,5 @@ test('one store of several gets a warning if its feature level rises', async (t)
   };
   t.regex(await warningsAt(4), /rises from feature level 4/);
   t.is(await warningsAt(FEATURE_LEVEL_MAX), '');
+  t.regex(await warningsAt(FEATURE_LEVEL_MAX, true), /paused.json cannot list it/);
 });

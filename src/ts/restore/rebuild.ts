@@ -6,6 +6,7 @@ import type { NewCheckpoint } from '../paxos/checkpoint/store.js';
 import { commandsIn } from '../paxos/driver/recovery.js';
 import { encodeLevelRecord, LeveledStateMachine } from '../paxos/features/levels.js';
 import { replicaSetOf } from '../protocol/cluster_map.js';
+import { CATALOG_STORE } from '../protocol/store_list.js';
 import { AfterGapMachine } from '../store/backup/after_gap.js';
 import { type PausedList, RestorePause } from '../store/backup/pause.js';
 import { StoreRenewal } from '../store/backup/renewal.js';
@@ -13,6 +14,7 @@ import { TwoCutMachine } from '../store/backup/two_cuts.js';
 import type { GroupState } from '../store/state/group_state.js';
 import { StoreStateMachine } from '../store/state/state_machine.js';
 import { crc32 } from '../wal/format/checksum.js';
+import { PAUSED_FILE } from './paused_list.js';
 import { counterRaiser, type Target } from './target.js';
 
 /** The state of one Paxos group of the old cluster. */
@@ -119,7 +121,7 @@ export class Rebuilder {
     if (this.#missing.size > 0) throw new PhxError('LOG_CORRUPT', `Paxos groups ${[...this.#missing]} are missing`);
     return {
       counts: this.#counts,
-      warnings: [...this.#renewal.warnings, ...this.#levelWarnings()],
+      warnings: [...this.#renewal.warnings, ...this.#levelWarnings(), ...this.#pauseWarnings()],
       ...(this.#pause && { paused: this.#pause.list }),
     };
   }
@@ -130,6 +132,16 @@ export class Rebuilder {
     if (list === undefined || replicaSetOf(list).generation === '' || this.#old_level >= FEATURE_LEVEL_MAX) return [];
     const change = `The store rises from feature level ${this.#old_level} to ${FEATURE_LEVEL_MAX}`;
     return [`${change}. If you may still roll back, run this command with the older release instead.`];
+  }
+
+  /** The catalog that a later store rejoins may have pushing groups that are not known here. */
+  #pauseWarnings(): string[] {
+    const { id, paused, node_record } = this.#target;
+    if (!paused || id === CATALOG_STORE || !node_record || replicaSetOf(node_record.list).generation === '') return [];
+    return [
+      `A group that did not push in the old data, but does now, is paused too. ${PAUSED_FILE} cannot list it, so ` +
+        'the store logs its name: resume it with "phxqueue group resume".',
+    ];
   }
 
   #newMachine(

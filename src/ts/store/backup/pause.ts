@@ -4,6 +4,9 @@ import { EntryState } from '../../protocol/queues/methods.js';
 import type { Catalog } from '../named/replicated/catalog/state.js';
 import type { GroupPartitions } from '../named/replicated/leases/state.js';
 
+/** In `pause_groups`, stands for the groups that push when the partition returns. No group has this id. */
+const ANY_PUSHING_GROUP = 0;
+
 /** A group or a schedule of a queue. */
 export interface NameInQueue {
   readonly queue: string;
@@ -44,10 +47,10 @@ export class RestorePause {
         schedules?.set({ ...schedule, paused: true, version: ++schedules.last_version });
         this.#schedules.push({ queue: queue.name, name: schedule.name });
       }
-      const pause_groups = this.#has_catalog ? [] : this.#notePushes(queue).map(({ group_id }) => group_id);
-      // Only the catalog can pause a group for good, so the partition waits for that (resolver.ts).
-      if (pause_groups.length > 0)
-        Object.assign(partitions.placements.ensure({ ...queue, queue_id }), { pause_groups, is_unconfirmed: true });
+      if (this.#has_catalog) continue;
+      // Only the catalog knows which groups push now, and can pause them, so the partition waits for it (resolver.ts).
+      const pause_groups = [ANY_PUSHING_GROUP, ...this.#notePushes(queue).map(({ group_id }) => group_id)];
+      Object.assign(partitions.placements.ensure({ ...queue, queue_id }), { pause_groups, is_unconfirmed: true });
     }
   }
 

@@ -5,13 +5,14 @@ import { definitionOf } from '../schedules/fixture.js';
 import { startMoves } from './fixture.js';
 
 const PUSH = { url: 'http://127.0.0.1:1/', concurrency: 1, timeout_ms: 1_000 };
+const SECRET = `whsec_${'A'.repeat(32)}`;
 
 /** The queue "jobs" is in store 2. Of its groups, "hook" and "idle" push, and "idle" is paused. */
 async function startPushing(t: ExecutionContext) {
   const world = await startMoves(t, { groups: ['default', 'hook', 'idle'] });
   const { run, client, catalog, source } = world;
   for (const group of ['hook', 'idle'])
-    await run(client.catalog.setPush({ queue: 'jobs', group, push: PUSH, random_secret: `whsec_${'A'.repeat(32)}` }));
+    await run(client.catalog.setPush({ queue: 'jobs', group, push: PUSH, random_secret: SECRET }));
   await run(client.catalog.setPaused('jobs', 'idle', true));
   const pausedIn = (groups: readonly { name: string; paused: boolean }[] = []) =>
     groups.filter(({ paused }) => paused).map(({ name }) => name);
@@ -64,4 +65,35 @@ test('a restored schedule sends nothing until it is resumed, and one that was pa
   await run(client.schedules.setPaused('jobs', 'running', false));
   await clock.advance(2_000);
   t.notDeepEqual(await drain(), []);
+});
+
+for (const level of [3, 5]) {
+  test(`a restored partition has a catalog at level ${level} pause the groups that push only since the backup`, async (t) => {
+    const { first, source, backUp, run, client, clock, pause, paused } = await startPushing(t);
+    await run(client.catalog.setPaused('jobs', 'hook', true));
+    const restore = backUp(source);
+    await run(client.catalog.setPaused('jobs', 'hook', false));
+    await run(client.catalog.putGroup('jobs', 'later'));
+    await run(client.catalog.setPush({ queue: 'jobs', group: 'later', push: PUSH, random_secret: SECRET }));
+    first.log.level = level;
+    restore(pause);
+    await clock.advance(10_000);
+    t.deepEqual(paused(), { catalog: ['hook', 'idle', 'later'], partition: ['hook', 'idle', 'later'] });
+    t.is(source.state.serving().length, 1);
+  });
+}
+
+test('a restored partition does not serve before the catalog has installed the pause', async (t) => {
+  const { first, source, backUp, run, client, clock, pause, paused, send } = await startPushing(t);
+  const restore = backUp(source);
+  source.is_reachable = false;
+  await run(client.catalog.setPaused('jobs', 'hook', true, { timeout_ms: 100 }).catch(() => undefined));
+  // A catalog at this level does not send its entry with the confirmation.
+  first.log.level = 3;
+  restore(pause);
+  await clock.advance(10_000);
+  t.deepEqual(source.state.serving(), []);
+  source.is_reachable = true;
+  await send('a');
+  t.deepEqual(paused().partition, ['hook', 'idle']);
 });

@@ -60,7 +60,7 @@ export class CopyResolver {
     const catalog = await this.#connection.findCatalog(STEP_OPTIONS);
     // A catalog below that level has never moved a partition, and may not know the method.
     if (own.frozen_for === 0 && !(await this.#connection.levels.has('moves', STEP_OPTIONS, [catalog]))) {
-      return this.#confirm(own, queue, 0);
+      return this.#confirm(own, 0);
     }
     const { placement, is_moving, queue: current } = await this.#locate(own, { queue, index });
     if (is_moving) return;
@@ -73,7 +73,7 @@ export class CopyResolver {
     if (isSameAddress(placement, here)) {
       if (own.is_unconfirmed && current !== undefined && current.version > partition.queue.version)
         await this.#install(own, current, index);
-      await this.#confirm(own, queue, placement.epoch);
+      await this.#confirm(own, placement.epoch);
       if (own.frozen_for !== 0) await this.#apply(own, { step: 'thaw', epoch: own.frozen_for });
       return;
     }
@@ -98,15 +98,30 @@ export class CopyResolver {
     await this.#context.apply(own, 'install', { queue, index });
   }
 
-  /** Lets a copy serve, after the catalog has paused the groups that a paused restore has listed. */
-  async #confirm(own: LocalPlacement, queue: string, epoch: number): Promise<void> {
-    const { queue_uid, pause_groups } = own;
-    for (const { group_id, name, paused } of this.#context.find(own)?.queue.groups ?? []) {
-      if (paused || !pause_groups.includes(group_id)) continue;
+  /** Lets a copy serve, after the catalog has paused the groups that a paused restore asks for. */
+  async #confirm(own: LocalPlacement, epoch: number): Promise<void> {
+    const installed = this.#context.find(own)?.queue;
+    if (installed !== undefined && own.pause_groups.length > 0) await this.#pauseGroups(own, installed);
+    await this.#apply(own, { step: 'confirm', epoch });
+  }
+
+  /** The catalog says which groups push, because one may have begun to push, or been resumed, after the backup. */
+  async #pauseGroups({ queue_uid, pause_groups }: LocalPlacement, { name: queue, groups }: QueueEntry): Promise<void> {
+    const { queue: current } = await this.#connection.callCatalog(
+      'GetQueue',
+      { name: queue, include_creating: true },
+      STEP_OPTIONS,
+    );
+    for (const { group_id, name, push, paused } of current?.groups ?? []) {
+      const is_listed = pause_groups.includes(group_id);
+      // The catalog's pause may not have reached this copy yet.
+      const is_paused = paused && groups.some((group) => group.group_id === group_id && group.paused);
+      if (is_paused || !(push || is_listed)) continue;
+      if (!paused && !is_listed)
+        this.#context.options.logger.warn({ queue, group: name }, 'pausing a group that paused.json does not list');
       const request = { queue, group: { name, paused: true } };
       await this.#connection.callCatalog('PauseGroup', request, STEP_OPTIONS, { queue_uid, group_id });
     }
-    await this.#apply(own, { step: 'confirm', epoch });
   }
 
   #locate({ queue_uid }: CopyId, request: ArgumentsOf<'LocatePartition'>): Promise<LocateResponse> {
