@@ -10,6 +10,8 @@ import sys
 import time
 from multiprocessing import shared_memory
 
+from awaitables import Query, Row
+
 import phxqueue
 
 # Its functions keep the GIL, as a regular expression or a careless extension does.
@@ -18,6 +20,7 @@ events = os.open("events", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
 prefix = os.environ["QUEUE"]
 handlers = phxqueue.Handlers()
 leaked = []
+calls = []
 HANG_S = 600
 
 
@@ -139,6 +142,17 @@ async def decorated(message):
 @functools.wraps(decorated)
 def shielded(message):
     return asyncio.shield(decorated(message))
+
+
+@mixed.on(prefix, group="row")
+def row(message):
+    calls.append(message.id)
+    return Row(calls.count(message.id))
+
+
+@mixed.on(prefix, group="query")
+def query(message):
+    return Query(message.attempt)
 
 
 @mixed.on_batch(f"{prefix}-async", group="batches", schema=str, size=2, wait_ms=HANG_S * 1000)

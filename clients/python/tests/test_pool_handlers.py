@@ -36,8 +36,8 @@ def free_port():
 
 def test_one_process_serves_the_blocking_async_decorated_and_batch_handlers_of_the_chosen_queues(pools):
     blocking, awaiting, port = pools.blocking, pools.awaiting, free_port()
-    blocking.group("decorated").create()
-    blocking.group("shielded").create()
+    for group in ("decorated", "shielded", "row", "query"):
+        blocking.group(group).create()
     awaiting.group("batches").create()
     unserved, plain, first, _ = pools.patient.send("a"), blocking.send("a"), awaiting.send("a"), awaiting.send("b")
     flags = [f"--queue={blocking.name},{awaiting.name}", f"--health-listen=127.0.0.1:{port}"]
@@ -45,6 +45,8 @@ def test_one_process_serves_the_blocking_async_decorated_and_batch_handlers_of_t
     assert result(blocking, plain) == result(awaiting, first)
     assert result(blocking, plain, group="decorated") == 1
     assert result(blocking, plain, group="shielded") == 1
+    assert result(blocking, plain, group="row") == {"id": 1}
+    assert result(blocking, plain, group="query") == {"id": 1}
     assert result(awaiting, first, group="batches") == ["a", "b"]
     assert result(blocking, blocking.send("fork and exit")) == 3
     for body in ("fork and return", "fork and stay"):

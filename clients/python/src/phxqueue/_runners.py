@@ -4,7 +4,7 @@ import asyncio
 import inspect
 import signal
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine, Generator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from contextvars import Context, ContextVar
 from typing import Any, Protocol
@@ -19,6 +19,7 @@ AroundAsync = Callable[[], AbstractAsyncContextManager[object]]
 
 NOT_BLOCKING = "the function is async or a generator, so it would never run: use connect_async() for async handlers"
 NOT_CALLED = "the function is a generator, so it would never run"
+NEEDS_LOOP = object()
 
 _thread = threading.local()
 # Tells whether the call that has created this context is still running.
@@ -181,20 +182,50 @@ def is_runner_thread() -> bool:
 
 def block_on_call(call: Call) -> Any:
     """Calls an application's function in the blocking form, and refuses one whose code has not run."""
-    result = call()
-    if inspect.iscoroutine(result):
-        # The error keeps the coroutine alive, so Python would warn about it later, in unrelated code.
-        result.close()
-    if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
+    result = resolve_without_loop(call())
+    if result is NEEDS_LOOP or inspect.isgenerator(result) or inspect.isasyncgen(result):
         raise TypeError(NOT_BLOCKING)
     return result
 
 
+def resolve_without_loop(result: Any) -> Any:
+    """Returns the value that a blocking function's result stands for, or `NEEDS_LOOP` if its work has yet to run."""
+    if not inspect.isawaitable(result):
+        return result
+    if isinstance(result, Coroutine | Generator):
+        # Otherwise Python would warn about it later, in unrelated code.
+        result.close()
+        return NEEDS_LOOP
+    if asyncio.isfuture(result):
+        if result.done():
+            return resolve_without_loop(result.result())
+        if not _runs_in_other_thread(loop := result.get_loop()):
+            return NEEDS_LOOP
+        return asyncio.run_coroutine_threadsafe(await_call(lambda: result), loop).result()
+    # Only an await tells an ORM's row, which ends it at once, from a query that has not run.
+    try:
+        next(result.__await__())
+    except StopIteration as end:
+        return result if end.value is result else resolve_without_loop(end.value)
+    except Exception:
+        # The query has asked for the event loop.
+        pass
+    return NEEDS_LOOP
+
+
+def _runs_in_other_thread(loop: asyncio.AbstractEventLoop) -> bool:
+    try:
+        return loop.is_running() and loop is not asyncio.get_running_loop()
+    except RuntimeError:
+        return True
+
+
 async def await_call(call: Call) -> Any:
     """Calls an application's function, which may be async."""
-    result = call()
-    while inspect.isawaitable(result):
-        result = await result
+    result, awaited = call(), None
+    # Awaiting some objects, such as a row of the Tortoise ORM, gives the object itself.
+    while result is not awaited and inspect.isawaitable(result):
+        awaited, result = result, await result
     if inspect.isgenerator(result) or inspect.isasyncgen(result):
         raise TypeError(NOT_CALLED)
     return result

@@ -27,7 +27,7 @@ from .._json import Json
 from .._limits import check_group
 from .._message import AsyncMessage, Message
 from .._queue import BaseQueue
-from .._runners import Abandoned, LoopRunner, ThreadRunner
+from .._runners import NEEDS_LOOP, Abandoned, LoopRunner, ThreadRunner, resolve_without_loop
 from .._session import Session
 from .._worker import current_worker
 from .loading import Served, default_client, find_handlers, import_application
@@ -165,15 +165,13 @@ class _Workers:
         worker = current_worker.get()
         assert worker is not None
         try:
-            result = handler(given)
+            result = resolve_without_loop(handler(given))
         except RuntimeError as error:
             if not _needs_loop(handler, error):
                 raise
         else:
-            if not inspect.isawaitable(result):
+            if result is not NEEDS_LOOP:
                 return result
-            if inspect.iscoroutine(result):
-                result.close()
         self._supervision.io.post(self._supervision.tell, "async", {"worker": index})
         complete(self._is_async[index], None)
         worker.close(math.inf)
