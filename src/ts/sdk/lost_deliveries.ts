@@ -2,7 +2,7 @@
 import { Backoff, type BackoffLimits } from '../common/backoff.js';
 import { nextRequestId } from '../common/stream_versions.js';
 import { now, startTimer } from './clock.js';
-import { asPhxQueueError } from './errors.js';
+import { asPhxQueueError, mayLackField } from './errors.js';
 import type { Lease } from './working/lease.js';
 
 /** The time limit of one search. */
@@ -79,4 +79,16 @@ async function search(receive: LostReceive): Promise<boolean> {
 
 function ignoreLoss(error: unknown): void {
   if (asPhxQueueError(error).code !== 'lease_lost') throw error;
+}
+
+/**
+ * Ends a receive whose reply may be lost, and resolves to that reply. `repeat` makes the request again with further
+ * fields. A proxy may have kept the receive open, which would otherwise take the next message.
+ */
+export function cancelReceive<Reply>(repeat: (fields: object) => Promise<Reply>): Promise<Reply> {
+  return repeat({ cancel: true }).catch((error: unknown) => {
+    // Releases before 0.5.0 lack the field.
+    if (!mayLackField(asPhxQueueError(error))) throw error;
+    return repeat({});
+  });
 }

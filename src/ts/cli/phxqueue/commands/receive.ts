@@ -3,6 +3,7 @@ import { hostname } from 'node:os';
 import { type Command, Option } from 'commander';
 import { errorMessage } from '../../../errors.js';
 import { asPhxQueueError, fromProblem, type Problem } from '../../../sdk/errors.js';
+import { cancelReceive } from '../../../sdk/lost_deliveries.js';
 import { pause } from '../../../sdk/waiting.js';
 import type { ResultJson } from '../../../sdk/wire.js';
 import { formatCount } from '../../table.js';
@@ -110,10 +111,7 @@ async function findLost(api: Api, path: string, body: object, error: unknown): P
   const options = { repeatable: true, failFast: true, timeoutMs: STOP_MS_MAX / 2 };
   const repeat = (fields: object): Promise<Received> =>
     api.request<Received>('POST', path, { body: { ...body, wait_ms: 0, ...fields }, ...options });
-  // Releases before 0.5.0 lack the field.
-  return repeat({ cancel: true })
-    .catch((refusal: unknown) => (asPhxQueueError(refusal).code === 'invalid_argument' ? repeat({}) : { messages: [] }))
-    .catch(() => ({ messages: [] }));
+  return cancelReceive(repeat).catch(() => ({ messages: [] }));
 }
 
 /**
