@@ -7,6 +7,7 @@ import { HeldLock } from '../../../src/ts/index.js';
 import { abortError } from '../../../src/ts/sdk/errors.js';
 import { QueueLink } from '../../../src/ts/sdk/link.js';
 import { Transport } from '../../../src/ts/sdk/transport/transport.js';
+import { closeTimeoutOf } from '../../../src/ts/sdk/working/worker_options.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { fakeServer, problem, type Seen } from './fake_server.js';
 import { all, gate, newName, open, SETTINGS, sharedServer } from './fixture.js';
@@ -169,21 +170,50 @@ test('refuses values that are meant for an option but wrong', async (t) => {
   await t.throwsAsync(queue.abort((await queue.send(1)).id, untyped({ group: null })), REFUSAL);
 });
 
-test('a close with a timeoutMs of null waits for the handler', async (t) => {
-  const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
-  const [started, ending] = [gate(), gate()];
-  const { id } = await queue.send(1);
-  const worker = queue.work(() => {
-    started.open();
-    return ending.opened;
+for (const [name, timeoutMs] of Object.entries({ null: null, NaN: Number.NaN, 'an empty text': '' })) {
+  test(`a close with a timeoutMs of ${name} waits for the handler`, async (t) => {
+    const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
+    const [started, ending] = [gate(), gate()];
+    const { id } = await queue.send(1);
+    const worker = queue.work(() => {
+      started.open();
+      return ending.opened;
+    });
+    await started.opened;
+    const closing = worker.close(untyped({ timeoutMs }));
+    // These round trips outlast a timer of no duration.
+    for (let count = 0; count < 5; count += 1) await queue.info();
+    ending.open();
+    await closing;
+    t.like((await queue.get(id)).groups, [{ outcome: 'acknowledged' }]);
   });
-  await started.opened;
-  const closing = worker.close(untyped({ timeoutMs: null }));
-  // These round trips outlast a timer of no duration.
-  for (let count = 0; count < 5; count += 1) await queue.info();
-  ending.open();
-  await closing;
-  t.like((await queue.get(id)).groups, [{ outcome: 'acknowledged' }]);
+}
+
+test('a close takes any text of a number, and a deadline that has passed, but no unit', (t) => {
+  const read = (timeoutMs: unknown): number => closeTimeoutOf(untyped({ timeoutMs }));
+  t.deepEqual(['5e3', 'Infinity', -5, Number.NEGATIVE_INFINITY].map(read), [5_000, Number.POSITIVE_INFINITY, 0, 0]);
+  t.throws(() => read('5s'), REFUSAL);
+});
+
+test("an abort refuses a group in its selector, but not a program's own value of that name", async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName(), { groups: ['default', 'audit'] });
+  await queue.send(1, { dedupId: 'once' });
+  const selector = untyped({ dedupId: 'once', group: 'audit' });
+  await t.throwsAsync(queue.abort(selector), { ...REFUSAL, message: /second argument/ });
+  const outcomes = async (...call: Parameters<Queue['abort']>) =>
+    (await queue.abort(...call)).groups.filter(({ outcome }) => outcome === 'aborted').length;
+  t.is(await outcomes(selector, { group: 'audit' }), 1);
+  t.is(await outcomes({ ...selector, group: 'wholesale' }), 2);
+});
+
+test('get warns that it ignores a group', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName());
+  const warnings: string[] = [];
+  const note = ({ message }: Error): number => warnings.push(message);
+  process.on('warning', note);
+  t.teardown(() => process.off('warning', note));
+  await untyped(queue).get((await queue.send(1)).id, { group: 'audit' });
+  t.true(warnings.some((line) => line.startsWith('get ignores the option group')));
 });
 
 test('group.update changes only the settings that it names, and null removes an override', async (t) => {

@@ -1,7 +1,7 @@
 /** The public types of workers. */
 import { describeValue } from '../../common/describe.js';
 import { argumentError } from '../errors.js';
-import { OptionReader } from '../options.js';
+import { ignoreOption, OptionReader } from '../options.js';
 import type { Message } from './message.js';
 
 // biome-ignore lint/suspicious/noConfusingVoidType: a handler that postpones its message returns what that call returns
@@ -116,9 +116,13 @@ const CLOSE_OPTIONS = new OptionReader<CloseOptions>('close', { timeoutMs: 'numb
 
 /** Reads the time limit of a `close`, which is Infinity if there is none. Throws `invalid_argument`. */
 export function closeTimeoutOf(options: CloseOptions | undefined): number {
-  const { timeoutMs = Number.POSITIVE_INFINITY } = CLOSE_OPTIONS.read<CloseOptions>(options);
-  if (typeof timeoutMs === 'number') return timeoutMs;
-  throw argumentError(`timeoutMs must be a number of milliseconds, not ${describeValue(timeoutMs)}`);
+  const given: unknown = CLOSE_OPTIONS.read<CloseOptions>(options).timeoutMs;
+  // An unset variable gives NaN or an empty text, which must not interrupt the handlers.
+  if (Number.isNaN(given)) ignoreOption('timeoutMs', given, 'a number of milliseconds');
+  if (given === undefined || given === '' || Number.isNaN(given)) return Number.POSITIVE_INFINITY;
+  const timeout_ms = Number(given);
+  if (!Number.isNaN(timeout_ms)) return Math.max(timeout_ms, 0);
+  throw argumentError(`timeoutMs must be a number of milliseconds, not ${describeValue(given)}`);
 }
 
 /** A running `Queue.work` or `Queue.workBatch`. It keeps the process alive until it is closed. */
