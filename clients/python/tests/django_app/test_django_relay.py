@@ -1,7 +1,10 @@
 """The relay, which sends each committed row of the outbox once."""
 
+import threading
+import uuid
 from importlib import resources
 
+import psycopg
 import pytest
 from django.db import OperationalError, connection, transaction
 from django.db.backends.signals import connection_created
@@ -208,12 +211,58 @@ def test_the_relay_keeps_no_connection_that_a_signal_has_taken_from_the_pool(adm
 def test_a_statement_that_gets_no_answer_fails_and_the_next_one_connects_again(admin, monkeypatch):
     database = RelayConnection("default")
     assert database.execute("show statement_timeout") == "30s"
+    database.close()
     with monkeypatch.context() as patch, admin.transaction():
         patch.setattr(_relay_connection, "_REPLY_S_MAX", 0.05)
         admin.execute("lock table phxqueue.relay")
         with pytest.raises(OperationalError, match=r"closed|EOF"):
             database.execute("select count(*) from phxqueue.relay")
     assert database.execute("select 1") == 1
+    database.close()
+
+
+def test_a_connection_has_one_thread_for_its_time_limit_which_spares_it_while_it_is_idle(admin, monkeypatch):
+    monkeypatch.setattr(_relay_connection, "_REPLY_S_MAX", 0.5)
+    started, start = [], threading.Thread.start
+    database = RelayConnection("default")
+    session = database.execute("select pg_backend_pid()")
+    monkeypatch.setattr(threading.Thread, "start", lambda thread: (started.append(thread), start(thread)))
+    admin.execute("select pg_sleep(1.1)")
+    assert database.execute("select pg_backend_pid()") == session
+    assert not started
+    database.close()
+    assert "phxqueue-relay-watchdog" not in [thread.name for thread in threading.enumerate()]
+
+
+def test_a_relay_that_freezes_while_it_receives_a_batch_holds_no_lock(admin, monkeypatch):
+    relay_id, database = str(uuid.uuid4()), RelayConnection("default")
+    admin.execute("insert into phxqueue.outbox (queue, message) values ('a', to_json(repeat('x', 8000000)))")
+    assert database.call("hold_lease", relay_id)
+    blocked = "select pid from pg_stat_activity where wait_event = 'ClientWrite'"
+    locks, wait = [], psycopg.Connection.wait
+
+    def freeze(raw, steps, *arguments, **options):
+        if raw is not admin and not locks:
+            # The first step sends the query.
+            first = next(steps)
+            until(lambda: one(admin, blocked))
+            locks.append(
+                one(admin, f"select count(*) from pg_locks where locktype <> 'virtualxid' and pid = ({blocked})")
+            )
+            steps = resume(first, steps)
+        return wait(raw, steps, *arguments, **options)
+
+    def resume(state, steps):
+        try:
+            while True:
+                state = steps.send((yield state))
+        except StopIteration as end:
+            return end.value
+
+    monkeypatch.setattr(psycopg.Connection, "wait", freeze)
+    assert len(database.call("next_batch", relay_id, "a", None, None, 1)["messages"]) == 1
+    assert locks == [0]
+    assert database.execute("show phxqueue.reply") == ""
     database.close()
 
 

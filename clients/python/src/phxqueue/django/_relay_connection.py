@@ -2,13 +2,14 @@
 
 import contextlib
 import json
+import math
 import socket
 import threading
-from collections.abc import Generator
 from typing import Any
 
 from django.db import connections
 
+from .._io import now
 from ._outbox import explaining_missing_schema
 
 _WAKE_CHANNEL = "phxqueue_outbox"
@@ -20,6 +21,11 @@ _ISOLATION = "set transaction isolation level read committed"
 _STATEMENT_LIMIT = "set local statement_timeout = '30s'"
 # A frozen server applies no limit, although its kernel may keep the connection alive.
 _REPLY_S_MAX = 35
+# Commits before PostgreSQL sends the rows. If they exceed the socket's buffers, a frozen relay would otherwise keep its
+# locks. A setting carries them over the commit. `convert_to` rolls back if the connection's encoding cannot hold them.
+_COMMIT_AND_READ = """begin; with found as ({}) select length(convert_to(
+  set_config('phxqueue.reply', coalesce(json_agg(found), '[]')::text, false), pg_client_encoding())) from found;
+commit; select current_setting('phxqueue.reply'), set_config('phxqueue.reply', '', false)"""
 
 
 class RelayConnection:
@@ -36,6 +42,7 @@ class RelayConnection:
         self._may_listen = not shared.settings_dict.get("DISABLE_SERVER_SIDE_CURSORS")
         self._is_listening = False
         self._notifications: list[object] = []
+        self._watchdog: _Watchdog | None = None
 
     @property
     def descriptor(self) -> int | None:
@@ -60,7 +67,7 @@ class RelayConnection:
 
     def select(self, query: str, *values: object) -> list[dict[str, Any]]:
         """Returns the rows of a query. They pass through JSON, so that no adapter of the application changes them."""
-        text = self.execute(f"select coalesce(json_agg(found), '[]')::text from ({query}) found", *values)
+        text = self.execute(_COMMIT_AND_READ.format(query), *values)
         rows: list[dict[str, Any]] = json.loads(text)
         return rows
 
@@ -68,11 +75,13 @@ class RelayConnection:
         """Runs a statement. Returns the first value of a query, and otherwise the number of changed rows."""
         try:
             with explaining_missing_schema(), self._wrapper.wrap_database_errors, self._connect().cursor() as cursor:
-                with _limiting_wait(self._wrapper.connection.fileno()):
+                self._watchdog = self._watchdog or _Watchdog(self._wrapper.connection.fileno())
+                with self._watchdog:
                     cursor.execute(f"{_ISOLATION}; {_STATEMENT_LIMIT}; {statement}", values)
-                # psycopg 3 begins at the result of the first statement, and psycopg2 has only the last.
-                while cursor.statusmessage == "SET" and cursor.nextset():
-                    pass
+                # psycopg 3 begins at the first result, and psycopg2 has only the last and no `nextset`.
+                if cursor.statusmessage == "SET":
+                    while cursor.nextset():
+                        pass
                 return cursor.fetchone()[0] if cursor.description else cursor.rowcount
         except Exception:
             self.close()
@@ -81,6 +90,9 @@ class RelayConnection:
     def close(self) -> None:
         """Closes the connection. The next statement opens another."""
         self._is_listening = False
+        if self._watchdog is not None:
+            self._watchdog.close()
+            self._watchdog = None
         with contextlib.suppress(Exception):
             self._wrapper.close()
 
@@ -97,21 +109,31 @@ class RelayConnection:
         return self._wrapper.connection
 
 
-@contextlib.contextmanager
-def _limiting_wait(descriptor: int) -> Generator[None]:
-    """Shuts a socket down if the block takes too long, which makes the statement that waits on it fail."""
+class _Watchdog:
+    """Shuts a socket down if a `with` block takes too long, which makes the statement that waits on it fail."""
 
-    def shut_down() -> None:
-        with contextlib.suppress(OSError):
-            own.shutdown(socket.SHUT_RDWR)
+    def __init__(self, descriptor: int) -> None:
+        # The driver may close its descriptor, and another socket may get that number.
+        self._socket = socket.socket(fileno=socket.dup(descriptor))
+        self._deadline = math.inf
+        self._closed = threading.Event()
+        self._thread = threading.Thread(target=self._watch, name="phxqueue-relay-watchdog", daemon=True)
+        self._thread.start()
 
-    # The driver may close its descriptor meanwhile, and another socket may get that number.
-    with socket.socket(fileno=socket.dup(descriptor)) as own:
-        timer = threading.Timer(_REPLY_S_MAX, shut_down)
-        timer.daemon = True
-        timer.start()
-        try:
-            yield
-        finally:
-            timer.cancel()
-            timer.join()
+    def __enter__(self) -> None:
+        self._deadline = now() + _REPLY_S_MAX
+
+    def __exit__(self, *_: object) -> None:
+        self._deadline = math.inf
+
+    def close(self) -> None:
+        self._closed.set()
+        self._thread.join()
+
+    def _watch(self) -> None:
+        with self._socket, contextlib.suppress(OSError):
+            # A block that begins during a wait has its deadline after that wait, so it need not wake this thread.
+            while (left_s := self._deadline - now()) > 0:
+                if self._closed.wait(min(left_s, _REPLY_S_MAX)):
+                    return
+            self._socket.shutdown(socket.SHUT_RDWR)
