@@ -437,6 +437,31 @@ export function inboxCases(url: string): void {
     t.is(await countRows(pool, 'bookings'), 3);
   });
 
+  postgresTest('an outbox row that is sent again repeats no write of its children', async (t) => {
+    const { pool, queue, client } = await setUp(t);
+    const [other, children] = [
+      await client.createQueue<number>(newName(), SETTINGS),
+      await client.createQueue<number>(newName(), SETTINGS),
+    ];
+    children.work(inbox.once(pool, book));
+    for (const each of [queue, other]) each.work(({ step }) => step.invoke('pay', children, 2));
+    const headers = { 'outbox-id': randomUUID() };
+    const counts: number[] = [];
+    for (const [target, body, options] of [
+      [queue, 1, { headers }],
+      [queue, 1, { headers }],
+      [queue, 2, { headers }],
+      [queue, 1, { headers, key: 'a' }],
+      [queue, 1, { headers, tenant: 'a' }],
+      [queue, 1, { headers: { 'outbox-id': randomUUID() } }],
+      [other, 1, { headers }],
+    ] as const) {
+      await target.result((await target.send(body, options)).id, { timeoutMs: TEST_TIMEOUT_MS });
+      counts.push(await countRows(pool, 'bookings'));
+    }
+    t.deepEqual(counts, [1, 1, 2, 3, 4, 5, 6]);
+  });
+
   postgresTest("a step's time limit rolls its transaction back, so that the retry can commit", async (t) => {
     const { pool, queue } = await setUp(t);
     const { id } = await queue.send(1);

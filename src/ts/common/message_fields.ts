@@ -19,6 +19,9 @@ interface MessageField {
 const TEXT = { type: 'string', minLength: 1, maxLength: KEY_BYTES_MAX } as const;
 const DURATION = { type: 'integer', minimum: 0, maximum: DELAY_MS_MAX } as const;
 
+/** The header that identifies a row of the outbox. Unlike a message's id, it survives a repetition after a restore. */
+export const OUTBOX_ID_HEADER = 'outbox-id';
+
 /** The values of `dedup_mode`, with their numbers in replicated commands. */
 export const DedupMode = { window: 0, pending: 1, replace: 2 } as const;
 

@@ -1,5 +1,6 @@
 /** Handles the requests with which the holder of a lease writes to a journal. */
 import { hash } from 'node:crypto';
+import { OUTBOX_ID_HEADER } from '../../../../common/message_fields.js';
 import {
   type ContinueRequest,
   decode,
@@ -235,7 +236,7 @@ async function withParent(
   };
   const has_stable_ids = context.hasFeature(context.paxosGroupOf(target), 'workflow_control');
   const step = [
-    own.parent?.stable_id || parent.id,
+    own.parent?.stable_id || outboxIdentity(queue.name, own) || parent.id,
     group.name,
     name,
     ...versionOf(partition.group(target.group_id), ref.id, name),
@@ -254,6 +255,12 @@ async function withParent(
     return { ...send, record: encode('QueueMessage', child) };
   });
   return { sends: children, is_recursive: sends.every(({ queue_uid }) => ancestor_queues.includes(queue_uid)) };
+}
+
+/** Identifies a row of the outbox as the inbox does, because the relay may send it again under a new message id. */
+function outboxIdentity(queue: string, { headers, key, tenant, body }: QueueMessage): string[] | undefined {
+  const outbox_id = headers.find(({ name }) => name === OUTBOX_ID_HEADER)?.value;
+  return outbox_id && [queue, hash('sha256', outbox_id), key, tenant, hash('sha256', body)];
 }
 
 /** Identifies a child across replays of its parent. The queue counts because the child's own children inherit the id. */
