@@ -1,6 +1,7 @@
 /** The quick tests of the outbox, the inbox and the shop. They are one file, so that they share their two servers. */
 import { sharedServer } from '../sdk/client/fixture.js';
 import { clusterCases } from './cluster_cases.js';
+import { connectionCases } from './connection_cases.js';
 import { disturbanceCases } from './disturbance_cases.js';
 import { followUpCases } from './follow_up_cases.js';
 import { inboxCases } from './inbox_cases.js';
@@ -28,6 +29,7 @@ for (const declare of [
   clusterCases,
   disturbanceCases,
   timeLimitCases,
+  connectionCases,
   shopCases,
 ])
   declare(url);

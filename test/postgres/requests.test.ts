@@ -138,6 +138,8 @@ test('outbox.attach refuses a client that was not awaited', (t) => {
 function slowPool() {
   const calls: string[] = [];
   const client = Object.assign(new EventEmitter(), {
+    readyForQuery: true,
+    getTransactionStatus: () => 'I',
     release: () => calls.push('release'),
     async query({ text }: { text: string }) {
       calls.push(text.replace(/.*; /, ''));

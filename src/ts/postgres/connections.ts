@@ -3,6 +3,7 @@ import type { EventEmitter } from 'node:events';
 import { connect } from 'node:net';
 import type { Pool, PoolClient, PoolConfig, QueryResult } from 'pg';
 import { now, startTimeLimit, startTimer, stopTimer } from '../sdk/clock.js';
+import { PhxQueueError, warnOnce } from '../sdk/errors.js';
 import { pause } from '../sdk/waiting.js';
 
 /** The limits for a pool that sets no `connectionTimeoutMillis` or `query_timeout`. */
@@ -15,6 +16,13 @@ const CANCEL_MS_MAX = 2_000;
 /** A request to cancel has no effect if it overtakes its query, so it is repeated while the query runs. */
 const CANCELS_MAX = 3;
 const CANCEL_PAUSE_MS = 50;
+
+/** The default `max` of a pool. */
+const POOL_SIZE = 10;
+/** The state in PostgreSQL's message ReadyForQuery if no transaction is open. */
+export const IDLE = 'I';
+/** PostgreSQL's code for a statement in a transaction that has failed. */
+export const IN_FAILED_TRANSACTION = '25P02';
 
 /** What the JavaScript client of `pg` knows of its session. The native client, or an older one, lacks some of it. */
 interface ClientInternals {
@@ -43,8 +51,50 @@ export function optionsOf(pool: Pool): PoolConfig {
   return pool.options ?? {};
 }
 
-/** Takes a connection within a time limit. With `may_queue`, the wait for a busy pool has no limit of ours. */
-export function takeConnection(pool: Pool, may_queue = false): Promise<PoolClient> {
+/** The SQLSTATE of an error from PostgreSQL, or the code of another error. */
+export function codeOf(error: unknown): unknown {
+  return error instanceof Error && 'code' in error ? error.code : undefined;
+}
+
+/** Listens to the `error` event of a pool or a client, which would otherwise end the process. Queries fail anyway. */
+export function ignoreError(): void {}
+
+/**
+ * Takes a connection that has no transaction open, within a time limit. With `may_queue`, the wait for a busy pool has no
+ * limit of ours.
+ */
+export async function takeConnection(pool: Pool, may_queue = false): Promise<PoolClient> {
+  const problem = 'the application has returned a connection to its pool with an open transaction';
+  for (let closed = 0; closed <= (optionsOf(pool).max ?? POOL_SIZE); closed += 1) {
+    const client = await takeAnyConnection(pool, may_queue);
+    if (!(await hasTransaction(pool, client))) return client;
+    // Closing rolls back, and also ends the session's advisory locks, which the same code may have left.
+    client.release(true);
+    warnOnce('open transaction', `${problem}, which is now rolled back: run COMMIT or ROLLBACK before release()`);
+  }
+  throw new PhxQueueError('rolled_back', 'every connection of the pool has an open transaction');
+}
+
+/** A pool does not reset a connection that returns. If the check fails, this discards the connection and rejects. */
+async function hasTransaction(pool: Pool, client: PoolClient): Promise<boolean> {
+  const internals = internalsOf(client);
+  // An older `pg` keeps no status, and a query that is still running may change it.
+  const status = internals.readyForQuery ? internals.getTransactionStatus?.() : undefined;
+  if (status) return status !== IDLE;
+  client.on('error', ignoreError);
+  try {
+    // The two times are equal only in the first statement of a transaction.
+    const { rows } = await queryInTime(pool, client, 'select where statement_timestamp() <> transaction_timestamp()');
+    client.off('error', ignoreError);
+    return rows.length > 0;
+  } catch (error) {
+    if (codeOf(error) === IN_FAILED_TRANSACTION) return true;
+    void discard(pool, client);
+    throw error;
+  }
+}
+
+function takeAnyConnection(pool: Pool, may_queue: boolean): Promise<PoolClient> {
   const waiting = WAITING.get(pool) ?? watchPool(pool);
   const is_queued = may_queue && (pool.idleCount > 0 || pool.totalCount >= (optionsOf(pool).max ?? Infinity));
   waiting.count += 1;

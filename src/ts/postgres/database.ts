@@ -2,7 +2,7 @@
 import type { Pool } from 'pg';
 import { describeValue } from '../common/describe.js';
 import { argumentError } from '../sdk/errors.js';
-import { discard, queryAlone, takeConnection } from './connections.js';
+import { codeOf, discard, ignoreError, queryAlone, takeConnection } from './connections.js';
 
 /** The longest time for which the outbox and the inbox keep a row: about 10 years. */
 export const KEEP_MS_MAX = 3_660 * 24 * 3_600_000;
@@ -75,15 +75,23 @@ export async function selectRows<Row>(database: Queryable, select: string, value
   return JSON.parse((rows[0] as { json: string }).json);
 }
 
+/**
+ * Like `selectRows`, but commits before PostgreSQL sends the rows. If they exceed the socket's buffers, a frozen process
+ * would otherwise keep the statement's locks. `database` must run its queries with `queryAlone`.
+ */
+export async function commitAndRead<Row>(database: Queryable, statement: string, values: unknown[]): Promise<Row[]> {
+  // A setting carries the rows over the commit. `convert_to` rolls back if the connection's encoding cannot hold them.
+  const text = `begin; with found as (${statement})
+    select length(convert_to(set_config('phxqueue.reply', coalesce(json_agg(found), '[]')::text, false), pg_client_encoding()))
+    from found; commit; select current_setting('phxqueue.reply') as json, set_config('phxqueue.reply', '', false)`;
+  const { rows } = await database.query(text, values).catch(rethrowWithRemedy);
+  return JSON.parse((rows[0] as { json: string }).json);
+}
+
 /** Whether a table of the schema exists, and the role may insert into it. */
 export async function mayInsert(database: Queryable, table: string): Promise<boolean> {
   const select = "select has_table_privilege(to_regclass('phxqueue.' || $1), 'insert') as may";
   return (await selectRows<{ may: boolean | null }>(database, select, [table]))[0]?.may === true;
-}
-
-/** The SQLSTATE of an error from PostgreSQL, or the code of another error. */
-export function codeOf(error: unknown): unknown {
-  return error instanceof Error && 'code' in error ? error.code : undefined;
 }
 
 /** Whether PostgreSQL could not convert a text between the database's encoding and that of the connection. */
@@ -104,6 +112,3 @@ export function rethrowWithRemedy(error: unknown): never {
   }
   throw error;
 }
-
-/** Listens to the `error` event of a pool or a client, which would otherwise end the process. Queries fail anyway. */
-export function ignoreError(): void {}

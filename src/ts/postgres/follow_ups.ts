@@ -6,7 +6,8 @@ import type { Session } from '../sdk/session.js';
 import { pause } from '../sdk/waiting.js';
 import { pathOf } from '../sdk/wire.js';
 import { isAboutRows, type NumberedBatch, postBatch, toRowText } from './batch.js';
-import { ignoreError, type Queryable, runQuery, selectRows, toAscii } from './database.js';
+import { ignoreError } from './connections.js';
+import { commitAndRead, type Queryable, runQuery, selectRows, toAscii } from './database.js';
 import {
   CHANGE_SOURCE,
   type Cluster,
@@ -93,7 +94,7 @@ export class FollowUps {
     if (info && created_at && Date.parse(created_at) <= Date.parse(info.created_at)) return info.created_at;
     const values = [queue, source, storedThrough, info?.created_at ?? 'epoch'];
     for (let count = CHUNK_ROWS_MAX; count === CHUNK_ROWS_MAX; ) {
-      count = (await runQuery(this.#database, REWIND, values)).rows.length;
+      count = (await commitAndRead(this.#database, REWIND, values)).length;
       if (count > 0) this.#session.logger.warn({ queue, rows: count }, 'queue lacks follow-ups, sending them again');
     }
     return info?.created_at;
@@ -151,8 +152,8 @@ export class FollowUps {
   }
 
   async #nextBatch(queue: string, rows_max: number): Promise<Batch | null | undefined> {
-    return (await selectRows<{ batch: Batch | null }>(this.#database, this.#sql.next_batch, [queue, rows_max]))[0]
-      ?.batch;
+    const [row] = await commitAndRead<{ batch: Batch | null }>(this.#database, this.#sql.next_batch, [queue, rows_max]);
+    return row?.batch;
   }
 
   /**

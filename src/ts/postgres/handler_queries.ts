@@ -2,8 +2,7 @@
 import type { PoolClient, QueryResult } from 'pg';
 import { TIMER_MS_MAX } from '../common/timers.js';
 import { endOfTurn } from '../sdk/waiting.js';
-import { internalsOf, lastResult } from './connections.js';
-import { codeOf, ignoreError } from './database.js';
+import { codeOf, ignoreError, internalsOf, lastResult } from './connections.js';
 import { effectOf, NestedTransactions } from './nested_transactions.js';
 import { type Statement, splitStatements } from './sql_lexer.js';
 

@@ -1,11 +1,12 @@
 /** The inbox: a record of handled messages, which commits in the same transaction as the handler's writes. */
 import { createHash } from 'node:crypto';
 import type { Pool, PoolClient } from 'pg';
+import { OUTBOX_ID_HEADER } from '../common/message_fields.js';
 import { now } from '../sdk/clock.js';
 import { argumentError, PhxQueueError, warnOnce } from '../sdk/errors.js';
 import { checkRange } from '../sdk/limits.js';
 import { OptionReader } from '../sdk/options.js';
-import { inbox_messages, OUTBOX_ID_HEADER } from '../sdk/outbox_ids.js';
+import { inbox_messages } from '../sdk/outbox_ids.js';
 import { unlessAborted } from '../sdk/waiting.js';
 import type { Action } from '../sdk/workflows/actions.js';
 import { checkingArguments, mistake } from '../sdk/workflows/errors.js';
@@ -16,11 +17,10 @@ import { resultFields } from '../sdk/working/outcome.js';
 import { TransactionSends } from '../sdk/working/transaction_sends.js';
 import { work_listeners } from '../sdk/working/worker.js';
 import { checkNotGenerator } from '../sdk/working/worker_options.js';
-import { takeConnection } from './connections.js';
+import { codeOf, IN_FAILED_TRANSACTION, ignoreError, takeConnection } from './connections.js';
 import {
   checkPool,
-  codeOf,
-  ignoreError,
+  commitAndRead,
   KEEP_MS_MAX,
   type Queryable,
   rethrowWithRemedy,
@@ -40,11 +40,17 @@ const CLAIMS_MAX = 5;
 const ROW = 'message_id = $1 and queue = $2 and group_name = $3';
 /** The `ack` of a row while its handler runs. Others see it if a handler of release 0.4.0 has run COMMIT itself. */
 const UNFINISHED = '{"unfinished":true}';
+/**
+ * A session that is blocked in sending a reply to a frozen worker does not count as idle, and no other time limit of
+ * PostgreSQL interrupts it. This lets the kernel end it after the time that the application allows for an idle one.
+ */
+const LIMIT_BLOCKED_REPLY = `case when current_setting('tcp_user_timeout') = '0'
+  then set_config('tcp_user_timeout', current_setting('idle_in_transaction_session_timeout'), true) end`;
 const CLAIM = `insert into phxqueue.inbox (message_id, queue, group_name, expires_at, ack)
   values ($1, $2, $3, now() + $4 * interval '1 ms', '${UNFINISHED}') on conflict do nothing
   returning current_setting('role') as role, session_user::text as login, txid_current()::text as xid,
     current_setting('standard_conforming_strings') as standard_strings, current_setting('transaction_isolation') as isolation,
-    current_setting('synchronous_commit') as durability`;
+    current_setting('synchronous_commit') as durability, ${LIMIT_BLOCKED_REPLY}`;
 /**
  * Reads the row of an earlier delivery. If that delivery's commit was interrupted, the row is visible before a synchronous
  * standby has it. The commit of this write waits for both.
@@ -65,8 +71,6 @@ const FINISH = `insert into phxqueue.inbox (message_id, queue, group_name, expir
   on conflict (message_id, queue, group_name) do update set ack = nullif($4::text, '{}')::json
   returning case when array_position(${DURABILITIES}, current_setting('synchronous_commit'))
     < array_position(${DURABILITIES}, $6::text) then set_config('synchronous_commit', $6::text, true) end`;
-/** PostgreSQL's code for a statement in a transaction that has failed. */
-const IN_FAILED_TRANSACTION = '25P02';
 const DELETE_OLD = `delete from phxqueue.inbox where ctid = any(array(
   select ctid from phxqueue.inbox where expires_at < now() limit ${CHUNK_ROWS_MAX} for update skip locked)) returning 1`;
 
@@ -185,8 +189,8 @@ function once<Body, Result>(
     const work = async (): Promise<[Handled<Result>, FollowUps | undefined]> => {
       if (now() >= cleanup_at_ms) {
         cleanup_at_ms = now() + Math.min(keepMs, CLEANUP_MS);
-        const { rows } = await connection.outside.query(DELETE_OLD).catch(rethrowWithRemedy);
-        if (rows.length === CHUNK_ROWS_MAX) cleanup_at_ms = 0;
+        const deleted = await commitAndRead(connection.outside, DELETE_OLD, []);
+        if (deleted.length === CHUNK_ROWS_MAX) cleanup_at_ms = 0;
       }
       const sender = await senders.forDelivery(connection.outside, message.queue, json.receipt);
       return [await transact(pool, connection, message, handler, keepMs, sender), sender];
@@ -283,7 +287,7 @@ async function claim(
       if (codeOf(error) !== SERIALIZATION_FAILURE) rethrowWithRemedy(error);
     }
     await connection.rollback();
-    const [found] = (await connection.outside.query(TOUCH_ROW, row)).rows as { ack: string | null }[];
+    const [found] = await commitAndRead<{ ack: string | null }>(connection.outside, TOUCH_ROW, row);
     if (found !== undefined) return { ack: JSON.parse(found.ack ?? 'null'), row };
   }
   throw new PhxQueueError('rolled_back', "other transactions keep changing the message's row in phxqueue.inbox");

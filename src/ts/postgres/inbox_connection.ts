@@ -1,15 +1,24 @@
 /** The connection of one delivery. It watches that only the inbox ends the transaction. */
 import type { Pool, PoolClient, QueryResult } from 'pg';
 import { PhxQueueError } from '../sdk/errors.js';
-import { discard, inTime, internalsOf, lastResult, optionsOf, queryAlone, queryInTime } from './connections.js';
-import { codeOf, ignoreError, type Queryable } from './database.js';
+import {
+  codeOf,
+  discard,
+  IDLE,
+  ignoreError,
+  inTime,
+  internalsOf,
+  lastResult,
+  optionsOf,
+  queryAlone,
+  queryInTime,
+} from './connections.js';
+import type { Queryable } from './database.js';
 import { HandlerQueries, type QueryTarget } from './handler_queries.js';
 import { OPEN_GUARD } from './nested_transactions.js';
 
 /** The limit for the inbox's own statements. It is long, because a claim waits for another delivery's handler. */
 const STATEMENT_MS_MAX = 120_000;
-/** The state in PostgreSQL's message ReadyForQuery if no transaction is open. */
-const IDLE = 'I';
 
 /** Holds a connection of the pool until `release` or `close`. */
 export class InboxConnection implements QueryTarget {

@@ -1,5 +1,6 @@
 /** Creates and migrates the schema `phxqueue`. docs/internals/outbox.md explains the migrations. */
-import { checkQueryable, codeOf, type Queryable, runQuery, selectRows } from './database.js';
+import { codeOf } from './connections.js';
+import { checkQueryable, type Queryable, runQuery, selectRows } from './database.js';
 import { CLUSTER_COLUMNS, FOLLOW_UP_FUNCTIONS, FOLLOW_UP_TABLE } from './follow_up_functions.js';
 import { ENCODING_FUNCTIONS, LOCK_CLASS, NEXT_BATCH_FUNCTION, RELAY_FUNCTIONS } from './relay_functions.js';
 import {

@@ -1,11 +1,11 @@
 /** The outbox: messages that an application stores in its own PostgreSQL transaction, and a relay sends on. */
 
+import { OUTBOX_ID_HEADER } from '../common/message_fields.js';
 import { NameCheck } from '../common/option_check.js';
 import { BodyFormat } from '../sdk/body.js';
 import type { Client } from '../sdk/client.js';
 import { newId } from '../sdk/ids.js';
 import { optionsObject } from '../sdk/options.js';
-import { OUTBOX_ID_HEADER } from '../sdk/outbox_ids.js';
 import { Queue } from '../sdk/queue.js';
 import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing } from '../sdk/sending/outgoing.js';
 import { sendOne } from '../sdk/sending/send_calls.js';

@@ -4,7 +4,7 @@ import { PhxQueueError } from '../sdk/errors.js';
 import type { Session } from '../sdk/session.js';
 import { pathOf } from '../sdk/wire.js';
 import { isAboutRows, type NumberedBatch, postBatch } from './batch.js';
-import { isEncodingError, mayInsert, type Queryable, selectRows, toAscii } from './database.js';
+import { commitAndRead, isEncodingError, mayInsert, type Queryable, selectRows, toAscii } from './database.js';
 import { deleteOldIds, recordIds } from './message_ids.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
 
@@ -177,7 +177,7 @@ export class QueueRelay {
   /** Calls a function of the schema, and resolves to its result, whose type the caller states. */
   async #call<Result = unknown>(name: string, ...values: unknown[]): Promise<Result> {
     const select = `select phxqueue.${name}(${values.map((_, at) => `$${at + 1}`).join()}) as result`;
-    const [row] = await selectRows<{ result: Result }>(this.#context.database, select, values);
+    const [row] = await commitAndRead<{ result: Result }>(this.#context.database, select, values);
     return row?.result as Result;
   }
 }

@@ -1,7 +1,7 @@
 import type { Pool, PoolClient } from 'pg';
 import { closedError } from '../sdk/errors.js';
-import { discard, queryAlone, takeConnection } from './connections.js';
-import { ignoreError, type Queryable } from './database.js';
+import { discard, ignoreError, queryAlone, takeConnection } from './connections.js';
+import type { Queryable } from './database.js';
 import { WAKE_CHANNEL } from './schema.js';
 
 /** The one connection that a relay takes from the pool. It runs one query at a time, and reconnects after a failure. */

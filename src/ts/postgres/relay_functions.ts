@@ -1,6 +1,6 @@
 /**
- * The relay's steps in the database. Each is one statement, so it works behind a transaction pooler, and a relay that
- * freezes holds no lock. docs/internals/outbox.md explains why they send each row once.
+ * The relay's steps in the database. Each is one statement, so it works behind a transaction pooler, and can commit
+ * without the relay. docs/internals/outbox.md explains why they send each row once.
  */
 
 /** The first key of our advisory locks: "phxq" in ASCII. */

@@ -8,9 +8,8 @@ import {
   NAME_LENGTH_MAX,
 } from '../common/api_limits.js';
 import { describeValue } from '../common/describe.js';
-import { DedupMode, RETRY_FIELDS } from '../common/message_fields.js';
+import { DedupMode, OUTBOX_ID_HEADER, RETRY_FIELDS } from '../common/message_fields.js';
 import { argumentError } from '../sdk/errors.js';
-import { OUTBOX_ID_HEADER } from '../sdk/outbox_ids.js';
 import { LOCK_CLASS } from './relay_functions.js';
 
 /** The channel on which a commit wakes the relay. The payload is a queue's name. */

@@ -1,9 +1,8 @@
 /** The ids of outbox rows. Calls that name a message take one, which only the database can translate. */
+import { OUTBOX_ID_HEADER } from '../common/message_fields.js';
 import { PhxQueueError } from './errors.js';
 import type { Session } from './session.js';
 
-/** The header that identifies a row of the outbox. Unlike a message's id, it survives a repetition after a restore. */
-export const OUTBOX_ID_HEADER = 'outbox-id';
 /** An `outboxId` is a UUID of version 4, while a message id has version 8. */
 export const OUTBOX_ID: RegExp = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/;
 
