@@ -11,9 +11,11 @@ import sys
 import threading
 import types
 import urllib.error
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
+from typing import Annotated
 
 import pydantic
 import pytest
@@ -23,7 +25,8 @@ from support import TIMEOUT_S, status, until
 import phxqueue
 from phxqueue import NonRetryableError, PhxQueueError, StepFailedError
 from phxqueue._errors import warn_once
-from phxqueue._step_errors import abort_error, from_record, to_record
+from phxqueue._schemas import Converter
+from phxqueue._step_errors import abort_error, from_record, is_refusal, to_record
 from phxqueue._step_tasks import Tasks, _has_failed
 from phxqueue._transport import Transport
 
@@ -274,6 +277,82 @@ def test_a_schema_gives_the_same_object_in_every_run(flow, form):
     assert flow.run(handler, form)["due_at"].startswith(("2299-12-31T23:59", "2300-01-01T00:00"))
     flow.skip()
     assert seen == [charge, charge]
+
+
+class Line(pydantic.BaseModel):
+    id: uuid.UUID = pydantic.Field(default_factory=uuid.uuid4)
+    cents: Annotated[int, pydantic.AfterValidator(lambda euros: euros * 100)]
+    note: str = None
+
+
+@dataclasses.dataclass
+class Invoice:
+    lines: list[Line]
+    at: datetime = dataclasses.field(default_factory=datetime.now)
+
+
+def test_a_schema_gives_the_same_defaults_in_every_run_and_applies_its_validators_once(flow):
+    seen = []
+
+    def handler(message):
+        seen.append(message.step.run("invoice", lambda: {"lines": [{"cents": 3}]}, schema=Invoice))
+        message.step.sleep("nap", DAY_MS)
+
+    flow.run(handler, "blocking")
+    flow.skip()
+    assert (seen[0], seen[0].lines[0].cents) == (seen[1], 300)
+
+
+@pytest.mark.parametrize(
+    ("kind", "default"),
+    [
+        (pydantic.SecretStr, pydantic.SecretStr("key")),
+        (int, "none"),
+        (Annotated[int, pydantic.AfterValidator(abs)], -1),
+    ],
+)
+def test_a_default_that_would_be_read_back_as_another_value_is_not_recorded(kind, default, caplog):
+    warn_once.cache_clear()
+    schema = pydantic.create_model("Model", field=(kind, pydantic.Field(default_factory=lambda: default)))
+    assert Converter(schema).to_jsonable({}) == {}
+    assert "default_factory" in caplog.text
+
+
+@pytest.mark.parametrize("kind", ["invoke", "spawn"])
+def test_a_caught_refusal_of_a_child_is_recorded(flow, kind):
+    caught = []
+
+    def handler(message):
+        try:
+            getattr(message.step, kind)("ship", "parcels", [{"body": 1}])
+        except PhxQueueError as error:
+            caught.append((error.code, isinstance(error, StepFailedError)))
+            message.step.run("refund", int)
+        message.step.sleep("nap", DAY_MS)
+
+    flow.run(handler, "blocking")
+    flow.client.create_queue("parcels")
+    assert entries(flow.skip()) == ["failure ship", "run refund", "sleep nap"]
+    assert caught == [("queue_not_found", kind == "invoke")] * 2
+
+
+@pytest.mark.parametrize(("kind", "attempts"), [("invoke", 1), ("spawn", 2)])
+def test_a_refused_invoke_makes_a_dead_letter_at_once_and_a_refused_spawn_is_retried(flow, kind, attempts):
+    found = flow.run(lambda each: getattr(each.step, kind)("ship", "parcels", [{"body": 1}]), "blocking", attempts=2)
+    assert (found["state"], found["attempts"], entries(found)) == ("dead", attempts, [])
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        PhxQueueError("internal", "", status=500, outcome_unknown=True),
+        PhxQueueError("upgrade_required", "", status=409),
+        PhxQueueError("lease_lost", "", status=409),
+        PhxQueueError("closed", ""),
+    ],
+)
+def test_an_error_that_is_not_about_the_children_is_no_refusal(error):
+    assert not is_refusal(error)
 
 
 def test_a_value_that_does_not_match_its_schema_is_recorded_and_makes_a_dead_letter_at_once(flow):

@@ -325,7 +325,7 @@ def test_no_action_starts_after_the_handler_has_failed(flow):
     assert entries(flow.run(handler)) == ["run nested", "run slow"]
 
 
-def test_continue_as_new_lets_a_running_step_finish_and_starts_no_other(flow):
+def test_continue_as_new_lets_a_branch_finish_its_steps(flow):
     calls = []
 
     async def handler(message):
@@ -345,7 +345,71 @@ def test_continue_as_new_lets_a_running_step_finish_and_starts_no_other(flow):
         return [step.carried, message.steps]
 
     assert flow.run(handler)["result"] == '[{"at":1},[]]'
-    assert (calls, flow.errors) == (["slow"], [])
+    assert (calls, flow.errors) == (["slow", "next"], [])
+
+
+def leaving(branch):
+    """Returns a handler that starts a branch without awaiting it, and continues as new once."""
+    tasks = []
+
+    async def handler(message):
+        if message.step.carried is None:
+            tasks.append(asyncio.create_task(branch(message.step)))
+            await message.step.continue_as_new(1)
+
+    return handler
+
+
+def test_continue_as_new_does_not_drop_a_wait(flow):
+    found = flow.run(leaving(lambda step: step.sleep("month", DAY_MS)))
+    assert (found["state"], found["attempts"]) == ("dead", 1)
+    assert 'continue_as_new before its step "month" ended' in found["reason"]
+
+
+def test_continue_as_new_lets_a_step_have_its_retries(flow):
+    attempts = []
+
+    def bill(context):
+        attempts.append(context.attempt)
+        return 1 / (context.attempt - 1)
+
+    found = flow.run(leaving(lambda step: step.run("bill", bill, retry={"backoff_min_ms": DAY_MS})))
+    assert found.get("waiting_for") == "retry"
+    assert (flow.skip()["outcome"], attempts, flow.errors) == ("acknowledged", [1, 2], [])
+
+
+def test_continue_as_new_gives_up_a_wait_that_a_final_failure_has_interrupted(flow):
+    tasks, retry = [], {"backoff_min_ms": DAY_MS}
+
+    async def handler(message):
+        step = message.step
+        if step.carried is None:
+            with contextlib.suppress(NonRetryableError):
+                await asyncio.gather(step.wait_for("paid"), step.run("ask", lambda: fail(NonRetryableError())))
+            tasks.append(asyncio.create_task(step.run("bill", lambda context: 1 / (context.attempt - 1), retry=retry)))
+            await step.continue_as_new(1)
+
+    assert flow.run(handler).get("waiting_for") == "retry"
+    assert (flow.skip()["outcome"], flow.errors) == ("acknowledged", [])
+
+
+def test_a_step_that_comes_too_late_for_continue_as_new_is_reported(flow):
+    continued, tasks = asyncio.Event(), []
+
+    async def late(step):
+        await continued.wait()
+        await step.run("late", pytest.fail)
+
+    async def handler(message):
+        if message.step.carried is None:
+            tasks.append(asyncio.create_task(late(message.step)))
+            await message.step.continue_as_new(1)
+        continued.set()
+        await asyncio.wait(tasks)
+
+    flow.run(handler)
+    flow.close()
+    assert ['called step "late"' in str(error) for error in flow.errors] == [True]
 
 
 @pytest.mark.filterwarnings("ignore:coroutine 'step continue_as_new' was never awaited")

@@ -178,6 +178,29 @@ test.serial(
   },
 );
 
+test.serial('continueAsNew rejects with suspended in a caller of receive', async (t) => {
+  const { queue } = await setUp(t);
+  const next = async () => (await queue.receive({ waitMs: 20_000 }))[0]?.step;
+  await t.throwsAsync(async () => (await next())?.continueAsNew(2), { code: 'suspended' });
+  t.is((await next())?.carried, 2);
+});
+
+test.serial('a workflow that has compensated for a missing queue sends no child once that exists', async (t) => {
+  const { client, idle, skip } = await connect(t);
+  const [orders, shipments] = [await client.createQueue(newName()), client.queue(newName())];
+  const codes: unknown[] = [];
+  orders.work(async ({ step }) => {
+    await step.invoke('invoke', shipments, 1).catch(({ code }) => codes.push(code));
+    await step.spawn('spawn', shipments, [{ body: 1 }]).catch(({ code }) => codes.push(code));
+    await step.sleep('nap', DAY_MS);
+  });
+  await orders.send(1);
+  await idle();
+  await client.createQueue(shipments.name);
+  await skip(orders);
+  t.deepEqual(codes, Array(4).fill('queue_not_found'));
+});
+
 test.serial('a forced abort skips the clean-up, and a clean-up that fails makes a dead letter', async (t) => {
   const { queue, id, idle, status } = await setUp(t);
   const other = await queue.send(1);

@@ -4,7 +4,14 @@ import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { JOURNAL_BYTES_MAX, JOURNAL_ENTRIES_MAX } from '../../../src/ts/common/api_limits.js';
-import { type Message, NonRetryableError, type StepContext, StepFailedError } from '../../../src/ts/index.js';
+import {
+  type Message,
+  NonRetryableError,
+  PhxQueueError,
+  type StepContext,
+  StepFailedError,
+} from '../../../src/ts/index.js';
+import { asRefusal, isRefusal } from '../../../src/ts/sdk/workflows/errors.js';
 import { until } from '../../support/waiting.js';
 import { problem } from '../client/fake_server.js';
 import { gate, range } from '../client/fixture.js';
@@ -370,9 +377,91 @@ test('a value is sent again after an error that leaves its outcome unknown', asy
   t.deepEqual([calls, bodies('steps').length], [['steps a', 'ack'], 2]);
 });
 
-check('continueAsNew lets a running step finish, and starts no other', 'steps a, continue', null, ({ step }) =>
-  Promise.all([step.run('a', slow).then(() => step.run('b', slow)), step.continueAsNew(1)]),
+/** Starts a branch without awaiting it, and continues as new. */
+const leaving =
+  (branch: Handler): Handler =>
+  (message, queue) => {
+    void branch(message, queue);
+    return message.step.continueAsNew();
+  };
+check(
+  'continueAsNew lets a branch finish its steps',
+  'steps a, steps b, continue',
+  null,
+  leaving(({ step }) => step.run('a', slow).then(() => step.run('b', slow))),
 );
+check(
+  'continueAsNew lets a step have its retries',
+  'retry a, suspend',
+  null,
+  leaving(({ step }) => step.run('a', fail, RETRY)),
+);
+check(
+  'continueAsNew does not drop a wait',
+  'dead',
+  /called continueAsNew before its wait "month"/,
+  leaving(({ step }) => step.sleep('month', 1)),
+);
+check(
+  'continueAsNew does not drop the later wait of a branch',
+  'steps a, dead',
+  /before its wait "month"/,
+  leaving(({ step }) => step.run('a', slow).then(() => step.sleep('month', 1))),
+);
+check(
+  'continueAsNew does not drop an invoke without await',
+  'spawn bill, dead',
+  /before its wait "bill"/,
+  leaving(({ step }, queue) => step.invoke('bill', queue, 1)),
+);
+check(
+  'continueAsNew does not hide a later failure that a branch catches',
+  'dead',
+  /refused/,
+  leaving(({ step }) => step.run('a', refuse).catch(ignore)),
+);
+check('continueAsNew leaves a child that has lost a race', 'spawn slow, steps a, continue', null, ({ step }, queue) =>
+  Promise.race([step.invoke('slow', queue, 1), step.run('a', slow)]).then(() => step.continueAsNew()),
+);
+check('no step passes a continueAsNew without await', 'dead', /lacks its await/, ({ step }) => {
+  void step.continueAsNew();
+  return step.run('close', slow);
+});
+check('a handler may return without awaiting continueAsNew', 'steps a, steps b, continue', null, ({ step }) => {
+  void step.run('a', slow).then(() => step.run('b', slow));
+  void step.continueAsNew();
+});
+check(
+  'continueAsNew does not hide an abort that has stopped only the loser of a race',
+  'steps a, nack',
+  null,
+  ({ step }) => {
+    const loser = step.run('loser', ({ signal }) => delay(60_000, 0, { signal }));
+    return Promise.race([loser, step.run('a', slow)]).then(() => step.continueAsNew());
+  },
+  {
+    options: { onAbort: 'throw' },
+    answer: (call) => (call === 'steps a' ? { body: { abort_requested: true } } : undefined),
+  },
+);
+
+test('the first of two calls of continueAsNew wins', async (t) => {
+  const { bodies } = await handle(t, ({ step }) => Promise.all([step.continueAsNew(1), step.continueAsNew(2)]));
+  t.like(bodies('continue'), [{ value: '1' }]);
+});
+
+test('a step that comes too late for continueAsNew is reported', async (t) => {
+  const continued = gate();
+  const { calls, errors } = await handle(
+    t,
+    leaving(({ step }) => continued.opened.then(() => step.run('a', slow))),
+  );
+  continued.open();
+  await slow();
+  t.deepEqual(calls, ['continue']);
+  t.regex(errors.join(), /called step "a"/);
+});
+
 check('continueAsNew does not hide the failure of a running step', 'nack', /declined/, ({ step }) => {
   void step.run('a', () => slow().then(fail));
   return step.continueAsNew();
@@ -561,6 +650,58 @@ check('continueAsNew lets an earlier step start that had to ask for the level', 
 check('continueAsNew lets all earlier spawns take their turn', 'spawn a, spawn b, continue', null, ({ step }, queue) =>
   Promise.all([step.spawn('a', queue, [{ body: 1 }]), step.spawn('b', queue, [{ body: 1 }]), step.continueAsNew()]),
 );
+
+const SENDERS: Readonly<Record<string, (...call: Parameters<Handler>) => Promise<unknown>>> = {
+  invoke: ({ step }, queue) => step.invoke('ship', queue, 1),
+  spawn: ({ step }, queue) => step.spawn('ship', queue, [{ body: 1 }]),
+};
+const NO_QUEUE = problem(404, 'queue_not_found');
+for (const [kind, ship] of Object.entries(SENDERS)) {
+  const refunding: Handler = (message, queue) => ship(message, queue).catch(() => message.step.run('refund', ignore));
+  for (const [status, code] of [
+    [404, 'queue_not_found'],
+    [403, 'forbidden'],
+    [413, 'message_too_large'],
+  ] as const) {
+    const [title, script] = [`${kind} records ${code} if it is caught`, refusing('spawn ship', problem(status, code))];
+    check(title, 'spawn ship, failure ship, steps refund, ack', null, refunding, script);
+  }
+  const doubt = refusing('spawn ship', problem(500, 'internal', { outcome_unknown: true }));
+  check(
+    `${kind} records no failure if the child may be stored`,
+    'spawn ship, steps refund, ack',
+    null,
+    refunding,
+    doubt,
+  );
+  const too_old = refusing('spawn ship', problem(409, 'upgrade_required'));
+  check(`${kind} is retried if the server is too old`, 'spawn ship, nack', /upgrade_required/, ship, too_old);
+  const [effect, end] = kind === 'spawn' ? ['fails the attempt', 'nack'] : ['makes a dead letter', 'dead'];
+  check(`a refused ${kind} ${effect}`, `spawn ship, ${end}`, /queue_not_found/, ship, refusing('spawn ship', NO_QUEUE));
+}
+check(
+  'a refused invoke that the handler may await later does not fail a wait',
+  'spawn ship, failure ship, suspend paid',
+  null,
+  ({ step }, queue) => {
+    const shipping = step.invoke('ship', queue, 1);
+    return step.waitFor('paid').then(() => shipping);
+  },
+  refusing('spawn ship', NO_QUEUE),
+);
+
+test('an invoke whose lease is lost or given back has not failed finally', async (t) => {
+  const lose: Handler = ({ step }, queue) =>
+    t.throwsAsync(step.invoke('ship', queue, 1), { instanceOf: PhxQueueError, code: 'lease_lost' });
+  await handle(t, lose, refusing('spawn ship', problem(409, 'lease_lost')));
+  t.false(isRefusal(asRefusal(new PhxQueueError('suspended', 'the message is given back'))));
+});
+
+test('the recorded refusal of a spawn is a PhxQueueError, as in the first run', async (t) => {
+  const steps = [failure('ship', { name: 'PhxQueueError', message: 'no', code: 'queue_not_found', retryable: true })];
+  const expected = { instanceOf: PhxQueueError, code: 'queue_not_found', message: 'no' };
+  await handle(t, ({ step }, queue) => t.throwsAsync(step.spawn('ship', queue, []), expected), { message: { steps } });
+});
 
 test('a child has the body that it had at the call', async (t) => {
   const { bodies } = await handle(t, ({ step }, queue) => {

@@ -43,7 +43,30 @@ class Converter:
         data = self._encode(value, must_match=False)
         if masks_secret(value, data):
             raise ValueError(MASKED_SECRET)
-        return json.loads(data)
+        return json.loads(self._add_defaults(data) if self._has_default_factory else data)
+
+    def _add_defaults(self, data: bytes) -> bytes:
+        """Adds the fields that validation fills in, because a factory would give each run another value.
+
+        The given fields keep their form, or their validators would be applied twice.
+        """
+        try:
+            read = self.validate_json(data)
+        except ValueError:
+            return data
+        with contextlib.suppress(ValueError):
+            dumped = self._write(self._dump_by_adapter, read)
+            filled = to_json(_add_missing(json.loads(data), json.loads(dumped)))
+            is_same = self._write(self._dump_by_adapter, self.validate_json(filled)) == dumped
+            if is_same and not masks_secret(read, filled):
+                return filled
+        problem = f"the defaults in a value of type {type(read).__qualname__} cannot be recorded"
+        warn_once(f"{problem}: set each field that has a default_factory inside the step")
+        return data
+
+    @functools.cached_property
+    def _has_default_factory(self) -> bool:
+        return any("default_factory" in node for node in _nodes_of(self._adapter.core_schema))
 
     def _encode(self, value: object, *, must_match: bool) -> bytes:
         """Prefers the plain form, which also has the fields of a subclass and the extra keys of a dictionary.
@@ -124,6 +147,16 @@ def _dump_plainly(value: object) -> object:
     from pydantic_core import to_jsonable_python
 
     return to_jsonable_python(value, by_alias=True, round_trip=True)
+
+
+def _add_missing(given: object, complete: object) -> object:
+    """Adds the keys that JSON lacks at any depth. It omits None, which is often a default that its type refuses."""
+    if isinstance(given, dict) and isinstance(complete, dict):
+        missing = {key: each for key, each in complete.items() if key not in given and each is not None}
+        return {key: _add_missing(each, complete.get(key)) for key, each in given.items()} | missing
+    if isinstance(given, list) and isinstance(complete, list) and len(given) == len(complete):
+        return list(map(_add_missing, given, complete))
+    return given
 
 
 def _load_adapter(schema: Any) -> Any:

@@ -84,3 +84,9 @@ class Awaits:
 
     def _to_error(self) -> PhxQueueError | None:
         return mistake(argument_error(f"{self._forgotten.label} lacks its await")) if self._forgotten else None
+
+
+def skipped_wait_error(wait: StepCall, end: str) -> PhxQueueError:
+    """The error of a handler that has ended before its wait. `end` says how, such as "returned"."""
+    problem = f"the handler has {end} before its {wait.label} ended"
+    return mistake(argument_error(f"{problem}: await it, and limit it with timeout_ms instead of a race"))

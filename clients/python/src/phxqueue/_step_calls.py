@@ -114,6 +114,8 @@ class StepCall:
     # A request continues after its caller has been cancelled.
     is_writing: bool = False
     is_closed: bool = False
+    # Whether the server has refused the children of this spawn or invoke. That failure is final.
+    is_refused: bool = False
     # Whether the server has been asked to fix the deadline of this wait.
     is_started: bool = False
     # Whether the handler may leave this wait behind, because a step beside it has finally failed.

@@ -19,7 +19,7 @@ from ._errors import PhxQueueError, argument_error, checking_arguments
 from ._journal import decode_value
 from ._json import Json, to_json
 from ._step_calls import StepCall
-from ._step_errors import from_record
+from ._step_errors import from_record, to_record
 from ._tracing import SendSpans
 from ._workflow import Workflow
 
@@ -165,7 +165,12 @@ async def invoke_child(workflow: Workflow, queue: QueueRef[Any], fields: Json, c
     """Sends the child of an invoke. The server stores nothing if an earlier run has sent it."""
     with SendSpans(queue.name, workflow.message._session.transport.url) as spans:
         request = {"queue": queue.name, "messages": [_encode_child(queue, child, spans)], "invoke": True, **fields}
-        await workflow.write(call, "spawn", request, lambda _: workflow.scheduler.wait(call))
+        try:
+            await workflow.write(call, "spawn", request, lambda _: workflow.scheduler.wait(call))
+        except PhxQueueError as error:
+            if call.is_refused:
+                raise from_record(call.name, to_record(error)) from error
+            raise
     spans.end(None)
 
 

@@ -6,7 +6,7 @@ import math
 import traceback
 from typing import Any, NoReturn
 
-from ._errors import NonRetryableError, PhxQueueError, members_of, warn_once
+from ._errors import NonRetryableError, PhxQueueError, is_too_old, members_of, warn_once
 from ._json import Json, well_formed
 from ._limits import ERROR_BYTES_MAX
 from ._options import as_text
@@ -129,6 +129,11 @@ def abort_error(step: str) -> RecordedError:
 def is_abort(error: BaseException) -> bool:
     """Whether this is an `abort_error`, from this run or an earlier one."""
     return isinstance(error, StepFailedError) and error.code == "abort_requested"
+
+
+def is_refusal(error: PhxQueueError) -> bool:
+    """Whether a server has clearly refused a request, and could still record that failure."""
+    return error.status is not None and not (error.outcome_unknown or error.code == "lease_lost" or is_too_old(error))
 
 
 def _path_of(kind: type) -> str:

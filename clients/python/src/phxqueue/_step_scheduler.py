@@ -21,7 +21,7 @@ from ._errors import PhxQueueError, StepLimitError, Suspended, argument_error, i
 from ._io import backoff, complete, now
 from ._journal import Journal
 from ._json import Json
-from ._step_awaits import Awaits
+from ._step_awaits import Awaits, skipped_wait_error
 from ._step_calls import Scope, StepCall
 from ._step_errors import abort_error, from_record, is_abort
 from ._step_failures import Failure, Failures
@@ -393,11 +393,9 @@ class Scheduler:
 
     def _start_admitted(self) -> bool:
         """Returns True as soon as a call has failed or a request must be alone."""
-        last_number = min((call.number for call in self._admitted if call.kind == "continue"), default=math.inf)
         is_spawning = any(call.is_spawn for call in self._running)
         for call in list(self._admitted):
-            is_late = call.number > last_number or (call.failed_attempts > 0 and last_number < math.inf)
-            if (self._has_no_room or is_late) and not self._is_awaited_by_action(call):
+            if self._has_no_room and not self._is_awaited_by_action(call):
                 continue
             if failure := self._failures.next_to_record(call.scope):
                 # A call that waits for the release does not show that the handler has caught the failure.
@@ -478,18 +476,19 @@ class Scheduler:
         """Runs when nothing else can happen in this run. Returns whether a call has failed instead."""
         if self._stopped and all(call.is_abortable for call in self._pending):
             return self._throw_abort(next(iter(self._stopped)))
-        if self._admitted and not self._has_no_room:
-            call = min(self._admitted, key=lambda each: (each.failed_attempts > 0, each.number))
-            if call.kind == "continue":
-                unstarted = self._awaits.find_unstarted_before(call)
-                error = unstarted or self._failures.find_beside(call) or self._failures.find_unseen()
-                return self._refuse([call], error) if error else self._continue(call)
-        must_release = bool(self._admitted or (self._pending and (self._has_no_room or self._needs_new_lease)))
+        restart = next((call for call in self._admitted if call.kind == "continue"), None)
+        must_release = any(call.kind != "continue" for call in self._admitted)
+        must_release |= bool((restart or self._pending) and (self._has_no_room or self._needs_new_lease))
+        if restart and not must_release:
+            if error := self._find_skipped_by(restart):
+                return self._refuse([restart], error)
+            if not self._has_backoffs:
+                return self._continue(restart)
         if self._has_returned and not must_release:
             self._drop_pending()
         if not self._pending and not must_release:
             return False
-        wait = next((call for call in reversed(self._pending) if call.is_wait and not must_release), None)
+        wait = next((call for call in reversed(self._pending) if call.is_wait and not (must_release or restart)), None)
         if wait and (error := self._failures.find_beside(wait) or self._failures.find_unseen(is_waiting=True)):
             return self._refuse([wait], error)
         if now() < self._grace.until:
@@ -508,12 +507,23 @@ class Scheduler:
             return self._suspend(None, unabortable)
         return self._throw_abort(wait or next(iter(self._pending)))
 
+    @property
+    def _has_backoffs(self) -> bool:
+        return any(call.failed_attempts for call in self._pending)
+
+    def _find_skipped_by(self, restart: StepCall) -> BaseException | None:
+        """Returns the error of a `continue_as_new` that would drop a step, a failure or a wait."""
+        unstarted = self._awaits.find_unstarted_before(restart)
+        if error := unstarted or self._failures.find_beside(restart) or self._failures.find_unseen():
+            return error
+        wait = next((call for call in self._pending if call.is_wait and not call.is_optional), None)
+        return None if wait is None else skipped_wait_error(wait, "called continue_as_new")
+
     def _drop_pending(self) -> None:
         """A handler that has returned leaves its children running, but a step with attempts left gets them."""
         waits = [call for call in self._pending if call.is_wait]
         self.skipped_wait = self.skipped_wait or next((call for call in waits if not call.is_optional), None)
-        has_backoffs = any(call.failed_attempts for call in self._pending)
-        for call in waits if has_backoffs and self.skipped_wait is None else list(self._pending):
+        for call in waits if self._has_backoffs and self.skipped_wait is None else list(self._pending):
             self._reject(call, Suspended())
 
     def _suspend(self, wait: StepCall | None, others: list[StepCall]) -> bool:
@@ -560,7 +570,11 @@ class Scheduler:
 
     def _continue(self, call: StepCall) -> bool:
         sends = {"send": list(self._lease.sends)} if self._lease.sends else {}
-        return self._request_alone(self._poster("continue", {**call.fields, **sends}), lambda _: None, [call])
+
+        def take(_: Json) -> None:
+            self.suspended_calls = {call: None, **self._open}
+
+        return self._request_alone(self._poster("continue", {**call.fields, **sends}), take, [call])
 
     def _release(self) -> bool:
         """Gives the message back, which costs it no attempt."""

@@ -238,7 +238,7 @@ class Step(BaseStep):
         """Sends one child, waits for its outcome in `group`, and returns its result.
 
         Any other outcome raises a `StepFailedError` whose `code` names it, such as `dead_lettered`. After `timeout_ms`
-        the code is `timed_out`, and the child keeps running.
+        the code is `timed_out`, and the child keeps running. If the server refuses the child, the code says why.
         """
         return _finish(self._invoke(name, queue, {**options, "body": body}, group, timeout_ms))
 
@@ -330,7 +330,7 @@ class AsyncStep(BaseStep):
         return self._invoke(name, queue, {**options, "body": body}, group, timeout_ms)
 
     def continue_as_new(self, value: object = None) -> Coroutine[Any, Any, NoReturn]:
-        """See `Step.continue_as_new`. It lets the running steps finish first."""
+        """See `Step.continue_as_new`. As after a return, the other tasks first finish their steps."""
         return self._continue_as_new(value)
 
 

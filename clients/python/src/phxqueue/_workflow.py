@@ -31,9 +31,9 @@ from ._io import complete, now
 from ._journal import Journal, decode_value
 from ._json import Json
 from ._runners import is_runner_thread
-from ._step_awaits import Awaits
+from ._step_awaits import Awaits, skipped_wait_error
 from ._step_calls import Scope, StepCall
-from ._step_errors import from_record, is_abort, to_record, uncover
+from ._step_errors import from_record, is_abort, is_refusal, to_record, uncover
 from ._step_failures import Failure, Failures
 from ._step_scheduler import Scheduler
 from ._step_tasks import Tasks
@@ -156,6 +156,8 @@ class Workflow:
         except PhxQueueError as error:
             if (lease_error := self.scheduler.find_lease_error(call)) and lease_error is not error:
                 raise lease_error from None
+            # A later run might store the children, after this one has compensated for their absence.
+            call.is_refused = call.is_spawn and is_refusal(error)
             raise
 
     def free_names(self, action: Scope) -> None:
@@ -177,8 +179,7 @@ class Workflow:
         if self._lease.is_suspended:
             return None
         if wait := self.scheduler.skipped_wait:
-            problem = f'the handler has returned before its step "{wait.name}" ended'
-            return mistake(argument_error(f"{problem}: await it, and limit it with timeout_ms instead of a race"))
+            return skipped_wait_error(wait, "returned")
         return self._awaits.find_left_behind() or self._failures.find_unseen()
 
     def explain(self, error: BaseException) -> BaseException:
@@ -347,13 +348,15 @@ class Workflow:
     def _note_failure(self, call: StepCall, error: Exception, entry: Json | None) -> None:
         """Decides whether a failure is final. `entry` is set if the error comes from the journal."""
         failure, was_last = Failure(call, error, is_final=False), self.message._is_last_attempt
+        is_wrong = is_mistake(error) and not call.is_refused
+        is_last = call.is_refused or (was_last and not call.is_inside_retry)
         if entry is not None:
             failure.is_final = failure.is_recorded = True
             recorded = decode_value(entry["value"]) if entry["kind"] == "failure" else {}
             was_last = recorded.get("last_attempt", was_last and self.message.attempt == 1)
-        elif is_mistake(error) or call.kind == "continue" or self.scheduler.find_lease_error(call):
+        elif is_wrong or call.kind == "continue" or self.scheduler.find_lease_error(call):
             pass
-        elif call.name not in self.journal.finished and ((was_last and not call.is_inside_retry) or is_final(error)):
+        elif call.name not in self.journal.finished and (is_last or is_final(error)):
             failure.is_final = True
             failure.fields = {"name": call.name, "then": "continue", "kind": call.kind}
             failure.fields["error"] = to_record(error, is_caught=True)

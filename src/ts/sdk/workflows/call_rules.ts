@@ -15,6 +15,9 @@ const VALUE_KINDS: readonly string[] = ['run', 'spawn', 'sleep', 'signal', 'any_
 /** An error, in an object because any value can be thrown. */
 type Problem = { readonly error: unknown };
 
+/** How a handler has ended without an error, in the words of a message. */
+type End = 'returned' | 'called continueAsNew';
+
 /** Checks the calls of one run. */
 export class CallRules {
   readonly #source: StepSource;
@@ -102,7 +105,7 @@ export class CallRules {
    * depend on the failed step. A handler that has caught the error looks like one that is still in a `finally` block.
    */
   findFailureBeside(wait: Call): Problem | undefined {
-    const unawaited = this.#failures.unawaited().find((each) => wait.kind === 'continue' || !isKept(each));
+    const unawaited = this.#failures.unawaited().find((each) => !isKept(each));
     const failure = unawaited ?? this.#failures.since(wait.earlier_failures).find(({ is_final }) => !is_final);
     if (failure === undefined) return undefined;
     this.#refused.add(wait);
@@ -135,13 +138,13 @@ export class CallRules {
   noteSkipped(wait: Call): void {
     if (this.isInterrupted(wait)) return;
     this.#skipped_wait = wait;
-    if (this.#has_succeeded) this.#source.onFailure?.(skippedWaitError(wait));
+    if (this.#has_succeeded) this.#source.onFailure?.(skippedWaitError(wait, 'returned'));
   }
 
-  /** Returns the error of a handler that has returned before a wait ended. It may leave a child that has lost a race. */
-  findSkipped(pending: readonly Call[]): Problem | undefined {
+  /** Returns the error of a handler that has ended before one of its waits. It may leave a child that has lost a race. */
+  findSkipped(pending: readonly Call[], end: End): Problem | undefined {
     const wait = this.#skipped_wait ?? pending.find(({ kind, promise }) => kind === 'invoke' && !promise.is_awaited);
-    return wait && { error: skippedWaitError(wait) };
+    return wait && { error: skippedWaitError(wait, end) };
   }
 
   /** Notes that the handler's return leads to an ack. */
@@ -186,7 +189,7 @@ export class CallRules {
   }
 }
 
-function skippedWaitError({ name }: Call): PhxQueueError {
+function skippedWaitError({ name }: Call, end: End): PhxQueueError {
   const remedy = 'await it, and limit it with timeoutMs instead of a race';
-  return mistake(`the handler has returned before its wait "${name}" ended: ${remedy}`);
+  return mistake(`the handler has ${end} before its wait "${name}" ended: ${remedy}`);
 }

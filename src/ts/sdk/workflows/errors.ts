@@ -51,17 +51,31 @@ class RecordedError extends Error {
   }
 }
 
+/** The same for an error of this client, which a handler may recognise by its class. */
+class RecordedClientError extends PhxQueueError {
+  readonly step: string;
+
+  constructor(step: string, code: string, message: string) {
+    super(code, message);
+    this.step = step;
+  }
+}
+
 /** Returns the error that a handler gets for a recorded failure. */
 export function fromRecord(step: string, summary: ErrorSummary): Error {
-  return summary.retryable === true ? new RecordedError(step, summary) : new StepFailedError(step, summary);
+  const { name, code, message, retryable } = summary;
+  if (retryable !== true) return new StepFailedError(step, summary);
+  if (name === 'PhxQueueError' && typeof code === 'string') return new RecordedClientError(step, code, message);
+  return new RecordedError(step, summary);
 }
 
 /** Whether an error has the form in which every later run gets it. */
 export function hasRecordedForm(error: unknown): boolean {
-  return error instanceof StepFailedError || error instanceof RecordedError;
+  return error instanceof StepFailedError || error instanceof RecordedError || error instanceof RecordedClientError;
 }
 
 const mistakes = new WeakSet<PhxQueueError>();
+const refusals = new WeakSet<PhxQueueError>();
 
 /** Returns the parts of a thrown value that a journal keeps, cut to the server's limits. */
 export function summarize(error: unknown): ErrorSummary {
@@ -103,6 +117,18 @@ export function checkingArguments<Value>(check: () => Value): Value {
 /** Whether every retry would repeat this error of the SDK. */
 export function isMistake(error: unknown): error is PhxQueueError {
   return error instanceof PhxQueueError && mistakes.has(error);
+}
+
+/** Marks the error of a request to store children if the server has clearly refused them, and returns it. */
+export function asRefusal<Thrown>(error: Thrown): Thrown {
+  if (!(error instanceof PhxQueueError) || error.status === undefined) return error;
+  if (!error.outcomeUnknown && error.code !== 'lease_lost' && !isTooOld(error)) refusals.add(error);
+  return error;
+}
+
+/** Whether the server has refused children with this error. A later run might store them, unless the failure is recorded. */
+export function isRefusal(error: unknown): boolean {
+  return error instanceof PhxQueueError && refusals.has(error);
 }
 
 /** Whether a server has refused a request because it is below feature level 5, or lacks a route or field of that level. */

@@ -6,7 +6,7 @@ import { Abort, abortFailure, isAbortError } from './abort.js';
 import { type Action, Actions } from './actions.js';
 import { type Call, type CallKind, StepCall } from './call.js';
 import { CallRules } from './call_rules.js';
-import { type ErrorSummary, fromRecord, isMistake, StepFailedError } from './errors.js';
+import { asRefusal, type ErrorSummary, fromRecord, isMistake, StepFailedError } from './errors.js';
 import { FailureLog, isFinal, isKept } from './failure_log.js';
 import { type Entry, type EntryJson, Journal } from './journal.js';
 import { checkLevel, checkNotSettled, isFull, JournalWriter, type Route, type WriteReply } from './journal_writer.js';
@@ -19,6 +19,14 @@ import { type Pending, toSuspension, type WaitFields, Waits } from './waits.js';
 
 /** Does the work of a step that is not recorded yet, and resolves to its new entry. */
 type Perform = (call: Call) => Promise<EntryJson>;
+
+/** A call of `continueAsNew`, with the JSON text of its value. */
+interface Restart {
+  readonly call: Call;
+  readonly value: string | undefined;
+  /** Each further call shares the outcome of the first. */
+  readonly rejecters: ((error: unknown) => void)[];
+}
 
 /** Schedules the steps of one delivery. */
 export class Execution {
@@ -39,8 +47,8 @@ export class Execution {
   readonly #delivered_entries: number;
   /** The calls that have no outcome yet, including the pending ones. */
   readonly #open = new Set<Call>();
-  /** The calls that were made before `continueAsNew`. Their actions start even though the run is stopping. */
-  #before_restart: ReadonlySet<Call> | undefined;
+  /** Set while `continueAsNew` waits for the run to become idle, and for the server. */
+  #restart: Restart | undefined;
   /** Whether a request that may end the lease is in progress. */
   #is_leaving = false;
   /** The last of the spawns in progress. They run one after another, so that every attempt gives the same indexes. */
@@ -104,6 +112,16 @@ export class Execution {
     return last_attempt === true && attempt === this.attempt;
   }
 
+  /** Whether the handler has ended or called `continueAsNew`, so that only the steps that it has left behind remain. */
+  get #is_ending(): boolean {
+    return this.#ending !== undefined || this.#restart !== undefined;
+  }
+
+  /** The call that no action may pass unless the handler awaits it. */
+  get #barrier(): { readonly call: Call } | undefined {
+    return this.#waits.wait ?? (this.#ending === undefined ? this.#restart : undefined);
+  }
+
   get #may_replay_abort(): boolean {
     return this.#has_caught_abort && !this.#abort.was_thrown;
   }
@@ -121,7 +139,7 @@ export class Execution {
   begin<Value>(call: Call, work: (action: Action) => Promise<Value>, feature?: string): Promise<Value> {
     const needed = feature ?? (this.source.worker?.throws_abort ? "onAbort: 'throw'" : undefined);
     const level_check = needed ? checkLevel(this.source, needed) : undefined;
-    const awaited = level_check ?? this.#failures.recordingIn(call.parent) ?? this.#waits.wait;
+    const awaited = level_check ?? this.#failures.recordingIn(call.parent) ?? this.#barrier;
     if (awaited !== undefined || this.#is_leaving || this.#may_replay_abort)
       return this.#beginLater(call, work, level_check);
     try {
@@ -145,7 +163,7 @@ export class Execution {
   wait(call: Call, fields: WaitFields): Promise<EntryJson> {
     this.#rules.checkWait(call, this.#waits.wait?.call);
     if (this.#stop.error !== undefined) throw this.#stop.error;
-    if (this.#ending !== undefined) this.#rules.noteSkipped(call);
+    if (this.#is_ending) this.#rules.noteSkipped(call);
     return this.#waits.untilFinished(call, fields);
   }
 
@@ -161,24 +179,14 @@ export class Execution {
     return this.#waits.untilDue(call, attempt, delay_ms);
   }
 
-  /** Ends the run with a new journal, once no action runs. The promise rejects only if that fails. */
+  /** Ends the run like a return, but with a new journal in place of the ack. The promise rejects only if that fails. */
   continueAsNew(call: Call, value: string | undefined): Promise<never> {
     if (this.#stop.error !== undefined) throw this.#stop.error;
     this.#open.delete(call);
-    this.#before_restart = new Set(this.#open);
-    return new Promise((_, reject) => {
-      const stop = this.#stop.begin('the workflow continues as new, and will be delivered again', async () => {
-        this.#before_restart = undefined;
-        try {
-          await this.#restart(call, value);
-          reject(stop);
-        } catch (refusal) {
-          this.#stop.error = undefined;
-          if (!isFull(refusal)) this.#stop.rejectCalls(refusal);
-          reject(isFull(refusal) ? this.#stop.postpone(refusal) : refusal);
-        }
-      });
-    });
+    this.#skipWait();
+    this.#restart ??= { call, value, rejecters: [] };
+    const { rejecters } = this.#restart;
+    return new Promise((_, reject) => rejecters.push(reject));
   }
 
   /** Makes a request for a call. A spawn that finds no space postpones the message. */
@@ -186,7 +194,7 @@ export class Execution {
     const writing = this.#writer.write(route, fields);
     if (route !== 'spawn') return writing;
     return writing.catch((error: unknown) => {
-      throw isFull(error) ? this.#stop.postpone(error) : error;
+      throw isFull(error) ? this.#stop.postpone(error) : asRefusal(error);
     });
   }
 
@@ -219,10 +227,9 @@ export class Execution {
   /** Lets the steps finish that a returning handler has left behind. It throws if the ack would skip a failure or a wait. */
   async afterReturn(): Promise<void> {
     const { failures } = this.#end(false);
-    const { wait } = this.#waits;
-    if (wait !== undefined) this.#rules.noteSkipped(wait.call);
+    this.#skipWait();
     await this.#changes.until(() => this.#is_finished);
-    const problem = this.#findProblemOfReturn(failures);
+    const problem = this.#findProblemOfEnd(failures);
     if (problem !== undefined) throw problem.error;
     this.#rules.noteSuccess();
   }
@@ -297,9 +304,9 @@ export class Execution {
     }
     const recording = this.#failures.recordingIn(call.parent);
     if (recording !== undefined) await recording;
-    const { wait } = this.#waits;
-    if (wait !== undefined) await endOfTurn();
-    if (wait !== undefined && wait === this.#waits.wait) this.#rules.noteActionBeside(wait.call);
+    const barrier = this.#barrier;
+    if (barrier !== undefined) await endOfTurn();
+    if (barrier !== undefined && barrier === this.#barrier) this.#rules.noteActionBeside(barrier.call);
     // An action that started during a suspension could not be recorded.
     while (this.#is_leaving) await this.#changes.until(() => !this.#is_leaving);
     if (call.failed_attempts === 0) this.#rules.reportIfLate(call);
@@ -359,7 +366,7 @@ export class Execution {
 
   /** A run whose calls are all running needs no turn. */
   #scheduleIfNeeded(): void {
-    const may_leave = this.#waits.size > 0 || this.#stop.error !== undefined || this.#ending !== undefined;
+    const may_leave = this.#waits.size > 0 || this.#stop.error !== undefined || this.#is_ending;
     if (may_leave || this.#abort.holds_calls || !this.#order.is_empty) this.#schedule();
   }
 
@@ -382,7 +389,7 @@ export class Execution {
 
   /** Fixes the deadline of a wait beside running actions. If that fails, as below feature level 5, the suspension does it. */
   #startWait(): void {
-    const may_start = this.#ending === undefined && this.#stop.error === undefined;
+    const may_start = !this.#is_ending && this.#stop.error === undefined;
     const wait = may_start ? this.#waits.takeUnstarted() : undefined;
     if (wait === undefined) return;
     this.#writer.write('suspend', { start_only: true, ...toSuspension([wait]) }).catch(() => undefined);
@@ -392,12 +399,16 @@ export class Execution {
   #whenIdle(): void {
     if (this.#abort.holds_calls && this.#waits.all.every(({ call }) => call.is_abortable)) return void this.#failHeld();
     const ending = this.#ending;
-    const has_failed = ending !== undefined && (ending.has_thrown || this.#findProblemOfReturn(ending.failures));
+    const has_failed = ending !== undefined && (ending.has_thrown || this.#findProblemOfEnd(ending.failures));
     if (this.#reaction.is_running && this.#stop.error !== undefined) return;
     const endLease = has_failed ? undefined : this.#stop.takeEndOfLease();
     if (endLease !== undefined) return void this.#leave(endLease);
     const asked = this.#selectPending();
     const [first] = asked;
+    const restart = has_failed || this.#stop.error !== undefined ? undefined : this.#restart;
+    const problem = restart && this.#findProblemOfEnd(restart.call.earlier_failures);
+    if (problem !== undefined) return void this.#failRestart(problem.error);
+    if (restart !== undefined && first === undefined) return void this.#leave(() => this.#continue(restart));
     const has_finished = has_failed || (ending !== undefined && first === undefined);
     if (has_finished || this.#stop.error !== undefined) return void this.#abandonCalls();
     if (first === undefined) return;
@@ -415,7 +426,7 @@ export class Execution {
 
   /** An abort waits for a step that it must not fail. Failing another call could end the handler, and so that step's retries. */
   #selectPending(): Pending[] {
-    const all = this.#waits.select(this.#ending !== undefined);
+    const all = this.#waits.select(this.#is_ending);
     const unabortable = this.#abort.is_due ? all.filter(({ call }) => !call.is_abortable) : [];
     return unabortable.length > 0 ? unabortable : all;
   }
@@ -458,14 +469,30 @@ export class Execution {
     }
   }
 
-  async #restart(call: Call, value: string | undefined): Promise<void> {
-    const hidden = this.#rules.findFailureBeside(call);
-    if (hidden !== undefined) throw hidden.error;
-    // The server would otherwise give an abort that the handler has caught to the next run too.
-    await this.#recordFailures();
-    const send = this.#lease.sends && (await Promise.all(this.#lease.sends));
-    await this.#writer.write('continue', { value, send });
-    this.#lease.noteSuspended();
+  async #continue({ call, value }: Restart): Promise<void> {
+    const was_running = this.#ending === undefined;
+    try {
+      // The server would otherwise give an abort that the handler has caught to the next run too.
+      await this.#recordFailures();
+      const send = this.#lease.sends && (await Promise.all(this.#lease.sends));
+      await this.#writer.write('continue', { value, send });
+      this.#lease.noteSuspended();
+      this.#stop.begin('the workflow continues as new, and will be delivered again');
+      if (was_running) this.#rules.noteSuspension(call);
+    } catch (error) {
+      if (isFull(error)) this.#stop.postpone(error);
+      else this.#failRestart(error);
+    }
+  }
+
+  #failRestart(error: unknown): void {
+    for (const reject of this.#restart?.rejecters ?? []) reject(error);
+    this.#restart = undefined;
+  }
+
+  #skipWait(): void {
+    const { wait } = this.#waits;
+    if (wait !== undefined) this.#rules.noteSkipped(wait.call);
   }
 
   /** Settles what is left once the run is over. A transaction, a batch and a caller of `receive` cannot wait for ever. */
@@ -478,6 +505,7 @@ export class Execution {
     if (error === undefined) return;
     if (lease.is_kept && lease.cannot_wait_in === undefined) return void lease.onSuspended?.(undefined);
     for (const pending of this.#waits.all) this.#waits.fail(pending, error);
+    this.#failRestart(error);
     for (const call of this.#abort.takeHeld()) this.#stop.hold(call);
     this.#stop.rejectCalls(error);
   }
@@ -485,12 +513,11 @@ export class Execution {
   /** Throws if the run must not start another action. */
   #checkMayContinue(call: Call): void {
     const [stop, { worker }] = [this.#stop, this.source];
-    const precedes_restart = this.#before_restart?.has(call) === true;
-    if (stop.error !== undefined && !precedes_restart) throw stop.error;
+    if (stop.error !== undefined) throw stop.error;
     if (this.#ending?.has_thrown) throw stop.begin('the handler has failed, so no further step starts');
     this.checkLease();
     if ((this.#abort.is_due && call.is_abortable) || this.#abort.covers(call)) throw abortFailure(call.name);
-    if (precedes_restart || worker === undefined || this.#lease.cannot_wait_in !== undefined) return;
+    if (worker === undefined || this.#lease.cannot_wait_in !== undefined) return;
     if (worker.writes_without_space > 0) throw stop.postpone();
     if (worker.is_handing_over || this.#writer.has_lost_slot) throw stop.handOver();
   }
@@ -516,10 +543,11 @@ export class Execution {
   }
 
   /** The handler cannot have seen a later failure, even if something awaits it, such as a callback of `forEach`. */
-  #findProblemOfReturn(earlier_failures: number): { readonly error: unknown } | undefined {
-    // An abort has come too late if it has stopped only the loser of a race.
+  #findProblemOfEnd(earlier_failures: number): { readonly error: unknown } | undefined {
+    const is_return = this.#restart === undefined;
+    // An abort has come too late if it has stopped only the loser of a race, and no further run follows.
     const isHarmless = (call: Call) =>
-      call.earlier_values < this.#values || this.#failures.hasSeenAbort(earlier_failures);
+      (is_return && call.earlier_values < this.#values) || this.#failures.hasSeenAbort(earlier_failures);
     // A child that has lost a race may still be running, so its failure must not count either.
     const later = this.#failures
       .since(earlier_failures)
@@ -527,6 +555,9 @@ export class Execution {
       .find((each) => !each.is_recorded || each.call.kind !== 'invoke');
     const unseen = this.#failures.unawaited().find((each) => this.#stop.error === undefined || !isKept(each)) ?? later;
     if (unseen !== undefined || this.#stop.error !== undefined) return unseen;
-    return this.#rules.findSkipped(this.#waits.all.map(({ call }) => call));
+    return this.#rules.findSkipped(
+      this.#waits.all.map(({ call }) => call),
+      is_return ? 'returned' : 'called continueAsNew',
+    );
   }
 }

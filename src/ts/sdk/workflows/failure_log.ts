@@ -3,7 +3,7 @@ import { isNonRetryable, PhxQueueError } from '../errors.js';
 import { type Abort, isAbortError } from './abort.js';
 import type { Action } from './actions.js';
 import { type Call, outerOf } from './call.js';
-import { hasRecordedForm, isMistake, isTooOld, StepFailedError, summarize } from './errors.js';
+import { hasRecordedForm, isMistake, isRefusal, isTooOld, StepFailedError, summarize } from './errors.js';
 import type { Journal } from './journal.js';
 import type { JournalWriter } from './journal_writer.js';
 import type { OutcomeOrder } from './outcome_order.js';
@@ -43,6 +43,7 @@ interface Parts {
 
 /** Whether no further attempt of a step follows this error. A wrong call needs no record, because it fails in every run. */
 export function isFinal(error: unknown, last_attempt: boolean): boolean {
+  if (isRefusal(error)) return true;
   return isMistake(error) ? error.code === 'workflow_limit' : last_attempt || isNonRetryable(error);
 }
 

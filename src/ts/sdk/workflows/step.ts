@@ -163,7 +163,8 @@ export interface Step {
   join<Result = unknown>(name: string, options?: JoinOptions): Promise<JoinResult<Result>>;
   /**
    * Spawns one child, waits for it and resolves to its result. Otherwise it rejects with a `StepFailedError` whose `code`
-   * is the child's outcome, `timed_out` or `result_omitted`. It needs feature level 5.
+   * is the child's outcome, `timed_out`, `result_omitted`, or the reason for which the server has refused the child, such
+   * as `queue_not_found`. It needs feature level 5.
    */
   invoke<Input, Body, Result>(
     name: string,
@@ -172,8 +173,8 @@ export interface Step {
     options?: InvokeOptions,
   ): Promise<Result>;
   /**
-   * Ends this run once its running steps have finished, and starts the handler again with an empty journal. The message
-   * keeps its id and its unread signals, and those of `sendOnAck` are sent. It needs feature level 5.
+   * Ends this run as a return would, and then starts the handler again with an empty journal. The message keeps its id
+   * and its unread signals, and those of `sendOnAck` are sent. It needs feature level 5.
    */
   continueAsNew(value?: unknown): Promise<never>;
   /** The value of the latest `continueAsNew`, of up to 1 MiB as JSON. It is undefined before the first. */

@@ -8,7 +8,7 @@ import { copyOptions } from '../sending/outgoing.js';
 import { formatInstant } from '../wire.js';
 import type { Call } from './call.js';
 import { spawnChildren, toInvokeResult, toJoinResult } from './children.js';
-import { checkingArguments } from './errors.js';
+import { checkingArguments, isRefusal, toStepFailure } from './errors.js';
 import type { Execution } from './execution.js';
 import type { EntryJson } from './journal.js';
 import { runStep } from './run_step.js';
@@ -79,7 +79,9 @@ export function newStep(execution: Execution): Step {
           timeout_ms: checkingArguments(() => timeoutOf(read)),
         } as const;
         const child = { body, ...checkingArguments(() => copyOptions(read)) };
-        await spawnChildren(execution, call, queue, [child], fields);
+        await spawnChildren(execution, call, queue, [child], fields).catch((error: unknown) => {
+          throw isRefusal(error) ? toStepFailure(name, error) : error;
+        });
         return execution.awaitChild(call);
       };
       return execution.start(name, 'invoke', invoke, (text) => toInvokeResult<never>(name, text));

@@ -82,12 +82,12 @@ export class Waits {
     for (const { timer } of this.#pending.values()) stopTimer(timer);
   }
 
-  /** Selects the calls for a request to suspend. A handler that has returned needs only its unfinished actions. */
-  select(has_returned: boolean): Pending[] {
+  /** Selects the calls for a request to suspend. A handler that has ended needs only its unfinished actions. */
+  select(has_ended: boolean): Pending[] {
     const others = this.all.filter(({ wait }) => wait === undefined);
     const backoffs = others.filter(({ attempt }) => attempt !== undefined);
-    const children = has_returned ? [] : others.filter(({ attempt }) => attempt === undefined);
-    const wait = has_returned ? [] : this.#waits.slice(-1);
+    const children = has_ended ? [] : others.filter(({ attempt }) => attempt === undefined);
+    const wait = has_ended ? [] : this.#waits.slice(-1);
     return [...wait, ...[...backoffs, ...children].slice(0, PENDING_STEPS_MAX)];
   }
 
