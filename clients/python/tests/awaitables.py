@@ -5,8 +5,12 @@ import itertools
 from dataclasses import dataclass
 
 
+class Model:
+    __module__ = "tortoise.models"
+
+
 @dataclass
-class Row:
+class Row(Model):
     """Awaiting it gives the row itself."""
 
     id: int
@@ -25,7 +29,6 @@ class Query:
     """It does its work only when it is awaited."""
 
     id: int
-    delay_s: float = 0
 
     def __await__(self):
-        return asyncio.sleep(self.delay_s, Row(self.id)).__await__()
+        return asyncio.sleep(0, Row(self.id)).__await__()

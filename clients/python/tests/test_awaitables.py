@@ -73,7 +73,6 @@ def test_the_worker_waits_for_a_task_that_a_blocking_handler_has_started_in_anot
     "make",
     [
         lambda _: Query(7),
-        lambda _: Query(7, delay_s=0.001),
         lambda _: do_nothing(),
         lambda loop: loop.create_future(),
     ],
@@ -81,6 +80,19 @@ def test_the_worker_waits_for_a_task_that_a_blocking_handler_has_started_in_anot
 def test_a_blocking_handler_fails_if_its_awaitable_needs_an_event_loop(queue, loop, make):
     with pytest.raises(PhxQueueError, match="would never run"):
         outcome(queue, lambda _: make(loop))
+
+
+def test_a_blocking_function_does_not_start_the_query_that_it_refuses():
+    sent = []
+
+    class Update:
+        def __await__(self):
+            sent.append(self)
+            yield
+
+    with pytest.raises(TypeError, match="would never run"):
+        block_on_call(Update)
+    assert sent == []
 
 
 def test_a_blocking_function_does_not_wait_for_the_event_loop_that_it_blocks():

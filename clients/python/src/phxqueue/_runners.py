@@ -202,15 +202,13 @@ def resolve_without_loop(result: Any) -> Any:
         if not _runs_in_other_thread(loop := result.get_loop()):
             return NEEDS_LOOP
         return asyncio.run_coroutine_threadsafe(await_call(lambda: result), loop).result()
-    # Only an await tells an ORM's row, which ends it at once, from a query that has not run.
-    try:
-        next(result.__await__())
-    except StopIteration as end:
-        return result if end.value is result else resolve_without_loop(end.value)
-    except Exception:
-        # The query has asked for the event loop.
-        pass
-    return NEEDS_LOOP
+    # Any other awaitable may be a query. An await without its event loop could send it, and then fail.
+    return result if _is_tortoise_row(result) else NEEDS_LOOP
+
+
+def _is_tortoise_row(value: object) -> bool:
+    """A row of the Tortoise ORM is awaitable, but awaiting it does nothing."""
+    return any((kind.__module__, kind.__name__) == ("tortoise.models", "Model") for kind in type(value).__mro__)
 
 
 def _runs_in_other_thread(loop: asyncio.AbstractEventLoop) -> bool:
