@@ -76,7 +76,7 @@ export class NameCheck {
  */
 export function timeoutOption(
   name: string,
-  given: number | undefined,
+  given: number | string | undefined,
   default_ms: number,
   warn: Warn = emitWarning,
 ): number {

@@ -6,7 +6,7 @@ import type { BodyOptions } from './body.js';
 import { type CreateQueueOptions, createQueue } from './create_queue.js';
 import { argumentError, PhxQueueError } from './errors.js';
 import { readLogger } from './logger.js';
-import { ignoreOption, OptionReader, optionsObject, readTimeout } from './options.js';
+import { ignoreOption, OptionReader, optionsObject, readTimeoutOrDefault } from './options.js';
 import { Queue } from './queue.js';
 import { Session } from './session.js';
 import type { QueueInfo } from './settings.js';
@@ -74,8 +74,8 @@ export async function connect(
   const { apiKey, tls } = read;
   const logger = readLogger(read.logger);
   const name = transportOf(read);
-  const timeoutMs = readTimeout('timeoutMs', read.timeoutMs, TIMEOUT_MS);
-  const failoverMs = readTimeout('failoverMs', read.failoverMs, FAILOVER_MS);
+  const timeoutMs = readTimeoutOrDefault('timeoutMs', read.timeoutMs, TIMEOUT_MS);
+  const failoverMs = readTimeoutOrDefault('failoverMs', read.failoverMs, FAILOVER_MS);
   const transport = new Transport(urls, { apiKey, tls, logger, timeoutMs, failoverMs, transport: name });
   try {
     const path = '/v1/queues?limit=1&counts=false';

@@ -89,14 +89,17 @@ export function readSignal(signal: unknown): AbortSignal | undefined {
   throw argumentError(`signal must be an AbortSignal, not ${describeValue(signal)}`);
 }
 
-/** Reads a time limit, for which 0 and Infinity mean none. NaN, as from an unset variable, gives a warning. */
-export function readTimeout(name: string, given: unknown, default_ms: number): number {
+/** Reads a time limit, for which 0 and Infinity mean none. A wrong one gives `default_ms` and a warning. */
+export function readTimeoutOrDefault(name: string, given: unknown, default_ms: number): number {
   if (given === undefined || given === '') return default_ms;
-  if (typeof given !== 'number' && typeof given !== 'string') {
-    return ignoreOption(name, given, 'a number of milliseconds') ?? default_ms;
-  }
-  const timeout_ms = Number(given);
-  if (timeout_ms >= 0 || Number.isNaN(given)) return timeoutOption(name, timeout_ms, default_ms);
+  if (typeof given === 'number' || typeof given === 'string') return timeoutOption(name, given, default_ms);
+  return ignoreOption(name, given, 'a number of milliseconds') ?? default_ms;
+}
+
+/** Like `readTimeoutOrDefault`, but refuses a negative number or a unit. Options that release 0.4.0 had must not. */
+export function readTimeout(name: string, given: unknown, default_ms: number): number {
+  const is_wrong = typeof given === 'string' ? !(Number(given) >= 0) : typeof given === 'number' && given < 0;
+  if (!is_wrong) return readTimeoutOrDefault(name, given, default_ms);
   throw argumentError(`${name} must be a number of milliseconds, or 0 for no limit, not ${describeValue(given)}`);
 }
 

@@ -5,7 +5,7 @@ import { withoutStack } from '../common/error_text.js';
 import { NameCheck } from '../common/option_check.js';
 import { now, startTimeLimit } from './clock.js';
 import { abortError, argumentError, asPhxQueueError, PhxQueueError } from './errors.js';
-import { OptionReader, readTimeout } from './options.js';
+import { OptionReader, readTimeoutOrDefault } from './options.js';
 import { OUTBOX_ID, translateId } from './outbox_ids.js';
 import { MESSAGE_NAMES, tenantOf } from './sending/outgoing.js';
 import type { Session } from './session.js';
@@ -212,6 +212,8 @@ const RESULT_OPTIONS = new OptionReader<ResultOptions>('result', {
   signal: 'signal',
 });
 const SELECTOR_CHECK = new NameCheck('message selector', MESSAGE_NAMES);
+/** Checks the selector of a call that applies `groupOfSelector`. */
+export const GROUP_SELECTOR_CHECK = new NameCheck('message selector', { group: true, ...MESSAGE_NAMES });
 /** The number of calls of `result` in progress. */
 const waits_of = new WeakMap<Session, number>();
 /** How often `result` asks the database whether the relay has sent a row. */
@@ -221,14 +223,25 @@ const OUTBOX_POLL_MS = 200;
 export function locateMessage(
   queue: string,
   which: string | DedupSelector,
+  names = SELECTOR_CHECK,
 ): [string, Record<string, string | undefined>] {
   if (typeof which === 'string') return [pathOf(queue, 'messages', which), {}];
   if (typeof which?.dedupId !== 'string') {
     throw argumentError(`name the message by its id or by { dedupId }, not by ${describeValue(which)}`);
   }
-  SELECTOR_CHECK.check(which);
+  names.check(which);
   const [dedup_id, key, tenant] = [which.dedupId, which.key ?? undefined, tenantOf(which)];
   return [pathOf(queue, 'messages', 'by-dedup-id'), { dedup_id, key, tenant }];
+}
+
+/** Returns the `group` in an argument whose type has none. JavaScript callers put it there by mistake. */
+export function groupIn(argument: unknown): unknown {
+  return Object(argument).group || undefined;
+}
+
+/** Returns the `group` in a selector, if the message has such a group. Otherwise it is a value of the program's own. */
+export function groupOfSelector(selector: string | DedupSelector, { groups }: FoundJson): string | undefined {
+  return groups.find(({ group }) => group === groupIn(selector))?.group;
 }
 
 /** Converts a status. */
@@ -314,12 +327,12 @@ export async function awaitResult<Result>(
   which: string | DedupSelector,
   options: ResultOptions,
 ): Promise<Result> {
-  const { group = 'default', timeoutMs, signal } = RESULT_OPTIONS.read(options);
-  const timeout_ms = readTimeout('timeoutMs', timeoutMs, RESULT_TIMEOUT_MS);
-  let [path, query] = locateMessage(queue, which);
+  const { group: given, timeoutMs, signal } = RESULT_OPTIONS.read(options);
+  let group = given ?? 'default';
+  const timeout_ms = readTimeoutOrDefault('timeoutMs', timeoutMs, RESULT_TIMEOUT_MS);
+  let [path, query] = locateMessage(queue, which, GROUP_SELECTOR_CHECK);
   if (signal?.aborted) throw abortError(signal);
   const poll = new AbortController();
-  const problem = `group "${group}" has not finished the message within ${timeout_ms} ms: it stays in the queue`;
   const cancelLimit = startTimeLimit(() => poll.abort(), timeout_ms);
   const forgetSignal = signal && onAbort(signal, () => poll.abort());
   const count = (change: number): void => void waits_of.set(session, (waits_of.get(session) ?? 0) + change);
@@ -334,6 +347,9 @@ export async function awaitResult<Result>(
       await pause(OUTBOX_POLL_MS, poll.signal);
       session.checkNotClosing();
       if (poll.signal.aborted) throw abortError(poll.signal);
+    }
+    if (given === undefined && groupIn(which)) {
+      group = groupOfSelector(which, await session.poll(queue, path, { query }, poll)) ?? group;
     }
     for (;;) {
       const earliest_next_ms = now() + POLL_MS_MIN;
@@ -351,6 +367,7 @@ export async function awaitResult<Result>(
   } catch (caught) {
     const error = asPhxQueueError(caught);
     if (signal?.aborted) throw abortError(signal);
+    const problem = `group "${group}" has not finished the message within ${timeout_ms} ms: it stays in the queue`;
     if (error.code === 'aborted') throw new PhxQueueError('timeout', problem, { retryable: true });
     if (error.code !== 'queue_not_found') throw error;
     throw new PhxQueueError('message_not_found', error.message, { status: error.status, cause: error });

@@ -162,7 +162,6 @@ test('receive, nack and peek take numbers as text, other letter cases and null',
 
 test('refuses values that are meant for an option but wrong', async (t) => {
   const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
-  t.throws(() => queue.work(() => undefined, untyped({ timeoutMs: '5s' })), REFUSAL);
   t.throws(() => queue.work(() => undefined, untyped({ signal: new AbortController() })), REFUSAL);
   await t.throwsAsync(queue.sendBatch([{ body: 1 }], untyped({ delayMs: 5 })), REFUSAL);
   await t.throwsAsync(queue.update(untyped({ tags: new Set(['a']) })), REFUSAL);
@@ -170,7 +169,7 @@ test('refuses values that are meant for an option but wrong', async (t) => {
   await t.throwsAsync(queue.abort((await queue.send(1)).id, untyped({ group: null })), REFUSAL);
 });
 
-for (const [name, timeoutMs] of Object.entries({ null: null, NaN: Number.NaN, 'an empty text': '' })) {
+for (const [name, timeoutMs] of Object.entries({ null: null, NaN: Number.NaN, 'an empty text': '', '5s': '5s' })) {
   test(`a close with a timeoutMs of ${name} waits for the handler`, async (t) => {
     const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
     const [started, ending] = [gate(), gate()];
@@ -189,21 +188,62 @@ for (const [name, timeoutMs] of Object.entries({ null: null, NaN: Number.NaN, 'a
   });
 }
 
-test('a close takes any text of a number, and a deadline that has passed, but no unit', (t) => {
+test('a close takes any text of a number, and a deadline that has passed', (t) => {
   const read = (timeoutMs: unknown): number => closeTimeoutOf(untyped({ timeoutMs }));
   t.deepEqual(['5e3', 'Infinity', -5, Number.NEGATIVE_INFINITY].map(read), [5_000, Number.POSITIVE_INFINITY, 0, 0]);
-  t.throws(() => read('5s'), REFUSAL);
 });
 
-test("an abort refuses a group in its selector, but not a program's own value of that name", async (t) => {
-  const queue = await (await open(t, url)).createQueue(newName(), { groups: ['default', 'audit'] });
+test('a client, a worker and a wait for a result take the default for a wrong time limit, as in release 0.4.0', async (t) => {
+  for (const timeoutMs of [-1, '5s']) {
+    const client = await open(t, url, untyped({ timeoutMs, failoverMs: timeoutMs }));
+    const queue = await client.createQueue(newName(), { keepResults: true });
+    queue.work(() => 'done', untyped({ timeoutMs }));
+    t.is(await queue.result((await queue.send(1)).id, untyped({ timeoutMs })), 'done');
+  }
+});
+
+test("an abort applies a group in its selector, but not a program's own value of that name", async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName(), { groups: ['audit', 'billing', 'default'] });
   await queue.send(1, { dedupId: 'once' });
-  const selector = untyped({ dedupId: 'once', group: 'audit' });
-  await t.throwsAsync(queue.abort(selector), { ...REFUSAL, message: /second argument/ });
-  const outcomes = async (...call: Parameters<Queue['abort']>) =>
-    (await queue.abort(...call)).groups.filter(({ outcome }) => outcome === 'aborted').length;
-  t.is(await outcomes(selector, { group: 'audit' }), 1);
-  t.is(await outcomes({ ...selector, group: 'wholesale' }), 2);
+  const aborted = async (group: string, options = {}) =>
+    (await queue.abort(untyped({ dedupId: 'once', group }), options)).groups
+      .filter(({ outcome }) => outcome === 'aborted')
+      .map(({ group }) => group);
+  t.deepEqual(await aborted('default', { group: 'audit' }), ['audit']);
+  t.deepEqual(await aborted('billing'), ['audit', 'billing']);
+  t.deepEqual(await aborted('wholesale'), ['audit', 'billing', 'default']);
+});
+
+test("result applies a group in its selector, but not a program's own value of that name", async (t) => {
+  const groups = ['audit', 'default'];
+  const queue = await (await open(t, url)).createQueue(newName(), { groups, keepResults: true });
+  await queue.send(1, { dedupId: 'once' });
+  for (const group of groups) queue.work(() => group, { group });
+  const result = (group: string, options = {}) => queue.result(untyped({ dedupId: 'once', group }), options);
+  t.is(await result('audit'), 'audit');
+  t.is(await result('audit', { group: 'default' }), 'default');
+  t.is(await result('wholesale'), 'default');
+});
+
+for (const call of ['dropDeadLetters', 'redriveDeadLetters']) {
+  test(`${call} applies a group in its second argument, unless the selection has one`, async (t) => {
+    const groups = ['audit', 'billing', 'default'];
+    const queue = await (await open(t, url)).createQueue(newName(), { groups });
+    await queue.send(1);
+    for (const group of groups) await (await queue.receive({ group, waitMs: 5_000 }))[0]?.nack({ dead: true });
+    t.is(await untyped(queue)[call]({ all: true }, { group: 'audit' }), 1);
+    t.is(await untyped(queue)[call]({ all: true, group: 'billing' }, { group: 'default' }), 1);
+    t.like(await all(queue.deadLetters()), [{ group: 'default' }]);
+  });
+}
+
+test('cancel refuses a group only if it would delete the message for another group too', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName());
+  const cancel = async (group: string) => untyped(queue).cancel((await queue.send(1)).id, { group });
+  await cancel('default');
+  await queue.group('audit').create();
+  await cancel('wholesale');
+  await t.throwsAsync(cancel('audit'), { ...REFUSAL, message: /use abort/ });
 });
 
 test('get warns that it ignores a group', async (t) => {

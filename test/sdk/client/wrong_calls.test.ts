@@ -8,8 +8,6 @@ import { open } from './fixture.js';
 
 const handler = () => undefined;
 const ONE = [{ body: 1 }];
-const ALL = { all: true } as const;
-const AUDIT = { group: 'audit' };
 const POOL = { connect: handler, query: handler, totalCount: 0, options: {} };
 
 /** What is wrong, the text of the error, and the call. */
@@ -39,9 +37,6 @@ const CASES: [mistake: string, message: RegExp, call: (queue: Queue, client: Cli
     (queue) => queue.group('default').purge({ tenant: undefined } as never),
   ],
   ['a key for a whole batch', /takes key in each message/, (queue) => queue.sendBatch(ONE, { key: 'k' } as never)],
-  ['a cancel in one group', /use abort/, (queue) => Reflect.apply(queue.cancel, queue, ['m', AUDIT])],
-  ['a group beside a drop', /in the selection/, (queue) => Reflect.apply(queue.dropDeadLetters, queue, [ALL, AUDIT])],
-  ['a group beside a redrive', /in the selection/, (queue) => queue.redriveDeadLetters(ALL, AUDIT as never)],
   ['a source named ".."', /id of a source/, (queue) => queue.source('..').delete()],
   ['a source without numbers', /needs the option firstSequence/, (queue) => queue.source('s').send(ONE, {} as never)],
   ['a message without a name', /name the message by its id/, (queue) => queue.get({ id: 'm' } as never)],

@@ -1,5 +1,4 @@
 /** The public types of workers. */
-import { describeValue } from '../../common/describe.js';
 import { argumentError } from '../errors.js';
 import { ignoreOption, OptionReader } from '../options.js';
 import type { Message } from './message.js';
@@ -114,15 +113,14 @@ export function checkNotGenerator(call: string, handler: object): void {
 
 const CLOSE_OPTIONS = new OptionReader<CloseOptions>('close', { timeoutMs: 'number' });
 
-/** Reads the time limit of a `close`, which is Infinity if there is none. Throws `invalid_argument`. */
+/** Reads the time limit of a `close`, which is Infinity if there is none. */
 export function closeTimeoutOf(options: CloseOptions | undefined): number {
   const given: unknown = CLOSE_OPTIONS.read<CloseOptions>(options).timeoutMs;
-  // An unset variable gives NaN or an empty text, which must not interrupt the handlers.
-  if (Number.isNaN(given)) ignoreOption('timeoutMs', given, 'a number of milliseconds');
-  if (given === undefined || given === '' || Number.isNaN(given)) return Number.POSITIVE_INFINITY;
+  if (given === undefined || given === '') return Number.POSITIVE_INFINITY;
   const timeout_ms = Number(given);
   if (!Number.isNaN(timeout_ms)) return Math.max(timeout_ms, 0);
-  throw argumentError(`timeoutMs must be a number of milliseconds, not ${describeValue(given)}`);
+  // A wrong value, such as NaN from an unset variable, must not interrupt the handlers.
+  return ignoreOption('timeoutMs', given, 'a number of milliseconds') ?? Number.POSITIVE_INFINITY;
 }
 
 /** A running `Queue.work` or `Queue.workBatch`. It keeps the process alive until it is closed. */
