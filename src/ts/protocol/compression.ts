@@ -12,7 +12,7 @@ export interface Compressor {
   readonly compress: (buffer: Uint8Array) => Uint8Array;
   readonly decompress: (buffer: Uint8Array) => Uint8Array;
   /**
-   * The largest payload that `decompress` returns, in bytes. A producer rejects larger ones.
+   * The largest payload that `decompress` returns, in bytes. A producer warns once of a larger one.
    * @default no limit
    */
   readonly decompressed_bytes_max?: number;
