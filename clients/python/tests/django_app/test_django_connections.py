@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from asgiref.sync import async_to_sync, sync_to_async
+from awaitables import Row
 from django.db import connections, transaction
 from django.test import override_settings
 from postgres_server import drop_connections
@@ -15,6 +16,7 @@ from support import TIMEOUT_MS, TIMEOUT_S, until
 
 from phxqueue import PhxQueueError
 from phxqueue._errors import warn_once
+from phxqueue._runners import block_on_call
 from phxqueue.django import manage_connections
 
 
@@ -172,6 +174,11 @@ def test_an_async_handler_behind_a_plain_decorator_gives_its_connection_back(adm
 
     assert asyncio.run(manage_connections(functools.wraps(handle)(lambda: handle()))()) == 0
     until_pool_is_whole()
+
+
+def test_a_blocking_handler_may_return_an_awaitable_row(call):
+    row = Row(1)
+    assert block_on_call(lambda: call(lambda: row)) is row
 
 
 def test_a_step_inside_a_transaction_is_refused_before_its_action(admin, queue, caplog):

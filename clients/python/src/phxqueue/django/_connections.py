@@ -4,7 +4,7 @@ import asyncio
 import functools
 import inspect
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Any, TypeVar, cast
 
@@ -39,8 +39,8 @@ def manage_connections(handler: Function) -> Function:
     def blocking(*args: Any, **kwargs: Any) -> Any:
         with around():
             result = handler(*args, **kwargs)
-        # A decorator may hide an async function.
-        return await_inside(result) if inspect.isawaitable(result) else result
+        # A decorator may hide an async function. Another awaitable, such as a future or an ORM's row, may be a value.
+        return await_inside(result) if isinstance(result, Coroutine) else result
 
     return cast(Function, functools.wraps(handler)(awaiting if inspect.iscoroutinefunction(handler) else blocking))
 
