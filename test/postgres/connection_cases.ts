@@ -2,6 +2,7 @@
 import { Socket } from 'node:net';
 import type { ExecutionContext } from 'ava';
 import type pg from 'pg';
+import { takeConnection } from '../../src/ts/postgres/connections.js';
 import { inbox, outbox } from '../../src/ts/postgres.js';
 import { gate, newName, open, SETTINGS } from '../sdk/client/fixture.js';
 import { until } from '../support/waiting.js';
@@ -93,6 +94,7 @@ export function connectionCases(url: string): void {
     pool.on('release', (is_closed) => {
       if (is_closed) closed += 1;
     });
+    const take = async () => (await takeConnection(pool)).release();
     const ways = [
       () => leaveOpen(pool, 'select 1 / 0'),
       () => leaveOpen(pool, 'select 1 / 0').then(hideStatus),
@@ -101,19 +103,48 @@ export function connectionCases(url: string): void {
     ];
     for (const [at, leave] of ways.entries()) {
       await leave();
-      t.deepEqual(await outbox.status(pool), []);
+      await take();
       t.is(closed, at + 1);
     }
     hideStatus(await pool.connect()).release();
-    await outbox.status(pool);
+    await take();
     t.is(closed, ways.length, 'a connection without a transaction stays open');
     t.is(await countRows(admin, 'bookings'), 0);
   });
 
   postgresTest('a call fails if the pool opens a transaction on every new connection', async (t) => {
     const pool = openPool(t, await newDatabase()).on('connect', (tx) => void tx.query('begin'));
-    await t.throwsAsync(outbox.install(pool), { message: /open transaction/ });
+    await t.throwsAsync(takeConnection(pool), { message: /open transaction/ });
   });
+
+  postgresTest("a single call joins the caller's transaction on a pool of one connection", async (t) => {
+    const pool = openPool(t, await newDatabase(), { max: 1 });
+    await pool.query('begin isolation level serializable; create table bookings (number integer)');
+    await outbox.install(pool);
+    await outbox.send(pool, 'orders', 1);
+    t.like(await outbox.status(pool), [{ waiting: 1 }]);
+    t.is(await countRows(pool, 'bookings'), 0);
+    await pool.query('rollback');
+    t.is(await countRows(pool, "pg_namespace where nspname = 'phxqueue'"), 0);
+  });
+
+  postgresTest(
+    'the relay and the inbox work on a client that prepares each query with values, as pg-native does',
+    async (t) => {
+      const { database, client, admin, queue } = await setUp(t);
+      const pool = openPool(t, database).on('connect', (tx) => {
+        const query = tx.query.bind(tx) as (config: object, values?: unknown[]) => unknown;
+        const asNative = (config: pg.QueryConfig, values?: unknown[]) =>
+          query(config.values ? { queryMode: 'extended', ...config } : config, values);
+        Object.assign(tx, { query: asNative, getTransactionStatus: undefined });
+      });
+      await outbox.install(pool);
+      await outbox.send(admin, queue, 1);
+      startRelay(t, pool, client);
+      await inbox.once(pool, (_, tx) => tx.query('insert into bookings values (1)'))(await receiveOne(queue));
+      t.is(await countRows(admin, 'bookings'), 1);
+    },
+  );
 
   postgresTest('a relay that freezes while it receives a batch holds no lock', async (t) => {
     const { database, client, admin, queue } = await setUp(t);

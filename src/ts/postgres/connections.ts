@@ -75,15 +75,15 @@ export async function takeConnection(pool: Pool, may_queue = false): Promise<Poo
   throw new PhxQueueError('rolled_back', 'every connection of the pool has an open transaction');
 }
 
-/** A pool does not reset a connection that returns. If the check fails, this discards the connection and rejects. */
-async function hasTransaction(pool: Pool, client: PoolClient): Promise<boolean> {
+/** Whether a connection from a pool has a transaction open. If the check fails, this discards it and rejects. */
+export async function hasTransaction(pool: Pool, client: PoolClient): Promise<boolean> {
   const internals = internalsOf(client);
   // An older `pg` keeps no status, and a query that is still running may change it.
   const status = internals.readyForQuery ? internals.getTransactionStatus?.() : undefined;
   if (status) return status !== IDLE;
   client.on('error', ignoreError);
   try {
-    // The two times are equal only in the first statement of a transaction.
+    // The two times are equal only in the first query of a transaction, and only if that is not prepared.
     const { rows } = await queryInTime(pool, client, 'select where statement_timestamp() <> transaction_timestamp()');
     client.off('error', ignoreError);
     return rows.length > 0;
@@ -94,7 +94,8 @@ async function hasTransaction(pool: Pool, client: PoolClient): Promise<boolean> 
   }
 }
 
-function takeAnyConnection(pool: Pool, may_queue: boolean): Promise<PoolClient> {
+/** Like `takeConnection`, but also takes one whose transaction is open. */
+export function takeAnyConnection(pool: Pool, may_queue = false): Promise<PoolClient> {
   const waiting = WAITING.get(pool) ?? watchPool(pool);
   const is_queued = may_queue && (pool.idleCount > 0 || pool.totalCount >= (optionsOf(pool).max ?? Infinity));
   waiting.count += 1;
@@ -151,9 +152,11 @@ export function queryInTime(
   values: unknown[] = [],
   limit_ms = QUERY_MS_MAX,
 ): Promise<QueryResult> {
-  const query = { text, values, query_timeout: optionsOf(pool).query_timeout || limit_ms };
+  const query_timeout = optionsOf(pool).query_timeout || limit_ms;
+  // The native client prepares a query even if its values are empty, which allows only one statement.
+  const query = values.length > 0 ? { text, values, query_timeout } : { text, query_timeout };
   // Older versions of pg 8 ignore the `query_timeout` of a single query.
-  return inTime(client.query(query), query.query_timeout);
+  return inTime(client.query(query), query_timeout);
 }
 
 /**

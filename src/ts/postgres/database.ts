@@ -1,8 +1,17 @@
 /** What the outbox and the inbox need of the application's `pg` objects. Nothing here loads `pg`. */
-import type { Pool } from 'pg';
+import type { Pool, PoolClient, QueryResult } from 'pg';
 import { describeValue } from '../common/describe.js';
 import { argumentError } from '../sdk/errors.js';
-import { codeOf, discard, ignoreError, queryAlone, takeConnection } from './connections.js';
+import {
+  codeOf,
+  discard,
+  hasTransaction,
+  ignoreError,
+  queryAlone,
+  queryInTime,
+  takeAnyConnection,
+  takeConnection,
+} from './connections.js';
 
 /** The longest time for which the outbox and the inbox keep a row: about 10 years. */
 export const KEEP_MS_MAX = 3_660 * 24 * 3_600_000;
@@ -31,8 +40,8 @@ export function checkPool(call: string, pool: object): void {
 }
 
 /**
- * Runs a statement. On a pool it runs at read committed, and has time limits. A single connection belongs to the caller,
- * who sets its limits and its transaction.
+ * Runs a statement. On a pool it has time limits, and runs at read committed unless a transaction is open. A single
+ * connection belongs to the caller, who sets its limits and its transaction.
  */
 export async function runQuery(
   database: Queryable,
@@ -41,24 +50,27 @@ export async function runQuery(
   limit_ms?: number,
 ): Promise<{ readonly rows: unknown[] }> {
   if (!('totalCount' in database && 'options' in database)) return database.query(text, values);
-  return queryOnPool(database as unknown as Pool, text, values, limit_ms);
+  const pool = database as unknown as Pool;
+  const client = await takeAnyConnection(pool);
+  // A test or a migration may run its own transaction on a pool of one connection.
+  const run = (await hasTransaction(pool, client)) ? queryInTime : queryAlone;
+  return releaseAfter(pool, client, () => run(pool, client, text, values, limit_ms));
 }
 
-/** Runs statements as `runQuery` does on a pool, also for a wrapper that has neither `options` nor `query`. */
+/** Runs each statement with `queryAlone`, outside the application's transactions. `pool` may lack `options` and `query`. */
 export function queryableOf(pool: Pool): Queryable {
-  return { query: (text, values) => queryOnPool(pool, text, values) };
+  return {
+    async query(text, values) {
+      const client = await takeConnection(pool);
+      return releaseAfter(pool, client, () => queryAlone(pool, client, text, values));
+    },
+  };
 }
 
-async function queryOnPool(
-  pool: Pool,
-  text: string,
-  values?: unknown[],
-  limit_ms?: number,
-): Promise<{ readonly rows: unknown[] }> {
-  const client = await takeConnection(pool);
+async function releaseAfter(pool: Pool, client: PoolClient, query: () => Promise<QueryResult>): Promise<QueryResult> {
   client.on('error', ignoreError);
   try {
-    const result = await queryAlone(pool, client, text, values, limit_ms);
+    const result = await query();
     client.off('error', ignoreError).release();
     return result;
   } catch (error) {
