@@ -455,11 +455,46 @@ export function inboxCases(url: string): void {
       [queue, 1, { headers, tenant: 'a' }],
       [queue, 1, { headers: { 'outbox-id': randomUUID() } }],
       [other, 1, { headers }],
+      [queue, 1, { headers: { 'outbox-id': '7' } }],
+      [queue, 1, { headers: { 'outbox-id': '7' } }],
     ] as const) {
       await target.result((await target.send(body, options)).id, { timeoutMs: TEST_TIMEOUT_MS });
       counts.push(await countRows(pool, 'bookings'));
     }
-    t.deepEqual(counts, [1, 1, 2, 3, 4, 5, 6]);
+    t.deepEqual(counts, [1, 1, 2, 3, 4, 5, 6, 7, 8]);
+  });
+
+  postgresTest('the dead letters of one outbox row in two groups have children of their own', async (t) => {
+    const { pool, client, queue: children } = await setUp(t);
+    const dead = await client.createQueue<number>(newName(), SETTINGS);
+    const groups = ['billing', 'shipping'];
+    const queue = await client.createQueue<number>(newName(), { groups, deadLetterQueue: dead.name, ...SETTINGS });
+    await queue.send(1, { headers: { 'outbox-id': randomUUID() } });
+    for (const group of groups) await (await receiveOne(queue, group)).nack({ dead: true });
+    children.work(inbox.once(pool, book));
+    let ended = 0;
+    dead.work(({ step }) => step.invoke('refund', children, 2).then(() => ++ended));
+    await assertEventually(t, () => ended, 2);
+    t.is(await countRows(pool, 'bookings'), 2);
+  });
+
+  postgresTest('a workflow that a step sends again with copied headers has children of its own', async (t) => {
+    const { pool, client, queue } = await setUp(t);
+    const children = await client.createQueue<number>(newName(), SETTINGS);
+    children.work(inbox.once(pool, book));
+    const headers = { 'outbox-id': randomUUID() };
+    const { id } = await queue.send(1, { headers });
+    let ended = 0;
+    queue.work(async (message) => {
+      await message.step.invoke('pay', children, 2);
+      if (message.id === id) await message.step.run('again', () => queue.send(1, { headers: message.headers }));
+      ended += 1;
+    });
+    await assertEventually(t, () => ended, 2);
+    t.is(await countRows(pool, 'bookings'), 2);
+    await queue.send(1, { headers });
+    await assertEventually(t, () => ended, 3);
+    t.is(await countRows(pool, 'bookings'), 2, 'a send after the step keeps the header');
   });
 
   postgresTest("a step's time limit rolls its transaction back, so that the retry can commit", async (t) => {

@@ -970,6 +970,18 @@ def test_a_child_does_not_inherit_an_outbox_id(flow):
     assert flow.run(lambda message: message.step.invoke("a", "children", 1, headers=headers))["result"] == '["own"]'
 
 
+def test_a_step_that_sends_to_its_own_queue_does_not_pass_on_its_outbox_id(client, queue):
+    headers = {"outbox-id": "1b4e28ba-2fa1-41d2-883f-0016d3cca427", "own": "1"}
+    other, foreign = client.create_queue(f"{queue.name}-other"), {"outbox-id": "7"}
+    queue.send(1, headers=headers)
+    [message] = queue.receive(wait_ms=60_000)
+    for at, (target, given, kept) in enumerate(
+        [(queue, headers, {"own": "1"}), (other, headers, headers), (queue, foreign, foreign)]
+    ):
+        message.step.run(f"send {at}", lambda target=target, given=given: target.send(1, headers=given) and None)
+        assert target.receive(wait_ms=60_000)[0].headers == kept
+
+
 def test_an_abort_stops_a_branch_whose_action_outlasts_the_failure_of_another_branch(flow):
     calls = []
 

@@ -21,6 +21,8 @@ const DURATION = { type: 'integer', minimum: 0, maximum: DELAY_MS_MAX } as const
 
 /** The header that identifies a row of the outbox. Unlike a message's id, it survives a repetition after a restore. */
 export const OUTBOX_ID_HEADER = 'outbox-id';
+/** An `outboxId` is a UUID of version 4, while a message id has version 8. */
+export const OUTBOX_ID: RegExp = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/;
 
 /** The values of `dedup_mode`, with their numbers in replicated commands. */
 export const DedupMode = { window: 0, pending: 1, replace: 2 } as const;

@@ -6,7 +6,7 @@ import { now } from '../sdk/clock.js';
 import { argumentError, PhxQueueError, warnOnce } from '../sdk/errors.js';
 import { checkRange } from '../sdk/limits.js';
 import { OptionReader } from '../sdk/options.js';
-import { inbox_messages } from '../sdk/outbox_ids.js';
+import { handled_messages } from '../sdk/outbox_ids.js';
 import { unlessAborted } from '../sdk/waiting.js';
 import type { Action } from '../sdk/workflows/actions.js';
 import { checkingArguments, mistake } from '../sdk/workflows/errors.js';
@@ -250,11 +250,11 @@ async function callHandler<Body, Result>(
     if ((lease.execution?.actions.current ?? step) === step) return;
     throw mistake('a step that uses tx would stay recorded after a rollback: call inbox.once inside the step');
   };
-  inbox_messages.add(message);
+  handled_messages.add(message);
   try {
     return await connection.lend((tx) => handler(message, tx), checkStep);
   } finally {
-    inbox_messages.delete(message);
+    handled_messages.delete(message);
     if (lease.cannot_wait_in === 'inbox.once') lease.cannot_wait_in = undefined;
     Reflect.deleteProperty(message, 'ack');
   }

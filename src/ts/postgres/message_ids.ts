@@ -1,9 +1,9 @@
 /** Remembers which id a queue has given to each row of the outbox. */
 import { describeValue } from '../common/describe.js';
-import { OUTBOX_ID_HEADER } from '../common/message_fields.js';
+import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../common/message_fields.js';
 import { Client } from '../sdk/client.js';
 import { argumentError } from '../sdk/errors.js';
-import { OUTBOX_ID, outbox_lookups } from '../sdk/outbox_ids.js';
+import { outbox_lookups } from '../sdk/outbox_ids.js';
 import { checkQueryable, type Queryable, selectRows } from './database.js';
 
 /** The most batches whose ids one statement deletes. */

@@ -1,23 +1,20 @@
 /** The ids of outbox rows. Calls that name a message take one, which only the database can translate. */
-import { OUTBOX_ID_HEADER } from '../common/message_fields.js';
+import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../common/message_fields.js';
 import { PhxQueueError } from './errors.js';
 import type { Session } from './session.js';
-
-/** An `outboxId` is a UUID of version 4, while a message id has version 8. */
-export const OUTBOX_ID: RegExp = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/;
 
 /** By client: for each of its databases, a function that finds the message id of an outbox row. */
 export const outbox_lookups: WeakMap<Session, Map<object, (id: string) => Promise<string | undefined>>> = new WeakMap();
 
-/** The messages whose handlers an inbox of this process is running. */
-export const inbox_messages: Set<{ readonly queue: string; readonly headers: Readonly<Record<string, string>> }> =
+/** The messages for which this process is running a handler of an inbox, or the action of a step. */
+export const handled_messages: Set<{ readonly queue: string; readonly headers: Readonly<Record<string, string>> }> =
   new Set();
 
-/** Removes the id that a handler has copied into a send to its own queue, where the inbox would skip the new message. */
+/** Removes the id that a handler has copied into a send to its own queue, where the inbox would take it for a repetition. */
 export function removeHandledId(headers: Record<string, string>, queue: string): void {
   const id = headers[OUTBOX_ID_HEADER];
   if (id === undefined) return;
-  for (const handled of inbox_messages) {
+  for (const handled of handled_messages) {
     if (handled.queue === queue && handled.headers[OUTBOX_ID_HEADER] === id) delete headers[OUTBOX_ID_HEADER];
   }
 }

@@ -2,11 +2,12 @@
 import { RECEIVE_WAIT_MS_MAX } from '../common/api_limits.js';
 import { describeValue } from '../common/describe.js';
 import { withoutStack } from '../common/error_text.js';
+import { OUTBOX_ID } from '../common/message_fields.js';
 import { NameCheck } from '../common/option_check.js';
 import { now, startTimeLimit } from './clock.js';
 import { abortError, argumentError, asPhxQueueError, PhxQueueError } from './errors.js';
 import { OptionReader, readTimeoutOrDefault } from './options.js';
-import { OUTBOX_ID, translateId } from './outbox_ids.js';
+import { translateId } from './outbox_ids.js';
 import { MESSAGE_NAMES, tenantOf } from './sending/outgoing.js';
 import type { Session } from './session.js';
 import type { PeekOptions } from './settings.js';

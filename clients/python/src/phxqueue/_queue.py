@@ -54,6 +54,7 @@ from ._tracing import SendSpans
 from ._transport import Transport
 from ._work_options import LeaseOptions, WorkOptions, check_batching, check_options, check_work, throws_on_abort
 from ._worker import WorkerLoop, waiting_worker
+from ._workflow import remove_handled_id
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -398,6 +399,9 @@ class BaseQueue(QueueRef[Body]):
             encoded = [encode_message(self._codec, body, spans.start(options)) for body, options in messages]
             if len(encoded) > 1:
                 check_batch_times(encoded)
+        for message in encoded:
+            if "headers" in message:
+                remove_handled_id(message["headers"], self.name)
         call = SendCall(encoded, is_batch=is_batch)
         if spans.ends:
             call.future.on_end = spans.end

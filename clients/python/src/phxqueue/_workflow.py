@@ -426,6 +426,13 @@ def _ignore_suspension(task: asyncio.Task[Any]) -> None:
         logger.warning("a task has failed after its workflow had stopped", exc_info=error)
 
 
+def remove_handled_id(headers: Json, queue: str) -> None:
+    """Removes the `outbox-id` that a step has copied into a send to its own queue. An inbox would see a repetition."""
+    for workflow, _ in _actions.get():
+        if workflow.message.queue == queue and workflow.message.headers.get("outbox-id") == headers.get("outbox-id"):
+            headers.pop("outbox-id", None)
+
+
 def is_in_held_workflow() -> bool:
     """Whether the caller belongs to a step whose message is unsettled. A worker waits for it even after the handler."""
     return any(workflow._lease.timer is not None for workflow, _ in _actions.get())

@@ -1,11 +1,11 @@
 /** Prepares a message that the server forwards to its queue, after an ack or a spawn. */
 
-import { OUTBOX_ID_HEADER } from '../../common/message_fields.js';
+import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../../common/message_fields.js';
 import { NameCheck } from '../../common/option_check.js';
 import type { EncodedBody } from '../body.js';
 import { queue_events } from '../events.js';
 import { optionsObject } from '../options.js';
-import { OUTBOX_ID, removeHandledId } from '../outbox_ids.js';
+import { removeHandledId } from '../outbox_ids.js';
 import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
 import type { SendDestination } from './send_calls.js';
 

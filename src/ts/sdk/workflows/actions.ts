@@ -1,7 +1,9 @@
 /** Runs the application's code inside a step, and tells from which step a call comes. */
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { OUTBOX_ID_HEADER } from '../../common/message_fields.js';
 import { startTimer, stopTimer } from '../clock.js';
 import { PhxQueueError } from '../errors.js';
+import { handled_messages } from '../outbox_ids.js';
 import { onAbort } from '../waiting.js';
 import type { Lease } from '../working/lease.js';
 import type { Call } from './call.js';
@@ -117,12 +119,15 @@ export class Actions {
     const { session, queue } = this.#source;
     const endReports = RunningSteps.of(session).add({ queue, receipt: this.#lease.json.receipt, name });
     action.onTimeout(endReports);
+    const handled = { queue, headers: this.#lease.json.headers };
+    if (OUTBOX_ID_HEADER in handled.headers) handled_messages.add(handled);
     return current_action.run(key, async (): Promise<Awaited<Value>> => {
       try {
         return await work();
       } finally {
         stopTimer(timer);
         endReports();
+        handled_messages.delete(handled);
         if (action.timeout === undefined) this.#unfinished.delete(key);
         action.close();
       }

@@ -1,6 +1,6 @@
 /** Handles the requests with which the holder of a lease writes to a journal. */
 import { hash } from 'node:crypto';
-import { OUTBOX_ID_HEADER } from '../../../../common/message_fields.js';
+import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../../../../common/message_fields.js';
 import {
   type ContinueRequest,
   decode,
@@ -258,9 +258,12 @@ async function withParent(
 }
 
 /** Identifies a row of the outbox as the inbox does, because the relay may send it again under a new message id. */
-function outboxIdentity(queue: string, { headers, key, tenant, body }: QueueMessage): string[] | undefined {
-  const outbox_id = headers.find(({ name }) => name === OUTBOX_ID_HEADER)?.value;
-  return outbox_id && [queue, hash('sha256', outbox_id), key, tenant, hash('sha256', body)];
+function outboxIdentity(queue: string, { headers, key, tenant, body, origin }: QueueMessage): string[] | undefined {
+  const header = headers.find(({ name }) => name === OUTBOX_ID_HEADER);
+  // One row can become several dead letters, and each is work of its own.
+  if (header === undefined || origin !== undefined) return undefined;
+  const outbox_id = Buffer.from(header.value).toString();
+  return OUTBOX_ID.test(outbox_id) ? [queue, outbox_id, key, tenant, hash('sha256', body)] : undefined;
 }
 
 /** Identifies a child across replays of its parent. The queue counts because the child's own children inherit the id. */
