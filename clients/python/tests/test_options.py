@@ -113,11 +113,19 @@ def test_a_worker_and_a_message_read_numbers_and_flags_as_text_and_none_as_absen
     assert queue.result(queue.send(1).id, group=None, timeout_ms=str(TIMEOUT_MS)) == "done"
 
 
-def test_a_text_that_is_no_boolean_does_not_make_a_dead_letter(queue):
+def test_a_text_that_denies_does_not_make_a_dead_letter(queue):
     queue.send(1)
     [message] = queue.receive("1", wait_ms="60000")
     with pytest.raises(PhxQueueError, match="dead must be True or False"):
         message.nack(dead="no")
+
+
+def test_any_other_text_makes_a_dead_letter_with_a_warning(queue, caplog):
+    sent = queue.send(1)
+    [message] = queue.receive(wait_ms=60_000)
+    message.nack(dead="card expired")
+    assert status(queue, sent)["state"] == "dead"
+    assert "dead must be True or False" in caplog.text
 
 
 def test_settings_may_be_texts_and_none_is_absent_unless_it_turns_a_limit_off(client, queue):

@@ -205,9 +205,14 @@ def test_a_key_file_may_have_the_forms_that_the_command_line_accepts(tmp_path, t
 
 
 @pytest.mark.parametrize("read", [read_key, read_authorities])
-def test_a_file_that_is_missing_or_empty_is_refused(tmp_path, read):
+def test_a_file_that_is_missing_is_refused(tmp_path, read):
     with pytest.raises(PhxQueueError, match="cannot read"):
         read(str(tmp_path / "file"))
+
+
+def test_an_empty_file_means_no_key_but_is_refused_as_authorities(tmp_path, caplog):
     (tmp_path / "file").touch()
-    with pytest.raises(PhxQueueError, match=r"is empty|no valid certificate"):
-        read(str(tmp_path / "file"))
+    assert read_key(str(tmp_path / "file")) == ""
+    assert "is empty" in caplog.text
+    with pytest.raises(PhxQueueError, match="no valid certificate"):
+        read_authorities(str(tmp_path / "file"))

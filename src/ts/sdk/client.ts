@@ -1,10 +1,8 @@
 /** The SDK: a client of the HTTP API. It imports nothing of the server. docs/guide/sdk.md is its guide. */
-import { describeValue } from '../common/describe.js';
 import type { Logger } from '../common/logger.js';
-import { editDistance } from '../common/nearest.js';
 import type { BodyOptions } from './body.js';
 import { type CreateQueueOptions, createQueue } from './create_queue.js';
-import { argumentError, PhxQueueError } from './errors.js';
+import { PhxQueueError } from './errors.js';
 import { readLogger } from './logger.js';
 import { ignoreOption, OptionReader, optionsObject, readTimeoutOrDefault } from './options.js';
 import { Queue } from './queue.js';
@@ -88,14 +86,10 @@ export async function connect(
   return new Client(new Session(transport, logger));
 }
 
-/** Release 0.2.0 ignored this option, so a program may pass the `transport` of its logger. Only a misspelling is refused. */
+/** Release 0.2.0 ignored this option, so a program may pass the `transport` of its logger. */
 function transportOf({ transport = 'auto' }: ConnectOptions): TransportName {
   if (TRANSPORTS.includes(transport)) return transport;
-  const expected = `one of ${TRANSPORTS.join(', ')}`;
-  if (typeof transport === 'string' && TRANSPORTS.some((name) => editDistance(transport.toLowerCase(), name) <= 1)) {
-    throw argumentError(`transport must be ${expected}, not ${describeValue(transport)}`);
-  }
-  return ignoreOption('transport', transport, expected) ?? 'auto';
+  return ignoreOption('transport', transport, `one of ${TRANSPORTS.join(', ')}`) ?? 'auto';
 }
 
 /** The connection to a server or cluster. One client serves a whole process, and an idle one does not keep it alive. */

@@ -75,6 +75,8 @@ export function optionsObject<Given extends object>(
   // An application's own object keeps its options in properties, even if it is iterable too.
   const is_collection = Symbol.iterator in Object(options) && !isRecord(options);
   const given = (is_collection ? asRecord(options) : options) ?? {};
+  // `condition && options` gives these. A 0 may be a misplaced time limit.
+  if (given === false || given === '') return {};
   if (typeof given === 'object' && !Array.isArray(given) && !isPromise(given) && !isSignal(given))
     return given as Given;
   const problem = `the options of ${call} must be an object, not ${describeValue(options)}`;

@@ -1,5 +1,5 @@
-/** Programs that were written for release 0.2.0, and that know nothing of the names that later releases added. */
-import test from 'ava';
+/** Programs that were written for earlier releases, and that know nothing of the names that later releases added. */
+import test, { type ExecutionContext } from 'ava';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { newName, open, SETTINGS, sharedServer } from './fixture.js';
 
@@ -7,6 +7,15 @@ const url = await sharedServer();
 
 function without(info: object, names: string): object {
   return Object.fromEntries(Object.entries(info).filter(([name]) => !names.split(' ').includes(name)));
+}
+
+/** Returns a function that lists the process warnings from now on. */
+function recordWarnings(t: ExecutionContext): () => string {
+  const lines: string[] = [];
+  const note = ({ message }: Error): number => lines.push(message);
+  process.on('warning', note);
+  t.teardown(() => process.off('warning', note));
+  return () => lines.join('\n');
 }
 
 test('the settings from the info of a queue can be passed back', async (t) => {
@@ -78,7 +87,8 @@ test('a send ignores a tenant of its own kind, unless that could make it a dupli
 });
 
 test('connect ignores a transport that it does not know', async (t) => {
-  for (const transport of [{ target: 'file' }, 'ws']) await t.notThrowsAsync(open(t, url, { transport } as object));
+  for (const transport of [{ target: 'file' }, 'ws', 'htp'])
+    await t.notThrowsAsync(open(t, url, { transport } as object));
 });
 
 test('a send ignores its own kinds of dedupMode, maxDelayMs and retry, and applies the real ones', async (t) => {
@@ -114,4 +124,34 @@ test('children, follow-ups and schedules take the same tenants as a send', async
     await parent?.ack();
     t.like(await queue.receive({ waitMs: TEST_TIMEOUT_MS / 2 }), [expected]);
   }
+});
+
+test.serial('a send warns of a stray maxDelayMs and of an unknown name in retry', async (t) => {
+  const [queue, warnings] = [await (await open(t, url)).createQueue(newName()), recordWarnings(t)];
+  await queue.send(1, { maxDelayMs: 5, retry: { factor: 2 } } as object);
+  t.regex(warnings(), /maxDelayMs is ignored/);
+  t.regex(warnings(), /unknown retry option "factor" is ignored/);
+});
+
+test.serial('a limit that is NaN, as from an unset variable, means no limit and causes a warning', async (t) => {
+  const [client, warnings] = [await open(t, url), recordWarnings(t)];
+  const queue = await client.createQueue(newName(), { ratePerS: Number.NaN, maxBytes: Number.NEGATIVE_INFINITY });
+  t.like(await queue.info(), { ratePerS: null, maxBytes: null });
+  t.regex(warnings(), /ratePerS is NaN/);
+});
+
+test('sendBatch takes a context with its own headers, and options that each message has too', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName());
+  const context: object = { headers: { host: 'shop' }, priority: 'high', key: 'k' };
+  await queue.sendBatch([{ body: 1, key: 'k' }], context);
+  t.like(await queue.receive(), [{ body: 1, key: 'k' }]);
+  await t.throwsAsync(queue.sendBatch([{ body: 2, key: 'k' }, { body: 3 }], context), { message: /takes key in each/ });
+});
+
+test('the options of a call may be false, as from a condition', async (t) => {
+  const none = false as never;
+  const queue = await (await open(t, url)).createQueue(newName(), none);
+  await queue.group('audit').create(none);
+  await queue.send(1);
+  t.like((await queue.peek(none).next()).value, { body: 1 });
 });

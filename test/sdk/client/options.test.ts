@@ -144,9 +144,9 @@ test('settings take numbers and booleans as text, collections, and null for an a
   t.like(await queue.group('g').create(untyped({ start: 'Latest', ratePerS: '0.5' })), { ratePerS: 0.5 });
 });
 
-test('refuses NaN as a setting, which JSON would turn into "unlimited"', async (t) => {
+test('group.update refuses a number that JSON would turn into the removal of an override', async (t) => {
   const queue = await (await open(t, url)).createQueue(newName(), { ratePerS: 10 });
-  await t.throwsAsync(queue.update({ ratePerS: Number.NaN }), REFUSAL);
+  await t.throwsAsync(queue.group().update({ ratePerS: Number.NaN }), REFUSAL);
   await t.throwsAsync(queue.group().update({ maxAttempts: Number.POSITIVE_INFINITY }), REFUSAL);
 });
 
@@ -165,7 +165,6 @@ test('refuses values that are meant for an option but wrong', async (t) => {
   t.throws(() => queue.work(() => undefined, untyped({ signal: new AbortController() })), REFUSAL);
   await t.throwsAsync(queue.sendBatch([{ body: 1 }], untyped({ delayMs: 5 })), REFUSAL);
   await t.throwsAsync(queue.update(untyped({ tags: new Set(['a']) })), REFUSAL);
-  await t.throwsAsync(open(t, url, untyped({ transport: 'htp' })), REFUSAL);
   await t.throwsAsync(queue.abort((await queue.send(1)).id, untyped({ group: null })), REFUSAL);
 });
 

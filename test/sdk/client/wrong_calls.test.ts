@@ -49,7 +49,6 @@ test('a wrong call fails with a clear error, and makes no request', async (t) =>
   for (const [mistake, message, call] of CASES) {
     await t.throwsAsync(async () => call(client.queue('any'), client), { code: 'invalid_argument', message }, mistake);
   }
-  await t.throwsAsync(open(t, url, { transport: 'htp' as never }), { message: /transport must be one of/ });
   t.deepEqual(seen, []);
 });
 

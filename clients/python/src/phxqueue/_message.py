@@ -21,7 +21,7 @@ from ._io import complete
 from ._journal import UNFINISHED_KINDS
 from ._json import Json, to_json, well_formed
 from ._lease import Lease
-from ._options import read_flag, read_integer
+from ._options import as_boolean, as_choice, read_flag, read_integer
 from ._room import ack_in_handler
 from ._session import Session
 from ._steps import AsyncStep, Step
@@ -144,7 +144,7 @@ class BaseMessage(Delivery, Generic[Body]):
     @eager_operation
     def nack(self, reason: object = None, *, delay_ms: int | None = None, dead: bool = False) -> Future[None]:
         """Reports a failure. The message is retried after `delay_ms` or the group's backoff, unless it is `dead`."""
-        fields: Json = {"dead": read_flag("dead", dead)}
+        fields: Json = {"dead": _read_dead(dead)}
         if reason is not None:
             fields["reason"] = to_reason(reason)
         if delay_ms is not None:
@@ -265,6 +265,14 @@ def to_reason(error: object) -> str:
         parts = [*traceback.format_tb(error.__traceback__), _summarize(error)]
     stack = "".join(_cut(part, half // 4) for part in parts)
     return summary + STACK_HEADING + stack.encode()[-half:].decode(errors="ignore")
+
+
+def _read_dead(dead: object) -> bool:
+    """Release 0.4.0 took any text for true, which was wrong only for a text that denies."""
+    if isinstance(flag := as_boolean(dead), str) and flag and as_choice(flag) not in ("0", "no", "off"):
+        warn_once("dead must be True or False, and a text counts as True")
+        return True
+    return read_flag("dead", dead)
 
 
 def _summarize(error: BaseException) -> str:

@@ -43,6 +43,8 @@ const CLOCK_MARGIN_MS = 3_600_000;
 
 const SEND_NAMES = new NameCheck('send option', { signal: true, ...MESSAGE_NAMES });
 const BATCH_NAMES = new NameCheck('message field', { body: true, ...MESSAGE_NAMES });
+/** Without these options, a message could be early, out of order, repeated or dropped. The others only cause a warning. */
+const ESSENTIAL_NAMES = Object.keys(MESSAGE_NAMES).filter((name) => name !== 'headers' && name !== 'priority');
 const BATCH_OPTIONS = new OptionReader<Pick<SendOptions, 'signal'>>('sendBatch', { signal: 'signal' });
 
 /** The queue to which a call sends. */
@@ -78,7 +80,8 @@ export async function sendMany<Input>(
   messages: readonly BatchMessage<Input>[],
   options: Pick<SendOptions, 'signal'>,
 ): Promise<SentMessage[]> {
-  const misplaced = Object.keys(MESSAGE_NAMES).find((name) => (Object(options)[name] ?? undefined) !== undefined);
+  const has = (given: unknown, name: string): boolean => (Object(given)[name] ?? undefined) !== undefined;
+  const misplaced = ESSENTIAL_NAMES.find((name) => has(options, name) && messages.some((each) => !has(each, name)));
   if (misplaced !== undefined) throw argumentError(`sendBatch takes ${misplaced} in each message, not for the batch`);
   const { signal } = BATCH_OPTIONS.read(options);
   for (const message of messages) BATCH_NAMES.check(message);

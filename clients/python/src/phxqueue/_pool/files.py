@@ -7,7 +7,7 @@ import sys
 import weakref
 from pathlib import Path
 
-from .._errors import argument_error
+from .._errors import argument_error, warn_once
 
 _QUOTED = re.compile(r"""(?:"(.*?)"|'(.*?)'|“(.*?)”)(?:\s+#.*)?""", re.DOTALL)
 CERTIFICATE_FLAGS = {"client_cert_file": "PHXQUEUE_CLIENT_CERT_FILE", "client_key_file": "PHXQUEUE_CLIENT_KEY_FILE"}
@@ -49,11 +49,11 @@ def given_flag(name: str) -> str | None:
 
 
 def read_key(path: str) -> str:
-    """Returns the API key in a file, without its quotes and comments."""
+    """Returns the API key in a file, without its quotes and comments. A server without keys needs none."""
     lines = [line for line in _lines_of(_read("--api-key-file", path)) if line and not line.startswith("#")]
-    if key := "\n".join(map(clean_value, lines)):
-        return key
-    raise argument_error(f"the file of --api-key-file is empty: {path}")
+    if not (key := "\n".join(map(clean_value, lines))):
+        warn_once(f"the file of --api-key-file is empty, so no key is sent: {path}")
+    return key
 
 
 def read_authorities(path: str) -> ssl.SSLContext:
