@@ -2,7 +2,6 @@
 
 import { asBoolean, asNumber, isRecord } from '../common/option_values.js';
 import { OVERRIDABLE_SETTINGS, SETTINGS, type Setting } from '../common/queue_settings.js';
-import { warnOnce } from './errors.js';
 import { checkFinite, readRecord } from './options.js';
 import { toCamelName, toSnakeCase } from './wire.js';
 
@@ -14,11 +13,9 @@ export function settingsRequest(settings: object, scope: 'queue' | 'group' | 'gr
     const value: unknown = setting.name in json ? json[setting.name] : Reflect.get(settings, toCamelName(setting.name));
     const has_null = setting.is_nullable === true || scope === 'group update';
     json[setting.name] = value === null && has_null ? null : readSetting(setting, value);
-    // JSON turns NaN and Infinity into null. That turns a limit off, on which programs for release 0.4.0 may rely.
-    const name = toCamelName(setting.name);
-    if (setting.is_nullable !== true || scope === 'group update') checkFinite(name, value);
-    else if (Number.isNaN(value) || value === Number.NEGATIVE_INFINITY)
-      warnOnce(name, `${name} is ${value}, so it is turned off`);
+    // JSON turns NaN and Infinity into null. That is right only for Infinity as a limit that null turns off.
+    const is_unlimited = value === Number.POSITIVE_INFINITY && setting.is_nullable === true && scope !== 'group update';
+    if (!is_unlimited) checkFinite(toCamelName(setting.name), value);
   }
   // The groups of a `QueueInfo` are objects.
   if (Array.isArray(json['groups']))

@@ -57,8 +57,9 @@
     - { call: open, gate: gate }
     - { events: [start a 1, start c 1], only: start }
 
-- title: a number of attempts applies although it is a text
+- title: a number of attempts applies although it is a text, and a longest delay needs its mode
   steps:
+    - { call: send, body: b, options: { max_delay_ms: 5 }, fails: { code: invalid_argument } }
     - { call: send, body: a, options: { retry: { max_attempts: "1" } } }
     - { call: work, scripts: { a 1: [{ fail: boom }] } }
     - { http: GET /v1/queues/$q/groups/default, until: { dead: 1, received: 1 } }

@@ -115,11 +115,11 @@ test.serial('the CLI gives each case its outcome', async (t) => {
     root.commands.find((command) => command.name() === 'send')?.configureOutput({ writeErr: () => undefined });
     return root;
   };
-  for (const { title, flags, outcome, sent } of CASES) {
+  for (const { title, flags, sent } of CASES) {
     if (flags === undefined) continue;
     const argv = ['send', 'q', '1', '--url', server.url, ...flags];
     await t.throwsAsync(program().parseAsync(argv, { from: 'user' }), undefined, title);
-    t.deepEqual(server.take(), outcome === 'applies' ? sent : undefined, title);
+    t.deepEqual(server.take(), sent, title);
   }
 });
 

@@ -1,5 +1,5 @@
 /** Programs that were written for earlier releases, and that know nothing of the names that later releases added. */
-import test, { type ExecutionContext } from 'ava';
+import test from 'ava';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { newName, open, SETTINGS, sharedServer } from './fixture.js';
 
@@ -7,15 +7,6 @@ const url = await sharedServer();
 
 function without(info: object, names: string): object {
   return Object.fromEntries(Object.entries(info).filter(([name]) => !names.split(' ').includes(name)));
-}
-
-/** Returns a function that lists the process warnings from now on. */
-function recordWarnings(t: ExecutionContext): () => string {
-  const lines: string[] = [];
-  const note = ({ message }: Error): number => lines.push(message);
-  process.on('warning', note);
-  t.teardown(() => process.off('warning', note));
-  return () => lines.join('\n');
 }
 
 test('the settings from the info of a queue can be passed back', async (t) => {
@@ -124,20 +115,6 @@ test('children, follow-ups and schedules take the same tenants as a send', async
     await parent?.ack();
     t.like(await queue.receive({ waitMs: TEST_TIMEOUT_MS / 2 }), [expected]);
   }
-});
-
-test.serial('a send warns of a stray maxDelayMs and of an unknown name in retry', async (t) => {
-  const [queue, warnings] = [await (await open(t, url)).createQueue(newName()), recordWarnings(t)];
-  await queue.send(1, { maxDelayMs: 5, retry: { factor: 2 } } as object);
-  t.regex(warnings(), /maxDelayMs is ignored/);
-  t.regex(warnings(), /unknown retry option "factor" is ignored/);
-});
-
-test.serial('a limit that is NaN, as from an unset variable, means no limit and causes a warning', async (t) => {
-  const [client, warnings] = [await open(t, url), recordWarnings(t)];
-  const queue = await client.createQueue(newName(), { ratePerS: Number.NaN, maxBytes: Number.NEGATIVE_INFINITY });
-  t.like(await queue.info(), { ratePerS: null, maxBytes: null });
-  t.regex(warnings(), /ratePerS is NaN/);
 });
 
 test('sendBatch takes a context with its own headers, and options that each message has too', async (t) => {

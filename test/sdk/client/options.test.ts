@@ -144,9 +144,9 @@ test('settings take numbers and booleans as text, collections, and null for an a
   t.like(await queue.group('g').create(untyped({ start: 'Latest', ratePerS: '0.5' })), { ratePerS: 0.5 });
 });
 
-test('group.update refuses a number that JSON would turn into the removal of an override', async (t) => {
+test('refuses NaN as a setting, which JSON would turn into "unlimited"', async (t) => {
   const queue = await (await open(t, url)).createQueue(newName(), { ratePerS: 10 });
-  await t.throwsAsync(queue.group().update({ ratePerS: Number.NaN }), REFUSAL);
+  await t.throwsAsync(queue.update({ ratePerS: Number.NaN }), REFUSAL);
   await t.throwsAsync(queue.group().update({ maxAttempts: Number.POSITIVE_INFINITY }), REFUSAL);
 });
 

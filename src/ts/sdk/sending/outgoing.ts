@@ -1,6 +1,5 @@
 /** Checks a message before it joins a request, where an invalid one would fail the messages of other callers. */
 
-import { PRIORITY_MAX } from '../../common/api_limits.js';
 import { describeValue } from '../../common/describe.js';
 import {
   checkFields,
@@ -10,11 +9,10 @@ import {
   sizeOfHeader,
   type UncheckedFields,
 } from '../../common/message_check.js';
-import { isDedupMode } from '../../common/message_fields.js';
-import { NameCheck, type NamesOf } from '../../common/option_check.js';
+import type { NamesOf } from '../../common/option_check.js';
 import { asNumber, asRecord, isRecord } from '../../common/option_values.js';
 import type { EncodedBody } from '../body.js';
-import { argumentError, PhxQueueError, warnOnce } from '../errors.js';
+import { argumentError, PhxQueueError, strictOptions } from '../errors.js';
 import { ignoreOption } from '../options.js';
 import type { CheckedMessage } from '../transport/calls.js';
 import { formatInstant, toCamelName } from '../wire.js';
@@ -90,7 +88,6 @@ const RETRY_NAMES: NamesOf<NonNullable<MessageOptions['retry']>> = {
   backoffMinMs: true,
   backoffMaxMs: true,
 };
-const RETRY_CHECK = new NameCheck('retry option', RETRY_NAMES);
 
 const SDK_ERRORS: ErrorStyle = {
   nameOf: toCamelName,
@@ -118,7 +115,7 @@ export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: M
     dedup_id: options.dedupId ?? undefined,
     // A server before release 0.4.0 does not know the field.
     dedup_mode: dedup_mode === 'window' ? undefined : dedup_mode,
-    max_delay_ms: maxDelayOf(options, dedup_mode),
+    max_delay_ms: maxDelayOf(options),
     priority: priorityOf(options),
     tenant: tenantOf(options),
     retry: retryOf(options),
@@ -164,12 +161,12 @@ export function scopedKeyOf({ json }: Outgoing): string | undefined {
   return key === undefined || tenant === undefined ? key : `${tenant.length}:${tenant}${key}`;
 }
 
-/** Release 0.2.0 ignored this option, so a program may have its own kind of priority, such as 'high' or '10'. */
-function priorityOf({ priority: given }: MessageOptions): unknown {
-  const priority = readField('priority', given);
-  if (priority === undefined || typeof given === 'number') return priority;
-  const is_valid = Number.isInteger(priority) && Number(priority) >= 0 && Number(priority) <= PRIORITY_MAX;
-  return is_valid ? priority : ignoreOption('priority', given, `a number from 0 to ${PRIORITY_MAX}`);
+/** Release 0.2.0 ignored this option, so a program may have its own kind of priority, such as 'high'. */
+function priorityOf(options: MessageOptions): unknown {
+  const priority = readField('priority', options.priority);
+  return priority === undefined || typeof priority === 'number'
+    ? priority
+    : ignoreOption('priority', priority, 'a number');
 }
 
 /** `is_late && date` gives false, which release 0.4.0 accepted. */
@@ -177,30 +174,20 @@ function deliverAtOf({ deliverAt }: MessageOptions): Date | number | undefined {
   return typeof deliverAt === 'boolean' ? ignoreOption('deliverAt', deliverAt, 'a Date') : (deliverAt ?? undefined);
 }
 
-/** The check refuses a misspelt mode only beside a `dedupId`, where the default mode would drop later messages. */
-function dedupModeOf({ dedupMode: given, dedupId }: MessageOptions): string | undefined {
-  const mode = readField('dedup_mode', given);
-  if (mode === undefined || mode === '') return undefined;
-  if (typeof mode !== 'string') return ignoreOption('dedupMode', mode, 'a string');
-  if (isDedupMode(given) || (dedupId ?? undefined) !== undefined) return mode;
-  warnOnce('dedupMode', 'dedupMode is ignored, because the message has no dedupId');
-  return undefined;
+function dedupModeOf(options: MessageOptions): string | undefined {
+  const mode = readField('dedup_mode', options.dedupMode);
+  if (mode === '') return undefined;
+  return mode === undefined || typeof mode === 'string' ? mode : ignoreOption('dedupMode', mode, 'a string');
 }
 
-function maxDelayOf({ maxDelayMs }: MessageOptions, dedup_mode: string | undefined): number | undefined {
-  const delay_ms = durationOf('maxDelayMs', maxDelayMs);
-  if (delay_ms === undefined || dedup_mode === 'replace') return delay_ms;
-  warnOnce('maxDelayMs', "maxDelayMs is ignored, because it needs the dedupMode 'replace'");
-  return undefined;
+function maxDelayOf(options: MessageOptions): unknown {
+  const delay = readField('max_delay_ms', options.maxDelayMs);
+  if (delay === '') return undefined;
+  const is_meant = delay === undefined || typeof delay === 'number' || typeof delay === 'string';
+  return is_meant ? delay : ignoreOption('maxDelayMs', delay, 'a number');
 }
 
-/** Reads a duration for which release 0.4.0 took any value, such as '5s', with a warning. */
-function durationOf(name: string, given: unknown): number | undefined {
-  const ms = given === '' ? undefined : asNumber(given);
-  return ms === undefined || typeof ms === 'number' ? ms : ignoreOption(name, ms, 'a number of milliseconds');
-}
-
-/** The copy keeps unknown names, so that `retryOf` warns of them. */
+/** The copy keeps unknown names, so that `retryOf` refuses them. */
 function copyRetry(given: MessageOptions['retry']): MessageOptions['retry'] {
   const retry = asRecord(given);
   if (!isRecord(retry)) return given;
@@ -212,13 +199,17 @@ function retryOf(options: MessageOptions): UncheckedFields['retry'] {
   const retry = asRecord(options.retry);
   if (retry === undefined) return undefined;
   if (!isRecord(retry)) return ignoreOption('retry', retry, 'an object such as { maxAttempts: 3 }');
-  RETRY_CHECK.check(retry);
-  // The check refuses a wrong `maxAttempts`, because a message that must run once would be repeated without it.
-  const max_attempts = asNumber(retry['maxAttempts']);
-  const backoff_min_ms = durationOf('retry.backoffMinMs', retry['backoffMinMs']);
-  const backoff_max_ms = durationOf('retry.backoffMaxMs', retry['backoffMaxMs']);
-  if ((max_attempts ?? backoff_min_ms ?? backoff_max_ms) === undefined) return undefined;
-  return { max_attempts, backoff_min_ms, backoff_max_ms };
+  const { maxAttempts, backoffMinMs, backoffMaxMs } = strictOptions<NonNullable<MessageOptions['retry']>>(
+    'retry',
+    RETRY_NAMES,
+    retry,
+  );
+  if ((maxAttempts ?? backoffMinMs ?? backoffMaxMs ?? undefined) === undefined) return undefined;
+  return {
+    max_attempts: asNumber(maxAttempts),
+    backoff_min_ms: asNumber(backoffMinMs),
+    backoff_max_ms: asNumber(backoffMaxMs),
+  };
 }
 
 /** Returns a copy, whose values `checkHeaders` checks. */
