@@ -26,7 +26,7 @@ import phxqueue
 from phxqueue import NonRetryableError, PhxQueueError, StepFailedError
 from phxqueue._errors import warn_once
 from phxqueue._schemas import Converter
-from phxqueue._step_errors import abort_error, from_record, is_refusal, to_record
+from phxqueue._step_errors import abort_error, from_record, to_record
 from phxqueue._step_tasks import Tasks, _has_failed
 from phxqueue._transport import Transport
 
@@ -340,19 +340,6 @@ def test_a_caught_refusal_of_a_child_is_recorded(flow, kind):
 def test_a_refused_invoke_makes_a_dead_letter_at_once_and_a_refused_spawn_is_retried(flow, kind, attempts):
     found = flow.run(lambda each: getattr(each.step, kind)("ship", "parcels", [{"body": 1}]), "blocking", attempts=2)
     assert (found["state"], found["attempts"], entries(found)) == ("dead", attempts, [])
-
-
-@pytest.mark.parametrize(
-    "error",
-    [
-        PhxQueueError("internal", "", status=500, outcome_unknown=True),
-        PhxQueueError("upgrade_required", "", status=409),
-        PhxQueueError("lease_lost", "", status=409),
-        PhxQueueError("closed", ""),
-    ],
-)
-def test_an_error_that_is_not_about_the_children_is_no_refusal(error):
-    assert not is_refusal(error)
 
 
 def test_a_value_that_does_not_match_its_schema_is_recorded_and_makes_a_dead_letter_at_once(flow):

@@ -366,6 +366,23 @@ def test_continue_as_new_does_not_drop_a_wait(flow):
     assert 'continue_as_new before its step "month" ended' in found["reason"]
 
 
+def test_continue_as_new_passes_a_cancelled_wait_and_reports_no_step_in_a_finally(flow):
+    async def handler(message):
+        step = message.step
+        if step.carried is None:
+            waiting = asyncio.create_task(step.wait_for("cancel"))
+            await step.run("work", int)
+            waiting.cancel()
+            try:
+                await step.continue_as_new(1)
+            finally:
+                await step.run("unlock", pytest.fail)
+
+    found = flow.run(handler)
+    flow.close()
+    assert (found["outcome"], flow.errors) == ("acknowledged", [])
+
+
 def test_continue_as_new_lets_a_step_have_its_retries(flow):
     attempts = []
 

@@ -22,6 +22,8 @@ def refusals(monkeypatch):
 
     async def refusing(self, method, path, *args, **options):
         if error := refusals.get(route := path.rpartition("/")[2]):
+            if isinstance(error, PhxQueueError):
+                raise error
             if error[0] == "unreachable":
                 del refusals[route]
             raise PhxQueueError(*error, retryable=error[0] in ("store_full", "unreachable"))
@@ -102,7 +104,7 @@ def test_a_hand_over_records_a_final_failure_only_if_it_is_caught(flow, refusals
             if reason == "close":
                 await asyncio.to_thread(until, lambda: message._lease.is_winding_down)
             spawn = asyncio.ensure_future(message.step.spawn("ship", flow.queue.name, [{"body": 1}]))
-            await asyncio.to_thread(until, lambda: reason == "close" or scheduler._has_no_room)
+            await asyncio.to_thread(until, lambda: reason == "close" or scheduler._lacks_room)
             stopped.set()
             await spawn
 
@@ -302,6 +304,53 @@ def test_a_caught_abort_whose_report_is_lost_makes_no_dead_letter(flow, refusals
     flow.queue.abort(flow.sent.id)
     assert flow.settle()["outcome"] == "aborted"
     assert caught == ["abort_requested"] * 2
+
+
+@pytest.mark.parametrize(
+    ("kind", "route", "error"),
+    [
+        ("spawn", "spawn", PhxQueueError("forbidden", "", status=403, outcome_unknown=True)),
+        ("spawn", "spawn", PhxQueueError("invalid_argument", "this is not a known field", status=400)),
+        ("invoke", "spawn", PhxQueueError("bad_reply", "a proxy has answered", status=404)),
+        ("invoke", "workflow-support", PhxQueueError("upgrade_required", "the level is 4", status=409)),
+    ],
+)
+def test_children_that_are_neither_stored_nor_refused_fail_the_attempt_without_an_except(
+    flow, refusals, kind, route, error
+):
+    refusals[route] = error
+
+    def handler(message):
+        with contextlib.suppress(Exception):
+            getattr(message.step, kind)("ship", flow.queue, [{"body": 1}])
+
+    found = flow.run(handler, "blocking", attempts=2)
+    flow.close()
+    assert (found["state"], found["attempts"], entries(found)) == ("dead", 2, [])
+    assert error.code in found["reason"]
+    assert [each.code for each in flow.errors + flow.dead_letters] == [error.code] * 3
+
+
+def test_a_spawn_that_stops_the_run_lets_a_running_step_finish(flow, refusals):
+    refusals["spawn"] = ("unauthorized", "the key has expired")
+
+    async def handler(message):
+        step = message.step
+        await asyncio.gather(step.spawn("ship", "flows", [{"body": 1}]), step.run("a", lambda: asyncio.sleep(0.05)))
+
+    found = flow.run(handler, attempts=1)
+    flow.close()
+    assert (found["state"], entries(found)) == ("dead", ["run a"])
+    assert {error.code for error in flow.errors} == {"unauthorized"}
+
+
+@pytest.mark.parametrize("code", ["closed", "lease_lost"])
+def test_a_spawn_raises_an_error_after_which_no_step_can_run(queue, refusals, code):
+    refusals["spawn"] = (code, "")
+    queue.send(1)
+    [message] = queue.receive(wait_ms=60_000)
+    with pytest.raises(PhxQueueError, match=code):
+        message.step.spawn("ship", queue, [{"body": 1}])
 
 
 TOO_OLD = [("upgrade_required", "the level is 4"), ("route_not_found", "no such route")]

@@ -11,7 +11,6 @@ import {
   type StepContext,
   StepFailedError,
 } from '../../../src/ts/index.js';
-import { asRefusal, isRefusal } from '../../../src/ts/sdk/workflows/errors.js';
 import { until } from '../../support/waiting.js';
 import { problem } from '../client/fake_server.js';
 import { gate, range } from '../client/fixture.js';
@@ -656,6 +655,7 @@ const SENDERS: Readonly<Record<string, (...call: Parameters<Handler>) => Promise
   spawn: ({ step }, queue) => step.spawn('ship', queue, [{ body: 1 }]),
 };
 const NO_QUEUE = problem(404, 'queue_not_found');
+const NO_KEY = problem(401, 'unauthorized');
 for (const [kind, ship] of Object.entries(SENDERS)) {
   const refunding: Handler = (message, queue) => ship(message, queue).catch(() => message.step.run('refund', ignore));
   for (const [status, code] of [
@@ -666,16 +666,16 @@ for (const [kind, ship] of Object.entries(SENDERS)) {
     const [title, script] = [`${kind} records ${code} if it is caught`, refusing('spawn ship', problem(status, code))];
     check(title, 'spawn ship, failure ship, steps refund, ack', null, refunding, script);
   }
-  const doubt = refusing('spawn ship', problem(500, 'internal', { outcome_unknown: true }));
-  check(
-    `${kind} records no failure if the child may be stored`,
-    'spawn ship, steps refund, ack',
-    null,
-    refunding,
-    doubt,
-  );
-  const too_old = refusing('spawn ship', problem(409, 'upgrade_required'));
-  check(`${kind} is retried if the server is too old`, 'spawn ship, nack', /upgrade_required/, ship, too_old);
+  for (const [status, code, facts] of [
+    [500, 'internal', { outcome_unknown: true }],
+    [403, 'forbidden', { outcome_unknown: true }],
+    [409, 'upgrade_required', {}],
+    [401, 'unauthorized', {}],
+    [404, 'bad_reply', {}],
+  ] as const) {
+    const title = `${kind} fails the attempt without a catch after ${code} with ${JSON.stringify(facts)}`;
+    check(title, 'spawn ship, nack', new RegExp(code), refunding, refusing('spawn ship', problem(status, code, facts)));
+  }
   const [effect, end] = kind === 'spawn' ? ['fails the attempt', 'nack'] : ['makes a dead letter', 'dead'];
   check(`a refused ${kind} ${effect}`, `spawn ship, ${end}`, /queue_not_found/, ship, refusing('spawn ship', NO_QUEUE));
 }
@@ -689,12 +689,47 @@ check(
   },
   refusing('spawn ship', NO_QUEUE),
 );
+for (const [title, end] of Object.entries<Handler>({
+  'a wait': ({ step }) => step.waitFor('paid'),
+  continueAsNew: ({ step }) => step.continueAsNew(),
+})) {
+  check(
+    `a refused spawn that nothing awaits does not reach the catch of ${title}`,
+    'spawn ship, nack',
+    /queue_not_found/,
+    async (message, queue) => {
+      void message.step.spawn('ship', queue, [{ body: 1 }]);
+      try {
+        await end(message, queue);
+      } catch {
+        await message.step.run('refund', ignore);
+      }
+    },
+    refusing('spawn ship', NO_QUEUE),
+  );
+}
+check(
+  'a spawn that stops the run lets a running step finish',
+  'spawn ship, steps a, nack',
+  /unauthorized/,
+  ({ step }, queue) => Promise.all([step.spawn('ship', queue, [{ body: 1 }]), step.run('a', slow)]),
+  refusing('spawn ship', NO_KEY),
+);
+check(
+  'a batch that catches the error of such a spawn runs no further step, and fails',
+  'spawn ship, nack',
+  /unauthorized/,
+  async ({ step }, queue) => {
+    await step.spawn('ship', queue, [{ body: 1 }]).catch(ignore);
+    await step.run('refund', ignore).catch(ignore);
+  },
+  { is_batch: true, ...refusing('spawn ship', NO_KEY) },
+);
 
-test('an invoke whose lease is lost or given back has not failed finally', async (t) => {
+test('an invoke whose lease is lost has not failed finally', async (t) => {
   const lose: Handler = ({ step }, queue) =>
     t.throwsAsync(step.invoke('ship', queue, 1), { instanceOf: PhxQueueError, code: 'lease_lost' });
   await handle(t, lose, refusing('spawn ship', problem(409, 'lease_lost')));
-  t.false(isRefusal(asRefusal(new PhxQueueError('suspended', 'the message is given back'))));
 });
 
 test('the recorded refusal of a spawn is a PhxQueueError, as in the first run', async (t) => {

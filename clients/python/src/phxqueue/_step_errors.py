@@ -15,6 +15,7 @@ _LABEL_LENGTH_MAX = 256
 _MEMBERS_MAX = 10
 # An error keeps its bases alive, so without a limit it would collect every class that a function has defined anew.
 _CLASSES_MAX = 32
+_REFUSAL_CODES = ("queue_not_found", "group_not_found", "forbidden", "invalid_argument", "workflow_limit")
 
 
 class RecordedError(Exception):
@@ -132,8 +133,9 @@ def is_abort(error: BaseException) -> bool:
 
 
 def is_refusal(error: PhxQueueError) -> bool:
-    """Whether a server has clearly refused a request, and could still record that failure."""
-    return error.status is not None and not (error.outcome_unknown or error.code == "lease_lost" or is_too_old(error))
+    """Whether a server has refused the children of a request. Any other error says nothing about them."""
+    is_about_children = error.code in _REFUSAL_CODES or error.status == 413
+    return is_about_children and not (error.outcome_unknown or is_too_old(error))
 
 
 def _path_of(kind: type) -> str:

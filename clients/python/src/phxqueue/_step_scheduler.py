@@ -17,7 +17,16 @@ from concurrent.futures import Future
 from . import _limits as limits
 from ._calls import Awaiting
 from ._delivery import Delivery
-from ._errors import PhxQueueError, StepLimitError, Suspended, argument_error, is_too_old, mistake, needing_level_5
+from ._errors import (
+    PhxQueueError,
+    StepLimitError,
+    Suspended,
+    argument_error,
+    is_too_old,
+    logger,
+    mistake,
+    needing_level_5,
+)
 from ._io import backoff, complete, now
 from ._journal import Journal
 from ._json import Json
@@ -28,7 +37,7 @@ from ._step_failures import Failure, Failures
 from ._step_grace import Grace
 from ._step_order import ReadyCalls
 from ._step_pace import LoopPace, Pace, ThreadPace
-from ._step_writer import ROOM_S, NoRoom, Writer
+from ._step_writer import ROOM_S, NoRoom, Stop, Undecided, Writer
 
 # The longest timer. A longer one would keep the run in memory after its message has been suspended.
 _TIMER_S_MAX = 1
@@ -87,7 +96,7 @@ class Scheduler:
         self._is_abort_pending = journal.has_pending_abort
         # The number of the first failure with the abort's error. It is infinite until the handler has got that.
         self._first_abort: float = -1
-        self._has_no_room = False
+        self._stop: Stop | None = None
         self._needs_new_lease = False
         self._grace = Grace(self._io, self.writer)
         self._timer_at = math.inf
@@ -216,8 +225,8 @@ class Scheduler:
             if call not in self._running or self.find_lease_error(call):
                 return False
             del self._running[call]
-            if isinstance(error, NoRoom):
-                self._has_no_room, self._admitted[call] = True, None
+            if isinstance(error, Stop):
+                self._stop, self._admitted[call] = self._stop or error, None
             elif error is self._lease.abort_request and self.throws_on_abort and not call.is_nested:
                 self._stop_for_abort(call)
             else:
@@ -288,6 +297,13 @@ class Scheduler:
         """Returns the reason for which an action should stop. One that cleans up after an abort should not."""
         takes_abort = call.is_abortable and not self.has_thrown_abort
         return self._lease.abort_reason or (self._lease.abort_request if takes_abort else None)
+
+    def report(self, error: BaseException) -> None:
+        """Passes an error that the handler does not get to the worker, or else to the log."""
+        if self._message._report is None:
+            logger.warning("%r: %s", self._message, error)
+        else:
+            self._io.post(self._message._report, error, self._message)
 
     def _on_signal(self) -> None:
         with self.lock:
@@ -395,7 +411,7 @@ class Scheduler:
         """Returns True as soon as a call has failed or a request must be alone."""
         is_spawning = any(call.is_spawn for call in self._running)
         for call in list(self._admitted):
-            if self._has_no_room and not self._is_awaited_by_action(call):
+            if self._stop and not self._is_awaited_by_action(call):
                 continue
             if failure := self._failures.next_to_record(call.scope):
                 # A call that waits for the release does not show that the handler has caught the failure.
@@ -470,7 +486,7 @@ class Scheduler:
 
     @property
     def _lacks_room(self) -> bool:
-        return self._has_no_room or bool(self._message._host and self._message._host.without_room)
+        return isinstance(self._stop, NoRoom) or bool(self._message._host and self._message._host.without_room)
 
     def _end_lease(self) -> bool:
         """Runs when nothing else can happen in this run. Returns whether a call has failed instead."""
@@ -478,7 +494,7 @@ class Scheduler:
             return self._throw_abort(next(iter(self._stopped)))
         restart = next((call for call in self._admitted if call.kind == "continue"), None)
         must_release = any(call.kind != "continue" for call in self._admitted)
-        must_release |= bool((restart or self._pending) and (self._has_no_room or self._needs_new_lease))
+        must_release |= bool((restart or self._pending) and (self._stop or self._needs_new_lease))
         if restart and not must_release:
             if error := self._find_skipped_by(restart):
                 return self._refuse([restart], error)
@@ -577,10 +593,14 @@ class Scheduler:
         return self._request_alone(self._poster("continue", {**call.fields, **sends}), take, [call])
 
     def _release(self) -> bool:
-        """Gives the message back, which costs it no attempt."""
-        delay = {"delay_ms": round(next(backoff(ROOM_S)) * 1000)} if self._lacks_room else {}
+        """Gives the message back, which costs it no attempt unless an error has stopped the run."""
         self._lease.is_suspended = True
-        self._lease.choose("release", delay)
+        if isinstance(self._stop, Undecided) and (error := self._stop.__cause__):
+            self._lease.choose("nack", {"reason": str(error)}, error)
+            self.report(error)
+        else:
+            delay = {"delay_ms": round(next(backoff(ROOM_S)) * 1000)} if self._lacks_room else {}
+            self._lease.choose("release", delay)
 
         async def settle() -> Json:
             await self._lease.settle()
@@ -614,8 +634,13 @@ class Scheduler:
 
     def _check_level(self, call: StepCall) -> bool:
         async def check() -> Json:
-            with needing_level_5(call.label if call.needs_level_5 else "on_abort"):
-                return await self.writer.check_level()
+            try:
+                with needing_level_5(call.label if call.needs_level_5 else "on_abort"):
+                    return await self.writer.check_level()
+            except PhxQueueError as error:
+                if call.is_spawn:
+                    raise Undecided from error
+                raise
 
         return not self._requests and self._request_alone(check, lambda _: None, [call])
 
@@ -629,8 +654,8 @@ class Scheduler:
 
         def take(outcome: Outcome) -> None:
             held, self._held_requests = self._held_requests or [], None
-            if isinstance(outcome, NoRoom):
-                self._has_no_room = True
+            if isinstance(outcome, Stop):
+                self._stop = self._stop or outcome
             elif not isinstance(outcome, Exception):
                 on_reply(outcome)
             elif not any(map(self.find_lease_error, waiting)):

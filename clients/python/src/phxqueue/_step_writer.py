@@ -16,8 +16,16 @@ ROOM_S = 2
 """How long a request without a step's outcome keeps trying if it finds no room, and how long its message then waits."""
 
 
-class NoRoom(Exception):
-    """The server has no room for a request that the next run can make again."""
+class Stop(Exception):
+    """Ends the run, and does not reach the handler. The next run makes the request again."""
+
+
+class NoRoom(Stop):
+    """The server has no room for a request. The message is postponed."""
+
+
+class Undecided(Stop):
+    """The server has neither confirmed nor refused children. The attempt fails with the cause of this error."""
 
 
 class Writer:

@@ -38,7 +38,7 @@ from ._step_failures import Failure, Failures
 from ._step_scheduler import Scheduler
 from ._step_tasks import Tasks
 from ._step_transactions import check_no_transaction
-from ._step_writer import NoRoom
+from ._step_writer import NoRoom, Undecided
 
 Result = TypeVar("Result")
 
@@ -157,7 +157,10 @@ class Workflow:
             if (lease_error := self.scheduler.find_lease_error(call)) and lease_error is not error:
                 raise lease_error from None
             # A later run might store the children, after this one has compensated for their absence.
-            call.is_refused = call.is_spawn and is_refusal(error)
+            if call.is_spawn and lease_error is None and error.code != "closed":
+                if not is_refusal(error):
+                    raise Undecided from error
+                call.is_refused = True
             raise
 
     def free_names(self, action: Scope) -> None:
@@ -380,11 +383,7 @@ class Workflow:
             # After the worker has cancelled the handler, such a call comes from a `finally` block.
             if self._cancellation is None:
                 self._has_reported_skip = True
-                error = argument_error(f"the handler has called {call.label} {waiting}: {remedy}")
-                if self.message._report is None:
-                    logger.warning("%r: %s", self.message, error)
-                else:
-                    self.message._session.io.post(self.message._report, error, self.message)
+                self.scheduler.report(argument_error(f"the handler has called {call.label} {waiting}: {remedy}"))
         elif is_first and self._lease.task is not None:
             callers = {each.task for each in suspended}
             if busy := self._tasks.find_busy(self._lease.task, callers.__contains__):

@@ -6,6 +6,8 @@ import { ERROR_BYTES_MAX } from '../limits.js';
 
 /** The most characters in the name or the code of a recorded error. */
 const LABEL_LENGTH_MAX = 256;
+/** The codes with which a server refuses valid children. */
+const REFUSAL_CODES: readonly string[] = ['queue_not_found', 'group_not_found', 'forbidden'];
 
 /** The parts of an error that a journal keeps. */
 export interface ErrorSummary {
@@ -119,15 +121,15 @@ export function isMistake(error: unknown): error is PhxQueueError {
   return error instanceof PhxQueueError && mistakes.has(error);
 }
 
-/** Marks the error of a request to store children if the server has clearly refused them, and returns it. */
-export function asRefusal<Thrown>(error: Thrown): Thrown {
-  if (!(error instanceof PhxQueueError) || error.status === undefined) return error;
-  if (!error.outcomeUnknown && error.code !== 'lease_lost' && !isTooOld(error)) refusals.add(error);
-  return error;
+/** Marks the error of a request to store children if the server has refused those children. Returns whether it has. */
+export function noteRefusal(error: PhxQueueError): boolean {
+  const is_refusal = !error.outcomeUnknown && (mistakes.has(error) || REFUSAL_CODES.includes(error.code));
+  if (is_refusal) refusals.add(error);
+  return is_refusal;
 }
 
 /** Whether the server has refused children with this error. A later run might store them, unless the failure is recorded. */
-export function isRefusal(error: unknown): boolean {
+export function isRefusal(error: unknown): error is PhxQueueError {
   return error instanceof PhxQueueError && refusals.has(error);
 }
 

@@ -1,12 +1,12 @@
 /** One run of a workflow's handler: it admits calls, hands over their outcomes one at a time, and ends the lease when idle. */
-import { isNonRetryable } from '../errors.js';
+import { isNonRetryable, type PhxQueueError } from '../errors.js';
 import { ConditionVariable, endOfTurn, oncePerTurn } from '../waiting.js';
 import type { Lease } from '../working/lease.js';
 import { Abort, abortFailure, isAbortError } from './abort.js';
 import { type Action, Actions } from './actions.js';
 import { type Call, type CallKind, StepCall } from './call.js';
 import { CallRules } from './call_rules.js';
-import { asRefusal, type ErrorSummary, fromRecord, isMistake, StepFailedError } from './errors.js';
+import { type ErrorSummary, fromRecord, isMistake, isRefusal, noteRefusal, StepFailedError } from './errors.js';
 import { FailureLog, isFinal, isKept } from './failure_log.js';
 import { type Entry, type EntryJson, Journal } from './journal.js';
 import { checkLevel, checkNotSettled, isFull, JournalWriter, type Route, type WriteReply } from './journal_writer.js';
@@ -189,12 +189,14 @@ export class Execution {
     return new Promise((_, reject) => rejecters.push(reject));
   }
 
-  /** Makes a request for a call. A spawn that finds no space postpones the message. */
+  /** Makes a request for a call. A spawn that the server has neither stored nor refused stops the run. */
   write(route: Route, fields: object): Promise<WriteReply> {
     const writing = this.#writer.write(route, fields);
     if (route !== 'spawn') return writing;
-    return writing.catch((error: unknown) => {
-      throw isFull(error) ? this.#stop.postpone(error) : asRefusal(error);
+    return writing.catch((error: PhxQueueError) => {
+      if (noteRefusal(error)) throw error;
+      this.checkLease();
+      throw isFull(error) ? this.#stop.postpone(error) : this.#stop.fail(error);
     });
   }
 
@@ -229,6 +231,7 @@ export class Execution {
     const { failures } = this.#end(false);
     this.#skipWait();
     await this.#changes.until(() => this.#is_finished);
+    if (this.#stop.is_failure) throw this.#stop.error;
     const problem = this.#findProblemOfEnd(failures);
     if (problem !== undefined) throw problem.error;
     this.#rules.noteSuccess();
@@ -403,6 +406,7 @@ export class Execution {
     if (this.#reaction.is_running && this.#stop.error !== undefined) return;
     const endLease = has_failed ? undefined : this.#stop.takeEndOfLease();
     if (endLease !== undefined) return void this.#leave(endLease);
+    if (this.#barrier !== undefined) this.#stopAtUnseenRefusal();
     const asked = this.#selectPending();
     const [first] = asked;
     const restart = has_failed || this.#stop.error !== undefined ? undefined : this.#restart;
@@ -417,6 +421,13 @@ export class Execution {
     const hidden = first.wait && this.#rules.findFailureBeside(first.call);
     if (hidden !== undefined) this.#waits.fail(first, hidden.error);
     else if (!this.#reaction.is_running) void this.#leave(() => this.#suspend(asked, first));
+  }
+
+  /** A wait or `continueAsNew` would fail with it, and a `catch` could compensate for children that a later run sends. */
+  #stopAtUnseenRefusal(): void {
+    const errors = this.#failures.unawaited().map(({ error }) => error);
+    const refusal = errors.find(isRefusal);
+    if (refusal !== undefined) this.#stop.fail(refusal);
   }
 
   #failHeld(): void {

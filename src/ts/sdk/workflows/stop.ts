@@ -1,4 +1,4 @@
-/** The end of a run before its handler has ended: a suspension, a hand-over, a postponement or `continueAsNew`. */
+/** The end of a run before its handler has ended: a suspension, a hand-over, a postponement, a failure or `continueAsNew`. */
 import { PhxQueueError } from '../errors.js';
 import type { Lease } from '../working/lease.js';
 import type { Call } from './call.js';
@@ -11,6 +11,8 @@ const FULL_DELAY_MS = 1_000;
 export class Stop {
   /** Calls that meet the stop throw this. In a worker, their promises then never settle. */
   error: PhxQueueError | undefined;
+  /** Whether the attempt fails with `error`. */
+  is_failure = false;
   readonly #source: StepSource;
   readonly #lease: Lease;
   readonly #calls: Call[] = [];
@@ -43,6 +45,13 @@ export class Stop {
       if (refusal !== undefined) session.logger.warn({ queue, id, error: refusal.message }, 'no space for a step');
       return this.#release({ delay_ms: Math.round(FULL_DELAY_MS * (1 + 2 * Math.random())) });
     });
+  }
+
+  /** Stops the run, so that the attempt fails with an error for which the handler must not compensate. */
+  fail(error: PhxQueueError): PhxQueueError {
+    this.is_failure ||= this.error === undefined;
+    this.error ??= error;
+    return this.error;
   }
 
   /** Returns the function that ends the lease, if that has yet to be done. */
