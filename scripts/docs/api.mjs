@@ -11,7 +11,7 @@ const SDK_ENTRIES = {
 };
 const FROM_FILES_ENTRIES = { phxqueue: 'dist/src/ts/index.d.ts', 'phxqueue/metrics': 'dist/src/ts/metrics.d.ts' };
 // The compiler starts each declaration in the first column and indents its members, so patterns suffice.
-const NAME_LIST = /^(?:import|export) (?:type )?\{([^}]*)\} from '(.*)\.js';/gm;
+const NAME_LIST = /^(import|export) (?:type )?\{([^}]*)\} from '(.*)\.js';/gm;
 const DOC_COMMENT = /\/\*\*(?:(?!\*\/)[\s\S])*\*\/\n/.source;
 const CODE = /(?:abstract )?(?:class|interface|type|function|const) (\w+).*(?:\n[ }].*)*/.source;
 const DECLARATION = new RegExp(`^(${DOC_COMMENT})?(?:export )?(?:declare )?(${CODE})`, 'gm');
@@ -28,17 +28,21 @@ function declarationsOf(file, name) {
   return declarationsOf(source.file, name);
 }
 
-/** Lists the names that a file imports or re-exports, each with its source file. */
+/** Lists the names that a file imports or re-exports, each with the keyword of its statement and its source file. */
 function importedNames(file) {
-  return [...readFileSync(file, 'utf8').matchAll(NAME_LIST)].flatMap(([, names, from]) =>
-    (names.match(/\w+(?=\s*(?:,|$))/g) ?? []).map((name) => ({ name, file: join(dirname(file), `${from}.d.ts`) })),
+  return [...readFileSync(file, 'utf8').matchAll(NAME_LIST)].flatMap(([, keyword, names, from]) =>
+    (names.match(/\w+(?=\s*(?:,|$))/g) ?? []).map((name) => ({
+      name,
+      keyword,
+      file: join(dirname(file), `${from}.d.ts`),
+    })),
   );
 }
 
 /** Lists the names that an entry point re-exports one by one, or declares itself. */
 function exportedNames(file) {
   const declared = [...readFileSync(file, 'utf8').matchAll(DECLARATION)].map((match) => ({ name: match[3], file }));
-  return declared.length > 0 ? declared : importedNames(file);
+  return [...declared, ...importedNames(file).filter(({ keyword }) => keyword === 'export')];
 }
 
 function renderDeclaration([, comment = '', code]) {
@@ -71,7 +75,6 @@ function renderPage(introduction, entries) {
     parts.push(`## Module \`${entry}\``, exported.map(({ name }) => `[${name}](#${name.toLowerCase()})`).join(',\n'));
     if (entry === 'phxqueue') {
       parts.push('This module also exports all of [`phxqueue/client`](../reference/api.md).');
-      parts.push('The producer, lock and dead-letter clients share these options:');
       parts.push(...declarationsOf('dist/src/ts/config/client_config.d.ts', 'ClientOptions').map(renderDeclaration));
     }
     for (const { name, file } of exported)

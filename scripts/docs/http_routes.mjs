@@ -1,4 +1,5 @@
 // Generates the list of HTTP routes from the OpenAPI document of a temporary server.
+import { Name } from '../../dist/src/ts/gateway/api/fields.js';
 import { startServer } from '../../dist/src/ts/testing.js';
 
 const INTRODUCTION = `# HTTP routes
@@ -16,6 +17,7 @@ const nameOf = ({ $ref }) => $ref.split('/').at(-1);
 /** Describes a type in a few words, such as "integer, 1 to 64". */
 function typeOf(schema) {
   if (schema.$ref !== undefined) return `[${nameOf(schema)}](#${nameOf(schema).toLowerCase()})`;
+  if (schema.anyOf !== undefined) return schema.anyOf.map(typeOf).join(' or ');
   if (schema.enum !== undefined) return schema.enum.map((value) => `\`${value}\``).join(', ');
   if (schema.items !== undefined) return `array of ${typeOf(schema.items)}`;
   if (schema.format === 'date-time') return schema.type.includes('null') ? 'time or null' : 'time';
@@ -37,10 +39,12 @@ function outline(schema) {
 
 function fieldRows({ properties = {}, required = [] }, prefix = '') {
   return Object.entries(properties).flatMap(([name, schema]) => {
-    const description = schema.pattern === undefined ? schema.description : 'A [name](queues.md#limits).';
+    const rule = schema.pattern === Name.pattern && 'A [name](queues.md#limits).';
+    const description = schema.description !== Name.description && schema.description;
     const fallback = schema.default === undefined ? '' : `Default: \`${JSON.stringify(schema.default)}\`.`;
-    const notes = [required.includes(name) && 'Required.', description, fallback].filter(Boolean).join(' ');
-    return [`| \`${prefix}${name}\` | ${typeOf(schema)} | ${notes} |\n`, ...fieldRows(schema, `${prefix}${name}.`)];
+    const notes = [required.includes(name) && 'Required.', rule, description, fallback].filter(Boolean).join(' ');
+    const inner = fieldRows(schema.items ?? schema, `${prefix}${name}${schema.items ? '[]' : ''}.`);
+    return [`| \`${prefix}${name}\` | ${typeOf(schema)} | ${notes} |\n`, ...inner];
   });
 }
 
@@ -54,13 +58,15 @@ function section(title, { summary, description = 'It needs no API key.', paramet
   const properties = Object.fromEntries(
     query.map(({ name, schema, description }) => [name, { description, ...schema }]),
   );
+  const required = query.filter((each) => each.required).map(({ name }) => name);
   const statuses = Object.keys(responses).filter((status) => /^[12]/.test(status));
   const [type, content] = Object.entries(responses[statuses[0]].content ?? {})[0] ?? [];
   const reply = type === undefined ? 'no body' : outline(content.schema) || `\`${type}\``;
   const body = requestBody?.content['application/json']?.schema ?? {};
-  const tables = table('Query parameter', { properties }) + table('Field', body);
+  const tables = table('Query parameter', { properties, required }) + table('Field', body);
+  const note = body.description === undefined ? '' : `\n${body.description}\n`;
   const right = description.replace('If the server uses API keys, this needs', 'Needs');
-  return `\n### ${title}\n\n${summary}. ${right}\n${tables}\nReply (${statuses.join(' or ')}): ${reply}\n`;
+  return `\n### ${title}\n\n${summary}. ${right}\n${tables}${note}\nReply (${statuses.join(' or ')}): ${reply}\n`;
 }
 
 export async function render() {

@@ -72,3 +72,21 @@ test('the API reference leaves out the whole of each internal member, and keeps 
   t.notRegex(message, /Session|DecodedBody/);
   t.notRegex(stdout, /@internal|#private/);
 });
+
+test('the API reference has a section for every value that an entry point exports', async (t) => {
+  const pages = ['reference', 'from-files'].map((part) => readFileSync(`docs/${part}/api.md`, 'utf8')).join('');
+  for (const entry of ['client', 'postgres', 'testing', 'opentelemetry', 'index', 'metrics']) {
+    const names = Object.keys(await import(`../../src/ts/${entry}.js`));
+    for (const name of names) t.true(pages.includes(`\n### ${name}\n`), `${name} of ${entry}`);
+  }
+});
+
+test('the page of routes shows unions, the defaults of names, required parameters and the fields of items', (t) => {
+  const page = readFileSync('docs/reference/http-routes.md', 'utf8');
+  const route = (end: string) => page.split('\n### ').find((text) => text.split('\n', 1)[0]?.endsWith(end)) ?? '';
+  t.deepEqual(page.match(/^\| `\S+` \| (array of )? \|.*/gm), null);
+  t.regex(route('/abort'), /`group` .* The default is every group/);
+  t.regex(route('/receive'), /`group` .* Default: `"default"`/);
+  t.regex(route('/by-dedup-id'), /`dedup_id` \| string \| Required/);
+  t.regex(route('/running-steps'), /`steps\[\]\.receipt`/);
+});

@@ -9,7 +9,7 @@ import { CONNECT_TIMEOUT_MS } from '../protocol/limits.js';
 import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from './global_config.js';
 import { ConfigWatch } from './watch.js';
 
-/** Options that every client has. */
+/** The options that the producer, lock and dead-letter clients share. */
 export interface ClientOptions {
   /** Path of the global configuration file. Paths in it are relative to the working directory. */
   readonly global_config_path: string;

@@ -2,6 +2,7 @@
 import { FIELD_NAMES, type FieldName, type FieldValues, SENT_FIELDS } from '../../common/message_fields.js';
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
 import { BATCH_MESSAGES_MAX, KEY_BYTES_MAX, LEASE_MS_MAX } from '../../protocol/queues/limits.js';
+import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import { invalidField } from './problem.js';
 import { type TUnsafe, Type } from './schema.js';
 
@@ -13,6 +14,9 @@ export const Name = Type.String({
   pattern: '^[A-Za-z0-9_-][A-Za-z0-9._-]{0,79}$',
   description: 'A name has 1 to 80 characters from A-Z, a-z, 0-9, ".", "_" and "-", and does not begin with a dot.',
 });
+
+/** The name of a group in a request that otherwise concerns the default group. */
+export const GroupOrDefault = Type.String({ ...Name, default: DEFAULT_GROUP });
 
 /** The parameters of a route that concerns a queue. */
 export const QueueParams = Type.Object({ queue: Name });

@@ -6,7 +6,17 @@ import { QueueError } from '../../protocol/queues/errors.js';
 import { DEFAULT_GROUP, fromPatch } from '../../protocol/queues/settings.js';
 import type { CallOptions } from '../../store_client/queues/connection.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
-import { Count, instant, Name, Next, PAGE_QUERY, parseInstant, QueueParams, shortText } from './fields.js';
+import {
+  Count,
+  GroupOrDefault,
+  instant,
+  Name,
+  Next,
+  PAGE_QUERY,
+  parseInstant,
+  QueueParams,
+  shortText,
+} from './fields.js';
 import { ApiError, invalidField } from './problem.js';
 import {
   checkSameName,
@@ -221,7 +231,7 @@ const listTenants = route({
   summary: 'List the tenants that have messages in a group, largest backlog first',
   access: { right: 'monitor', on_queue: true },
   params: QueueParams,
-  query: Type.Object({ group: Type.Optional(Name), ...PAGE_QUERY }),
+  query: Type.Object({ group: Type.Optional(GroupOrDefault), ...PAGE_QUERY }),
   replies: { 200: Type.Object({ tenants: Type.Array(Tenant), next: Next }) },
   async handle({ client, params, query: { group = DEFAULT_GROUP, after, limit = 100 } }) {
     const [, ready, hash] = /^(\d{1,15})\.(\d{1,15})$/.exec(after ?? '') ?? [];

@@ -3,7 +3,7 @@ import { BATCH_MESSAGES_MAX, PROGRESS_BYTES_MAX, RECEIVE_WAIT_MS_MAX } from '../
 import { WATCH_MS } from '../../store_client/queues/lease_watcher.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
 import type { AckResult, SettleResults } from '../../store_client/queues/settler.js';
-import { duration, leaseMs, Name, QueueParams, shortText } from './fields.js';
+import { duration, GroupOrDefault, leaseMs, QueueParams, shortText } from './fields.js';
 import { listOfMessages } from './json_reply.js';
 import { MESSAGE_FIELDS, messageJson } from './message_json.js';
 import type { OperationCall } from './operation.js';
@@ -50,7 +50,7 @@ const receive = route({
   params: QueueParams,
   body: Type.Object(
     Type.AllOptional({
-      group: Name,
+      group: GroupOrDefault,
       max: batchSize('The most messages to return. A reply may have fewer although more are ready.'),
       wait_ms: Type.Integer({ minimum: 0, maximum: RECEIVE_WAIT_MS_MAX, default: 0, description: 'How long to wait.' }),
       lease_ms: leaseMs("The duration of the leases. The default is the group's setting."),

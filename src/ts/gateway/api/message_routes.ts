@@ -11,7 +11,18 @@ import { leaseGroups, removeDeadLetters } from '../../store_client/queues/dead_l
 import { type ListOptions, type MessagePage, sizeOfPage } from '../../store_client/queues/message_pages.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import type { FoundMessage, MessageSelector } from '../../store_client/queues/status_client.js';
-import { Count, duration, instant, Name, Next, PAGE_QUERY, parseInstant, QueueParams, shortText } from './fields.js';
+import {
+  Count,
+  duration,
+  GroupOrDefault,
+  instant,
+  Name,
+  Next,
+  PAGE_QUERY,
+  parseInstant,
+  QueueParams,
+  shortText,
+} from './fields.js';
 import { requireGroup } from './group_rights.js';
 import { listOfMessages } from './json_reply.js';
 import { MESSAGE_FIELDS, messageJson } from './message_json.js';
@@ -48,7 +59,7 @@ const listMessages = route({
   params: QueueParams,
   query: Type.Object({
     ...Type.AllOptional({
-      group: Name,
+      group: GroupOrDefault,
       state: Type.Enum([...LISTED_STATES, 'settled'], {
         default: 'ready',
         description: '`settled` lists the finished messages of the history. `outcome` and `order=desc` imply it.',

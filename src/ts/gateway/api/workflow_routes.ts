@@ -3,7 +3,7 @@ import { CHILDREN_MAX, SIGNAL_VALUE_BYTES_MAX } from '../../protocol/queues/limi
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import { CHILD_OUTCOMES } from '../../protocol/queues/workflows.js';
 import type { MessageSelector } from '../../store_client/queues/status_client.js';
-import { Count, Name, Next, PAGE_QUERY, shortText } from './fields.js';
+import { Count, GroupOrDefault, Name, Next, PAGE_QUERY, shortText } from './fields.js';
 import { requireGroup } from './group_rights.js';
 import { invalidField } from './problem.js';
 import { RESULT_FIELDS, resultJson } from './result_json.js';
@@ -85,7 +85,7 @@ const listChildren = route({
   params: Type.Object({ queue: Name, id: Type.String() }),
   query: Type.Object({
     ...Type.AllOptional({
-      group: Name,
+      group: GroupOrDefault,
       spawn: shortText('Selects the children of this spawn. `finished` then counts only those.'),
       finished: Type.Integer({
         ...Count,

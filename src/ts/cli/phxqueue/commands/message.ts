@@ -100,7 +100,7 @@ export function register(program: Command): void {
   add('reschedule', {
     summary: 'Run a delayed or retrying message now, or move its time.',
     details: `A waiting workflow then continues as if its time were up, even without its signal or children. In a queue
-      with several groups, such a wait moves only with --group.`,
+      with several groups, a wait for a signal or for children moves only with --group or --waiting-step.`,
     examples: [
       'phxqueue message reschedule refunds "$id" --now',
       'phxqueue message reschedule refunds "$id" --delay 2h',
