@@ -141,6 +141,11 @@ test('a value of the wrong type gets a problem that names both types', async (t)
   t.is(await detailOf([]), 'max_attempts must be an integer, not an array');
 });
 
+test('an invalid name gets the rule for names, also in a field with a description of its own', async (t) => {
+  const { body } = await api.call('POST', '/v1/queues/absent/messages/any/abort', { group: 'a b' });
+  t.regex(body.detail, /^group is invalid\. A name has 1 to 80 characters/);
+});
+
 test('every route refuses an unknown field or query parameter, and suggests the nearest known name', async (t) => {
   for (const { method, url, name, body, query, has_raw_body } of [...ROUTES, OPENAPI_ROUTE]) {
     const path = url.replace(/(stores|moves)\/:id/, '$1/9').replace(/:\w+/g, 'absent');

@@ -9,11 +9,14 @@ import { type TUnsafe, Type } from './schema.js';
 /** The last instant that RFC 3339 can express. */
 const INSTANT_MS_MAX = Date.UTC(10_000, 0) - 1;
 
-/** The name of a queue or a group. */
-export const Name = Type.String({
+/** The rule for the name of a queue or a group, as a pattern and in words. */
+export const NAME_RULE = {
   pattern: '^[A-Za-z0-9_-][A-Za-z0-9._-]{0,79}$',
   description: 'A name has 1 to 80 characters from A-Z, a-z, 0-9, ".", "_" and "-", and does not begin with a dot.',
-});
+};
+
+/** The name of a queue or a group. */
+export const Name = Type.String(NAME_RULE);
 
 /** The name of a group in a request that otherwise concerns the default group. */
 export const GroupOrDefault = Type.String({ ...Name, default: DEFAULT_GROUP });

@@ -1,6 +1,7 @@
 /** Checks the parts of a request against their schemas, and explains the first violation. */
 import { nearestName } from '../../common/nearest.js';
 import { asBoolean, asChoice, asNumber, isRecord } from '../../common/option_values.js';
+import { NAME_RULE } from './fields.js';
 import { ApiError, invalidField, memberPath } from './problem.js';
 import { type TObject, Type } from './schema.js';
 
@@ -174,6 +175,8 @@ function ruleOf({ keyword, params, message = 'is invalid', parentSchema, data }:
     case 'enum':
       return `must be one of ${String(params['allowedValues']).replaceAll(',', ', ')}`;
     case 'pattern':
+      // The description of a field that holds a name may say what the field is for, and not what it accepts.
+      if (params['pattern'] === NAME_RULE.pattern) return `is invalid. ${NAME_RULE.description}`;
       return `is invalid. ${parentSchema?.description ?? message}`;
     case 'format':
       return 'must be an RFC 3339 time, such as 2030-01-31T12:00:00Z';
