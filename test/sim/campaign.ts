@@ -1,10 +1,14 @@
 /** Runs a campaign: a range of seeds, spread over several worker processes. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { optimizationOption } from '../../src/ts/ops/early_optimization.js';
 import type { Job, Report } from './jobs.js';
 
 /** Seeds that are multiples of this number run twice, on any worker. Both runs must produce the same trace. */
 export const REPLAY_EVERY = 50;
+
+/** A worker's functions run this many times as long as usual before V8 optimizes them. */
+const OPTIMIZATION_DELAY_FACTOR = 8;
 
 /** The seeds to run, and callbacks for their results. */
 export interface CampaignOptions {
@@ -84,7 +88,8 @@ class Campaign {
   }
 
   async #work(): Promise<void> {
-    const child = fork(fileURLToPath(this.#options.worker ?? new URL('worker.js', import.meta.url)));
+    const worker = fileURLToPath(this.#options.worker ?? new URL('worker.js', import.meta.url));
+    const child = fork(worker, { execArgv: [...workerFlags(), ...process.execArgv] });
     try {
       for (let job = this.#jobs.shift(); job !== undefined; job = this.#jobs.shift()) {
         const report = await runJob(child, job);
@@ -123,6 +128,21 @@ class Campaign {
     this.#failed += 1;
     this.#options.onFailure(seed, message);
   }
+}
+
+/**
+ * The V8 flags of a worker. A seed spreads its time over thousands of functions and allocates hundreds of megabytes.
+ * With the defaults, the threads of the compiler and the garbage collector use a quarter to half of the CPU time.
+ */
+function workerFlags(): string[] {
+  const option = optimizationOption(process.versions.v8);
+  return [
+    '--min-semi-space-size=64',
+    '--max-semi-space-size=64',
+    '--initial-old-space-size=256',
+    '--no-parallel-scavenge',
+    ...(option === undefined ? [] : [`${option.name}=${option.usual * OPTIMIZATION_DELAY_FACTOR}`]),
+  ];
 }
 
 function runJob(child: ChildProcess, job: Job): Promise<Report> {
