@@ -7,14 +7,14 @@ import { placementAt } from '../../../../../src/ts/protocol/queues/placement.js'
 import { CopyResolver } from '../../../../../src/ts/store/named/master/moves/resolver.js';
 import type { QueueConnection } from '../../../../../src/ts/store_client/queues/connection.js';
 import type { VirtualStore } from '../background/virtual_store.js';
-import { startMaster } from '../fixture.js';
+import { CATALOG, callService, startMaster } from '../fixture.js';
 import { EPOCH, startCopying } from './fixture.js';
 
 type Clock = Awaited<ReturnType<typeof startMaster>>['clock'];
 
 /**
  * Lets a store ask once about its copies, and resolves to its requests to the catalog. Every other copy is absent.
- * Without an answer, the catalog is below the feature level of moves.
+ * Without an answer, the catalog is below the feature level of moves. The real catalog answers GetQueue, unrecorded.
  */
 async function resolve(store: VirtualStore, clock: Clock, answer?: Init<LocateResponse> | Error) {
   const requests: { method: string; fields: object }[] = [];
@@ -23,6 +23,7 @@ async function resolve(store: VirtualStore, clock: Clock, answer?: Init<LocateRe
     levels: { has: async () => answer !== undefined },
     callAddress: async () => ({ state: 'absent' }),
     async callCatalog(method: string, fields: object) {
+      if (method === 'GetQueue') return callService(store, method, CATALOG, fields);
       requests.push({ method, fields });
       if (answer instanceof Error) throw answer;
       return complete('LocateResponse', answer ?? { is_moving: true });
