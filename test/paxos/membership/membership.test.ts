@@ -232,12 +232,13 @@ test.serial('peers connect to a replica at its new configured address', async (t
 
 fullTest('a new voter learns of its promotion although the leader stops right afterwards', async (t) => {
   const store = await threeOfFive(t);
+  // Find the leader now, because a stall after the promotion can make the new voter itself the leader.
+  const leader = await store.master();
   await store.start(4);
   await until('all groups have chosen the promotion', async () => {
     await requestRole(store, 4, 'voter');
     return [1, 2, 3].some((replica) => membersAt(store, replica).every((members) => members === '1234/'));
   });
-  const leader = await store.master();
   await store.stop(leader);
   await store.propose('with the new one');
   await until('the last is applied', () => store.at(4).recorder.applied.at(-1) === 'with the new one');
