@@ -38,7 +38,8 @@ interface Job {
   readonly key: string;
   readonly tenant: string;
   readonly index: number;
-  state: NonNullable<ListOptions['state']> | 'gone';
+  /** A message is `unlisted` if the group has ended it before it was due, and it has yet to enter the history. */
+  state: NonNullable<ListOptions['state']> | 'unlisted';
   outcome?: ListOptions['outcome'];
   reason?: string;
   waiting_step?: string;
@@ -47,6 +48,8 @@ interface Job {
   placed: number;
   ended?: number;
   is_due: boolean;
+  /** What the group did to it before it was due. A purge also covers a message that has been aborted. */
+  early_ends?: Job['outcome'][];
 }
 
 /** Starts two stores with tiny limits, and takes the messages of a queue into every state. */
@@ -68,10 +71,16 @@ async function generate(t: ExecutionContext, seed: number, action_count = ACTION
   const jobs: Job[] = [];
   let now = 0;
 
-  const isOpen = ({ state }: Job): boolean => state !== 'dead' && state !== 'settled' && state !== 'gone';
-  // A message that ends before it is due has never entered the history.
-  const end = (job: Job, outcome: Job['outcome']): unknown =>
-    Object.assign(job, { state: job.is_due ? 'settled' : 'gone', outcome, ended: now });
+  const isOpen = ({ state }: Job): boolean => state !== 'dead' && state !== 'settled' && state !== 'unlisted';
+  function end(job: Job, outcome: Job['outcome']): void {
+    if (isOpen(job)) Object.assign(job, { state: job.is_due ? 'settled' : 'unlisted', outcome, ended: now });
+    if (job.state !== 'unlisted') return;
+    // A message that is not due enters the history once all groups have aborted it, or all have purged it.
+    job.early_ends = [...(job.early_ends ?? []), outcome];
+    const copies = jobs.filter(({ id }) => id === job.id);
+    if (copies.every(({ early_ends }) => early_ends?.includes(outcome)))
+      for (const copy of copies) Object.assign(copy, { state: 'settled', ended: now });
+  }
   const withJob = (fits: (job: Job) => boolean, act: (job: Job) => Promise<unknown>) => async () => {
     if (jobs.some(fits)) await act(random.pick(jobs.filter(fits)));
   };
@@ -130,8 +139,7 @@ async function generate(t: ExecutionContext, seed: number, action_count = ACTION
       async ({ group, key, tenant }) => {
         if (random.chance(0.5)) return;
         await admin.purgeMatching('jobs', group, { key, tenant });
-        for (const job of jobs.filter(isOpen))
-          if (job.group === group && job.key === key && job.tenant === tenant) end(job, 'purged');
+        for (const job of jobs) if (job.group === group && job.key === key && job.tenant === tenant) end(job, 'purged');
       },
     ),
   ];
@@ -149,7 +157,7 @@ function isSelected(
   job: Job,
   { group, state, outcome, key = '', tenant = '', reason = '', waiting_step }: ListOptions,
 ): boolean {
-  const has_state = state === 'settled' ? job.outcome !== undefined && job.is_due : job.state === state;
+  const has_state = job.state === state || (state === 'settled' && job.state === 'dead');
   return (
     job.group === group &&
     has_state &&
