@@ -230,11 +230,13 @@ export class BootstrapDriver implements HandshakeHandler {
   }
 
   report(): NodeReport {
-    this.#step({ type: 'progress', durable_progress: this.#options.progress.value });
+    this.#updateProgress();
     return this.#machine.report;
   }
 
   onHello(replica: number, report: NodeReport, reply: (reply: HelloReply) => void): void {
+    // The reply may be this process's first report. With too little progress in it, the folder would seem stale.
+    this.#updateProgress();
     this.#last_hello_id += 1;
     this.#pending_replies.set(this.#last_hello_id, reply);
     this.#step({ type: 'hello', hello_id: this.#last_hello_id, replica, report });
@@ -257,6 +259,10 @@ export class BootstrapDriver implements HandshakeHandler {
     this.#connected.delete(replica);
     this.#joiners.delete(replica);
     this.#step({ type: 'disconnected', replica });
+  }
+
+  #updateProgress(): void {
+    this.#step({ type: 'progress', durable_progress: this.#options.progress.value });
   }
 
   #firstOwnRecord(): OwnRecord {
