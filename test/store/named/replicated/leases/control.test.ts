@@ -476,6 +476,10 @@ test('in random histories, no ended message starts, no key runs twice at once, a
       }
       held.push(...leased);
     };
+    const cancel = (id: number): unknown =>
+      queue.partition.control?.runningReplacementOf(id)
+        ? t.throws(() => queue.apply('cancel', id), { message: /has been replaced by/ })
+        : queue.apply('cancel', id);
     const actions: ((group_id: number) => unknown)[] = [
       ...[send, send, send, receive, receive, receive],
       (group_id) => queue.abort(pick(ids.slice(-6)), below(2) * group_id, 'why'),
@@ -487,11 +491,7 @@ test('in random histories, no ended message starts, no key runs twice at once, a
       () => queue.tick(below(30), below(8) === 0 ? 300 : -1),
       (group_id) => [queue.replay, queue.redrive][below(3)]?.call(queue, group_id),
       (group_id) =>
-        [
-          () => queue.apply('purge', {}, { group_id }),
-          () => queue.apply('cancel', pick(ids) ?? 1),
-          () => queue.carry(),
-        ][below(6)]?.(),
+        [() => queue.apply('purge', {}, { group_id }), () => cancel(pick(ids) ?? 1), () => queue.carry()][below(6)]?.(),
     ];
     for (let step = 0; step < 150; step += 1) pick(actions)?.(1 + below(2));
     for (const group_id of [1, 2]) {
