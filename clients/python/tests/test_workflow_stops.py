@@ -344,6 +344,68 @@ def test_a_spawn_that_stops_the_run_lets_a_running_step_finish(flow, refusals):
     assert {error.code for error in flow.errors} == {"unauthorized"}
 
 
+def catching(call, *handlers):
+    """Returns a function that makes a call, and then the next one for as long as they fail."""
+
+    def run():
+        for each in (call, *handlers):
+            with contextlib.suppress(Exception):
+                return each()
+
+    return run
+
+
+def in_thread(call):
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(call).result()
+
+
+@pytest.mark.parametrize(
+    ("route", "kind"),
+    [
+        *(("steps", kind) for kind in ("value", "nested", "wrapped", "thread")),
+        ("step-failures", "retry"),
+        ("step-failures", "final"),
+        ("workflow-support", "retry"),
+        ("suspend", "wait"),
+        ("continue", "continue"),
+    ],
+)
+def test_a_failed_request_of_a_journal_fails_the_attempt_without_an_except(flow, refusals, route, kind):
+    refusals[route], actions = ("unauthorized", "the key has expired"), []
+
+    def handler(message):
+        step = message.step
+
+        def run(name):
+            # Only the first value is refused, so that a later one would show in the journal.
+            if actions:
+                refusals.clear()
+            return step.run(name, lambda: actions.append(name))
+
+        def ignore_errors():
+            catching(lambda: run("charge"), lambda: run("refund"))()
+            refusals.clear()
+
+        calls = {
+            "value": lambda: run("charge"),
+            "nested": lambda: step.run("outer", catching(lambda: step.run("middle", ignore_errors))),
+            "wrapped": lambda: step.run("outer", lambda: ignore_errors() or fail(NonRetryableError())),
+            "thread": lambda: step.run("outer", lambda: in_thread(ignore_errors)),
+            "retry": lambda: step.run("a", lambda: fail(ValueError()), retry={}),
+            "final": lambda: catching(lambda: step.run("a", lambda: fail(NonRetryableError())))() or run("refund"),
+            "wait": lambda: step.sleep("a", 1),
+            "continue": step.continue_as_new,
+        }
+        catching(calls[kind], lambda: actions.append("except"))()
+
+    found = flow.run(handler, "blocking", attempts=1)
+    flow.close()
+    assert actions == (["charge"] if route == "steps" else [])
+    assert (found["state"], entries(found)) == ("dead", [])
+    assert {error.code for error in flow.errors} == {"unauthorized"}
+
+
 @pytest.mark.parametrize("code", ["closed", "lease_lost"])
 def test_a_spawn_raises_an_error_after_which_no_step_can_run(queue, refusals, code):
     refusals["spawn"] = (code, "")

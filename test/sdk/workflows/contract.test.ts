@@ -726,6 +726,50 @@ check(
   { is_batch: true, ...refusing('spawn ship', NO_KEY) },
 );
 
+const UNRECORDED: Readonly<Record<string, readonly [calls: string, handler: Handler]>> = {
+  'a value': ['steps a', ({ step }) => step.run('a', ignore)],
+  'a failed attempt': ['retry a', ({ step }) => step.run('a', fail, RETRY)],
+  'a final failure': ['failure a, retry a', ({ step }) => step.run('a', refuse).catch(() => step.run('undo', ignore))],
+  'a wait': ['suspend a', ({ step }) => step.sleep('a', 1)],
+  continueAsNew: ['continue', restart],
+  'a nested value': [
+    'steps a',
+    ({ step }) => step.run('outer', () => step.run('a', ignore).catch(() => step.run('undo', ignore)), RETRY),
+  ],
+  'a nested value whose error is ignored': [
+    'steps a',
+    ({ step }) => step.run('outer', () => step.run('middle', () => step.run('a', ignore).catch(ignore)).catch(ignore)),
+  ],
+  'a value inside a spawn': [
+    'steps a',
+    ({ step }, queue) => {
+      async function* children() {
+        yield { body: await step.run('a', () => 1).catch(() => 0) };
+      }
+      return step.spawn('ship', queue, children());
+    },
+  ],
+};
+for (const [title, [expected, handler]] of Object.entries(UNRECORDED)) {
+  test(`a failed request for ${title} fails the attempt without a catch`, async (t) => {
+    const catching: Handler = (...given) => Promise.resolve(handler(...given)).catch(() => t.fail('the catch has run'));
+    const { calls, errors } = await handle(t, catching, {
+      answer: (call) => (call.endsWith(' a') || call === 'continue' ? NO_KEY : undefined),
+    });
+    t.is(calls.join(', '), `${expected}, nack`);
+    t.regex(errors.join(), /unauthorized/);
+  });
+}
+for (const [status, code] of [
+  [422, 'workflow_limit'],
+  [409, 'upgrade_required'],
+] as const) {
+  test(`a step whose value is refused with ${code} rejects`, async (t) => {
+    const handler: Handler = ({ step }) => t.throwsAsync(step.run('a', ignore), { code });
+    await handle(t, handler, refusing('steps a', problem(status, code)));
+  });
+}
+
 test('an invoke whose lease is lost has not failed finally', async (t) => {
   const lose: Handler = ({ step }, queue) =>
     t.throwsAsync(step.invoke('ship', queue, 1), { instanceOf: PhxQueueError, code: 'lease_lost' });

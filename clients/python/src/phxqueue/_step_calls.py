@@ -61,6 +61,8 @@ class Scope:
     has_ended: bool = False
     # Once the attempt has timed out, its further calls fail with this error.
     timeout: PhxQueueError | None = None
+    # The error with which a step inside the attempt has stopped the run. The attempt's outcome is then discarded.
+    stop: PhxQueueError | None = None
     # The names of the steps that the attempt has called, which the next attempt may call again.
     names: list[str] = field(default_factory=list)
     # After a final failure: `last_attempt` as it was then, and the number of calls that had been made.

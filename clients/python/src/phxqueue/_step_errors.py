@@ -15,7 +15,8 @@ _LABEL_LENGTH_MAX = 256
 _MEMBERS_MAX = 10
 # An error keeps its bases alive, so without a limit it would collect every class that a function has defined anew.
 _CLASSES_MAX = 32
-_REFUSAL_CODES = ("queue_not_found", "group_not_found", "forbidden", "invalid_argument", "workflow_limit")
+_MISTAKE_CODES = ("invalid_argument", "workflow_limit")
+_REFUSAL_CODES = ("queue_not_found", "group_not_found", "forbidden", *_MISTAKE_CODES)
 
 
 class RecordedError(Exception):
@@ -136,6 +137,15 @@ def is_refusal(error: PhxQueueError) -> bool:
     """Whether a server has refused the children of a request. Any other error says nothing about them."""
     is_about_children = error.code in _REFUSAL_CODES or error.status == 413
     return is_about_children and not (error.outcome_unknown or is_too_old(error))
+
+
+def is_undecided(error: PhxQueueError, *, is_spawn: bool) -> bool:
+    """Whether a later run may complete a failed request, so that the handler must not compensate for it."""
+    if error.code == "closed":
+        return False
+    if is_spawn:
+        return not is_refusal(error)
+    return not (error.code in _MISTAKE_CODES or error.status == 413 or is_too_old(error))
 
 
 def _path_of(kind: type) -> str:

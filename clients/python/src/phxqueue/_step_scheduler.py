@@ -32,7 +32,7 @@ from ._journal import Journal
 from ._json import Json
 from ._step_awaits import Awaits, skipped_wait_error
 from ._step_calls import Scope, StepCall
-from ._step_errors import abort_error, from_record, is_abort
+from ._step_errors import abort_error, from_record, is_abort, is_undecided
 from ._step_failures import Failure, Failures
 from ._step_grace import Grace
 from ._step_order import ReadyCalls
@@ -97,6 +97,7 @@ class Scheduler:
         # The number of the first failure with the abort's error. It is infinite until the handler has got that.
         self._first_abort: float = -1
         self._stop: Stop | None = None
+        self._has_failed_to_record = False
         self._needs_new_lease = False
         self._grace = Grace(self._io, self.writer)
         self._timer_at = math.inf
@@ -226,7 +227,8 @@ class Scheduler:
                 return False
             del self._running[call]
             if isinstance(error, Stop):
-                self._stop, self._admitted[call] = self._stop or error, None
+                self._admitted[call] = None
+                self._stop_at(error, [call])
             elif error is self._lease.abort_request and self.throws_on_abort and not call.is_nested:
                 self._stop_for_abort(call)
             else:
@@ -291,7 +293,8 @@ class Scheduler:
         if lease.choice is not None and not self._has_failed:
             problem = "a step cannot run after its message has been acknowledged or given back"
             return PhxQueueError("lease_lost", problem)
-        return call.scope.find_timeout()
+        stopped = [action.stop for action in self._list_actions_awaiting(call) if action.stop] if self._stop else []
+        return stopped[0] if stopped else call.scope.find_timeout()
 
     def find_stop_reason(self, call: StepCall) -> PhxQueueError | None:
         """Returns the reason for which an action should stop. One that cleans up after an abort should not."""
@@ -482,7 +485,21 @@ class Scheduler:
 
     def _is_awaited_by_action(self, call: StepCall) -> bool:
         """Whether a running action may need this call in order to finish."""
-        return call.is_nested or (call.is_foreign and call.kind == "run" and bool(self.list_own_actions()))
+        return bool(self._list_actions_awaiting(call))
+
+    def _list_actions_awaiting(self, call: StepCall) -> list[Scope]:
+        if call.is_nested:
+            return [call.scope]
+        return self.list_own_actions() if call.is_foreign and call.kind == "run" else []
+
+    def _stop_at(self, stop: Stop, calls: list[StepCall]) -> None:
+        """Stops the run. A call that an action awaits gets the error, because that action must be able to end."""
+        self._stop = self._stop or stop
+        if isinstance(stop, Undecided):
+            for call in calls:
+                for action in self._list_actions_awaiting(call):
+                    action.stop = stop.error
+                    self._reject(call, stop.error)
 
     @property
     def _lacks_room(self) -> bool:
@@ -512,7 +529,7 @@ class Scheduler:
             return False
         if wait and len(self._open) == 1 and (error := self._awaits.find_unstarted_before(wait)):
             return self._refuse([wait], error)
-        if failure := self._failures.next_to_record(self.handler):
+        if not self._has_failed_to_record and (failure := self._failures.next_to_record(self.handler)):
             return self._record_failure(failure, [*self._admitted, *self._pending])
         if must_release:
             return self._release()
@@ -569,7 +586,7 @@ class Scheduler:
             for call in due:
                 call.due = 0
             if not (entries or due or is_aborted):
-                self._refuse(list(calls.values()), PhxQueueError("bad_reply", "the server has ended none of the waits"))
+                self._stop_at(Undecided(PhxQueueError("bad_reply", "the server has ended none of the waits")), [])
             elif not (entries or due or any(call.is_abortable for call in calls.values())):
                 # The server lets a backoff outlast an abort only under a lease that began after that abort.
                 self._needs_new_lease = True
@@ -595,7 +612,8 @@ class Scheduler:
     def _release(self) -> bool:
         """Gives the message back, which costs it no attempt unless an error has stopped the run."""
         self._lease.is_suspended = True
-        if isinstance(self._stop, Undecided) and (error := self._stop.__cause__):
+        if isinstance(self._stop, Undecided):
+            error = self._stop.error
             self._lease.choose("nack", {"reason": str(error)}, error)
             self.report(error)
         else:
@@ -622,6 +640,7 @@ class Scheduler:
             except PhxQueueError as error:
                 if is_too_old(error):
                     return {}
+                self._has_failed_to_record |= is_undecided(error, is_spawn=False)
                 raise
 
         def take(reply: Json) -> None:
@@ -639,7 +658,7 @@ class Scheduler:
                     return await self.writer.check_level()
             except PhxQueueError as error:
                 if call.is_spawn:
-                    raise Undecided from error
+                    raise Undecided(error) from error
                 raise
 
         return not self._requests and self._request_alone(check, lambda _: None, [call])
@@ -650,12 +669,14 @@ class Scheduler:
     def _request_alone(
         self, send: Callable[[], Awaitable[Json]], on_reply: Callable[[Json], None], waiting: list[StepCall]
     ) -> bool:
-        """Makes a request during which nothing else happens. Its error goes to the calls that wait for it."""
+        """Makes a request during which nothing else happens. A refusal goes to the calls that wait for it."""
 
         def take(outcome: Outcome) -> None:
             held, self._held_requests = self._held_requests or [], None
+            if isinstance(outcome, PhxQueueError) and is_undecided(outcome, is_spawn=False):
+                outcome = Undecided(outcome)
             if isinstance(outcome, Stop):
-                self._stop = self._stop or outcome
+                self._stop_at(outcome, waiting)
             elif not isinstance(outcome, Exception):
                 on_reply(outcome)
             elif not any(map(self.find_lease_error, waiting)):

@@ -25,7 +25,11 @@ class NoRoom(Stop):
 
 
 class Undecided(Stop):
-    """The server has neither confirmed nor refused children. The attempt fails with the cause of this error."""
+    """The server has neither confirmed nor refused a request. The attempt fails with `error`."""
+
+    def __init__(self, error: PhxQueueError) -> None:
+        super().__init__(error)
+        self.error = error
 
 
 class Writer:

@@ -33,7 +33,7 @@ from ._json import Json
 from ._runners import is_runner_thread
 from ._step_awaits import Awaits, skipped_wait_error
 from ._step_calls import Scope, StepCall
-from ._step_errors import from_record, is_abort, is_refusal, to_record, uncover
+from ._step_errors import from_record, is_abort, is_refusal, is_undecided, to_record, uncover
 from ._step_failures import Failure, Failures
 from ._step_scheduler import Scheduler
 from ._step_tasks import Tasks
@@ -140,6 +140,8 @@ class Workflow:
         """Makes a request for a running call. `on_reply` runs on the I/O thread, even if the caller is cancelled."""
         if timeout := call.scope.find_timeout():
             raise timeout
+        if call.action is not None and call.action.stop is not None:
+            raise call.action.stop
         if route == "steps" and call.is_nested:
             try:
                 return await self._write(call, route, {**fields, **call.outer_fields}, on_reply)
@@ -156,11 +158,9 @@ class Workflow:
         except PhxQueueError as error:
             if (lease_error := self.scheduler.find_lease_error(call)) and lease_error is not error:
                 raise lease_error from None
-            # A later run might store the children, after this one has compensated for their absence.
-            if call.is_spawn and lease_error is None and error.code != "closed":
-                if not is_refusal(error):
-                    raise Undecided from error
-                call.is_refused = True
+            if lease_error is None and is_undecided(error, is_spawn=call.is_spawn):
+                raise Undecided(error) from error
+            call.is_refused = call.is_spawn and is_refusal(error)
             raise
 
     def free_names(self, action: Scope) -> None:
@@ -341,6 +341,8 @@ class Workflow:
         try:
             await call.perform(call)
         except Exception as caught:
+            if call.action is not None and call.action.stop is not None and not self.scheduler.find_lease_error(call):
+                raise Undecided(call.action.stop) from caught
             error = self.original_of(caught)
             is_lasting = call.kind == "run" and is_final(error) and not (is_mistake(error) or is_abort(error))
             if is_lasting and not self.scheduler.find_lease_error(call):

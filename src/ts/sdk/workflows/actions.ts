@@ -18,7 +18,7 @@ export class Action {
   readonly call: Call;
   /** The calls that this action's code has made, also through further actions. */
   readonly nested_calls: Call[] = [];
-  /** Set once the time of this action, or of one around it, is over. */
+  /** Set once the time of this action, or of one around it, is over, or a step inside it has stopped the run. */
   timeout: PhxQueueError | undefined;
   readonly #lease: Lease;
   readonly #timeout_listeners: ((error: PhxQueueError) => void)[] = [];
@@ -102,7 +102,6 @@ export class Actions {
   /** Calls `work` as an action. After `timeout_ms`, this rejects with `step_timeout` and ignores the outcome of `work`. */
   run<Value>(action: Action, work: () => Value, timeout_ms = Number.POSITIVE_INFINITY): Promise<Awaited<Value>> {
     const { name, parent } = action.call;
-    if (parent === undefined && timeout_ms === Number.POSITIVE_INFINITY) return this.#call(action, work);
     const expire = (): void =>
       action.timeOut(new PhxQueueError('step_timeout', `step "${name}" did not finish within ${timeout_ms} ms`));
     return new Promise((resolve, reject) => {
@@ -112,7 +111,7 @@ export class Actions {
     });
   }
 
-  #call<Value>(action: Action, work: () => Value, timer?: NodeJS.Timeout): Promise<Awaited<Value>> {
+  #call<Value>(action: Action, work: () => Value, timer: NodeJS.Timeout | undefined): Promise<Awaited<Value>> {
     const { name } = action.call;
     const key = Symbol(name);
     this.#unfinished.set(key, action);

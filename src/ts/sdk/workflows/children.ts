@@ -8,6 +8,7 @@ import { MESSAGE_NAMES, type Outgoing } from '../sending/outgoing.js';
 import type { BatchMessage, SendDestination } from '../sending/send_calls.js';
 import { type ChildCounts, type GroupStatus, toResult } from '../status.js';
 import { pathOf, type StatusJson } from '../wire.js';
+import type { Action } from './actions.js';
 import type { Call } from './call.js';
 import { asMistake, checkingArguments, mistake, StepFailedError } from './errors.js';
 import type { Execution } from './execution.js';
@@ -80,25 +81,26 @@ export function spawnChildren<Input, Body>(
   const early = encodeFirst(destination, copy ?? []);
   let messages: object[] = [];
   let [seen, stored, bytes] = [0, 0, 0];
-  const store = async (done: boolean): Promise<WriteReply> => {
+  const store = async ({ timeout }: Action, done: boolean): Promise<WriteReply> => {
+    if (timeout !== undefined) throw timeout;
     const part = { name: call.name, queue: queue.name, first_index: stored, messages, done, ...fields };
     const reply = await execution.write('spawn', part);
     [stored, messages, bytes] = [reply.count ?? 0, [], 0];
     return reply;
   };
-  return execution.spawnInTurn(call, async () => {
+  return execution.spawnInTurn(call, async (action) => {
     for await (const child of copy ?? children) {
       seen += 1;
       if (seen <= stored) continue;
       const outgoing = await (early[seen - 1] ?? encodeChild(destination, child));
       const is_full = messages.length === BATCH_MESSAGES_MAX || (bytes > 0 && bytes + outgoing.bytes > PART_BYTES_MAX);
-      if (is_full) await store(false);
+      if (is_full) await store(action, false);
       // The reply may show that an earlier attempt has stored this child too.
       if (seen <= stored) continue;
       messages.push(outgoing.json);
       bytes += outgoing.bytes;
     }
-    return store(true);
+    return store(action, true);
   });
 }
 

@@ -1,15 +1,31 @@
 /** One run of a workflow's handler: it admits calls, hands over their outcomes one at a time, and ends the lease when idle. */
-import { isNonRetryable, type PhxQueueError } from '../errors.js';
+import { isNonRetryable, PhxQueueError } from '../errors.js';
 import { ConditionVariable, endOfTurn, oncePerTurn } from '../waiting.js';
 import type { Lease } from '../working/lease.js';
 import { Abort, abortFailure, isAbortError } from './abort.js';
 import { type Action, Actions } from './actions.js';
 import { type Call, type CallKind, StepCall } from './call.js';
 import { CallRules } from './call_rules.js';
-import { type ErrorSummary, fromRecord, isMistake, isRefusal, noteRefusal, StepFailedError } from './errors.js';
+import {
+  type ErrorSummary,
+  fromRecord,
+  isMistake,
+  isRefusal,
+  isTooOld,
+  noteRefusal,
+  StepFailedError,
+} from './errors.js';
 import { FailureLog, isFinal, isKept } from './failure_log.js';
 import { type Entry, type EntryJson, Journal } from './journal.js';
-import { checkLevel, checkNotSettled, isFull, JournalWriter, type Route, type WriteReply } from './journal_writer.js';
+import {
+  checkLevel,
+  checkNotSettled,
+  isFull,
+  isOutcome,
+  JournalWriter,
+  type Route,
+  type WriteReply,
+} from './journal_writer.js';
 import { OutcomeOrder } from './outcome_order.js';
 import { ReactionTimer } from './reaction_timer.js';
 import { StepClock, type StepSource } from './source.js';
@@ -150,8 +166,8 @@ export class Execution {
   }
 
   /** Calls the action of a spawn after those of the earlier ones. */
-  spawnInTurn(call: Call, work: () => Promise<WriteReply>): Promise<WriteReply> {
-    const begin = () => this.begin(call, (action) => this.actions.run(action, work));
+  spawnInTurn(call: Call, work: (action: Action) => Promise<WriteReply>): Promise<WriteReply> {
+    const begin = () => this.begin(call, (action) => this.actions.run(action, () => work(action)));
     const spawn = (this.#last_spawn?.then(begin) ?? begin()).finally(() => {
       if (this.#last_spawn === spawn) this.#last_spawn = undefined;
     });
@@ -189,15 +205,16 @@ export class Execution {
     return new Promise((_, reject) => rejecters.push(reject));
   }
 
-  /** Makes a request for a call. A spawn that the server has neither stored nor refused stops the run. */
+  /** Makes a request for a call. If the server neither confirms nor refuses it, the run stops. */
   write(route: Route, fields: object): Promise<WriteReply> {
-    const writing = this.#writer.write(route, fields);
-    if (route !== 'spawn') return writing;
-    return writing.catch((error: PhxQueueError) => {
-      if (noteRefusal(error)) throw error;
-      this.checkLease();
-      throw isFull(error) ? this.#stop.postpone(error) : this.#stop.fail(error);
+    return this.#writer.write(route, fields).catch((error: unknown) => {
+      throw this.#stopUnlessRefused(route, error);
     });
+  }
+
+  /** Whether this is the error with which the run has stopped. */
+  isStop(error: unknown): error is PhxQueueError {
+    return error !== undefined && error === this.#stop.error;
   }
 
   /** Awaits a request that reads for the handler. The run is not idle meanwhile, so no wait cuts that branch off. */
@@ -306,7 +323,11 @@ export class Execution {
       if (!this.#order.is_replaying) break;
     }
     const recording = this.#failures.recordingIn(call.parent);
-    if (recording !== undefined) await recording;
+    try {
+      if (recording !== undefined) await recording;
+    } catch (error) {
+      throw this.#stopUnlessRefused('step-failures', error);
+    }
     const barrier = this.#barrier;
     if (barrier !== undefined) await endOfTurn();
     if (barrier !== undefined && barrier === this.#barrier) this.#rules.noteActionBeside(barrier.call);
@@ -326,8 +347,25 @@ export class Execution {
     return this.actions.create(call);
   }
 
+  /** Returns the error for the calls of a failed request. No `catch` may compensate for what a later run may complete. */
+  #stopUnlessRefused(route: Route, error: unknown): unknown {
+    if (!(error instanceof PhxQueueError)) return error;
+    if (route === 'spawn' ? noteRefusal(error) : isMistake(error) || isTooOld(error)) return error;
+    try {
+      this.checkLease();
+    } catch (lease_error) {
+      return lease_error;
+    }
+    return isFull(error) && !isOutcome(route) ? this.#stop.postpone(error) : this.#stop.fail(error);
+  }
+
   #noteError(call: Call, caught: unknown): void {
-    if (caught !== undefined && caught === this.#stop.error) return void this.#stop.hold(call);
+    if (this.isStop(caught)) {
+      if (call.parent === undefined) return void this.#stop.hold(call);
+      // The action around the call must be able to end, but neither its outcome nor its further steps may count.
+      call.parent.timeOut(caught);
+      return void call.reject(caught, false);
+    }
     const is_abort = this.#abort.is_enabled && call.parent === undefined && isAbortError(caught);
     if (is_abort && this.#abort.is_due) return void this.#abort.hold(call);
     const error = is_abort ? this.#abort.takeFor(call.name) : caught;
@@ -473,10 +511,10 @@ export class Execution {
       this.#lease.noteSuspended();
       this.#stop.begin(`the message waits at step "${first.call.name}", and will be delivered again`);
       if (was_running) this.#rules.noteSuspension(first.call);
-    } catch (error) {
-      if (isFull(error)) this.#stop.postpone(error);
+    } catch (caught) {
+      const error = this.#stopUnlessRefused('suspend', caught);
       // A wait that has reached a missed signal fails alone.
-      else for (const each of first.wait && isMistake(error) ? [first] : asked) this.#waits.fail(each, error);
+      for (const each of first.wait && isMistake(error) ? [first] : asked) this.#waits.fail(each, error);
     }
   }
 
@@ -491,8 +529,7 @@ export class Execution {
       this.#stop.begin('the workflow continues as new, and will be delivered again');
       if (was_running) this.#rules.noteSuspension(call);
     } catch (error) {
-      if (isFull(error)) this.#stop.postpone(error);
-      else this.#failRestart(error);
+      this.#failRestart(this.#stopUnlessRefused('continue', error));
     }
   }
 

@@ -58,6 +58,11 @@ export function isFull(error: unknown): error is PhxQueueError & { readonly code
   return error instanceof PhxQueueError && (error.code === 'queue_full' || error.code === 'store_full');
 }
 
+/** Whether a route records the outcome of an action. Giving up such a request would repeat the action. */
+export function isOutcome(route: Route): boolean {
+  return route === 'steps' || route === 'step-failures';
+}
+
 /** Throws if the handler has settled its message. */
 export function checkNotSettled({ settlement, abort_reason, may_ack }: Lease): void {
   // Even after a nack that has failed, the step has not done its work, and must not be recorded.
@@ -172,7 +177,7 @@ export class JournalWriter {
   /** Repeats a request that has failed, if its error allows that. */
   async #repeat(route: Route, fields: object, first_error: PhxQueueError): Promise<WriteReply> {
     const [lease, began_ms, backoff] = [this.#lease, now(), new Backoff(REPEAT_BACKOFF)];
-    const is_outcome = route === 'steps' || route === 'step-failures';
+    const is_outcome = isOutcome(route);
     let stopWaiting: (() => void) | undefined;
     this.#clock.repetitions += 1;
     try {

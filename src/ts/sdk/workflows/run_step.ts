@@ -95,7 +95,7 @@ async function withRetries(
     if ('value' in outcome) return outcome.value;
     const { error, action } = outcome;
     execution.checkLease();
-    if (isMistake(error) || isAbortError(error)) throw error;
+    if (isMistake(error) || isAbortError(error) || execution.isStop(error)) throw error;
     if (number >= retry.maxAttempts || isNonRetryable(error)) throw toStepFailure(name, error);
     const delay_ms = backoffMs(retry, number);
     // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
