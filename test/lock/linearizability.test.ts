@@ -83,6 +83,16 @@ test('an unanswered write may take effect at any time, or never', (t) => {
   t.not(checkLinearizable([unknown, event(1, 2, get, found('a', 1n)), event(3, 4, get, missing)]), null);
 });
 
+test('a response may depend on an unanswered deletion and an unanswered write after it', (t) => {
+  const unknown = [event(2, 0, set('b', 0n), null), event(3, 0, { type: 'delete', expected: 1n }, null)];
+  t.is(checkLinearizable([event(0, 1, set('a'), written(1n)), ...unknown, event(4, 5, get, found('b', 3n))]), null);
+});
+
+test('rejects a history without trying each subset of its 40 unanswered writes', (t) => {
+  const unknown = Array.from({ length: 40 }, (_, at) => event(0, 0, set(`unknown ${at}`), null));
+  t.not(checkLinearizable([...unknown, event(1, 2, set('a'), written(1n)), event(3, 4, get, missing)]), null);
+});
+
 test('a lease may expire late but not early', (t) => {
   const acquire = (value: string): Operation => ({ type: 'acquire', value, lease_ms: 100 });
   const first = event(0, 10, acquire('a'), written(1n));

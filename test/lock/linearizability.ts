@@ -124,9 +124,20 @@ class Search {
    */
   #moves(linearized: ReadonlySet<number>, state: State): [number, State][] {
     const end = (index: number): number => this.#events[index]?.answered_ms ?? 0;
-    return this.#candidates(linearized)
-      .sort((a, b) => (end(a) === end(b) ? b - a : end(b) - end(a)))
-      .flatMap((index) => this.#after(index, state).map((next): [number, State] => [index, next]));
+    const candidates = this.#candidates(linearized).sort((a, b) => (end(a) === end(b) ? b - a : end(b) - end(a)));
+    const isAnswered = (index: number): boolean => this.#events[index]?.answer !== null;
+    const blocked = candidates.filter((index) => isAnswered(index) && this.#after(index, state).length === 0);
+    // An unanswered write can be put off until a response depends on it. Otherwise the search would try every subset of
+    // such writes. A response can also depend on a deletion through a second unanswered write.
+    const isNeeded = (index: number, next: State): boolean =>
+      this.#events[index]?.operation.type === 'delete'
+        ? state !== MISSING && next === MISSING && blocked.length > 0
+        : next === index && blocked.some((other) => this.#after(other, next).length > 0);
+    return candidates.flatMap((index) =>
+      this.#after(index, state)
+        .filter((next) => isAnswered(index) || isNeeded(index, next))
+        .map((next): [number, State] => [index, next]),
+    );
   }
 
   /** Returns the possible states after the operation. Empty if its response is impossible. */
