@@ -8,7 +8,7 @@ import { FAULTS_S, WORKER } from './scenario.js';
 const SEEDS = IS_FULL ? 500 : 1;
 /** The full tier runs four ranges of seeds, each as a part of its own. */
 const RANGE = Number(process.env['PHXQUEUE_TEST_SEED_RANGE'] ?? 0);
-const QUICK_SEED = 50;
+const QUICK_SEED = 52;
 const FIRST_SEED = IS_FULL ? RANGE * SEEDS + 1 : QUICK_SEED;
 
 test('named queues keep their guarantees under faults, and replayed seeds produce the same trace', async (t) => {
