@@ -183,7 +183,7 @@ fullTest("a gateway reaches a node with a gateway's certificate, and refuses to 
   const listen = `127.0.0.1:${await freePorts(1)}`;
   const command = ['gateway', '--peers', node.address, '--listen', listen];
   const refused = await new Run(PHXQUEUE, [...command, ...flags(client)]).ended();
-  t.like(refused, { status: 1 });
+  t.like(refused, { status: 2 });
   t.regex(refused.stderr, /a gateway needs the role gateway/);
 
   const run = new Run(PHXQUEUE, [...command, ...flags(gateway)]);
