@@ -1,5 +1,6 @@
 /** The largest valid sends of each shape on a handle of the queue `large`. */
 import { randomUUID } from 'node:crypto';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../harness/serve_cluster.js';
 import { STREAM_JSON_BYTES_MAX } from '../../src/ts/common/stream_frames.js';
@@ -18,8 +19,8 @@ export const RECORD_BATCHES: readonly Uint8Array[][] = [
 ];
 
 /**
- * Opens a stream and a handle, and sends a batch `count` times at once. Resolves to the outcome of each call: 'stored',
- * the code of its error, or 'dropped' if the node has ended or refused the stream.
+ * Opens a stream and a handle, and sends a batch `count` times without waiting for replies. Resolves to the outcome of
+ * each call: 'stored', the code of its error, or 'dropped' if the node has ended or refused the stream.
  */
 export async function sendOnHandle(t: ExecutionContext, { url }: ServeProcess, records: Uint8Array[], count: number) {
   const stream = await openStream2(t, url, {}, '?silence_ms=60000').catch(() => undefined);
@@ -32,9 +33,13 @@ export async function sendOnHandle(t: ExecutionContext, { url }: ServeProcess, r
   };
   const opened = await send('large', [], 1);
   const handle = opened?.handle;
-  const replies = await (handle === undefined
-    ? [opened]
-    : Promise.all(Array.from({ length: count }, (_, at) => send(handle, records, 1 + at * records.length))));
+  const calls = [];
+  for (let at = 0; handle !== undefined && at < count; at += 1) {
+    calls.push(send(handle, records, 1 + at * records.length));
+    // Many streams encode gigabytes. In one turn, that would delay the test's other requests until they time out.
+    await nextTurn();
+  }
+  const replies = handle === undefined ? [opened] : await Promise.all(calls);
   stream.socket.terminate();
   return replies.map((reply): string => {
     if (reply?.status !== 200) return reply?.body.code ?? 'dropped';
