@@ -7,6 +7,9 @@ import type { Job, Report } from './jobs.js';
 /** Seeds that are multiples of this number run twice, on any worker. Both runs must produce the same trace. */
 export const REPLAY_EVERY = 50;
 
+/** How long a test waits for the next seed. A limit on all seeds together would depend on the machine's speed. */
+export const SEED_TIMEOUT_MS = 10 * 60_000;
+
 /** A worker's functions run this many times as long as usual before V8 optimizes them. */
 const OPTIMIZATION_DELAY_FACTOR = 8;
 

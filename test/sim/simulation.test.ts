@@ -1,7 +1,7 @@
 import test from 'ava';
 import { fullTest, IS_FULL } from '../support/tiers.js';
 import { TEST_TIMEOUT_MS } from '../support/waiting.js';
-import { type CampaignResult, REPLAY_EVERY, runCampaign } from './campaign.js';
+import { type CampaignResult, REPLAY_EVERY, runCampaign, SEED_TIMEOUT_MS } from './campaign.js';
 import type { Plan } from './faults.js';
 import { neverReached } from './rare_paths.js';
 import { Simulation } from './simulation.js';
@@ -14,7 +14,7 @@ const FAULTS_MS = IS_FULL ? 60_000 : 30_000;
 const PROCESSES = IS_FULL ? 2 : 1;
 
 test('all invariants hold under faults, and replayed seeds produce the same trace', async (t) => {
-  t.timeout(3 * TEST_TIMEOUT_MS + SEEDS * 10_000);
+  t.timeout(SEED_TIMEOUT_MS);
   const failures: string[] = [];
   const result: CampaignResult = await runCampaign({
     from: FIRST_SEED,
@@ -24,7 +24,7 @@ test('all invariants hold under faults, and replayed seeds produce the same trac
     replays: IS_FULL,
     bail: false,
     onFailure: (seed, message) => failures.push(`${message}; replay: npm run sim -- --seed ${seed} --trace`),
-    onProgress: () => undefined,
+    onProgress: () => t.timeout(SEED_TIMEOUT_MS),
   });
   t.deepEqual(failures, []);
   t.is(result.seeds, SEEDS);

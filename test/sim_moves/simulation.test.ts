@@ -1,7 +1,6 @@
-import { REPLAY_EVERY, runCampaign } from '../sim/campaign.js';
+import { REPLAY_EVERY, runCampaign, SEED_TIMEOUT_MS } from '../sim/campaign.js';
 import { FAULTS_S } from '../sim_queues/scenario.js';
 import { fullTest } from '../support/tiers.js';
-import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 import { neverReached } from './rules.js';
 import { WORKER } from './scenario.js';
 
@@ -10,7 +9,7 @@ const SEEDS = 300;
 fullTest(
   'queues that move keep their guarantees under faults, and replayed seeds produce the same trace',
   async (t) => {
-    t.timeout(TEST_TIMEOUT_MS + SEEDS * 10_000);
+    t.timeout(SEED_TIMEOUT_MS);
     const failures: string[] = [];
     const result = await runCampaign({
       worker: WORKER,
@@ -20,7 +19,7 @@ fullTest(
       processes: 2,
       bail: false,
       onFailure: (seed, message) => failures.push(`${message}; replay: npm run sim:moves -- --seed ${seed} --trace`),
-      onProgress: () => undefined,
+      onProgress: () => t.timeout(SEED_TIMEOUT_MS),
     });
     t.deepEqual(failures, []);
     t.is(result.seeds, SEEDS);

@@ -1,7 +1,6 @@
 import test from 'ava';
-import { REPLAY_EVERY, runCampaign } from '../sim/campaign.js';
+import { REPLAY_EVERY, runCampaign, SEED_TIMEOUT_MS } from '../sim/campaign.js';
 import { IS_FULL } from '../support/tiers.js';
-import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 import { neverReached } from './rare_paths.js';
 import { FAULTS_S, WORKER } from './scenario.js';
 
@@ -12,7 +11,7 @@ const QUICK_SEED = 52;
 const FIRST_SEED = IS_FULL ? RANGE * SEEDS + 1 : QUICK_SEED;
 
 test('named queues keep their guarantees under faults, and replayed seeds produce the same trace', async (t) => {
-  t.timeout(5 * TEST_TIMEOUT_MS + SEEDS * 10_000);
+  t.timeout(SEED_TIMEOUT_MS);
   const failures: string[] = [];
   const result = await runCampaign({
     worker: WORKER,
@@ -24,7 +23,7 @@ test('named queues keep their guarantees under faults, and replayed seeds produc
     replays: IS_FULL,
     bail: false,
     onFailure: (seed, message) => failures.push(`${message}; replay: npm run sim:queues -- --seed ${seed} --trace`),
-    onProgress: () => undefined,
+    onProgress: () => t.timeout(SEED_TIMEOUT_MS),
   });
   t.deepEqual(failures, []);
   t.is(result.seeds, SEEDS);
