@@ -16,7 +16,11 @@ export interface OpenMessage {
 /** The open messages of a group, with the unsettled ones first, because they go before the backlog of their keys. */
 export function openMessages(group: LaneGroup): OpenMessage[] {
   const all = [
-    ...Array.from(group.unsettled.values(), ({ ref, state }) => ({ ref, state })),
+    ...Array.from(group.unsettled.values(), ({ ref, state, is_slot_freed }) => ({
+      ref,
+      // A message whose ack was refused keeps its lease, but its tenant counts it as delayed.
+      state: is_slot_freed ? DeliveryState.BACKOFF : state,
+    })),
     ...Array.from(group.refsIn(group.waiting, 0), (ref) => ({ ref, state: DeliveryState.WAITING })),
   ];
   const keys = new Set<number>();
