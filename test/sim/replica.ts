@@ -313,7 +313,8 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
 
   /** Checks the value against the other replicas, then applies it to the store's state machine. */
   apply(group: number, instance: number, commands: readonly Command[]): readonly unknown[] {
-    if (!this.alive) return commands.map(() => null);
+    // A killed process may finish its turn. Code that awaits one of these results must never continue.
+    if (!this.alive) return commands.map(() => new Promise(() => undefined));
     const value = enclosingValue(commands);
     this.#world.checker(group).applied(this.id, instance, this.appliedThrough(group), value, commands);
     this.#applied[group] = instance;
