@@ -2,6 +2,7 @@
  * This folder takes a backup of a running cluster, and reads backup files (docs/internals/backup.md). This file takes
  * the two cuts and streams the file. It runs in a gateway, or in the command line for a deployment from files.
  */
+import { allEnded } from '../common/all_ended.js';
 import { pause } from '../common/backoff.js';
 import { assert, PhxError } from '../errors.js';
 import { SESSION_IDLE_MS_MAX } from '../protocol/backup.js';
@@ -83,7 +84,8 @@ async function takeCuts(
   now_ms: number,
 ): Promise<{ manifest: Manifest; order: [Source, BackupGroup][] }> {
   const began_at = new Date(now_ms).toISOString();
-  await all(sources.map((source) => source.open()));
+  // After a failure, no session may open once the cleanup has run.
+  await allEnded(sources.map((source) => source.open()));
   const cutAll = async (isIncluded: (group: number) => boolean): Promise<[Source, BackupGroup][]> => {
     const of_sources = sources.map(async (source) => {
       const { service, id } = source.set;
@@ -94,7 +96,7 @@ async function takeCuts(
         return [[source, { service, id, cluster: source.cluster, group, second_cut, ...captured }]];
       });
     });
-    return (await all(of_sources)).flat();
+    return (await allEnded(of_sources)).flat();
   };
   const others = await cutAll((group) => group !== 0);
   // The catalog is in a group 0. It is cut last, so that it knows every queue of which the backup has a message.
@@ -117,10 +119,4 @@ async function* framesOf(source: Source, entry: BackupGroup): AsyncGenerator<[ki
     yield [FrameKind.VALUES, page];
   }
   await source.call({ step: 'release', group });
-}
-
-/** Like `Promise.all`, but rejects only once all have settled, so that no session opens after the cleanup. */
-async function all<Result>(promises: readonly Promise<Result>[]): Promise<Result[]> {
-  await Promise.allSettled(promises);
-  return Promise.all(promises);
 }

@@ -1,4 +1,5 @@
 /** The client's side of setting the time of the stores back. */
+import { allEnded } from '../../common/all_ended.js';
 import { sleep } from '../../common/environment.js';
 import type { ResetTimeResponse } from '../../protocol/messages.js';
 import type { CallOptions, QueueConnection } from './connection.js';
@@ -19,9 +20,7 @@ export interface StoreReset {
  * not stop the others.
  */
 export async function resetTime(connection: QueueConnection, options: CallOptions): Promise<StoreReset[]> {
-  const resets = connection.topology().stores.map(({ store_id }) => resetStore(connection, store_id, options));
-  await Promise.allSettled(resets);
-  return Promise.all(resets);
+  return allEnded(connection.topology().stores.map(({ store_id }) => resetStore(connection, store_id, options)));
 }
 
 async function resetStore(connection: QueueConnection, store_id: number, options: CallOptions): Promise<StoreReset> {

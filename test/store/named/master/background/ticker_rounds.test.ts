@@ -1,5 +1,6 @@
 /** The ticker's one timer, and the ticks that a sweep adds, repeats or leaves out. */
 import test from 'ava';
+import { PhxError } from '../../../../../src/ts/errors.js';
 import { targetOf } from '../../../../../src/ts/store/named/context.js';
 import { Ticker } from '../../../../../src/ts/store/named/master/background/ticker.js';
 import { historyBytes } from '../../../../../src/ts/store/named/replicated/leases/history.js';
@@ -68,6 +69,29 @@ test('a partition that is frozen during its tick does not hold up the timers of 
   };
   await clock.advance(200);
   t.is(store.partition('other').delayed.table.count, 0);
+});
+
+test('a round whose tick is refused waits for its other ticks before the next round starts', async (t) => {
+  const { clock, store, client, run, send } = await startMaster(t);
+  await run(client.catalog.createQueue('other'));
+  await send(delayed(1_000));
+  await run(sendAll(client, 'other', delayed(1_000)));
+  const held: (() => void)[] = [];
+  let ticks = 0;
+  store.log.intercept = (operation) => {
+    if (operation !== 'tick') return undefined;
+    ticks += 1;
+    if (ticks === 1) throw new PhxError('PROPOSE_FAST_REJECT', 'the log is overloaded');
+    return new Promise<void>((resolve) => held.push(resolve));
+  };
+  // Both delays end at the same instant, so one round has both ticks.
+  clock.wall_offset_ms += 1_000;
+  await clock.advance(5 * SWEEP_MS);
+  t.is(ticks, 2);
+  store.log.refuse(null);
+  for (const release of held) release();
+  await clock.advance(5 * SWEEP_MS);
+  for (const name of ['jobs', 'other']) t.is(store.partition(name).delayed.table.count, 0);
 });
 
 test('a sweep repeats its tick until the expired messages are gone', async (t) => {

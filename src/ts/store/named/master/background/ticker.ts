@@ -1,3 +1,4 @@
+import { allEnded } from '../../../../common/all_ended.js';
 import { hasReason } from '../../../../protocol/queues/errors.js';
 import { type QueueContext, targetOf } from '../../context.js';
 import { historyShares } from '../../memory/history_shares.js';
@@ -102,7 +103,8 @@ export class Ticker {
       }
       const { ticks_max } = context.limits;
       for (let start = 0; start < due.length; start += ticks_max) {
-        await Promise.all(due.slice(start, start + ticks_max).map((each) => this.#tick(each, sweep)));
+        // After a failure, the next round would add its ticks to those that are still running.
+        await allEnded(due.slice(start, start + ticks_max).map((each) => this.#tick(each, sweep)));
       }
     }
   }
