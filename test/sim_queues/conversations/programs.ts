@@ -176,6 +176,8 @@ export class Conversations implements Surroundings {
   /** Does what the remaining messages need from an operator. Resolves to true if there are none. */
   async #unblock(client: Process): Promise<boolean> {
     const { admin, status } = client.queues;
+    // A message is in neither queue's counts while it is being returned, but a redrive waits for its arrival.
+    if (this.#has_dead_letter_queue) await this.#redrive(client);
     const left: string[] = [];
     for (const queue of [CHATS, ERRANDS, ...(this.#has_dead_letter_queue ? [FAILED_CHATS] : [])]) {
       const stats = await admin.stats(queue);
@@ -183,7 +185,7 @@ export class Conversations implements Surroundings {
       for (const { name: group, ready, in_flight, delayed, dead } of stats.groups) {
         if (ready + in_flight + delayed + dead > 0)
           left.push(`${queue} has ${JSON.stringify({ ready, in_flight, delayed, dead })}`);
-        if (dead > 0 || (queue === FAILED_CHATS && ready > 0)) await this.#redrive(client);
+        if (dead > 0) await this.#redrive(client);
         const messages = delayed > 0 ? await listDelayed(admin, queue, group) : [];
         for (const { id, details } of messages) {
           const conversation = this.#conversation(id);

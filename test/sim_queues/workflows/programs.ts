@@ -106,6 +106,8 @@ export class WorkflowPrograms implements Workload {
     const { admin, status, waiting_sends } = client.queues;
     const was_deleted = this.rules.disruptions(SCRATCH).has('lost');
     if (was_deleted) await this.#createQueue(client, SCRATCH);
+    // A message is in neither queue's counts while it is being returned, but a redrive waits for its arrival.
+    await this.#redrive(client, FAILED);
     const left: string[] = [];
     for (const queue of Object.keys(this.#settings)) {
       const stats = await admin.stats(queue);
@@ -113,7 +115,7 @@ export class WorkflowPrograms implements Workload {
       if (stats.waiting_sends > 0 && was_deleted) await waiting_sends.drop(queue, { all: true, target: SCRATCH });
       for (const { name: group, ready, in_flight, delayed, dead } of stats.groups) {
         if (ready + in_flight + dead > 0) left.push(`${queue} has ${JSON.stringify({ ready, in_flight, dead })}`);
-        if (dead > 0 || (queue === FAILED && ready > 0)) await this.#redrive(client, queue);
+        if (dead > 0) await this.#redrive(client, queue);
         if (delayed === 0) continue;
         const messages = await listDelayed(admin, queue, group);
         left.push(`${queue} waits for ${messages.map(({ id, details }) => `${details?.waiting_for} of ${id}`)}`);
