@@ -132,3 +132,26 @@ test('a non-voting replica that is in no configuration fetches values, and asks 
   t.deepEqual(probe.askedToFetch(), [2]);
   t.deepEqual(probe.take('pre_vote'), []);
 });
+
+const PRE_VOTE_AHEAD = { type: 'pre_vote', round: 1, chosen_through: 70 } as const;
+
+test('a new member without a leader fetches from an unknown peer whose pre-vote shows more chosen values', (t) => {
+  for (const allowed of [true, false]) {
+    const probe = new Probe({}, emptyOf(2));
+    probe.step({ type: 'voting', allowed });
+    probe.receive(5, { ...PRE_VOTE_AHEAD, chosen_through: 0 });
+    t.deepEqual(probe.askedToFetch(), [], 'the peer has nothing more');
+    probe.receive(5, PRE_VOTE_AHEAD);
+    t.deepEqual(probe.askedToFetch(), [5]);
+  }
+});
+
+test('a pre-vote makes a replica fetch only if it has no leader and cannot campaign', (t) => {
+  const [voter, follower, leaderless] = [new Probe(), nonVoting(), nonVoting()];
+  follower.receive(3, heartbeatAt(next, 0));
+  const asked = [voter, follower, leaderless].map((probe) => {
+    probe.receive(2, PRE_VOTE_AHEAD);
+    return probe.askedToFetch();
+  });
+  t.deepEqual(asked, [[], [], [2]]);
+});

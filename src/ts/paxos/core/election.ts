@@ -32,7 +32,7 @@ export function tickElection(state: PaxosState): void {
   if (role.type === 'follower') {
     if (now_ms < electionDueAt(state) || boundByLease(state, state.config.self)) return;
     state.leader = null;
-    if (state.voting && state.isVoter(state.config.self)) {
+    if (isActiveVoter(state)) {
       if (state.may_lead && !state.removed) startPreVote(state);
     } else if (state.voting && state.members.isExcluded(state.chosen_through, state.config.self)) {
       if (!state.removed) askWhetherRemoved(state);
@@ -44,6 +44,10 @@ export function tickElection(state: PaxosState): void {
   } else if (awaitsFirstVotes(state)) {
     state.broadcast({ type: 'pre_vote', round: state.pre_vote_round, chosen_through: state.chosen_through });
   }
+}
+
+function isActiveVoter(state: PaxosState): boolean {
+  return state.voting && state.isVoter(state.config.self);
 }
 
 /** A replica that is missing chosen values could not serve yet, so it lets the others campaign first. */
@@ -64,6 +68,15 @@ function fetchWithoutLeader(state: PaxosState): void {
   state.leaderless_fetches += 1;
   state.election_at_ms = state.now_ms + state.config.options.fetch_timeout_ms + state.jitter();
   state.send(source, { type: 'fetch', from: state.chosen_through + 1, through: Number.MAX_SAFE_INTEGER });
+}
+
+/**
+ * Fetches from a peer whose pre-vote shows a higher commit index, if this replica has no leader and cannot campaign. The
+ * members that a lagging replica knows may all have been removed, so that only this peer can tell it that it is a voter.
+ */
+export function fetchFromCandidate(state: PaxosState, candidate: number, chosen_through: number): void {
+  if (state.leader !== null || isActiveVoter(state) || chosen_through <= state.chosen_through) return;
+  state.send(candidate, { type: 'fetch', from: state.chosen_through + 1, through: chosen_through });
 }
 
 /**

@@ -22,7 +22,15 @@ import {
 } from './acceptor.js';
 import type { Ballot } from './ballot.js';
 import { onDiverged } from './divergence.js';
-import { onFirstLeader, onOwnPromise, onPreVoteReply, onPromise, onReject, tickElection } from './election.js';
+import {
+  fetchFromCandidate,
+  onFirstLeader,
+  onOwnPromise,
+  onPreVoteReply,
+  onPromise,
+  onReject,
+  tickElection,
+} from './election.js';
 import { expireProposals, flushProposals, onAccepted, onPropose, tickLeader } from './leader.js';
 import { applyChosen, fetchGap, onFetch, onLearn, onLearnedDurable } from './learner.js';
 import { invalidateLease, isResponsive, isSoleVoter, leaseUntil, onHeartbeatReply } from './lease.js';
@@ -276,6 +284,7 @@ function onMessage(state: PaxosState, from: number, message: Message): void {
   switch (message.type) {
     case 'pre_vote':
       onPreVote(state, from, message.round, message.chosen_through);
+      fetchFromCandidate(state, from, message.chosen_through);
       break;
     case 'pre_vote_reply':
       onPreVoteReply(state, from, message);
