@@ -1,5 +1,6 @@
 /** Checks each step of a core against what `Group` promises its caller: its limits, its answers and its quiet ticks. */
 import type { Group } from '../../src/ts/paxos/core/group.js';
+import { EXTRA_TIME_MS_MAX } from '../../src/ts/paxos/core/leader.js';
 import { MEMBERS_DELAY } from '../../src/ts/paxos/core/members.js';
 import type { CoreOptions, Effect, Input } from '../../src/ts/paxos/core/types.js';
 import { commandsOf } from '../../src/ts/paxos/core/value.js';
@@ -14,6 +15,8 @@ export class Contract {
   /** The deadlines of the unanswered proposals and changes, by id, oldest first. */
   readonly #open = new Map<number, number>();
   #transfers = 0;
+  /** A leader may extend the deadlines once a proposal has timed out, because its commit may have been slow. */
+  #extra_ms = 0;
 
   constructor(group: Group, options: CoreOptions) {
     this.#group = group;
@@ -43,6 +46,7 @@ export class Contract {
         const is_early = now_ms < (this.#open.get(effect.proposal) ?? 0) && input.type !== 'snapshot_installed';
         require(effect.reason !== 'PROPOSE_TIMEOUT' || !is_early, 'a proposal times out before its deadline');
         require(effect.reason !== 'PROPOSE_FAST_REJECT' || is_full, 'a proposal is rejected although there is room');
+        if (effect.reason === 'PROPOSE_TIMEOUT') this.#extra_ms = EXTRA_TIME_MS_MAX;
         this.#open.delete(effect.proposal);
       } else if (effect.type === 'send' && effect.message.type === 'accept') {
         const { instance, value } = effect.message;
@@ -54,7 +58,8 @@ export class Contract {
     this.#transfers = Math.max(0, this.#transfers);
     require(this.#transfers === 0 || group.quiet_until_ms === Number.NEGATIVE_INFINITY, 'a transfer gets no answer');
     const [oldest_ms = Number.POSITIVE_INFINITY] = input.type === 'tick' ? this.#open.values() : [];
-    require(oldest_ms + options.lease_max_ms / 2 > now_ms, 'a proposal has no answer after its deadline');
+    const due_ms = oldest_ms + options.lease_max_ms / 2 + this.#extra_ms;
+    require(due_ms > now_ms, 'a proposal has no answer after its deadline');
     return effects;
   }
 }

@@ -11,7 +11,7 @@ import type { AcceptedEntry, Proposal } from './types.js';
 import { batchValue, membersValue, noopValue } from './value.js';
 
 /** The most time that slow commits add to the deadline of a proposal. */
-const EXTRA_TIME_MS_MAX = 5_000;
+export const EXTRA_TIME_MS_MAX = 5_000;
 
 /**
  * Becomes leader with the promises of a majority. Each instance above the highest commit index among them is proposed
