@@ -226,7 +226,7 @@ export class Trial {
 
   /**
    * Each message must be where the operation and the disturbance leave it in one of the two orders. A deletion may also
-   * keep the operation from reaching it.
+   * keep the operation from reaching it, before or after the background work has.
    */
   #differences(): string[] {
     const [plan, { scene }] = [this.#plan, this];
@@ -235,7 +235,7 @@ export class Trial {
       apply({ ...(plan.background && { changes: plan.background }) }, entries);
     const sequences: Effect[][] = [[plan, other]];
     if (this.begun_at === undefined || scene.is_deleted) sequences.push([other, plan]);
-    if (scene.is_deleted) sequences.push([other]);
+    if (scene.is_deleted) sequences.push([other], [{}, other]);
     const outcomes = sequences.map((effects) => {
       const counts = new Map<string, number>();
       const after = effects.reduce<Entry[]>(
