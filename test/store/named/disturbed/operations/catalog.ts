@@ -6,6 +6,8 @@ import { definitionOf } from '../../schedules/fixture.js';
 import { HOUR_MS, isTarget, readyIn, type Scene } from '../scene.js';
 import type { Operation } from '../trial.js';
 
+const ROOM_RETRY_MS = 500;
+
 const catalogOf = ({ cluster }: Scene) => cluster.store(1).machine.features(0).catalog;
 const storesOf = (scene: Scene, queue: string): string =>
   String(
@@ -14,11 +16,16 @@ const storesOf = (scene: Scene, queue: string): string =>
       ?.partitions.map(({ store_id }) => store_id),
   );
 
-/** Starts to move "jobs" to store 1. A disturbance may be making the same move. */
-async function startMove({ client }: Scene, options?: CallOptions): Promise<void> {
-  await client.moves.start({ queue: 'jobs', stores: [1] }, options).catch((error: unknown) => {
-    if (!hasReason(error, 'queue_in_use')) throw error;
-  });
+/** Starts to move "jobs" to store 1. A disturbance may be making the same move, or filling the disk for a while. */
+async function startMove(scene: Scene, options?: CallOptions): Promise<void> {
+  try {
+    await scene.client.moves.start({ queue: 'jobs', stores: [1] }, options);
+  } catch (error) {
+    if (hasReason(error, 'queue_in_use')) return;
+    if (!hasReason(error, 'no_room') || scene.is_over) throw error;
+    await sleep(scene.clock, ROOM_RETRY_MS);
+    await startMove(scene, options);
+  }
 }
 
 export const CATALOG_OPERATIONS = {
