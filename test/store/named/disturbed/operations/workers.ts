@@ -194,6 +194,8 @@ export const WORKER_OPERATIONS = {
       },
       changes: (entry) => (entry.queue === 'orders' ? { ...entry, state: 'ready' } : consume(entry)),
       adds: readyIn('jobs', ['audit'], scene.messages('child', [4, 1])),
+      // A child may end before the parent's partition has removed its waiting send.
+      is_background: true,
       problems: () => [
         String(results) !== String([0, 1, 2, 3, 4].map((at) => `${at} acknowledged`)) && `the children are ${results}`,
       ],
