@@ -12,7 +12,7 @@ export const MUTANTS: readonly Mutant[] = [
         file: 'paxos/storage/log_writer.js',
         from: 'this.#batches.shift();',
         to: `this.#batches.shift();
-            for (const [group, append] of batch.appends) this.#onDurable(group, append);`,
+            for (const [group, append] of batch.appends) this.#options.onDurable(group, append);`,
       },
     ],
   },

@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
+import { transformSync } from 'esbuild';
 import { fullTest } from './tiers.js';
 
 /** A replacement in one compiled file of src/ts. `from` must occur exactly once. */
@@ -98,7 +99,10 @@ function run(cwd: string, args: readonly string[]): SpawnSyncReturns<string> {
   return spawnSync(process.execPath, args, { cwd, encoding: 'utf8', timeout: TIMEOUT_MS });
 }
 
-/** Returns the new text of each file that the mutant changes. Throws unless each `from` occurs exactly once. */
+/**
+ * Returns the new text of each file that the mutant changes. Throws unless each `from` occurs exactly once and the result
+ * is valid JavaScript.
+ */
 export function mutatedFiles({ name, changes }: Mutant): ReadonlyMap<string, string> {
   const texts = new Map<string, string>();
   for (const { file, from, to } of changes) {
@@ -106,6 +110,7 @@ export function mutatedFiles({ name, changes }: Mutant): ReadonlyMap<string, str
     if (pieces.length !== 2) throw new Error(`${name}: "${from}" occurs ${pieces.length - 1} times in ${file}`);
     texts.set(file, pieces.join(to));
   }
+  for (const text of texts.values()) transformSync(text, { sourcefile: name, logLevel: 'silent' });
   return texts;
 }
 
