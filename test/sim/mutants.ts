@@ -6,7 +6,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CORE_MUTANTS,
   {
     name: 'a write counts as durable as soon as it is submitted',
-    seeds: { sim: 7 },
+    seeds: { sim: 1 },
     changes: [
       {
         file: 'paxos/storage/log_writer.js',
@@ -41,7 +41,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a suspend of the machine is not detected',
-    seeds: { sim: 48 },
+    seeds: { sim: 10 },
     changes: [{ file: 'paxos/driver/clock_watch.js', from: 'jump_ms <= this.#tolerance_ms', to: 'true' }],
   },
   {
@@ -57,7 +57,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica votes before its peers confirm that its data is current',
-    seeds: { sim: 10 },
+    seeds: { sim: 8 },
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
@@ -122,7 +122,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replaced incarnation is not detected',
-    seeds: { sim: 33 },
+    seeds: { sim: 50 },
     changes: [{ file: 'paxos/bootstrap/peer_memory.js', from: 'peer.member_id >= member_id', to: 'false' }],
   },
   {
@@ -165,7 +165,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a group serves although entries that its checkpoint needs are missing',
-    seeds: { sim: 15 },
+    seeds: { sim: 4 },
     changes: [
       {
         file: 'paxos/driver/recovery.js',
@@ -176,7 +176,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a learned entry advances the commit index at recovery',
-    seeds: { sim: 50 },
+    seeds: { sim: 14 },
     changes: [
       {
         file: 'paxos/storage/records.js',
@@ -187,7 +187,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the core ignores an installed checkpoint',
-    seeds: { sim: 1 },
+    seeds: { sim: 5 },
     changes: [
       {
         file: 'paxos/state_transfer/coordinator.js',
@@ -301,7 +301,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'headers are corrected only after the engine has opened the log',
-    seeds: { sim: 7 },
+    seeds: { sim: 1 },
     changes: [
       {
         file: 'wal/repair/log_repair.js',

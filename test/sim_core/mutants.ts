@@ -47,7 +47,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'acceptances of learners count',
-    seeds: { sim_core: 1 },
+    seeds: { sim_core: 6 },
     changes: [
       {
         file: 'paxos/core/leader.js',
@@ -58,7 +58,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the newest configuration decides all instances',
-    seeds: { sim_core: 5 },
+    seeds: { sim_core: 61 },
     changes: [
       {
         file: 'paxos/core/leader.js',
@@ -117,7 +117,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'longer leases are still granted after the length on disk was lowered',
-    seeds: { sim_core: 1 },
+    seeds: { sim_core: 2 },
     changes: [{ file: 'paxos/core/acceptor.js', from: 'state.longest_grant_ms = lease_ms;', to: '' }],
   },
   {
@@ -127,7 +127,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a grant counts with the length of a later heartbeat',
-    seeds: { sim_core: 17 },
+    seeds: { sim_core: 1 },
     changes: [
       {
         file: 'paxos/core/lease.js',
@@ -138,7 +138,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a longer lease has no extra margin for clock drift',
-    seeds: { sim_core: 9 },
+    seeds: { sim_core: 11 },
     changes: [{ file: 'paxos/core/lease_length.js', from: 'DRIFT_MAX = 0.1', to: 'DRIFT_MAX = 0' }],
   },
   {

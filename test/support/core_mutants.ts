@@ -10,7 +10,7 @@ const NO_ASSERTION: Change = {
 export const CORE_MUTANTS: readonly Mutant[] = [
   {
     name: 'an acceptance is sent before it is durable',
-    seeds: { sim: 28, sim_core: 32 },
+    seeds: { sim: 33, sim_core: 235 },
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -67,7 +67,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the value of the lowest ballot is proposed again',
-    seeds: { sim: 3, sim_core: 21 },
+    seeds: { sim: 3, sim_core: 116 },
     changes: [{ file: 'paxos/core/leader.js', from: 'entry.ballot > rival.ballot', to: 'entry.ballot < rival.ballot' }],
   },
   {
@@ -94,7 +94,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a restart forgets the promise',
-    seeds: { sim: 15, sim_core: 54 },
+    seeds: { sim: 2, sim_core: 121 },
     changes: [{ file: 'paxos/core/state.js', from: 'this.promised = restored.promised;', to: 'this.promised = 0;' }],
   },
   {
@@ -110,12 +110,12 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a restart forgets the grants',
-    seeds: { sim: 10, sim_core: 1 },
+    seeds: { sim: 10, sim_core: 2 },
     changes: [{ file: 'paxos/core/state.js', from: 'until_ms: now_ms + wait_ms', to: 'until_ms: now_ms - 1' }],
   },
   {
     name: 'the lease is measured from the reply instead of the heartbeat',
-    seeds: { sim: 81, sim_core: 1 },
+    seeds: { sim: 6, sim_core: 1 },
     changes: [
       {
         file: 'paxos/core/lease.js',
@@ -131,7 +131,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'grants for heartbeats sent before a clock jump count',
-    seeds: { sim: 99, sim_core: 7 },
+    seeds: { sim: 14, sim_core: 7 },
     changes: [{ file: 'paxos/core/state.js', from: 'if (sent_at_ms <= leader.clock_jumped_at_ms)', to: 'if (false)' }],
   },
   {
@@ -141,7 +141,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a commit index covers values of any ballot',
-    seeds: { sim: 2, sim_core: 1 },
+    seeds: { sim: 2, sim_core: 2 },
     changes: [
       {
         file: 'paxos/core/learner.js',
@@ -152,7 +152,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'values are applied before they are durable locally',
-    seeds: { sim: 1, sim_core: 1 },
+    seeds: { sim: 3, sim_core: 1 },
     changes: [{ file: 'paxos/core/learner.js', from: 'if (!entry.durable)\n            return;', to: '' }],
   },
   {
@@ -162,7 +162,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'chosen instances are skipped',
-    seeds: { sim: 7, sim_core: 7 },
+    seeds: { sim: 6, sim_core: 10 },
     changes: [
       {
         file: 'paxos/core/learner.js',
