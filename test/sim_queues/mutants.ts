@@ -49,7 +49,7 @@ export const MUTANTS: readonly Mutant[] = [
       {
         file: 'store/named/replicated/leases/settle.js',
         from: 'unsettled.setState(leased, DeliveryState.WAITING);',
-        to: "group.settle(leased, 'acknowledged');",
+        to: "group.settle(leased, 'acknowledged'); continue;",
       },
     ],
   },
