@@ -47,6 +47,8 @@ export interface Report {
 /** A worker's process. */
 class WorkerProcess {
   was_killed = false;
+  /** Whether it runs release 0.4.0. */
+  is_old = false;
   readonly ready: Promise<unknown>;
   readonly #child: ChildProcess;
   readonly #closed: Promise<unknown[]>;
@@ -122,6 +124,7 @@ export async function runCampaign(t: ExecutionContext, url: string, plan: Plan):
   const start = (at: 0 | 1): WorkerProcess => {
     const args = [at === 0 ? disk.url : url, queue.name, children.name, JSON.stringify(options)];
     const worker = new WorkerProcess([...plan.commands[at], ...args], onEvent);
+    worker.is_old = at === 1 && plan.spares_second === true;
     t.teardown(() => worker.kill());
     return worker;
   };

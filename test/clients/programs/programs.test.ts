@@ -83,7 +83,7 @@ fullTest('programs without new calls run against a node of release 0.4.0', async
   assertCommonRules(t, await runCampaign(t, server.url, plan));
 });
 
-const process_of_test = { was_killed: false };
+const process_of_test: SeenEvent['process'] = { was_killed: false };
 
 /** Converts lines such as "call a" and "value a 1" to the events of one run. */
 function eventsOf(run: string, lines: string, process = process_of_test): SeenEvent[] {
@@ -108,4 +108,14 @@ test('the checker notices a repeated action, unless its worker was killed before
   t.is(repeats('begin a, success a', false), 1);
   t.is(repeats('begin a, success a', true), 0);
   t.is(repeats('begin a, success a, value a 1', true), 1);
+});
+
+test('the checker lets only a worker of release 0.4.0 repeat an action that began after its handler had failed', (t) => {
+  const repeats = (first: string, is_old: boolean) => {
+    const failed_run = eventsOf('1', first, { was_killed: false, is_old }).map((each) => ({ ...each, final: false }));
+    return findRepeatedActions([...failed_run, ...eventsOf('2', 'begin a')]).length;
+  };
+  t.is(repeats('error b x, begin a, success a', true), 0);
+  t.is(repeats('error b x, begin a, success a', false), 1);
+  t.is(repeats('begin a, error b x, success a', true), 1);
 });
