@@ -149,7 +149,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a dedup_id is compared only with those of the same send',
-    violation: /dedup_id stored twice:/,
+    violation: /dedup_id (stored twice|forgotten early):/,
     seeds: { sim_queues: 1 },
     changes: [
       {
