@@ -12,19 +12,19 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a master follows its own clock',
     violation: /expired early:/,
-    seeds: { sim_queues: 3 },
+    seeds: { sim_queues: 4 },
     changes: [{ file: AGREED_CLOCK, from: "if (this.#source === 'own')", to: 'if (true)' }],
   },
   {
     name: 'a master follows its own clock while no majority agrees',
     violation: /delivered early:|dedup_id stored twice:/,
-    seeds: { sim_queues: 10 },
+    seeds: { sim_queues: 8 },
     changes: [{ file: AGREED_CLOCK, from: 'this.#lacksNewPeers(now_ms)', to: 'true' }],
   },
   {
     name: 'a master notices a step of its clock only at the next comparison',
     violation: /dedup_id forgotten early:/,
-    seeds: { sim_queues: 3 },
+    seeds: { sim_queues: 6 },
     changes: [
       { file: AGREED_CLOCK, from: ' || Math.abs(wall_ms - now_ms - this.#own.first_offset_ms) > STEP_MS', to: '' },
     ],
@@ -32,7 +32,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the catalog keeps no record of its changes',
     violation: /change applied twice:/,
-    seeds: { sim_queues: 30 },
+    seeds: { sim_queues: 19 },
     changes: [{ file: 'store/named/replicated/catalog/feature.js', from: 'changes.add(change);', to: '' }],
   },
   {
@@ -56,7 +56,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'an extension does not move the deadline',
     violation: /two leases of a message:/,
-    seeds: { sim_queues: 3 },
+    seeds: { sim_queues: 2 },
     changes: [
       { file: 'store/named/replicated/leases/settle.js', from: 'now.clock_ms + lease_ms', to: 'delivery.due_ms' },
     ],
@@ -64,7 +64,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the clock of a new master is ahead, which ends the running leases',
     violation: /two leases of a message:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 15 },
     changes: [
       {
         file: 'store/named/context.js',
@@ -76,7 +76,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a message may follow one of its key that another receive holds',
     violation: /two leases of a key:/,
-    seeds: { sim_queues: 2 },
+    seeds: { sim_queues: 1 },
     changes: [
       {
         file: 'store/named/replicated/leases/lanes/lane_group.js',
@@ -138,7 +138,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a late ack is answered but not applied',
     violation: /acknowledged message returned:/,
-    seeds: { sim_queues: 2 },
+    seeds: { sim_queues: 1 },
     changes: [
       {
         file: 'store/named/replicated/leases/settle.js',
@@ -168,7 +168,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a dead-letter queue forgets what its sources have forwarded',
     violation: /dead letter stored twice:/,
-    seeds: { sim_queues: 31 },
+    seeds: { sim_queues: 8 },
     changes: [
       { file: 'store/named/replicated/leases/append.js', from: 'partition.sources.get(send.source)', to: 'undefined' },
     ],
@@ -176,7 +176,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the forwarder removes waiting sends that were not in its batch',
     violation: /send of an ack lost:/,
-    seeds: { sim_queues: 2 },
+    seeds: { sim_queues: 3 },
     changes: [
       {
         file: 'store/named/replicated/forwarding/waiting_sends.js',
@@ -267,13 +267,13 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "a message that leaves the history takes the next one's result with it",
     violation: /result lost or changed:/,
-    seeds: { sim_queues: 2 },
+    seeds: { sim_queues: 5 },
     changes: [{ file: OUTCOMES, from: 'table.remove(id);', to: 'table.remove(id); table.remove(id + 1);' }],
   },
   {
     name: 'a queue forgets which dead letters have come back',
     violation: /returned twice:/,
-    seeds: { sim_queues: 2 },
+    seeds: { sim_queues: 3 },
     changes: [
       {
         file: 'store/named/replicated/leases/append.js',
@@ -291,13 +291,13 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a finished return also removes the returns that have not been sent',
     violation: /lost on the way back:/,
-    seeds: { sim_queues: 5 },
+    seeds: { sim_queues: 2 },
     changes: [{ file: RETURNS, from: ' && ref.position < command.sent_before', to: '' }],
   },
   {
     name: 'a run is sent by one command, and its schedule advanced by the next',
     violation: /run sent twice:/,
-    seeds: { sim_queues: 3 },
+    seeds: { sim_queues: 1 },
     changes: [
       {
         file: 'store/named/master/schedules/run_sender.js',
@@ -323,7 +323,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'an aborted message is retried after a nack or an expiry',
     violation: /aborted message started:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [{ file: GROUP_CONTROL, from: 'ids.push(each.id);', to: 'continue;' }],
   },
   {
@@ -337,7 +337,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a replacement ends the new message together with the old one',
     violation: /update never ran:/,
-    seeds: { sim_queues: 2 },
+    seeds: { sim_queues: 3 },
     changes: [
       {
         file: 'store/named/replicated/leases/append.js',

@@ -55,7 +55,7 @@ export const WORKFLOW_MUTANTS: readonly Mutant[] = [
   {
     name: 'a last child that fails does not wake its parent',
     violation: /join never ended:/,
-    seeds: { sim_queues: 2 },
+    seeds: { sim_queues: 1 },
     changes: [{ file: SPAWNS, from: 'if (endsWait(', to: 'if (!failed && endsWait(' }],
   },
   {
