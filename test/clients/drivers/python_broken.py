@@ -34,7 +34,7 @@ match sys.argv[1]:
     case "newest_send_first":
         around(_sender.Sender, "_take")(lambda take, sender: take(sender)[::-1])
     case "no_extension":
-        around(_lease.Lease, "_renew")(lambda *_: asyncio.sleep(0))
+        around(_lease.Lease, "_renew")(lambda *_, **__: asyncio.sleep(0))
     case "no_isolation":
         around(_worker.WorkerLoop, "_isolate")(lambda _, worker, messages: worker._handling.handle([messages]))
     case "impatient_close":
