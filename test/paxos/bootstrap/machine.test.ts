@@ -247,6 +247,28 @@ test('with --form-with-majority, one lost disk can lead to a second cluster', (t
   t.deepEqual(model.voting(), [2, 3]);
 });
 
+test('with --form-with-majority, configurations of three and five replicas can lead to a second cluster', (t) => {
+  const model = new Model(5, 3);
+  for (const replica of [2, 3]) model.start(replica);
+  for (const replica of [2, 3]) model.apply({ type: 'form_with_majority', replica });
+  model.settle();
+  t.deepEqual(model.voting(), [2, 3]);
+  // The two replicas that know the cluster are down, and the other three are a majority of five.
+  model.processes.clear();
+  for (const replica of [1, 4, 5]) model.apply({ type: 'grow', replica });
+  for (const replica of [1, 4, 5]) model.start(replica);
+  model.settle();
+  t.deepEqual(model.voting(), [], 'without the option they wait for replicas 2 and 3');
+  for (const replica of [1, 4, 5]) model.apply({ type: 'form_with_majority', replica });
+  model.settle();
+  t.is(model.clusters.size, 2);
+  // The two clusters never mix.
+  for (const replica of [2, 3]) model.start(replica);
+  model.settle();
+  const lengths = model.replica_numbers.map((replica) => model.disks.get(replica)?.own.initial_members?.length);
+  t.deepEqual(lengths, [5, 3, 3, 5, 5]);
+});
+
 test('refuses a peer whose cluster has different initial members', (t) => {
   const initial = [1, 2, 3].map((seed) => reportOf(seed).incarnation);
   const machine = machineOf(ownOf(1, { agreed_members: initial, initial_members: initial, member_id: 1 }));

@@ -143,10 +143,11 @@ test('a cluster of three grows to five voters, regardless of when each configura
   t.pass();
 });
 
-test('replicas with different configurations bootstrap at most one cluster, even with --form-with-majority', (t) => {
+// Each majority of three overlaps each majority of four. That is not true of three and five: see machine.test.ts.
+test('configurations of three and four replicas bootstrap at most one cluster, even with --form-with-majority', (t) => {
   check(
-    fc.property(faults(5, [...BENIGN, 'grow', 'form_with_majority']), (sequence) => {
-      const model = new Model(5, 3);
+    fc.property(faults(4, [...BENIGN, 'grow', 'form_with_majority']), (sequence) => {
+      const model = new Model(4, 3);
       for (const fault of sequence) model.apply(fault);
       for (const replica of model.replica_numbers) model.start(replica);
       model.settle();
