@@ -33,8 +33,8 @@ export interface Plan extends Dialect {
   /** Each wave of programs meets one disturbance. */
   readonly waves: number;
   readonly wave_size: number;
-  /** The second worker is never disturbed, because its release would repeat steps. */
-  readonly spares_second?: boolean;
+  /** Whether the second worker runs release 0.4.0. It is then never disturbed, because it would repeat steps. */
+  readonly is_second_old?: boolean;
 }
 
 /** What a campaign has seen. */
@@ -117,14 +117,14 @@ export async function runCampaign(t: ExecutionContext, url: string, plan: Plan):
 
   const options: WorkerOptions = {
     concurrency: CONCURRENCY,
-    timeout_ms: plan.spares_second ? 0 : HANDLER_TIMEOUT_MS,
+    timeout_ms: plan.is_second_old ? 0 : HANDLER_TIMEOUT_MS,
     ...(plan.has_new_calls && { on_abort: 'throw' }),
   };
   // Only the first worker meets the full disk. The second one uses the stream, which the proxy does not pass.
   const start = (at: 0 | 1): WorkerProcess => {
     const args = [at === 0 ? disk.url : url, queue.name, children.name, JSON.stringify(options)];
     const worker = new WorkerProcess([...plan.commands[at], ...args], onEvent);
-    worker.is_old = at === 1 && plan.spares_second === true;
+    worker.is_old = at === 1 && plan.is_second_old === true;
     t.teardown(() => worker.kill());
     return worker;
   };
@@ -143,7 +143,7 @@ export async function runCampaign(t: ExecutionContext, url: string, plan: Plan):
     await until('the wave has started', async () => events.length >= due || (await isFinished()));
     const [disturbance, at] = [
       DISTURBANCES[wave % DISTURBANCES.length],
-      plan.spares_second ? 0 : random.pick([0, 1] as const),
+      plan.is_second_old ? 0 : random.pick([0, 1] as const),
     ];
     if (disturbance === 'fill') {
       refusals_left = REFUSALS;

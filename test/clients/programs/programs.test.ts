@@ -61,7 +61,7 @@ fullTest('workers of release 0.4.0 and of this one share a group, and see the sa
   const report = await runCampaign(t, url, {
     seed: SEED,
     commands,
-    spares_second: true,
+    is_second_old: true,
     ...dialect,
     ...SIZE,
     waves: 9,

@@ -235,6 +235,7 @@ export class Trial {
       apply({ ...(plan.background && { changes: plan.background }) }, entries);
     const sequences: Effect[][] = [[plan, other]];
     if (this.begun_at === undefined || scene.is_deleted) sequences.push([other, plan]);
+    // The background work follows each effect, so an empty effect lets it run before the deletion.
     if (scene.is_deleted) sequences.push([other], [{}, other]);
     const outcomes = sequences.map((effects) => {
       const counts = new Map<string, number>();
