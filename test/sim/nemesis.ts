@@ -78,7 +78,7 @@ export class Nemesis {
     if (this.#wrong_clocks.size === 0) return;
     const machine = random.pick([...this.#wrong_clocks]);
     const error_ms = random.pick([0, CLOCK_SET_MS, YEAR_MS, YEAR_MS, YEAR_MS, YEAR_MS]) * random.between(-1, 1);
-    // A master that sees its clock jump renews its lease first, so its role must be read before the jump.
+    // A master that sees its clock jump loses its role until it has renewed its lease, so the role is read first.
     if (Math.abs(error_ms) > CLOCK_SET_MS && machine.process?.isMaster(0) === true)
       this.#world.sometimes(`the clock of a master is far ${error_ms > 0 ? 'ahead' : 'behind'}`);
     machine.setWallClock(WALL_START_MS + timeline.now_ms + error_ms - machine.wall_ms());

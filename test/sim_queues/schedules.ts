@@ -122,10 +122,17 @@ export class ScheduledQueue {
   }
 
   async #create(client: Client): Promise<void> {
-    const { catalog, schedules } = client.queues;
+    const { catalog } = client.queues;
     await persist(client, () => catalog.createQueue(QUEUE, { lease_ms: 500, max_attempts: 0, ...this.#settings }));
-    const declare = (name: string) => persist(client, () => schedules.put(QUEUE, name, this.#definition(client, name)));
-    await Promise.all([...this.#fields.keys()].map(declare));
+    await Promise.all([...this.#fields.keys()].map((name) => persist(client, () => this.#declareFirst(client, name))));
+  }
+
+  /** A clock that steps back can make a repeated change look older than its new queue (docs/operations/clocks.md). */
+  #declareFirst(client: Client, name: string): Promise<unknown> {
+    const clocks_step = Number.isFinite(client.world.plan.faults.clock_set_mean_ms);
+    return client.queues.schedules
+      .put(QUEUE, name, this.#definition(client, name))
+      .catch((error: unknown) => (clocks_step && hasReason(error, 'queue_in_use') ? null : Promise.reject(error)));
   }
 
   /** Only the body varies, which gives the schedule a new version and must not move its runs. */
