@@ -8,7 +8,7 @@ const [RESTARTS, SIGNALS, WAITS] = [`${FOLDER}/restarts.js`, `${FOLDER}/signals.
 export const SIGNAL_LOST_IN_MOVE: Mutant = {
   name: 'a move loses the newest signal of each journal',
   violation: /signal skipped:/,
-  seeds: { sim_moves: 8 },
+  seeds: { sim_moves: 16 },
   changes: [
     {
       file: 'store/named/replicated/moves/moved_state.js',
