@@ -118,6 +118,16 @@ test('drops a message that is addressed to another member', (t) => {
   );
 });
 
+test('a replica without an id receives a pre-vote only from a replica that its membership lacks', (t) => {
+  const ask = { type: 'pre_vote', round: 1, chosen_through: 70 } as const;
+  const known = { replica: 2, incarnation: OTHER, is_initial_member: true };
+  const unknown = { replica: 5, incarnation: OTHER, is_initial_member: false };
+  t.is(resolve(REPLACED, unknown, messageOf(5, NEW_ID, ask), NO_ID), 5);
+  t.is(resolve(REPLACED, known, messageOf(2, NEW_ID, ask), NO_ID), null);
+  t.is(resolve(REPLACED, unknown, messageOf(NO_ID, NEW_ID, ask), NO_ID), null, 'a candidate needs an id');
+  t.is(resolve(REPLACED, unknown, messageOf(5, NEW_ID, { type: 'removed' }), NO_ID), null);
+});
+
 test("of the messages addressed to a member's predecessor, accepts only pre-votes and fetches", (t) => {
   const initial_member = { replica: 1, incarnation: OTHER, is_initial_member: true };
   const ask = { type: 'pre_vote', round: 1, chosen_through: 0 } as const;

@@ -76,18 +76,19 @@ async function rollingRestart(store: Cluster, configured: number, ...replicas: n
   }
 }
 
-async function threeOfFive(t: Parameters<typeof cluster>[0]): Promise<Cluster> {
-  const store = await cluster(t, 5);
+/** Starts a store of three voters whose configuration lists `configured` replicas. */
+async function threeVotersOf(t: Parameters<typeof cluster>[0], configured: number): Promise<Cluster> {
+  const store = await cluster(t, configured);
   store.groups = GROUPS;
   store.configured = 3;
   await store.start(1, 2, 3);
   await store.propose('first');
-  await rollingRestart(store, 5, 1, 2, 3);
+  await rollingRestart(store, configured, 1, 2, 3);
   return store;
 }
 
 fullTest('a store grows from three to five replicas and shrinks again, only on request', async (t) => {
-  const store = await threeOfFive(t);
+  const store = await threeVotersOf(t, 5);
   await store.start(4, 5);
   await until('the replica has no vote', () => store.at(4).node.not_ready_reason.includes('has no vote'));
   await until('two replicas are joining', () => store.at(1).node.membership.joining_replicas.length === 2);
@@ -130,7 +131,7 @@ fullTest('a store grows from three to five replicas and shrinks again, only on r
 });
 
 fullTest('each replica of a grown store can lose its disk and rejoin', async (t) => {
-  const store = await threeOfFive(t);
+  const store = await threeVotersOf(t, 5);
   for (const replica of [4, 5]) {
     await store.start(replica);
     await setRole(store, replica, 'voter');
@@ -152,7 +153,7 @@ fullTest('each replica of a grown store can lose its disk and rejoin', async (t)
 });
 
 test.serial('does not start a change that could leave a group without a majority', async (t) => {
-  const store = await threeOfFive(t);
+  const store = await threeVotersOf(t, 5);
   await store.start(4);
   await setRole(store, 4, 'learner');
   await store.stop(3);
@@ -231,7 +232,7 @@ test.serial('peers connect to a replica at its new configured address', async (t
 });
 
 fullTest('a new voter learns of its promotion although the leader stops right afterwards', async (t) => {
-  const store = await threeOfFive(t);
+  const store = await threeVotersOf(t, 5);
   // Find the leader now, because a stall after the promotion can make the new voter itself the leader.
   const leader = await store.master();
   await store.start(4);
@@ -240,6 +241,42 @@ fullTest('a new voter learns of its promotion although the leader stops right af
     return [1, 2, 3].some((replica) => membersAt(store, replica).every((members) => members === '1234/'));
   });
   await store.stop(leader);
+  await store.propose('with the new one');
+  await until('the last is applied', () => store.at(4).recorder.applied.at(-1) === 'with the new one');
+  t.true(store.at(4).node.votes);
+});
+
+fullTest('a new voter learns of its promotion although all members that it knows are gone', async (t) => {
+  const store = await threeVotersOf(t, 7);
+  await store.start(4);
+  await setRole(store, 4, 'learner');
+  await allHave(store, '123/4');
+  const { node } = store.at(4);
+  await until('the learner has caught up', () =>
+    node.membership.newest.every(({ from }, group) => node.appliedThrough(group) >= from),
+  );
+  // The learner still reports its progress, so it can be promoted, but it receives no further value.
+  const receive = node.router.receive.bind(node.router);
+  node.router.receive = (peer, received) => {
+    if (received.message.type === 'heartbeat') receive(peer, received);
+  };
+  await until('all groups have chosen the promotion', async () => {
+    await requestRole(store, 4, 'voter');
+    return membersAt(store, 1).every((members) => members === '1234/');
+  });
+  await store.stop(4);
+  await store.start(5, 6, 7);
+  for (const replica of [5, 6, 7]) await setRole(store, replica, 'voter');
+  for (const replica of [1, 2, 3]) await setRole(store, replica, 'none');
+  await allHave(store, '4567/', [5, 6, 7]);
+  await store.stop(1, 2, 3, 7);
+  await until('no group has a leader', () =>
+    [...store.running.values()].every((each) =>
+      [...Array(store.groups).keys()].every((group) => each.node.status(group).role !== 'leader'),
+    ),
+  );
+
+  await store.start(4);
   await store.propose('with the new one');
   await until('the last is applied', () => store.at(4).recorder.applied.at(-1) === 'with the new one');
   t.true(store.at(4).node.votes);

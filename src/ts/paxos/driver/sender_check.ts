@@ -31,9 +31,9 @@ export function resolveSender(
   { replica, incarnation, is_initial_member }: MessageSender,
   received: GroupMessage,
 ): number | null {
-  const { self, configurations } = receiver;
+  const { configurations } = receiver;
   const newest = configurations.at(-1);
-  if (newest === undefined || !isAddressedToSelf(self, received)) return null;
+  if (newest === undefined || !isAddressedToSelf(receiver, received)) return null;
   const { from, message } = received;
   if (from === NO_ID) return isNonVoting(message) ? (memberWithIncarnation(incarnation, newest)?.id ?? null) : null;
   if (replicaNumberOf(from) !== replica) return null;
@@ -55,14 +55,21 @@ function newestEntryOf(id: number, configurations: readonly Configuration[]): Me
  * Whether the message is addressed to this member, or is safe to handle anyway because handling it casts no vote in
  * another member's name.
  */
-function isAddressedToSelf(self: number, { to, message }: GroupMessage): boolean {
+function isAddressedToSelf({ self, configurations }: Receiver, { from, to, message }: GroupMessage): boolean {
   const { type } = message;
   // A peer with an outdated membership addresses the member that this replica has replaced. That peer still needs a
   // reply, to learn of its own removal or to fetch chosen values.
   const is_request = type === 'pre_vote' || type === 'fetch' || type === 'snapshot_fetch';
   if (self !== NO_ID) return to === self || (is_request && replicaNumberOf(to) === replicaNumberOf(self));
+  // Without a leader, a joining replica fetches from the replicas that it knows, which may all have been removed. A
+  // pre-vote names another one to fetch from. The joining replica never grants it.
+  if (type === 'pre_vote') return !hasReplica(configurations, replicaNumberOf(from));
   const chosen = type === 'learn' || type === 'snapshot_offer' || type === 'snapshot_part';
   return chosen || type === 'accept' || type === 'heartbeat';
+}
+
+function hasReplica(configurations: readonly Configuration[], replica: number): boolean {
+  return configurations.some(({ members }) => members.some(({ id }) => replicaNumberOf(id) === replica));
 }
 
 /** Whether a replica without a member id may send this message: nothing in it can count as a vote. */
