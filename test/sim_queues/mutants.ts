@@ -12,7 +12,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a master follows its own clock',
     violation: /expired early:/,
-    seeds: { sim_queues: 4 },
+    seeds: { sim_queues: 6 },
     changes: [{ file: AGREED_CLOCK, from: "if (this.#source === 'own')", to: 'if (true)' }],
   },
   {
