@@ -127,7 +127,10 @@ export class ScheduledQueue {
     await Promise.all([...this.#fields.keys()].map((name) => persist(client, () => this.#declareFirst(client, name))));
   }
 
-  /** A clock that steps back can make a repeated change look older than its new queue (docs/operations/clocks.md). */
+  /**
+   * Declares a schedule, or resolves to null if the caller must try again. A clock that steps back can make a repeated
+   * change look older than its new queue (docs/operations/clocks.md).
+   */
   #declareFirst(client: Client, name: string): Promise<unknown> {
     const clocks_step = Number.isFinite(client.world.plan.faults.clock_set_mean_ms);
     return client.queues.schedules
