@@ -1,4 +1,7 @@
-/** Valid requests that are large or many, against real nodes with a memory cap. The cap needs `prlimit`, from Linux. */
+/**
+ * Valid requests that are large or many, against real nodes with a memory cap. The cap needs `prlimit`, from Linux.
+ * A node that gets little CPU time reaches the gateway's time limits, so this file needs an idle machine.
+ */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
