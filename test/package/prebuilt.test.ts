@@ -8,7 +8,7 @@ import { ServeCluster } from '../../harness/serve_cluster.js';
 import { connect } from '../../src/ts/client.js';
 import { addonPlatform } from '../../src/ts/wal/native_binding.js';
 import { Run } from '../cli/phxqueue/fixture.js';
-import { TEST_TIMEOUT_MS } from '../support/waiting.js';
+import { assertEventually, TEST_TIMEOUT_MS } from '../support/waiting.js';
 import { INSTALL_MS_MAX, newFolder, npm, onPath, packInto, runReadmeProgram, testWith, tool } from './project.js';
 
 /** The programs with which the pack script installs its toolchain. */
@@ -52,7 +52,12 @@ async function checkAddon(t: ExecutionContext, platform: string, prepare: () => 
   };
   await restart(command);
   t.true(readFileSync(`/proc/${node.pid}/maps`, 'utf8').includes(`/phxqueue-wal.${platform}.node`));
-  t.regex(await (await fetch(`${node.url}/v1/cluster`)).text(), /"engine":"native"/);
+  // Under QEMU, a node that has just started may answer too late for the status to include it.
+  const reportedEngine = async (): Promise<string | undefined> => {
+    const status = await (await fetch(`${node.url}/v1/cluster`)).text();
+    return /"engine":"(\w+)"/.exec(status)?.[1];
+  };
+  await assertEventually(t, reportedEngine, 'native');
 
   const client = await connect(node.url, { timeoutMs: TEST_TIMEOUT_MS, failoverMs: TEST_TIMEOUT_MS });
   t.teardown(() => client.close({ timeoutMs: 0 }));
