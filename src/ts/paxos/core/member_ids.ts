@@ -44,6 +44,11 @@ export function memberWithIncarnation(incarnation: string, { members }: Configur
   return members.find((member) => member.incarnation === incarnation);
 }
 
+/** Returns the members that have a replica number. During a replacement there are two: a voter and a learner. */
+export function membersOfReplica(configuration: Configuration | undefined, replica: number): Member[] {
+  return configuration?.members.filter(({ id }) => replicaNumberOf(id) === replica) ?? [];
+}
+
 /** For each Paxos group, the id under which its newest configuration lists an incarnation as a voter, or null. */
 export function voterIds(incarnation: string, groups: readonly GroupConfigurations[]): (number | null)[] {
   return groups.map(({ configurations }) => {

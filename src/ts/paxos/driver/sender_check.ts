@@ -5,7 +5,13 @@
  */
 
 import type { Incarnation } from '../bootstrap/node_report.js';
-import { memberWithIncarnation, NO_ID, replicaNumberOf, UNKNOWN_INCARNATION } from '../core/member_ids.js';
+import {
+  membersOfReplica,
+  memberWithIncarnation,
+  NO_ID,
+  replicaNumberOf,
+  UNKNOWN_INCARNATION,
+} from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
 import type { Member } from '../core/members_codec.js';
 import type { GroupMessage, PeerMessage } from '../transport/codec.js';
@@ -61,15 +67,13 @@ function isAddressedToSelf({ self, configurations }: Receiver, { from, to, messa
   // reply, to learn of its own removal or to fetch chosen values.
   const is_request = type === 'pre_vote' || type === 'fetch' || type === 'snapshot_fetch';
   if (self !== NO_ID) return to === self || (is_request && replicaNumberOf(to) === replicaNumberOf(self));
-  // Without a leader, a joining replica fetches from the replicas that it knows, which may all have been removed. A
-  // pre-vote names another one to fetch from. The joining replica never grants it.
-  if (type === 'pre_vote') return !hasReplica(configurations, replicaNumberOf(from));
+  // Without a leader, a joining replica fetches from the replicas that it knows, which may all have been removed.
+  // It can then fetch from the unknown sender of a pre-vote. It never grants that pre-vote.
+  if (type === 'pre_vote') {
+    return configurations.every((each) => membersOfReplica(each, replicaNumberOf(from)).length === 0);
+  }
   const chosen = type === 'learn' || type === 'snapshot_offer' || type === 'snapshot_part';
   return chosen || type === 'accept' || type === 'heartbeat';
-}
-
-function hasReplica(configurations: readonly Configuration[], replica: number): boolean {
-  return configurations.some(({ members }) => members.some(({ id }) => replicaNumberOf(id) === replica));
 }
 
 /** Whether a replica without a member id may send this message: nothing in it can count as a vote. */

@@ -2,7 +2,7 @@ import type { Logger } from '../../common/logger.js';
 import { errorMessage, PhxError } from '../../errors.js';
 import type { Incarnation } from '../bootstrap/node_report.js';
 import type { Group } from '../core/group.js';
-import { memberWithIncarnation, nextFreeId, replicaNumberOf } from '../core/member_ids.js';
+import { membersOfReplica, memberWithIncarnation, nextFreeId, replicaNumberOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
 import type { Member } from '../core/members_codec.js';
 import type { MembersChange } from '../core/types.js';
@@ -135,11 +135,6 @@ export function addAsLearner(newest: Configuration, { replica, incarnation }: Jo
   // An existing learner is an earlier incarnation that lost its disk while it was joining.
   const stale = membersOfReplica(newest, replica.id).find(({ role }) => role === 'learner');
   return stale === undefined ? { type: 'add_learner', member } : { type: 'replace', id: stale.id, by: member };
-}
-
-/** Returns the members that have a replica number. During a replacement there are two: a voter and a learner. */
-export function membersOfReplica(configuration: Configuration | undefined, replica: number): Member[] {
-  return configuration?.members.filter(({ id }) => replicaNumberOf(id) === replica) ?? [];
 }
 
 /** Describes a change for an operator. */

@@ -8,13 +8,13 @@ import type { Logger } from '../../common/logger.js';
 import type { BootstrapDriver } from '../bootstrap/driver.js';
 import type { Incarnation } from '../bootstrap/node_report.js';
 import { initialConfigurationOf } from '../checkpoint/members_format.js';
-import { checkReplicaCount, replicaNumberOf } from '../core/member_ids.js';
+import { checkReplicaCount, membersOfReplica, replicaNumberOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
 import type { MembersChange } from '../core/types.js';
 import type { LocalGroups } from '../driver/recovery.js';
 import { lostMajorityReason } from '../lost_majority.js';
 import type { Replica } from '../replicated_log.js';
-import { AutoReplacer, membersOfReplica } from './auto_replace.js';
+import { AutoReplacer } from './auto_replace.js';
 import { type ReconfigureOptions, type ReconfigureOutcome, Reconfigurer, type TargetRole } from './reconfigure.js';
 
 interface MembershipOptions {

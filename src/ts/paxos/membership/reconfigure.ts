@@ -1,10 +1,10 @@
 import type { Logger } from '../../common/logger.js';
 import { assert, PhxError } from '../../errors.js';
 import type { Group } from '../core/group.js';
-import { memberWithIncarnation, replicaNumberOf } from '../core/member_ids.js';
+import { membersOfReplica, memberWithIncarnation, replicaNumberOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
 import type { MembersChange } from '../core/types.js';
-import { addAsLearner, describeChange, type Joiner, membersOfReplica } from './auto_replace.js';
+import { addAsLearner, describeChange, type Joiner } from './auto_replace.js';
 
 /** The role that an operator wants a replica to have in all Paxos groups. */
 export type TargetRole = 'voter' | 'learner' | 'none';
