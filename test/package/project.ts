@@ -80,7 +80,9 @@ export async function runReadmeProgram(
   await program.prints('\n');
   program.child.kill('SIGKILL');
   await program.ended();
-  t.is(program.stdout + program.stderr, 'sending to ada@example.com\n');
+  t.is(program.stdout, 'sending to ada@example.com\n');
+  // The client rightly warns of a slow server, such as one under QEMU.
+  t.is(program.stderr.replaceAll(/^phxqueue: server does not answer.* within \d+ ms.*\n/gm, ''), '');
 }
 
 /** Compiles and runs a program that passes a client between an ES module and a CommonJS module of a project. */
