@@ -18,13 +18,24 @@ export const RECORD_BATCHES: readonly Uint8Array[][] = [
   batchOf(1_000, {}),
 ];
 
+interface Outcome {
+  /** 'stored', the code of an error, or 'dropped' if the node has ended or refused the stream. */
+  readonly code: string;
+  readonly outcome_unknown?: boolean;
+}
+
 /**
  * Opens a stream and a handle, and sends a batch `count` times without waiting for replies. Resolves to the outcome of
- * each call: 'stored', the code of its error, or 'dropped' if the node has ended or refused the stream.
+ * each call.
  */
-export async function sendOnHandle(t: ExecutionContext, { url }: ServeProcess, records: Uint8Array[], count: number) {
+export async function sendOnHandle(
+  t: ExecutionContext,
+  { url }: ServeProcess,
+  records: Uint8Array[],
+  count: number,
+): Promise<Outcome[]> {
   const stream = await openStream2(t, url, {}, '?silence_ms=60000').catch(() => undefined);
-  if (stream === undefined) return ['dropped'];
+  if (stream === undefined) return [{ code: 'dropped' }];
   const id = randomUUID();
   const send = (to: string | number, batch: Uint8Array[], first_sequence: number) => {
     const payload = SEND_RECORDS.encode({ records: batch, producer: { id, first_sequence } });
@@ -41,11 +52,9 @@ export async function sendOnHandle(t: ExecutionContext, { url }: ServeProcess, r
   }
   const replies = handle === undefined ? [opened] : await Promise.all(calls);
   stream.socket.terminate();
-  return replies.map((reply): string => {
-    if (reply?.status !== 200) return reply?.body.code ?? 'dropped';
-    const { failures }: Outcomes<{ code: string }> = Object(
-      OUTCOMES.decode(reply.payload ?? Buffer.of(), 'client'),
-    ).value;
-    return failures[0]?.error.code ?? 'stored';
+  return replies.map((reply): Outcome => {
+    if (reply?.status !== 200) return reply?.body ?? { code: 'dropped', outcome_unknown: true };
+    const { failures }: Outcomes<Outcome> = Object(OUTCOMES.decode(reply.payload ?? Buffer.of(), 'client')).value;
+    return failures[0]?.error ?? { code: 'stored' };
   });
 }

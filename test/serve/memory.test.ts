@@ -140,13 +140,15 @@ slow('three nodes survive the largest sends, receives and listings through all o
 
 slow('three nodes survive the largest sends on handles, and store no refused one', async (t) => {
   const nodes = await startNodes(t, 3);
-  const messages = { stored: 0, dropped: 0, unavailable: 0, overloaded: 0 };
+  const messages = { stored: 0, dropped: 0, unavailable: 0, overloaded: 0, unknown: 0 };
   const run = async (_: unknown, at: number): Promise<void> => {
     // Most of the bytes are in large bodies.
     const records = RECORD_BATCHES[at < 18 ? Math.floor(at / 3) % 3 : 0] ?? [];
-    for (const outcome of await sendOnHandle(t, nodes[at % 3] as ServeProcess, records, records.length > 1 ? 8 : 48)) {
-      t.regex(outcome, /^(stored|dropped|unavailable|overloaded)$/);
-      messages[outcome as keyof typeof messages] += records.length;
+    const outcomes = await sendOnHandle(t, nodes[at % 3] as ServeProcess, records, records.length > 1 ? 8 : 48);
+    for (const { code, outcome_unknown } of outcomes) {
+      t.regex(code, /^(stored|dropped|unavailable|overloaded)$/);
+      // A forwarded send can reach its deadline while the master still works on it. Its retry may then be `overloaded`.
+      messages[outcome_unknown ? 'unknown' : (code as keyof typeof messages)] += records.length;
     }
   };
   const others = nodes.map((node) =>
@@ -157,9 +159,7 @@ slow('three nodes survive the largest sends on handles, and store no refused one
   const peaks = nodes.map(({ pid }) => /VmHWM:.*/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[0]);
   t.log(messages, ...peaks);
   t.true(messages.overloaded > 0, 'the flood reaches a limit');
-  // On a busy machine, a forwarded send can reach its deadline while the master still works on it.
-  const unknown = messages.dropped + messages.unavailable;
-  t.true(sent >= messages.stored && sent <= messages.stored + unknown, `${sent} are stored`);
+  t.true(sent >= messages.stored && sent <= messages.stored + messages.unknown, `${sent} are stored`);
 });
 
 slow('a node survives lasting subscriptions that wait or read nothing, and serves another queue', async (t) => {

@@ -108,7 +108,7 @@ fullTest('40 senders of the largest batches on handles change no master', async 
   const outcomes = new Set<string>();
   await checkLoad(t, nodes, 40, async (node, client) => {
     const records = RECORD_BATCHES[Math.floor(client / nodes.length) % RECORD_BATCHES.length] ?? [];
-    for (const outcome of await sendOnHandle(t, node, records, 8)) outcomes.add(outcome);
+    for (const { code } of await sendOnHandle(t, node, records, 8)) outcomes.add(code);
   });
   // Paxos comes first, so a send may reach its time limit, which makes it `unavailable`.
   for (const refusal of ['overloaded', 'dropped', 'queue_full', 'unavailable']) outcomes.delete(refusal);
