@@ -80,9 +80,10 @@ campaignTest(fullTest, `moves, backups, the outbox and Python keep their guarant
 });
 
 campaignTest(fullTest, 'a campaign catches a log that skips its sync', async (t) => {
+  // The kernel may write some data back by itself. The nodes then notice their loss, and refuse to vote.
   t.regex(
     await violations(t, ['--skip-syncs', '--faults', '3', '--kinds', 'power cut of all nodes']),
-    /probe.* is (?:lost|missing)/,
+    /probe.* is (?:lost|missing)|voters have empty, stale or damaged data folders/,
   );
 });
 

@@ -77,8 +77,12 @@ export class Node {
     this.#earlier_full_disks = this.#countFullDisks();
     process.start(['--self', this.address, ...flags]);
     void this.#watch();
-    // `ready` alone would give up sooner than the workloads do.
-    await eventually(`${this.name} is ready`, () => !process.running || this.hasLogged(/"msg":"ready"/), 50);
+    try {
+      // `ready` alone would give up sooner than the workloads do.
+      await eventually(`${this.name} is ready`, () => !process.running || this.hasLogged(/"msg":"ready"/), 50);
+    } catch (cause) {
+      throw new Error(`${this.name} has not become ready. Its log:\n${process.output.join('\n')}`, { cause });
+    }
     await process.ready();
     this.impairments.delete('down');
   }
