@@ -19,6 +19,11 @@ export function versionOf(checkout: string): string {
   return JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8')).version;
 }
 
+/** The highest feature level of a release. Each release so far has added one. */
+export function levelOfRelease(version: string): number {
+  return Number(version.split('.')[1]);
+}
+
 /** The folder of the files that a release wrote. */
 export function fixtureFolder(version: string): string {
   return join(CURRENT, 'test', 'fixtures', `release_${version.replaceAll('.', '_')}`);

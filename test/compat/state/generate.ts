@@ -1,16 +1,19 @@
 /**
- * Records the logs in test/fixtures/release_0_4_0 with the pair simulator of that release:
+ * Records the Paxos logs of release 0.4.0 or later in test/fixtures, with that release's state machine and simulator:
  * `node dist/test/compat/state/generate.js RELEASE_FOLDER`. Run `npm run build:ts` in that folder first.
  */
 import assert from 'node:assert/strict';
-import { writeFile } from 'node:fs/promises';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { gzipSync } from 'node:zlib';
 import type * as Machine from '../../../src/ts/store/state/state_machine.js';
 import type * as Simulation from '../../sim_queues/pairs/simulation.js';
 import type * as Worlds from '../../sim_queues/pairs/world.js';
-import { applyValue, digestOf, LOGS_FILE, operationsIn, type RecordedLog } from './recorded_logs.js';
+import type * as Fixture from '../../store/named/replicated/leases/fixture.js';
+import { fixtureFolder, levelOfRelease, versionOf } from '../names/releases.js';
+import { batchLogs } from './batches.js';
+import { applyValue, digestOf, digestOfResults, logsFile, operationsIn, type RecordedLog } from './recorded_logs.js';
 
 const SEEDS = 70;
 /** Each run adds about 15 KB to the fixture. */
@@ -24,6 +27,7 @@ interface Run {
 
 const [release = ''] = process.argv.slice(2);
 assert.ok(release, 'usage: generate.js RELEASE_FOLDER');
+const version = versionOf(release);
 const load = <Module>(path: string): Promise<Module> => import(pathToFileURL(resolve(release, 'dist', path)).href);
 const { StoreStateMachine } = await load<typeof Machine>('src/ts/store/state/state_machine.js');
 const { simulate } = await load<typeof Simulation>('test/sim_queues/pairs/simulation.js');
@@ -57,12 +61,31 @@ async function record(seed: number): Promise<Run | null> {
     });
     if (digests.at(-1) !== digestOf(machine)) return null;
     run.logs.push({ name: `seed ${seed}, store ${store_id}`, values, digests });
-    const operations = values.flatMap(operationsIn).filter(({ level }) => level === 4);
+    const operations = values.flatMap(operationsIn).filter(({ level }) => level === levelOfRelease(version));
     run.covered.push(...new Set(operations.map(({ operation }) => operation)));
   }
   return run;
 }
 
+function recordBatches({ name, values }: Pick<RecordedLog, 'name' | 'values'>): RecordedLog {
+  const replica = new StoreStateMachine(1);
+  const [digests, results]: [string[], string[]] = [[], []];
+  for (const [index, hex] of values.entries()) {
+    results.push(digestOfResults(hex, applyValue(replica, index + 1, hex)));
+    digests.push(digestOf(replica));
+  }
+  return { name, values, digests, results };
+}
+
+function save(kind: 'command' | 'batch', recorded: readonly RecordedLog[]): Promise<void> {
+  return writeFile(logsFile(version, kind), gzipSync(JSON.stringify(recorded), { level: 9 }));
+}
+
+await mkdir(fixtureFolder(version), { recursive: true });
+if (version !== '0.4.0') {
+  const fixture = await load<typeof Fixture>('test/store/named/replicated/leases/fixture.js');
+  await save('batch', batchLogs(fixture).map(recordBatches));
+}
 const runs: Run[] = [];
 for (let seed = 1; seed <= SEEDS; seed += 1) {
   const run = await record(seed);
@@ -78,4 +101,4 @@ for (let count = 0; count < RUNS_MAX; count += 1) {
   for (const name of best.covered) missing.delete(name);
 }
 console.log(`the chosen seeds lack: ${[...missing].join(', ') || 'nothing'}`);
-await writeFile(LOGS_FILE, gzipSync(JSON.stringify(logs), { level: 9 }));
+await save('command', logs);

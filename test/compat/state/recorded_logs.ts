@@ -1,14 +1,17 @@
-/** The format of the Paxos logs that release 0.4.0 recorded, and their replay. */
+/** The format of the Paxos logs that releases recorded, and their replay. */
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { commandsIn } from '../../../src/ts/paxos/driver/recovery.js';
-import { decode } from '../../../src/ts/protocol/messages.js';
+import { decode, type SendResponse } from '../../../src/ts/protocol/messages.js';
+import type { LeaseGrant } from '../../../src/ts/store/named/replicated/leases/grant.js';
 import { CommandKind, decodeCommand } from '../../../src/ts/store/state/command.js';
 import type { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { fixtureFolder } from '../names/releases.js';
 
-/** The gzipped JSON file with a list of `RecordedLog`s. */
-export const LOGS_FILE = join(fixtureFolder('0.4.0'), 'command_logs.json.gz');
+/** The gzipped JSON file with a release's `RecordedLog`s: those of the pair simulator, or those of batches.ts. */
+export function logsFile(version: string, kind: 'command' | 'batch'): string {
+  return join(fixtureFolder(version), `${kind}_logs.json.gz`);
+}
 
 /** The log of one Paxos group, from its first instance on. */
 export interface RecordedLog {
@@ -17,17 +20,39 @@ export interface RecordedLog {
   readonly values: readonly string[];
   /** The digest of the release's snapshot after each instance. */
   readonly digests: readonly string[];
+  /** In the logs of batches: the digest of each instance's results. */
+  readonly results?: readonly string[];
+}
+
+function shortDigest(data: Buffer | string): string {
+  return createHash('sha256').update(data).digest('hex').slice(0, 8);
 }
 
 /** A short digest of a state machine's snapshot. */
 export function digestOf(machine: StoreStateMachine): string {
-  const snapshot = Buffer.concat(machine.snapshot(0));
-  return createHash('sha256').update(snapshot).digest('hex').slice(0, 8);
+  return shortDigest(Buffer.concat(machine.snapshot(0)));
 }
 
-/** Applies the value of an instance. */
-export function applyValue(machine: StoreStateMachine, instance: number, hex: string): void {
-  machine.apply(0, instance, commandsIn(Buffer.from(hex, 'hex')));
+/** A short digest of what the sends, leases and settlements of a value answer. It ignores the order of properties. */
+export function digestOfResults(hex: string, results: readonly unknown[]): string {
+  const answers = operationsIn(hex).map(({ operation }, index) => {
+    if (operation === 'settle') return results[index];
+    if (operation === 'send') {
+      const { ids, duplicates } = results[index] as SendResponse;
+      return [ids, duplicates];
+    }
+    if (operation !== 'lease') return null;
+    return Array.from(results[index] as Iterable<LeaseGrant>, (grant) => [
+      [grant.id, grant.lease, grant.attempt, grant.isolate, grant.first_received_at_ms],
+      [grant.instance, grant.offset, grant.length, grant.checksum],
+    ]);
+  });
+  return shortDigest(JSON.stringify(answers));
+}
+
+/** Applies the value of an instance, and returns the results of its commands. */
+export function applyValue(machine: StoreStateMachine, instance: number, hex: string): readonly unknown[] {
+  return machine.apply(0, instance, commandsIn(Buffer.from(hex, 'hex')));
 }
 
 /** The field that names the operation of each partition command in a value, and the feature level of that command. */

@@ -1,5 +1,5 @@
 /**
- * The commands of release 0.4.0 give the same snapshot bytes as in that release. Replicas of both releases share a
+ * The commands of a release give the same snapshot bytes as in that release. Replicas of two releases share a
  * Paxos group during an upgrade, and install each other's checkpoints.
  */
 import { readFileSync } from 'node:fs';
@@ -7,21 +7,27 @@ import { gunzipSync } from 'node:zlib';
 import test from 'ava';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { IS_FULL } from '../../support/tiers.js';
-import { applyValue, digestOf, LOGS_FILE, operationsIn, type RecordedLog } from './recorded_logs.js';
+import { applyValue, digestOf, digestOfResults, logsFile, operationsIn, type RecordedLog } from './recorded_logs.js';
 
-const logs: RecordedLog[] = JSON.parse(gunzipSync(readFileSync(LOGS_FILE)).toString());
 /** Only the full tier finds the exact instance of a difference. */
 const INSTANCES_PER_SNAPSHOT = IS_FULL ? 1 : 8;
 
-/** Replays a log, and describes the first snapshot that differs from the release's. */
-function firstDifference({ name, values, digests }: RecordedLog, restores: boolean): string[] {
+function readLogs(file: string): RecordedLog[] {
+  return JSON.parse(gunzipSync(readFileSync(file)).toString());
+}
+
+/** Replays a log, and describes the first snapshot or result that differs from the release's. */
+function firstDifference({ name, values, digests, results }: RecordedLog, restores: boolean): string[] {
   let machine = new StoreStateMachine(1);
   for (const [index, hex] of values.entries()) {
     const instance = index + 1;
-    applyValue(machine, instance, hex);
+    const describe = (what: string): string[] => [
+      `${name}, ${what} of instance ${instance}: ${JSON.stringify(operationsIn(hex))}`,
+    ];
+    const applied = applyValue(machine, instance, hex);
+    if (results !== undefined && digestOfResults(hex, applied) !== results[index]) return describe('results');
     if (instance % INSTANCES_PER_SNAPSHOT !== 0 && instance < values.length) continue;
-    if (digestOf(machine) !== digests[index])
-      return [`${name}, instance ${instance}: ${JSON.stringify(operationsIn(hex))}`];
+    if (digestOf(machine) !== digests[index]) return describe('snapshot');
     if (!restores) continue;
     const [snapshot, retention] = [Buffer.concat(machine.snapshot(0)), Buffer.concat(machine.retention(0))];
     machine = new StoreStateMachine(1);
@@ -31,30 +37,42 @@ function firstDifference({ name, values, digests }: RecordedLog, restores: boole
   return [];
 }
 
-test('the commands of release 0.4.0 give the snapshots that they gave in that release', (t) => {
-  t.deepEqual(
-    logs.flatMap((log) => firstDifference(log, false)),
-    [],
-  );
-});
+for (const [version, kind] of [
+  ['0.4.0', 'command'],
+  ['0.5.0', 'command'],
+  ['0.5.0', 'batch'],
+] as const) {
+  const logs = readLogs(logsFile(version, kind));
 
-test('a replica that continues from the snapshots of release 0.4.0 reaches the same states', (t) => {
-  t.deepEqual(
-    (IS_FULL ? logs : logs.slice(0, 2)).flatMap((log) => firstDifference(log, true)),
-    [],
-  );
-});
+  test(`the ${kind} logs of release ${version} give the snapshots that they gave in that release`, (t) => {
+    t.deepEqual(
+      logs.flatMap((log) => firstDifference(log, false)),
+      [],
+    );
+  });
 
-test('the recorded logs have the operations of jobs, workflows and moves at level 4', (t) => {
+  test(`a replica that restores snapshots amid the ${kind} logs of release ${version} reaches the same states`, (t) => {
+    t.deepEqual(
+      (IS_FULL ? logs : logs.slice(0, 2)).flatMap((log) => firstDifference(log, true)),
+      [],
+    );
+  });
+}
+
+/** The operations that a release's logs lack at a feature level, of those of level 4 and of `added`. */
+function missingOperations(version: string, at_level: number, added: readonly string[] = []): string[] {
+  const logs = readLogs(logsFile(version, 'command'));
   const commands = logs.flatMap(({ values }) => values.flatMap(operationsIn));
-  const recorded = new Set(commands.flatMap(({ operation, level }) => (level === 4 ? operation : [])));
+  const recorded = new Set(commands.flatMap(({ operation, level }) => (level === at_level ? operation : [])));
   // biome-ignore format: the names share lines.
   const expected = [
     'send', 'lease', 'settle', 'ack_with_sends', 'tick', 'abort', 'cancel', 'reschedule', 'replay', 'purge',
     'purge_matching', 'dead_letters', 'returns', 'step', 'signal', 'children_ended', 'abort_children', 'move',
   ];
-  t.deepEqual(
-    expected.filter((operation) => !recorded.has(operation)),
-    [],
-  );
+  return [...expected, ...added].filter((operation) => !recorded.has(operation));
+}
+
+test('the recorded logs have the operations of jobs, workflows and moves at the level of their release', (t) => {
+  t.deepEqual(missingOperations('0.4.0', 4), []);
+  t.deepEqual(missingOperations('0.5.0', 5, ['release_journals']), []);
 });
