@@ -28,8 +28,8 @@ export interface Broker {
 export interface BrokerQueue {
   /** Resolves once a majority has synced the message. Only PhxQueue orders by key, and the others ignore the key. */
   send(body: string, key: string | undefined): Promise<unknown>;
-  /** Starts a consumer that takes up to `prefetch` messages at once, and acknowledges each after `handle`. */
-  consume(prefetch: number, handle: (body: string) => void): Promise<void>;
+  /** Starts a consumer that holds up to `slots` + `prefetch` messages, and acknowledges each after `handle`. */
+  consume(slots: number, handle: (body: string) => void, prefetch?: number): Promise<void>;
   /** Stops the consumer and deletes the queue. */
   delete(): Promise<void>;
 }

@@ -66,13 +66,14 @@ async function createQueue(
   let messages: ConsumerMessages | undefined;
   return {
     send: (body) => client.publish(name, body),
-    async consume(prefetch, handle) {
+    async consume(slots, handle, prefetch = 0) {
+      const held = slots + prefetch;
       // The limit also counts the acknowledgements that are in flight, like that of a PhxQueue worker.
-      const config = { durable_name: CONSUMER, ack_policy: AckPolicy.Explicit, max_ack_pending: 2 * prefetch };
+      const config = { durable_name: CONSUMER, ack_policy: AckPolicy.Explicit, max_ack_pending: 2 * held };
       await servers.retry(() => manager.consumers.add(name, config));
       const consumer = await client.consumers.get(name, CONSUMER);
       messages = await consumer.consume({
-        max_messages: prefetch,
+        max_messages: held,
         callback: (message) => {
           handle(message.string());
           message.ack();

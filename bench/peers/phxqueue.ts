@@ -30,8 +30,10 @@ export function queueOf(queue: Sdk.Queue<string>): BrokerQueue {
   const workers: Sdk.Worker[] = [];
   return {
     send: (body, key) => queue.send(body, { key }),
-    async consume(concurrency, handle) {
-      workers.push(queue.work(({ body }) => handle(body), { concurrency }));
+    async consume(concurrency, handle, prefetch) {
+      // An older checkout warns of an option that it does not know.
+      const options = prefetch === undefined ? { concurrency } : { concurrency, prefetch };
+      workers.push(queue.work(({ body }) => handle(body), options));
     },
     async delete() {
       await Promise.all(workers.map((worker) => worker.close()));

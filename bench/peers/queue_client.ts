@@ -54,8 +54,8 @@ async function createQueue(client: QueueClient, name: string): Promise<BrokerQue
       const error = (await batch.results)[index]?.error;
       if (error !== undefined) throw error;
     },
-    async consume(prefetch, handle) {
-      consuming = consume(prefetch, handle);
+    async consume(slots, handle, prefetch = 0) {
+      consuming = consume(slots + prefetch, handle);
     },
     async delete() {
       deleting.abort();

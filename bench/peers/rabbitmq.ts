@@ -88,9 +88,9 @@ async function createQueue(publisher: ChannelModel, consumer: ChannelModel, name
           error ? reject(error) : resolve(),
         );
       }),
-    async consume(prefetch, handle) {
-      // A limit above 1 also counts the acknowledgements that are in flight, like that of a PhxQueue worker.
-      await receiving.prefetch(prefetch === 1 ? 1 : 2 * prefetch);
+    async consume(slots, handle, prefetch = 0) {
+      // The limit of several slots also counts the acknowledgements that are in flight, like that of a PhxQueue worker.
+      await receiving.prefetch((slots === 1 ? 1 : 2 * slots) + prefetch);
       const { consumerTag } = await receiving.consume(name, (message) => {
         if (message === null) return;
         handle(message.content.toString());

@@ -23,7 +23,7 @@ export function withApplication<T>(engine: Engine, use: (broker: Broker) => Prom
         const plain = queueOf(queue);
         return {
           send: (body, key) => queue.send(body, { key, headers: HEADERS }),
-          consume: (prefetch, handle) => plain.consume(prefetch, async (body) => handle(body)),
+          consume: (slots, handle, prefetch) => plain.consume(slots, async (body) => handle(body), prefetch),
           delete: plain.delete,
         };
       };

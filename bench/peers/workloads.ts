@@ -3,9 +3,9 @@ import { type CallStats, type MeasuredCalls, measureClosedLoop, measureOpenLoop 
 import type { Broker, BrokerQueue } from './broker.js';
 
 /** The consumer's limit, unless it drains a backlog. */
-const PREFETCH = 1_000;
+const SLOTS = 1_000;
 /** A backlog has this many messages for each second of a round, which is more than any system drains. */
-const BACKLOG_PER_S = 8_000;
+const BACKLOG_PER_S = { plain: 8_000, prefetched: 80_000 };
 
 /** A load that every system gets. */
 export interface Workload {
@@ -22,6 +22,8 @@ export interface Workload {
   readonly consumed: boolean;
   /** The messages are sent beforehand, and a call only waits until the handler has the next one. */
   readonly drains?: boolean;
+  /** The messages that the draining consumer holds besides the one in its handler. */
+  readonly prefetch?: number;
   /** The length of a round, as a multiple of `--seconds`. */
   readonly length?: number;
   /** The unmeasured start of a round, if it must not follow from the round's length. */
@@ -31,6 +33,7 @@ export interface Workload {
 }
 
 const CYCLE = { concurrency: 1_000, consumed: true } as const;
+const DRAIN = { payload_bytes: 100, concurrency: 1, consumed: true, drains: true } as const;
 const OPEN_LOOP = { payload_bytes: 100, concurrency: 0, consumed: true } as const;
 
 /** Sends, deliveries and acks, with 1,000 messages in flight. */
@@ -50,14 +53,8 @@ export const WORKLOADS: readonly Workload[] = [
   { part: 'keyed', name: 'whole cycle, 1,000 keys', payload_bytes: 100, keyed: true, ...CYCLE },
   { part: 'large', name: 'whole cycle, 1 KiB', payload_bytes: 1_024, ...CYCLE },
   SINGLE_SENDS,
-  {
-    part: 'drain',
-    name: 'one slot drains a backlog',
-    payload_bytes: 100,
-    concurrency: 1,
-    consumed: true,
-    drains: true,
-  },
+  { part: 'drain', name: 'one slot drains a backlog', ...DRAIN },
+  { part: 'prefetch', name: 'one slot with a prefetch of 32', prefetch: 32, ...DRAIN },
   { part: 'latency', name: 'send to handler at 500/s', rate_per_s: 500, ...OPEN_LOOP },
   { part: 'rare', name: 'send to handler at 10/s', rate_per_s: 10, length: 2, ...OPEN_LOOP },
 ];
@@ -84,7 +81,7 @@ export async function measureRound(broker: Broker, workload: Workload, seconds: 
 async function prepareSending(queue: BrokerQueue, { payload_bytes, keyed, consumed }: Workload): Promise<Call> {
   /** By the number with which a body starts. */
   const arrivals = new Map<number, () => void>();
-  if (consumed) await queue.consume(PREFETCH, (body) => arrivals.get(Number.parseInt(body, 10))?.());
+  if (consumed) await queue.consume(SLOTS, (body) => arrivals.get(Number.parseInt(body, 10))?.());
   let sent = 0;
   return async (caller) => {
     sent += 1;
@@ -97,18 +94,24 @@ async function prepareSending(queue: BrokerQueue, { payload_bytes, keyed, consum
   };
 }
 
-async function prepareDraining(queue: BrokerQueue, { payload_bytes }: Workload, seconds: number): Promise<Call> {
+async function prepareDraining(
+  queue: BrokerQueue,
+  { payload_bytes, prefetch }: Workload,
+  seconds: number,
+): Promise<Call> {
   const body = '.'.repeat(payload_bytes);
+  const backlog_per_s = prefetch === undefined ? BACKLOG_PER_S.plain : BACKLOG_PER_S.prefetched;
   let backlog = 0;
-  for (; backlog < BACKLOG_PER_S * seconds; backlog += PREFETCH) {
-    await Promise.all(Array.from({ length: PREFETCH }, () => queue.send(body, undefined)));
+  for (; backlog < backlog_per_s * seconds; backlog += SLOTS) {
+    await Promise.all(Array.from({ length: SLOTS }, () => queue.send(body, undefined)));
   }
   let [handled, counted] = [0, 0];
   let onHandled = (): void => undefined;
-  await queue.consume(1, () => {
+  const handle = (): void => {
     handled += 1;
     onHandled();
-  });
+  };
+  await queue.consume(1, handle, prefetch);
   return async () => {
     if (counted === backlog) throw new Error('the backlog was too short for the round');
     if (counted === handled) {

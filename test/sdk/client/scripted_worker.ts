@@ -15,6 +15,7 @@ export interface Scripted {
   readonly key?: string;
   readonly isolate?: boolean;
   readonly attempt?: number;
+  readonly last_attempt?: boolean;
 }
 
 /** The code of an error, a status with which a proxy refuses the whole request for an hour, or undefined for success. */

@@ -48,7 +48,7 @@ export class KeyRun<Body> implements Sequence<Body> {
         this.#host.runner.run(held, this);
         return;
       }
-      void this.#giveBack(held);
+      void this.giveBack(held);
     }
   }
 
@@ -57,7 +57,7 @@ export class KeyRun<Body> implements Sequence<Body> {
     // The later messages of one that is set aside have given up their slots.
     const is_aside = this.#host.runner.keeper.isAside(held);
     this.#may_continue &&= lease.settlement === 'ack' && lease.abort_reason === undefined && !is_aside;
-    if (delivery === undefined) void this.#giveBack(held);
+    if (delivery === undefined) void this.giveBack(held);
     else {
       this.#previous = lease;
       lease.beginToFinish('release');
@@ -67,8 +67,11 @@ export class KeyRun<Body> implements Sequence<Body> {
     this.continue();
   }
 
-  /** A release must not overtake the nack before it, and fails harmlessly if the nack has withdrawn the message. */
-  async #giveBack(held: Held): Promise<void> {
+  /**
+   * Releases a message that no handler has seen. The release must not overtake the nack before it, and fails harmlessly
+   * if the nack has withdrawn the message.
+   */
+  async giveBack(held: Held): Promise<void> {
     const previous = this.#previous;
     this.#host.onSettling(held);
     if (previous !== undefined) await new Promise((resolve) => previous.whenSettled(resolve));

@@ -1,5 +1,6 @@
 /** The public types of workers. */
 import { argumentError } from '../errors.js';
+import { checkRange } from '../limits.js';
 import { ignoreOption, OptionReader } from '../options.js';
 import type { Message } from './message.js';
 
@@ -31,7 +32,8 @@ export interface LeaseOptions {
   readonly leaseMs?: number | undefined;
   /**
    * The most messages with the same key in one receive. They must be handled in order up to the first failure, which a
-   * worker does. A higher value speeds up a queue with few keys, if `concurrency`, `size` or `max` leaves room for them.
+   * worker does. A higher value speeds up a queue with few keys, if `concurrency`, `prefetch`, `size` or `max` leaves
+   * room for them.
    * @default 1
    */
   readonly perKey?: number | undefined;
@@ -44,6 +46,12 @@ export interface WorkOptions<Body = unknown> extends LeaseOptions {
    * @default 1
    */
   readonly concurrency?: number | undefined;
+  /**
+   * The most messages that the worker holds beyond its free slots, up to 10,000, so that short jobs need not wait for the
+   * server. One that has not started within a second is released. A crash costs each of them an attempt.
+   * @default 0
+   */
+  readonly prefetch?: number | undefined;
   /**
    * How long a handler may run; 0 means no limit. The worker then fires `message.signal` and fails the attempt.
    * Each recorded step of a workflow restarts this time.
@@ -75,7 +83,7 @@ export interface WorkOptions<Body = unknown> extends LeaseOptions {
 }
 
 /** Options of `Queue.workBatch`. With `perKey`, a batch may have several messages of a key, in their order. */
-export interface BatchOptions<Body = unknown> extends Omit<WorkOptions<Body>, 'onAbort'> {
+export interface BatchOptions<Body = unknown> extends Omit<WorkOptions<Body>, 'onAbort' | 'prefetch'> {
   /**
    * The most messages in a batch, up to 10,000.
    * @default 100
@@ -109,6 +117,17 @@ export function checkNotGenerator(call: string, handler: object): void {
   // Unlike `util.types`, the tag also identifies a bound function.
   if (!Object.prototype.toString.call(handler).endsWith('GeneratorFunction]')) return;
   throw argumentError(`the handler of ${call} is a generator function, so it would never run: remove the *`);
+}
+
+const PREFETCH_MAX = 10_000;
+
+/** Checks the option `prefetch`. Earlier releases ignored it, so a program may have a value of its own under that name. */
+export function readPrefetch(prefetch: number | undefined): number | undefined {
+  const given: unknown = prefetch;
+  if (given === undefined || given === '') return undefined;
+  if (typeof given !== 'number' && typeof given !== 'string') return ignoreOption('prefetch', given, 'a number');
+  checkRange('prefetch', prefetch, 0, PREFETCH_MAX);
+  return prefetch;
 }
 
 const CLOSE_OPTIONS = new OptionReader<CloseOptions>('close', { timeoutMs: 'number' });

@@ -1,0 +1,88 @@
+import test, { type ExecutionContext } from 'ava';
+import type { Message, Queue } from '../../../src/ts/index.js';
+import { until } from '../../support/waiting.js';
+import { gate, newName, open, range, SETTINGS, sharedServer } from './fixture.js';
+
+const url = await sharedServer();
+
+function untilCount(queue: Queue<number>, name: 'acknowledged' | 'inFlight', count: number) {
+  return until(`${name} is ${count}`, async () => (await queue.group().info())[name] === count);
+}
+
+for (const transport of ['auto', 'http'] as const) {
+  const newQueue = async (t: ExecutionContext, backlog: number, settings: object = {}): Promise<Queue<number>> => {
+    const client = await open(t, url, { transport });
+    const queue = await client.createQueue<number>(newName(), { ...SETTINGS, ...settings });
+    await queue.sendBatch(range(backlog).map((body) => ({ body })));
+    return queue;
+  };
+
+  for (const perKey of [1, 4]) {
+    test(`${transport}: keys keep their order through failures, within the concurrency, with perKey ${perKey}`, async (t) => {
+      const queue = await newQueue(t, 0, { partitions: 2, maxAttempts: 3 });
+      await queue.sendBatch(range(60).map((body) => ({ body, key: `${body % 5}` })));
+      const attemptsOf = (body: number): number => (body % 7 === 0 ? 2 + (body % 2) : 1);
+      const seen = range(5).map((): string[] => []);
+      let [running, running_max] = [0, 0];
+      const handler = async ({ body, attempt }: Message<number>): Promise<void> => {
+        running_max = Math.max(running_max, ++running);
+        await new Promise(setImmediate);
+        running -= 1;
+        seen[body % 5]?.push(`${body}/${attempt}`);
+        if (attempt < attemptsOf(body)) throw new Error('not yet');
+      };
+      queue.work(handler, { concurrency: 2, prefetch: 16, perKey });
+      await untilCount(queue, 'acknowledged', 60);
+      const runsOf = (body: number): string[] => range(attemptsOf(body)).map((at) => `${body}/${at + 1}`);
+      const expected = range(5).map((key) => range(12).flatMap((at) => runsOf(key + 5 * at)));
+      t.deepEqual(seen, expected);
+      t.true(running_max <= 2);
+    });
+  }
+
+  test(`${transport}: a slow job keeps no message from an idle worker, although its own has credit left`, async (t) => {
+    const queue = await newQueue(t, 4);
+    const [started, finish] = [gate(), gate()];
+    queue.work(() => Promise.all([started.open(), finish.opened]), { prefetch: 500 });
+    await started.opened;
+    await untilCount(queue, 'inFlight', 1);
+    const attempts: number[] = [];
+    queue.work(({ attempt }) => attempts.push(attempt));
+    await untilCount(queue, 'acknowledged', 3);
+    t.deepEqual(attempts, [1, 1, 1]);
+  });
+
+  test(`${transport}: close costs the waiting messages no attempt`, async (t) => {
+    const queue = await newQueue(t, 4);
+    const [started, finish] = [gate(), gate()];
+    const worker = queue.work(() => Promise.all([started.open(), finish.opened]), { prefetch: 8 });
+    await started.opened;
+    const closed = worker.close();
+    finish.open();
+    await closed;
+    const left = (await queue.receive({ max: 9 })).map(({ body, attempt }) => `${body}/${attempt}`);
+    t.deepEqual(left.sort(), ['1/1', '2/1', '3/1']);
+  });
+
+  test(`${transport}: with maxAttempts 1, every message runs, and none waits beside a handler`, async (t) => {
+    const queue = await newQueue(t, 6, { maxAttempts: 1 });
+    const ready: number[] = [];
+    queue.work(async () => ready.push((await queue.group().info()).ready), { prefetch: 8 });
+    await untilCount(queue, 'acknowledged', 6);
+    t.deepEqual(ready, [5, 4, 3, 2, 1, 0]);
+  });
+
+  test(`${transport}: a workflow that suspends leaves its slot to the next message`, async (t) => {
+    const queue = await newQueue(t, 3);
+    queue.work(({ body, step }) => (body === 0 ? step.sleep('long', 3_600_000) : undefined), { prefetch: 8 });
+    await t.notThrowsAsync(untilCount(queue, 'acknowledged', 2));
+  });
+}
+
+test('a prefetch that is no integer in its range is refused', async (t) => {
+  const queue = (await open(t, url)).queue('any');
+  for (const prefetch of [-1, 1.5, 10_001, Number.NaN, 'many'] as number[]) {
+    const message = /^prefetch must be an integer from 0 to 10000, not /;
+    t.throws(() => queue.work(() => undefined, { prefetch }), { code: 'invalid_argument', message });
+  }
+});
