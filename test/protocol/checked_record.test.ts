@@ -7,6 +7,7 @@ import { decode, encode, type Init, type QueueMessage } from '../../src/ts/proto
 import { CheckedRecord, hasOnlyClientFields } from '../../src/ts/protocol/queues/checked_record.js';
 import { decodeSend, encodeSend } from '../../src/ts/protocol/queues/many_headers.js';
 import { checkMessage, newRecord, storedCopy } from '../../src/ts/protocol/queues/message.js';
+import { BinaryBody } from '../../src/ts/sdk/binary_body.js';
 import { CheckedSends } from '../../src/ts/sdk/transport/calls.js';
 import { Handles } from '../../src/ts/sdk/transport/handles.js';
 import { type ReceivedRecord, readRecords } from '../../src/ts/sdk/transport/received_record.js';
@@ -151,7 +152,7 @@ test('a message that the SDK encodes arrives with the same fields, and its recor
   );
   const binary = fc
     .uint8Array({ maxLength: 200 })
-    .map((each) => Buffer.concat([Buffer.of(0xff), each]).toString('base64'));
+    .map((each) => BinaryBody.copyOf(Buffer.concat([Buffer.of(0xff), each])));
   const content = fc.oneof(fc.record({ body: text }), fc.record({ body_base64: binary }));
   const headers = fc.dictionary(name, fc.string({ unit: 'grapheme', maxLength: 80 }), {
     maxKeys: 3,
@@ -205,4 +206,5 @@ test('the SDK encodes the options of a send, and nothing that exceeds a frame', 
   for (const body of ['€'.repeat(100_000), 'x'.repeat(1024 * 1024)]) {
     t.is(encodeRecords(new CheckedSends([{ body, key: 'k' }], {}), 256 * 1024), null);
   }
+  t.is(encodeRecords(new CheckedSends([{ body_base64: new BinaryBody(2 ** 20), key: 'k' }], {}), 256 * 1024), null);
 });

@@ -4,6 +4,7 @@ import { isUtf8 } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
 import { describeValue } from '../common/describe.js';
 import { errorMessage } from '../errors.js';
+import { BinaryBody } from './binary_body.js';
 import { argumentError, PhxQueueError, warnOnce } from './errors.js';
 import { toJsonBody } from './json_body.js';
 import type { MessageJson } from './wire.js';
@@ -52,11 +53,12 @@ export const textCodec: BodyCodec<string> = { encode: (text) => Buffer.from(text
 /** A body as the HTTP API carries it. */
 interface BodyJson {
   readonly body?: string | undefined;
-  readonly body_base64?: string | undefined;
+  readonly body_base64?: string | BinaryBody | undefined;
 }
 
 /** An encoded body, with its size before any escaping. */
 export interface EncodedBody extends BodyJson {
+  readonly body_base64?: BinaryBody | undefined;
   readonly bytes: number;
 }
 
@@ -147,9 +149,10 @@ export class BodyFormat<Input, Body> {
   }
 }
 
-/** Returns the stored bytes of a message's body. */
+/** Returns a copy of the stored bytes of a message's body. */
 export function bytesOf({ body, body_base64 = '' }: BodyJson): Buffer {
-  return body === undefined ? Buffer.from(body_base64, 'base64') : Buffer.from(body);
+  if (body !== undefined) return Buffer.from(body);
+  return typeof body_base64 === 'string' ? Buffer.from(body_base64, 'base64') : Buffer.from(body_base64);
 }
 
 function whenChecked<Body>(
@@ -171,11 +174,12 @@ function encodeText(body: string): EncodedBody {
   return { body, bytes: Buffer.byteLength(body) };
 }
 
-function encodeBytes(view: Uint8Array): EncodedBody {
+/** Encodes a body that is bytes already. */
+export function encodeBytes(view: Uint8Array): EncodedBody {
   if (!ArrayBuffer.isView(view)) throw new TypeError(`the codec must return a Uint8Array, not a ${typeof view}`);
   const buffer = Buffer.from(view.buffer, view.byteOffset, view.byteLength);
   const bytes = buffer.length;
-  return isUtf8(buffer) ? { body: buffer.toString(), bytes } : { body_base64: buffer.toString('base64'), bytes };
+  return isUtf8(buffer) ? { body: buffer.toString(), bytes } : { body_base64: BinaryBody.copyOf(buffer), bytes };
 }
 
 function toText(bytes: Buffer): string {

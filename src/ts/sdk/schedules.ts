@@ -1,5 +1,5 @@
 /** The options and results of the calls that manage schedules, and their JSON forms. */
-import { type BodyFormat, bytesOf } from './body.js';
+import { type BodyFormat, bytesOf, encodeBytes } from './body.js';
 import { argumentError } from './errors.js';
 import { checkFinite, OptionReader, optionsObject } from './options.js';
 import type { MessageOptions } from './sending/outgoing.js';
@@ -102,7 +102,7 @@ export async function scheduleRequest<Input, Body>(
   if (body === undefined && (kept.body ?? kept.body_base64) === undefined) {
     throw argumentError('a schedule needs a body, such as null or {}');
   }
-  const encoded = body === undefined ? { bytes: bytesOf(kept).length, ...kept } : format.encode(body);
+  const encoded = body === undefined ? encodeBytes(bytesOf(kept)) : format.encode(body);
   const headers_base64 = options.headers === undefined ? stored.headersBase64 : undefined;
   const { json } = await toOutgoingLater(encoded, { ...stored, ...options });
   return { cron, timezone, every_ms, missed, overlap, paused, message: { headers_base64, ...json } };

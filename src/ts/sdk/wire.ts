@@ -1,14 +1,18 @@
 /** The paths and JSON forms of the HTTP API. */
 
 import { describeValue } from '../common/describe.js';
-import type { MessageJson } from '../common/message_fields.js';
+import type { MessageJson as ApiMessage } from '../common/message_fields.js';
+import type { BinaryBody } from './binary_body.js';
 import { argumentError, PhxQueueError, type Problem, warnOnce } from './errors.js';
 import type { GroupStatus, RecordedStep } from './status.js';
 
 /** As milliseconds this is in 1973, and as seconds in the year 5138. */
 const PLAUSIBLE_INSTANT_MS_MIN = 1e11;
 
-export type { MessageJson };
+/** A message in a reply. A record keeps a binary body as bytes. */
+export interface MessageJson extends Omit<ApiMessage, 'body_base64'> {
+  readonly body_base64?: string | BinaryBody;
+}
 
 /** A message in the reply to a receive. */
 export interface ReceivedJson extends MessageJson {

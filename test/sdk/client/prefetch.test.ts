@@ -66,7 +66,7 @@ for (const transport of ['auto', 'http'] as const) {
 
   test(`${transport}: with maxAttempts 1, every message runs, and none waits beside a handler`, async (t) => {
     const queue = await newQueue(t, 6, { maxAttempts: 1 });
-    const ready: number[] = [];
+    const ready: unknown[] = [];
     queue.work(async () => ready.push((await queue.group().info()).ready), { prefetch: 8 });
     await untilCount(queue, 'acknowledged', 6);
     t.deepEqual(ready, [5, 4, 3, 2, 1, 0]);

@@ -1,4 +1,5 @@
 /** The calls that a stream can carry, and the two bodies that have a compact form there. */
+import type { BinaryBody } from '../binary_body.js';
 import type { ReceivedJson } from '../wire.js';
 
 /** Names a call of a queue. Over HTTP it becomes a POST to the route of its kind. */
@@ -11,7 +12,7 @@ export interface CallName {
 /** A message that is within the limits, as the HTTP API takes it. */
 export interface CheckedMessage {
   readonly body?: string | undefined;
-  readonly body_base64?: string | undefined;
+  readonly body_base64?: BinaryBody | undefined;
   readonly key?: string | undefined;
   readonly headers?: Readonly<Record<string, string>> | undefined;
   readonly delay_ms?: number | undefined;
