@@ -16,7 +16,6 @@ function newConnection(...codes: number[]) {
     address: ADDRESS,
     leads: () => true,
     subscribe: () => undefined,
-    run: (method, request, onAnswer) => store.call(method, request as never, onAnswer as never),
     call(_method, _request, onAnswer) {
       const code = codes[counts.direct++];
       if (code !== undefined) queueMicrotask(() => onAnswer(code));
@@ -24,7 +23,7 @@ function newConnection(...codes: number[]) {
     },
   };
   // Each call takes 0.1 ms.
-  const direct = new DirectCalls(() => store, new TurnBudget(4, () => counts.direct / 10));
+  const direct = new DirectCalls(() => store, PROCESS_ENVIRONMENT, new TurnBudget(4, () => counts.direct / 10));
   const call = async () => {
     counts.remote += 1;
     return { result: RetCode.OK, body: encode('CountResponse', { count: 7 }) };

@@ -124,7 +124,7 @@ for (const master of ['this node', 'a silent peer']) {
     await once(server, 'listening');
     const address = { paxos_port: 0, ...addressOf((server.address() as AddressInfo).port) };
     const call = () => ({ leave: () => undefined });
-    const own: OwnStore = { address, leads: () => master === 'this node', call, run: call, subscribe: () => undefined };
+    const own: OwnStore = { address, leads: () => master === 'this node', call, subscribe: () => undefined };
     let [is_cut_off, notify] = [false, (_silent: (typeof address)[]): void => undefined];
     const onCutOff = (listener: typeof notify): void => {
       notify = listener;

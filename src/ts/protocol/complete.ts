@@ -1,6 +1,7 @@
 /** Gives a message that stays within one process the form that encoding and decoding would give it. */
 import { SCHEMAS } from './generated/schemas.js';
 import { decode, type Init, type MessageName, type Messages } from './messages.js';
+import { CheckedRecord } from './queues/checked_record.js';
 
 /** Chooses the bytes that the result holds for a byte field. */
 type KeepBytes = (bytes: Uint8Array) => Uint8Array;
@@ -10,8 +11,8 @@ const COMPLETERS = new Map<MessageName, Completer>();
 
 /**
  * Like `decode(name, encode(name, message))`: missing fields get their defaults, unknown ones are dropped, text is
- * well-formed, and an `int64` is whole. The result shares nothing with `message` except bytes. A 32-bit field is not
- * wrapped around.
+ * well-formed, and an `int64` is whole. The result shares nothing with `message` except bytes and checked records. A
+ * 32-bit field is not wrapped around.
  */
 export function complete<Name extends MessageName>(
   name: Name,
@@ -22,7 +23,11 @@ export function complete<Name extends MessageName>(
 }
 
 function completerOf(name: MessageName): Completer {
-  const completer = COMPLETERS.get(name) ?? compile(name);
+  const known = COMPLETERS.get(name);
+  if (known !== undefined) return known;
+  const copy = compile(name);
+  const keepRecord: Completer = (message, keep) => (message instanceof CheckedRecord ? message : copy(message, keep));
+  const completer = name === 'QueueMessage' ? keepRecord : copy;
   COMPLETERS.set(name, completer);
   return completer;
 }

@@ -39,7 +39,7 @@ function startGateway() {
     reached.push(name);
     return [];
   };
-  const client = { placementEpoch: () => 0, sendRecords: reach('send'), leases: { ackNumbers: reach('ack') } };
+  const client = { placementEpoch: () => 0, sendChecked: reach('send'), leases: { settle: reach('ack') } };
   const [traffic, caller] = [new Traffic(BYTES_MAX), { may: () => true, checkKey }];
   const context = { client, traffic, guard: { readmit: checkKey } };
   const calls = new StreamCalls(context as never, {} as never, versionOf('phxqueue.v2'), () => undefined);
@@ -166,14 +166,14 @@ test('a call on a handle is refused if its payload is malformed or lacks its pro
 });
 
 const failed = (reason: QueueErrorReason, is_unknown = false) => new QueueError(reason, 'failed', is_unknown);
-for (const [failure, sendRecords, status, stays_open] of [
+for (const [failure, sendChecked, status, stays_open] of [
   ['an outage', () => Promise.reject(failed('unavailable')), 503, true],
   ['a deletion that it may have preceded', () => Promise.reject(failed('queue_not_found', true)), 503, false],
   ['a replaced store', async () => [{ index: 0, positions: [0], error: failed('wrong_store') }], 200, false],
 ] as const) {
   test(`a send that meets ${failure} gets status ${status}, and its handle ${stays_open ? 'stays' : 'ends'}`, async (t) => {
     const { client, send } = startGateway();
-    Object.assign(client, { sendRecords });
+    Object.assign(client, { sendChecked });
     const first = send();
     t.is(await first.status, status);
     t.is(send().handle === first.handle, stays_open);

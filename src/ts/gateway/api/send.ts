@@ -8,7 +8,12 @@ import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { formatClusterId } from '../../protocol/queues/ids.js';
 import { checkBatch } from '../../protocol/queues/limits.js';
 import { checkMessage } from '../../protocol/queues/message.js';
-import type { OutgoingMessage, ProducerSequence, SendResult } from '../../store_client/queues/sender.js';
+import {
+  type OutgoingMessage,
+  type ProducerSequence,
+  type SendResult,
+  toResults,
+} from '../../store_client/queues/sender.js';
 import type { SourceSequence } from '../../store_client/queues/source_client.js';
 import type { ClusterClock } from '../cluster_clock.js';
 import type { OperationCall } from './operation.js';
@@ -133,7 +138,9 @@ export function sendMessages(
       messages.length,
       messages.reduce((sum, { bytes }) => sum + bytes, 0),
     );
-    if (source === undefined) return { queue, results: await client.sendChecked(queue, messages, { producer }) };
+    if (source === undefined) {
+      return { queue, results: toResults(queue, await client.sendChecked(queue, messages, { producer })) };
+    }
     checkSourceCluster(queue, source.id, 'source.id');
     return { queue, results: await client.sources.sendChecked(queue, messages, source) };
   });

@@ -1,4 +1,4 @@
-/** The calls of the extension `records`. They go from the stream to the master without a conversion in between. */
+/** Decodes the calls of the extension `records`, and encodes their replies. Messages keep their stored form. */
 import { checkText } from '../../common/message_check.js';
 import { ACK_RECORDS, OUTCOMES, type Outcomes, SEND_RECORDS } from '../../common/stream_records.js';
 import type { FramePart } from '../../common/stream_versions.js';
@@ -11,6 +11,7 @@ import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY, QUEUE_ERRORS } from '../../protocol/queues/limits.js';
 import { encodesManyHeaders } from '../../protocol/queues/many_headers.js';
 import { fieldsOf } from '../../protocol/queues/message_fields.js';
+import { SettleAction } from '../../protocol/queues/methods.js';
 import { mayBeStale } from '../../store_client/queues/catalog_client.js';
 import type { Leases } from '../../store_client/queues/receiver.js';
 import type { PartitionOutcome } from '../../store_client/queues/sender.js';
@@ -111,38 +112,17 @@ export function ackOnHandle(
   if (partitions.some((index) => index >= handle.queue.partitions.length))
     throw invalidPayload('a partition does not exist');
   const toReply = (results: SettleResults): HandleReply => {
-    const failures = results.flatMap((error, position) =>
-      error === null ? [] : { position, error: problemOf(error) },
-    );
+    const failures: Outcomes<Problem>['failures'] = [];
+    results.forEach((error, position) => {
+      if (error !== null) failures.push({ position, error: problemOf(error) });
+    });
     if (failures.length > 0 && results.some(mayBeStale)) exchange.handles.close(handle);
     return new HandleReply(OUTCOMES.encode({ failures }), handle, true);
   };
-  const start = (): Promise<SettleResults> => ackInPartitions(client, handle, ids, leases, partitions);
+  const { queue, group_id } = handle;
+  const receipts = ids.map((id, at) => ({ group_id, index: partitions[at] ?? 0, id, lease: leases[at] ?? 0 }));
+  const start = (): Promise<SettleResults> => client.leases.settle(queue, receipts, { action: SettleAction.ACK });
   return (exchange.earlier_settlements?.then(start) ?? start()).then(toReply);
-}
-
-function ackInPartitions(
-  client: GatewayContext['client'],
-  { queue, group_id }: Handle,
-  ids: number[],
-  leases: number[],
-  partitions: readonly number[],
-): Promise<SettleResults> {
-  const [first = 0] = partitions;
-  if (partitions.every((index) => index === first)) {
-    return client.leases.ackNumbers({ queue, group_id, index: first }, ids, leases);
-  }
-  const results: SettleResults = ids.map(() => null);
-  const ackIn = async (index: number): Promise<void> => {
-    const inPartition = (_: number, position: number): boolean => partitions[position] === index;
-    const own = await client.leases.ackNumbers(
-      { queue, group_id, index },
-      ids.filter(inPartition),
-      leases.filter(inPartition),
-    );
-    for (const [at, position] of [...ids.keys()].filter(inPartition).entries()) results[position] = own[at] ?? null;
-  };
-  return Promise.all([...new Set(partitions)].map(ackIn)).then(() => results);
 }
 
 /**
@@ -219,21 +199,20 @@ function store(
     const payload = OUTCOMES.encode(toOutcomes(outcomes, records.length));
     return new HandleReply(payload, handle, exchange.part.handle === handle.number);
   };
-  return client.sendRecords(handle.queue, records, toSequence(producer)).then(toReply, onFailure);
+  return client.sendChecked(handle.queue, records, { producer: toSequence(producer) }).then(toReply, onFailure);
 }
 
 function toOutcomes(outcomes: readonly PartitionOutcome[], count: number): Outcomes<Problem> {
   const has_partitions = outcomes.some(({ index }) => index > 0);
   const ids = new Array<number>(count).fill(0);
   const all: Outcomes<Problem> = { ids, partitions: has_partitions ? [...ids] : [], duplicates: [], failures: [] };
-  for (const outcome of outcomes) {
-    const error = outcome.error && problemOf(outcome.error);
-    const stored = outcome.error === undefined ? outcome.stored : undefined;
-    outcome.positions.forEach((position, at) => {
+  for (const { index, positions, stored, error: failure } of outcomes) {
+    const error = failure && problemOf(failure);
+    positions.forEach((position, at) => {
       if (error !== undefined) all.failures.push({ position, error });
-      if (stored?.duplicates?.[at] === true) all.duplicates.push(position);
-      if (has_partitions) all.partitions[position] = outcome.index;
-      ids[position] = stored?.ids?.[at] ?? 0;
+      if (stored?.duplicates[at] === true) all.duplicates.push(position);
+      if (has_partitions) all.partitions[position] = index;
+      ids[position] = stored?.ids[at] ?? 0;
     });
   }
   return all;

@@ -33,9 +33,13 @@ import { MovedError } from '../../protocol/queues/placement.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';
 import { refusal } from '../../replica/leadership/mastership.js';
 import type { RpcCaller } from '../../rpc/server/connection.js';
-import type { DirectCaller } from '../../rpc/server/direct_caller.js';
 import type { RpcAnswer, RpcMethod, RpcServer } from '../../rpc/server/server.js';
-import type { MasterRecipient, MasterSubscription, OwnStore } from '../../store_client/queues/direct_calls.js';
+import type {
+  DirectAnswer,
+  MasterRecipient,
+  MasterSubscription,
+  OwnStore,
+} from '../../store_client/queues/direct_calls.js';
 import { RefusalError } from './context.js';
 import { reserveReply } from './master/methods/reply_room.js';
 import { checkRequestSize, DECODED_HEADER_BYTES } from './master/methods/request_size.js';
@@ -99,21 +103,16 @@ export class QueueService {
         const context = this.#queues?.context;
         return context?.options.view().store_id === target.store_id && context.leads(context.paxosGroupOf(target));
       },
-      call: (method, request, onAnswer) =>
-        this.#answerDirect(server, method, (caller) => this.#callDirect(method, request, caller), onAnswer),
-      run: (method, request, onAnswer) => {
-        const run = (caller: DirectCaller) => this.#run(method, request, carriedBytes(request), caller);
-        return this.#answerDirect(server, method, run, onAnswer);
-      },
+      call: (method, request, onAnswer) => this.#callDirect(server, method, request, onAnswer),
       subscribe: (request, recipient) => this.#subscribe(server, complete('LeaseRequest', request), recipient),
     };
   }
 
-  #answerDirect<Response>(
+  #callDirect<Method extends QueueMethod>(
     server: DirectServer,
-    method: QueueMethod,
-    run: (caller: DirectCaller) => Response | Promise<Response>,
-    onAnswer: (answer: Response | QueueError | number) => void,
+    method: Method,
+    fields: Init<RequestOf<Method>>,
+    onAnswer: (answer: DirectAnswer<Method>) => void,
   ): { leave(): void } {
     const caller = server.beginDirect();
     if (typeof caller === 'number') {
@@ -121,15 +120,20 @@ export class QueueService {
       return { leave: () => undefined };
     }
     const began_ms = performance.now();
-    const end = (result: number, answer: Response | QueueError | number): void => {
-      const { waits }: MethodEntry = QUEUE_METHODS[method];
+    const entry: MethodEntry = QUEUE_METHODS[method];
+    const end = (result: number, answer: DirectAnswer<Method>): void => {
       const elapsed_ms = performance.now() - began_ms;
-      this.#onAnswered(method, result, waits ? 0 : elapsed_ms);
+      this.#onAnswered(method, result, entry.waits ? 0 : elapsed_ms);
       server.endDirect(method, caller, result, elapsed_ms);
       onAnswer(answer);
     };
-    tryPromise(() => run(caller)).then(
-      (response) => end(RetCode.OK, response),
+    tryPromise(() => {
+      const request = complete(entry.request, fields as object) as RequestOf<Method>;
+      const size = entry.carries_messages ? carriedBytes(request as Partial<SendRequest & SettleRequest>) : 0;
+      return this.#run(method, request, size, caller);
+    }).then(
+      (response) =>
+        end(RetCode.OK, complete(entry.response, response as object, withoutLargeParent) as ResponseOf<Method>),
       (thrown: unknown) => {
         const failure = directFailure(server, method, thrown);
         end(typeof failure === 'number' ? failure : RetCode.QUEUE, failure);
@@ -155,18 +159,6 @@ export class QueueService {
         recipient.onEnd(error === undefined ? undefined : directFailure(server, 'Subscribe', error));
       },
     });
-  }
-
-  async #callDirect<Method extends QueueMethod>(
-    method: Method,
-    fields: Init<RequestOf<Method>>,
-    caller: DirectCaller,
-  ): Promise<ResponseOf<Method>> {
-    const entry: MethodEntry = QUEUE_METHODS[method];
-    const request = complete(entry.request, fields as object) as RequestOf<Method>;
-    const size = entry.carries_messages ? carriedBytes(request as Partial<SendRequest & SettleRequest>) : 0;
-    const response = await this.#run(method, request, size, caller);
-    return complete(entry.response, response as object, withoutLargeParent) as ResponseOf<Method>;
   }
 
   async #dispatch(method: QueueMethod, body: Uint8Array, caller: RpcCaller): Promise<RpcAnswer> {

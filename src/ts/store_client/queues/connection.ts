@@ -1,4 +1,3 @@
-import { Backoff } from '../../common/backoff.js';
 import { type Environment, sleep } from '../../common/environment.js';
 import { PhxError } from '../../errors.js';
 import { type Addr, decode, encode, type Init, type QueueEntry, type QueueTarget } from '../../protocol/messages.js';
@@ -20,9 +19,10 @@ import type { RpcClient } from '../../rpc/client/client.js';
 import { isWrongReplica, MasterClient } from '../../rpc/client/master_client.js';
 import type { LocalCatalog } from './catalog_outage.js';
 import { type Change, stampOf } from './change.js';
-import type { DirectAnswer, DirectCalls, HotMethod, OwnStore } from './direct_calls.js';
+import type { DirectAnswer, DirectCalls, OwnStore } from './direct_calls.js';
 import { KnownPlacements } from './known_placements.js';
 import { cutOffError, type Reachability } from './reachability.js';
+import { Retries } from './retries.js';
 import { StoreLevels } from './store_levels.js';
 import { StoreDownError, StoreOutages } from './store_outages.js';
 
@@ -84,12 +84,6 @@ export interface PartitionCallOptions extends CallOptions {
   readonly is_long_poll?: boolean;
 }
 
-/** An attempt that has failed before the retry loop. */
-interface FirstAttempt {
-  readonly failure: QueueError;
-  readonly began_ms: number;
-}
-
 /** A partition of a queue, and a group if the method concerns one. */
 export interface PartitionTarget {
   readonly queue: QueueEntry;
@@ -108,15 +102,18 @@ export interface ConnectionOptions {
 
 /** The default of `CallOptions.timeout_ms`. */
 export const TIMEOUT_MS = 30_000;
-/**
- * The time limit of an attempt, after which another replica is tried. Later attempts of a slow call get twice as long.
- */
+/** The time limit of a first attempt, after which another replica is tried. */
 const ATTEMPT_MS = 3_000;
 /** The same for a change of the catalog, which has several steps, and for a call that cannot be repeated. */
 const LONG_ATTEMPT_MS = 10_000;
 /** How long a reply of the catalog waits for the topology to list a new store, and how often it looks. */
 const NEW_STORE_WAIT = { longest_ms: 5_000, poll_ms: 50 };
-const RETRY_BACKOFF = { first_ms: 10, longest_ms: 200 };
+/** What it means if a store does not know one of these methods. */
+const LACKS_OF_OLDER_STORES: Partial<Record<QueueMethod, string>> = {
+  Subscribe: 'has no subscriptions',
+  ListPartitions: 'cannot list its partitions',
+  GetRoom: 'cannot report its free memory',
+};
 /** The `catalog_replica_set` at the time when an entry was read. The connections of a client share their entries. */
 const ORIGINS = new WeakMap<QueueEntry, string>();
 
@@ -140,7 +137,8 @@ export class QueueConnection {
     this.#direct = direct;
     this.environment = environment;
     this.topology = topology;
-    this.#masters = new MasterClient(rpc, { now_ms: () => environment.monotonic_ms(), random: () => this.#random() });
+    const random = (): number => environment.random() / 2 ** 48;
+    this.#masters = new MasterClient(rpc, { now_ms: () => environment.monotonic_ms(), random });
     this.placements = new KnownPlacements(
       environment,
       async (name) => (await this.callCatalog('GetQueue', { name }, { timeout_ms: ATTEMPT_MS })).queue,
@@ -170,8 +168,8 @@ export class QueueConnection {
 
   /** The replica that has last answered for a partition, or null. */
   knownMaster(partition: Pick<QueueTarget, 'store_id' | 'queue_id'>): Addr | null {
-    const route = routeOf(partition.store_id, partition.queue_id);
-    return this.#direct?.masterOf(partition)?.address ?? this.#masters.cachedMaster(route);
+    const own = this.#direct?.masterOf(partition);
+    return own?.address ?? this.#masters.cachedMaster(routeOf(partition.store_id, partition.queue_id));
   }
 
   /** Whether this node is cut off from all the stores of a queue. */
@@ -188,7 +186,7 @@ export class QueueConnection {
     if (this.isCutOffFrom(queue)) throw cutOffError(this.placements.addressOf(queue, 0).store_id, outcome_unknown);
   }
 
-  /** Calls the master of a partition. */
+  /** Calls the master of a partition: as a function if it runs on this thread, and otherwise over the network. */
   callPartition<Method extends QueueMethod>(
     method: Method,
     partition: PartitionTarget,
@@ -204,36 +202,6 @@ export class QueueConnection {
   /** Returns the store of this process if it is the master of a partition. */
   ownMaster(target: QueueTarget): OwnStore | undefined {
     return this.#direct?.masterOf(target);
-  }
-
-  /**
-   * Like `callPartition`, for a request that has all its fields. If this node leads the partition, the first attempt is
-   * a function call, and only a failure enters the retry loop.
-   */
-  callMaster<Method extends HotMethod>(
-    method: Method,
-    partition: PartitionTarget,
-    request: RequestOf<Method> & { readonly target: QueueTarget },
-  ): Promise<Init<ResponseOf<Method>>> {
-    const retry = (first?: FirstAttempt) =>
-      this.#call(
-        method,
-        request.target,
-        request as object as ArgumentsOf<Method>,
-        { first },
-        ATTEMPT_MS,
-        partition,
-      ) as Promise<Init<ResponseOf<Method>>>;
-    const own = this.#direct?.masterOf(request.target);
-    if (own === undefined || this.#direct === undefined) return retry();
-    const began_ms = this.environment.monotonic_ms();
-    return this.#direct.run(own, method, request, ATTEMPT_MS).then((answer) => {
-      if (answer instanceof QueueError) return retry({ failure: answer, began_ms });
-      if (typeof answer !== 'number') return answer;
-      return retry(
-        isWrongReplica(answer) ? undefined : { failure: refusalOf(answer, request.target.store_id), began_ms },
-      );
-    });
   }
 
   /** Calls the master of one copy of a partition, and follows no move. */
@@ -324,20 +292,31 @@ export class QueueConnection {
     return partitions.some((_, index) => this.placements.addressOf(queue, index).store_id !== store_id);
   }
 
-  /** Finds a partition that has left its store, and makes the failure one that is retried unless the queue is gone. */
-  async #afterMove(queue: QueueEntry, failure: QueueError): Promise<QueueError> {
+  /** Looks for a partition that may have moved or been restored. Returns `unavailable` if the call should follow it. */
+  async #locate(
+    partition: PartitionTarget,
+    store_id: number,
+    failure: QueueError,
+    retries: Retries,
+  ): Promise<QueueError> {
+    const { queue } = partition;
+    const is_removed = this.topology().removed_stores?.includes(store_id);
     if (failure instanceof MovedError) this.placements.learn(queue, failure.moved_to);
-    else if (!(await this.placements.refresh(queue))) return failure;
-    return new QueueError('unavailable', failure.message);
+    else if (is_removed) {
+      if (!(await this.placements.refresh(queue))) return failure;
+    } else if (failure.reason === 'unavailable') this.lookForMoves(queue);
+    else return failure;
+    const unavailable = new QueueError('unavailable', failure.message);
+    if (!this.predatesRestore(queue)) return unavailable;
+    return this.#afterRestore(partition, unavailable, Math.min(ATTEMPT_MS, retries.left_ms));
   }
 
   /** A restored store takes a queue or group that is newer than its backup for one that is still being created. */
   async #afterRestore(
     { queue, group_id }: PartitionTarget,
     failure: QueueError,
-    until_ms: number,
+    timeout_ms: number,
   ): Promise<QueueError> {
-    const timeout_ms = Math.min(ATTEMPT_MS, Math.max(0, until_ms - this.environment.monotonic_ms()));
     try {
       const { queue: current } = await this.callCatalog('GetQueue', { name: queue.name }, { timeout_ms });
       if (current?.queue_uid !== queue.queue_uid) return new QueueError('queue_not_found', 'a restore has removed it');
@@ -383,122 +362,91 @@ export class QueueConnection {
     method: Method,
     first_target: QueueTarget,
     fields: ArgumentsOf<Method>,
-    options: PartitionCallOptions & { readonly first?: FirstAttempt | undefined },
-    first_attempt_ms: number,
+    options: PartitionCallOptions,
+    attempt_ms: number,
     partition?: PartitionTarget,
   ): Promise<ResponseOf<Method>> {
-    const queue = partition?.queue;
-    let target = first_target;
+    const { environment } = this;
     const { timeout_ms = TIMEOUT_MS, signal, needs_outcome = false, patience_ms = timeout_ms } = options;
     checkArgument(timeout_ms >= 0, 'timeout_ms must be a number of at least 0');
-    const {
-      kind,
-      request: request_name,
-      response: response_name,
-      is_unrepeatable,
-    }: MethodEntry = QUEUE_METHODS[method];
-    const change = kind === 'change' ? (options.change ?? this.#newChange()) : undefined;
-    let request: { target: QueueTarget; age_ms?: number } = { target, ...(fields as object) };
-    const outages = queue !== undefined && this.#spansStores(queue) ? this.#outages : undefined;
+    const entry: MethodEntry = QUEUE_METHODS[method];
+    const change = entry.kind === 'change' ? (options.change ?? this.#newChange()) : undefined;
+    const until_ms = options.change?.until_ms ?? Infinity;
+    const retries = new Retries(environment, { timeout_ms, patience_ms, attempt_ms, until_ms });
+    const spanning_queue = partition && this.#spansStores(partition.queue) ? partition.queue : undefined;
     const attempt_signal = needs_outcome ? undefined : signal;
-    let { first } = options;
-    const first_ms = first?.began_ms ?? this.environment.monotonic_ms();
-    const until_ms = Math.min(first_ms + timeout_ms, options.change?.until_ms ?? Infinity);
-    const patient_until_ms = first_ms + patience_ms;
-    let first_body: Uint8Array | undefined;
-    let backoff: Backoff | undefined;
-    let attempt_ms = first_attempt_ms;
-    let outcome_unknown = first?.failure.outcome_unknown ?? false;
-    let overload: QueueError | undefined;
+    let request: { target: QueueTarget; age_ms?: number } = { target: first_target, ...(fields as object) };
+    let encoded: { readonly sent: object; readonly body: Uint8Array } | undefined;
     let offset_ms = 0;
-    let is_repeatable = !is_unrepeatable;
+    let is_repeatable = !entry.is_unrepeatable;
     // Only a client that knows the level may give up an attempt of a change when its replica freezes.
     if (change !== undefined && !this.levels.knows('change_records') && this.topology().catalog_store !== undefined) {
-      await this.levels.has('change_records', {
-        timeout_ms: Math.max(0, until_ms - this.environment.monotonic_ms()),
-        signal,
-      });
+      await this.levels.has('change_records', { timeout_ms: retries.left_ms, signal });
     }
     for (;;) {
+      const { target } = request;
+      const { outcome_unknown } = retries;
       if (this.#is_closed) throw new PhxError('CLOSED', 'the queue client is closed');
       if (signal?.aborted === true && !(needs_outcome && outcome_unknown)) {
         throw new PhxError('ABORTED', `the ${method} call was aborted`);
       }
-      if (queue !== undefined && outages?.isDown(target.store_id)) {
-        this.lookForMoves(queue);
-        throw new StoreDownError(target.store_id, outcome_unknown);
-      }
-      if (this.topology().reachability?.isCutOff(target.store_id)) throw cutOffError(target.store_id, outcome_unknown);
-      const began_ms = first?.began_ms ?? this.environment.monotonic_ms();
-      const limit_ms = Math.min(attempt_ms, Math.max(1, Math.ceil(until_ms - began_ms)));
-      if (change !== undefined && began_ms > change.until_ms) {
+      this.#checkStore(target.store_id, spanning_queue, outcome_unknown);
+      if (change !== undefined && environment.monotonic_ms() > until_ms) {
         throw new QueueError('unavailable', 'the time limit of the request has passed', outcome_unknown);
       }
-      const stamp = change && stampOf(change, this.environment, { timeout_ms: limit_ms, offset_ms, outcome_unknown });
+
+      const limit_ms = retries.begin();
+      const stamp = change && stampOf(change, environment, { timeout_ms: limit_ms, offset_ms, outcome_unknown });
       let sent: object = stamp === undefined ? request : { change: stamp, ...request };
       if (method === 'Send' && outcome_unknown) {
         // The age is as of this attempt's end, because the store subtracts it from the time of arrival.
-        sent = { ...request, age_ms: (request.age_ms ?? 0) + Math.ceil(began_ms - first_ms) + limit_ms };
+        sent = { ...request, age_ms: (request.age_ms ?? 0) + retries.age_ms + limit_ms };
       }
       // A change always goes through the store's port, which writes its audit line.
       const own = change === undefined ? this.#direct?.masterOf(target) : undefined;
       let outcome: DirectAnswer<Method> | undefined =
-        first?.failure ??
-        (own && (await this.#direct?.call(own, method, sent as Init<RequestOf<Method>>, limit_ms, attempt_signal)));
-      first = undefined;
+        own && (await this.#direct?.call(own, method, sent as Init<RequestOf<Method>>, limit_ms, attempt_signal));
       if (typeof outcome === 'number' && !isWrongReplica(outcome)) outcome = refusalOf(outcome, target.store_id);
       if (outcome === undefined || typeof outcome === 'number') {
-        const encoding =
-          (sent === request && first_body) || (method === 'Send' ? encodeSend(sent) : encode(request_name, sent));
-        const body: Uint8Array = encoding instanceof Promise ? await encoding : encoding;
-        if (sent === request) first_body = body;
-        const reply = await this.#attempt(method, target, body, limit_ms, attempt_signal);
-        outcome = reply instanceof QueueError ? reply : (decode(response_name, reply) as ResponseOf<Method>);
+        if (encoded?.sent !== sent) {
+          const body = method === 'Send' ? encodeSend(sent) : encode(entry.request, sent);
+          encoded = { sent, body: body instanceof Promise ? await body : body };
+        }
+        const reply = await this.#attempt(method, target, encoded.body, limit_ms, attempt_signal);
+        outcome = reply instanceof QueueError ? reply : (decode(entry.response, reply) as ResponseOf<Method>);
       }
-      outages?.note(target.store_id, !hasReason(outcome, 'unavailable'));
+      if (spanning_queue !== undefined) this.#outages.note(target.store_id, !hasReason(outcome, 'unavailable'));
       if (!(outcome instanceof QueueError)) return outcome;
-      outcome_unknown ||= outcome.outcome_unknown && kind !== 'read';
-      if (partition !== undefined) {
-        const is_removed = this.topology().removed_stores?.includes(target.store_id);
-        if (outcome instanceof MovedError || is_removed) outcome = await this.#afterMove(partition.queue, outcome);
-        else if (outcome.reason === 'unavailable') this.lookForMoves(partition.queue);
-        if (outcome.reason === 'unavailable' && this.predatesRestore(partition.queue)) {
-          outcome = await this.#afterRestore(partition, outcome, until_ms);
-        }
-        const current = this.targetOf(partition);
-        if (outcome.reason === 'unavailable' && !isSameAddress(current, target)) {
-          [target, request, first_body, backoff] = [current, { ...request, target: current }, undefined, undefined];
-        }
+
+      retries.outcome_unknown ||= outcome.outcome_unknown && entry.kind !== 'read';
+      if (outcome instanceof LateAttemptError) offset_ms = outcome.now_ms - environment.wall_ms();
+      const failure = retries.end(
+        partition ? await this.#locate(partition, target.store_id, outcome, retries) : outcome,
+      );
+      const current = partition && failure.reason === 'unavailable' ? this.targetOf(partition) : target;
+      if (!isSameAddress(current, target)) {
+        request = { ...request, target: current };
+        retries.resetBackoff();
       }
-      if (outcome instanceof LateAttemptError) offset_ms = outcome.now_ms - this.environment.wall_ms();
-      const now_ms = this.environment.monotonic_ms();
-      // A timer may fire one millisecond early.
-      if (now_ms - began_ms >= attempt_ms - 1) attempt_ms = 2 * first_attempt_ms;
-      // The call's time limit may end an attempt before the store refuses it again, which is no sign of an outage.
-      if (outcome.reason === 'unavailable' && now_ms >= until_ms - 1 && !outcome_unknown) outcome = overload ?? outcome;
-      overload = outcome.reason === 'overloaded' ? outcome : undefined;
-      backoff ??= new Backoff(RETRY_BACKOFF, () => this.#random());
-      const wait_ms = backoff.next();
-      const is_transient = outcome.reason === 'unavailable' || outcome.reason === 'overloaded';
-      if (is_transient && outcome_unknown && !is_repeatable) {
-        const search = { timeout_ms: Math.max(0, until_ms - now_ms), signal };
-        is_repeatable = await this.recordsChanges(target.store_id, search).catch(() => false);
+      const is_transient = failure.reason === 'unavailable' || failure.reason === 'overloaded';
+      if (is_transient && retries.outcome_unknown && !is_repeatable) {
+        const search = { timeout_ms: retries.left_ms, signal };
+        is_repeatable = await this.recordsChanges(current.store_id, search).catch(() => false);
       }
-      const is_safe = is_repeatable || !outcome_unknown;
-      const give_up_ms = outcome_unknown ? until_ms : Math.min(until_ms, patient_until_ms);
-      if (
-        !is_transient ||
-        !is_safe ||
-        options.is_long_poll === true ||
-        this.environment.monotonic_ms() + wait_ms >= give_up_ms
-      ) {
-        // The store keeps only the id of a deleted queue, so its message cannot name the queue.
-        const is_deleted = queue !== undefined && outcome.reason === 'queue_not_found';
-        const detail = is_deleted ? `queue "${queue.name}" has been deleted` : outcome.message;
-        throw new QueueError(outcome.reason, detail, outcome_unknown, outcome.field);
-      }
-      await sleep(this.environment, wait_ms);
+      const may_retry = is_transient && (is_repeatable || !retries.outcome_unknown) && !options.is_long_poll;
+      const pause_ms = retries.nextPause();
+      if (!may_retry || pause_ms === undefined) throw finalError(failure, partition, retries.outcome_unknown);
+      await sleep(environment, pause_ms);
     }
+  }
+
+  /** Throws if this node is cut off from a store, or if the store is down and `spanning_queue` has other stores. */
+  #checkStore(store_id: number, spanning_queue: QueueEntry | undefined, outcome_unknown: boolean): void {
+    if (spanning_queue !== undefined && this.#outages.isDown(store_id)) {
+      this.lookForMoves(spanning_queue);
+      throw new StoreDownError(store_id, outcome_unknown);
+    }
+    if (this.topology().reachability?.isCutOff(store_id)) throw cutOffError(store_id, outcome_unknown);
   }
 
   /** Resolves to the body of a successful reply, or to the failure. */
@@ -525,29 +473,25 @@ export class QueueConnection {
         signal,
         timeout_ms,
       });
-      if (method === 'Subscribe' && reply.result === RetCode.SYS) {
-        return new QueueError('upgrade_required', `store ${store_id} has no subscriptions`);
-      }
-      if (method === 'ListPartitions' && reply.result === RetCode.SYS) {
-        return new QueueError('upgrade_required', `store ${store_id} cannot list its partitions`);
-      }
-      if (method === 'GetRoom' && reply.result === RetCode.SYS) {
-        return new QueueError('upgrade_required', `store ${store_id} cannot report its free memory`);
-      }
+      const lack = reply.result === RetCode.SYS ? LACKS_OF_OLDER_STORES[method] : undefined;
+      if (lack !== undefined) return new QueueError('upgrade_required', `store ${store_id} ${lack}`);
       return reply.result === RetCode.OK ? reply.body : failureOf(reply, store_id);
     } catch (error) {
       if (!(error instanceof PhxError) || error.code === 'ABORTED' || error.code === 'CLOSED') throw error;
       return new QueueError('unavailable', error.message, error.code !== 'RPC_CONNECT');
     }
   }
-
-  #random(): number {
-    return this.environment.random() / 2 ** 48;
-  }
 }
 
 function routeOf(store_id: number, queue_id: number): string {
   return `${store_id}:${queue_id}`;
+}
+
+function finalError(failure: QueueError, partition: PartitionTarget | undefined, outcome_unknown: boolean): QueueError {
+  // The store keeps only the id of a deleted queue, so its message cannot name the queue.
+  const is_deleted = partition !== undefined && failure.reason === 'queue_not_found';
+  const detail = is_deleted ? `queue "${partition.queue.name}" has been deleted` : failure.message;
+  return new QueueError(failure.reason, detail, outcome_unknown, failure.field);
 }
 
 function unlistedStore({ removed_stores }: Topology, store_id: number): QueueError {

@@ -1,5 +1,6 @@
 /** Calls the store of the same process as functions, with the time limits and the cancellation of an RPC call. */
-import { startTimer } from '../../common/timers.js';
+import type { Environment } from '../../common/environment.js';
+import { TIMER_MS_MAX } from '../../common/timers.js';
 import { REQUESTS_MS_MAX, TurnBudget } from '../../common/turn_budget.js';
 import { assert, PhxError } from '../../errors.js';
 import type { Addr, Init, LeaseRequest, LeaseResponse, QueueTarget, SettleRequest } from '../../protocol/messages.js';
@@ -9,11 +10,8 @@ import type { QueueMethod, RequestOf, ResponseOf } from '../../protocol/queues/m
 /** The response of a method, its failure, or the return code with which the store has refused the call. */
 export type DirectAnswer<Method extends QueueMethod> = ResponseOf<Method> | QueueError | number;
 
-/** The methods on the path of every message, besides subscriptions. */
-export type HotMethod = 'Send' | 'Settle';
-
-/** Like `DirectAnswer`, but the response may lack the fields that have their defaults. */
-export type HotAnswer<Method extends HotMethod> = Init<ResponseOf<Method>> | QueueError | number;
+/** Limits the calls that start in one turn of the event loop. */
+export type CallBudget = Pick<TurnBudget, 'hasTime' | 'defer'>;
 
 /** A worker that has raised its limit within this time has just settled a message, and need not confirm the next. */
 export const PRESENT_MS = 50;
@@ -53,18 +51,12 @@ export interface OwnStore {
     request: Init<RequestOf<Method>>,
     onAnswer: (answer: DirectAnswer<Method>) => void,
   ): { leave(): void };
-  /** Like `call`, for a request that has all its fields. It copies neither the request nor the response. */
-  run<Method extends HotMethod>(
-    method: Method,
-    request: RequestOf<Method>,
-    onAnswer: (answer: HotAnswer<Method>) => void,
-  ): { leave(): void };
   /** Returns a subscription whose first limit is `max`, or undefined if the store takes no further request. */
   subscribe(request: Init<LeaseRequest>, recipient: MasterRecipient): MasterSubscription | undefined;
 }
 
 interface Call {
-  /** By `performance.now()`. */
+  /** By the monotonic clock. */
   readonly until_ms: number;
   readonly giveUp: (error: PhxError) => void;
 }
@@ -84,15 +76,21 @@ const CHECK_MS_MIN = 10;
  */
 export class DirectCalls {
   readonly #ownStore: () => OwnStore | undefined;
-  readonly #budget: TurnBudget;
+  readonly #environment: Environment;
+  readonly #budget: CallBudget;
   readonly #calls = new Set<Call>();
   /** By `queue_uid`. The queues take turns, so that a burst for one does not hold up the others. */
   readonly #waiting = new Map<number | undefined, Waiting>();
-  #timer: NodeJS.Timeout | undefined;
+  #cancelTimer: (() => void) | undefined;
   #timer_at_ms = Number.POSITIVE_INFINITY;
   #is_closed = false;
 
-  constructor(ownStore: () => OwnStore | undefined, budget: TurnBudget = new TurnBudget(REQUESTS_MS_MAX)) {
+  constructor(
+    ownStore: () => OwnStore | undefined,
+    environment: Environment,
+    budget: CallBudget = new TurnBudget(REQUESTS_MS_MAX),
+  ) {
+    this.#environment = environment;
     this.#ownStore = ownStore;
     this.#budget = budget;
   }
@@ -111,29 +109,6 @@ export class DirectCalls {
     timeout_ms: number,
     signal: AbortSignal | undefined,
   ): Promise<DirectAnswer<Method>> {
-    const start = (onAnswer: (answer: DirectAnswer<Method>) => void) => store.call(method, request, onAnswer);
-    return this.#track(method, request.target?.queue_uid, start, timeout_ms, signal, isPaced(method, request));
-  }
-
-  /** Like `call`, with `OwnStore.run`. */
-  run<Method extends HotMethod>(
-    store: OwnStore,
-    method: Method,
-    request: RequestOf<Method>,
-    timeout_ms: number,
-  ): Promise<HotAnswer<Method>> {
-    const start = (onAnswer: (answer: HotAnswer<Method>) => void) => store.run(method, request, onAnswer);
-    return this.#track(method, request.target?.queue_uid, start, timeout_ms, undefined, isPaced(method, request));
-  }
-
-  #track<Answer>(
-    method: QueueMethod,
-    queue_uid: number | undefined,
-    start: (onAnswer: (answer: Answer) => void) => { leave(): void },
-    timeout_ms: number,
-    signal: AbortSignal | undefined,
-    is_paced: boolean,
-  ): Promise<Answer | QueueError> {
     return new Promise((resolve, reject) => {
       let caller: { leave(): void } | undefined;
       const forget = (): void => {
@@ -147,10 +122,10 @@ export class DirectCalls {
         else reject(error);
       };
       const onAbort = (): void => giveUp(new PhxError('ABORTED', `the ${method} call was aborted`));
-      const call = { until_ms: performance.now() + timeout_ms, giveUp };
+      const call = { until_ms: this.#environment.monotonic_ms() + timeout_ms, giveUp };
       const begin = (): void => {
         if (!this.#calls.has(call)) return;
-        caller = start((answer) => {
+        caller = store.call(method, request, (answer) => {
           forget();
           resolve(answer);
         });
@@ -158,8 +133,8 @@ export class DirectCalls {
       this.#calls.add(call);
       signal?.addEventListener('abort', onAbort);
       if (call.until_ms < this.#timer_at_ms) this.#checkAt(call.until_ms);
-      if (!is_paced || this.#budget.hasTime()) begin();
-      else this.#defer(queue_uid, begin);
+      if (!isPaced(method, request) || this.#budget.hasTime()) begin();
+      else this.#defer(request.target?.queue_uid, begin);
     });
   }
 
@@ -171,7 +146,7 @@ export class DirectCalls {
   /** Fails the calls in progress with CLOSED. */
   close(): void {
     this.#is_closed = true;
-    clearTimeout(this.#timer);
+    this.#cancelTimer?.();
     for (const { giveUp } of this.#calls) giveUp(new PhxError('CLOSED', 'the queue client is closed'));
   }
 
@@ -194,13 +169,14 @@ export class DirectCalls {
   };
 
   #checkAt(at_ms: number): void {
-    clearTimeout(this.#timer);
+    this.#cancelTimer?.();
     this.#timer_at_ms = at_ms;
-    this.#timer = startTimer(this.#check, Math.ceil(at_ms - performance.now()))?.unref();
+    const wait_ms = Math.max(0, Math.ceil(at_ms - this.#environment.monotonic_ms()));
+    this.#cancelTimer = wait_ms > TIMER_MS_MAX ? undefined : this.#environment.after(wait_ms, this.#check);
   }
 
   readonly #check = (): void => {
-    const now_ms = performance.now();
+    const now_ms = this.#environment.monotonic_ms();
     let next_ms = Number.POSITIVE_INFINITY;
     for (const { until_ms, giveUp } of this.#calls) {
       // A timer may fire one millisecond early.

@@ -1,6 +1,5 @@
 import { cutText, withoutStack } from '../../common/error_text.js';
 import type { LeveledFeature } from '../../common/feature_levels.js';
-import { complete } from '../../protocol/complete.js';
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
 import type { ForwardedMessage, Init, QueueEntry, Settlement, SettleResponse } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
@@ -127,8 +126,6 @@ export interface ReleaseOptions extends ActionOptions {
 export type SettleResults = (QueueError | null)[];
 
 const NO_RESULT = new Uint8Array(0);
-const NONE: never[] = [];
-const PLAIN_ACK = complete('Settlement', { action: SettleAction.ACK });
 
 /** The options of all four actions that concern the calls to stores. */
 type PartOptions = AckOptions &
@@ -136,6 +133,16 @@ type PartOptions = AckOptions &
   Pick<NackOptions, 'onEndedAborted'>;
 
 type Action = Init<Omit<Settlement, 'ids' | 'leases' | 'deadlines'>>;
+
+/** The receipts of a request that belong to one partition and group, and their positions in the request. */
+interface Part extends Required<PartitionTarget> {
+  readonly positions: number[];
+  readonly ids: number[];
+  readonly leases: number[];
+  /** For each lease, the messages of its ack. The list is empty if no ack of the request has any. */
+  readonly sends: ForwardedMessage[][];
+  readonly refused_by_client: Receipt[];
+}
 
 /** Settles and extends leases. Each action is durable before it is answered, and repeating it is harmless. */
 export class Settler {
@@ -151,18 +158,7 @@ export class Settler {
 
   /** Removes messages from their group. It succeeds after the deadline too, until the message is leased again. */
   ack(queue: string, receipts: readonly string[], options?: AckOptions): Promise<SettleResults> {
-    return this.#settle(queue, receipts, { action: SettleAction.ACK, any_lease: options?.any_lease }, options);
-  }
-
-  /** Like `ack` without results and sends, for leases of one group and partition that are named by their numbers. */
-  ackNumbers(partition: Required<PartitionTarget>, ids: number[], leases: number[]): Promise<SettleResults> {
-    const target = this.#connection.targetOf(partition);
-    const settlement = { ...PLAIN_ACK, ids, leases };
-    const request = { target, settlement, send_counts: NONE, sends: NONE, refused_by_client: NONE };
-    return this.#connection.callMaster('Settle', partition, request).then(
-      ({ applied }) => ids.map((_, at) => (applied?.[at] === true ? null : leaseLost())),
-      (error: unknown) => this.#failAll(partition.queue, ids, error),
-    );
+    return this.#settleByName(queue, receipts, { action: SettleAction.ACK, any_lease: options?.any_lease }, options);
   }
 
   /** Reports that messages have failed. They are retried, or become dead letters after their last attempt. */
@@ -177,7 +173,7 @@ export class Settler {
       dead,
       any_lease: options.any_lease,
     };
-    return this.#settle(queue, receipts, action, options);
+    return this.#settleByName(queue, receipts, action, options);
   }
 
   /** Moves the deadlines of leases. */
@@ -186,7 +182,7 @@ export class Settler {
     const is_short = Buffer.byteLength(progress) <= PROGRESS_BYTES_MAX;
     checkArgument(is_short, `progress must not exceed ${PROGRESS_BYTES_MAX} bytes`, 'progress');
     if (lease_ms !== undefined) checkInteger('lease_ms', lease_ms, 1, LEASE_MS_MAX);
-    return this.#settle(
+    return this.#settleByName(
       queue,
       receipts,
       {
@@ -207,7 +203,7 @@ export class Settler {
     if (unstarted && !(await this.#hasFeature(queue, 'refunded_expiries', options))) {
       // Such a store releases only a lease that is in flight, so an expired one is put in flight again first.
       const { onSettling: _is_for_the_release, ...rest } = options;
-      await this.#settle(queue, receipts, { action: SettleAction.EXTEND, revives: true }, rest);
+      await this.#settleByName(queue, receipts, { action: SettleAction.EXTEND, revives: true }, rest);
     }
     const action = {
       action: SettleAction.RELEASE,
@@ -216,7 +212,7 @@ export class Settler {
       unstarted,
       keeps_first_attempt,
     };
-    return this.#settle(queue, receipts, action, options);
+    return this.#settleByName(queue, receipts, action, options);
   }
 
   /** A store of release 0.2.0 refuses a long error. */
@@ -232,7 +228,12 @@ export class Settler {
     );
   }
 
-  async #settle(name: string, texts: readonly string[], action: Action, options?: PartOptions): Promise<SettleResults> {
+  async #settleByName(
+    name: string,
+    texts: readonly string[],
+    action: Action,
+    options?: PartOptions,
+  ): Promise<SettleResults> {
     checkBatch(texts.length);
     let queue = await this.#catalog.withQueue(name, options, async (entry) => entry);
     let receipts = parseReceipts(queue, texts);
@@ -241,55 +242,46 @@ export class Settler {
       queue = await this.#catalog.getQueue(name, options);
       receipts = parseReceipts(queue, texts);
     }
-    const has_results = options?.results?.some((result) => result !== undefined) === true;
+    return this.settle(queue, receipts, action, options);
+  }
+
+  /**
+   * Applies an action to leases, with one call for each partition and group. Every transport ends here. Null stands for
+   * an invalid receipt. The calls of a plain action start at once, so it shares a commit with the credit behind it.
+   */
+  async settle(
+    queue: QueueEntry,
+    receipts: readonly (Receipt | null)[],
+    action: Action,
+    options: PartOptions = {},
+  ): Promise<SettleResults> {
+    const has_results = options.results?.some((result) => result !== undefined) === true;
     if (has_results || (action.action === SettleAction.RELEASE && action.duration_ms !== undefined)) {
       await this.#connection.levels.check(has_results ? 'results' : 'postponing', options, queue.partitions);
     }
-    const sends = options?.sends?.some(({ length }) => length > 0)
-      ? await this.#bind(options.sends, options)
-      : undefined;
-    const results: SettleResults = texts.map(() => null);
-    const parts = new Map<number, [position: number, receipt: Receipt][]>();
-    for (const [position, receipt] of receipts.entries()) {
-      if (receipt === null) {
-        results[position] = new QueueError('invalid_receipt', `this is not a receipt of queue "${name}"`);
-        continue;
+    const sends = options.sends?.some(({ length }) => length > 0) ? await this.#bind(options.sends, options) : [];
+    const parts = new Map<number, Part>();
+    const results = receipts.map((receipt, position) => {
+      if (receipt === null) return new QueueError('invalid_receipt', `this is not a receipt of queue "${queue.name}"`);
+      const part = partOf(parts, queue, receipt);
+      const bound = sends.length === 0 ? undefined : (sends[position] ?? []);
+      if (bound instanceof QueueError) {
+        part.refused_by_client.push(receipt);
+        return bound;
       }
-      const key = receipt.group_id * queue.partitions.length + receipt.index;
-      const part = parts.get(key);
-      if (part === undefined) parts.set(key, [[position, receipt]]);
-      else part.push([position, receipt]);
-    }
-    const calls = Array.from(parts.values(), async (all) => {
-      const refused_by_client: Receipt[] = [];
-      const part = all.filter(([position, receipt]) => {
-        const bound = sends?.[position];
-        if (!(bound instanceof QueueError)) return true;
-        results[position] = bound;
-        refused_by_client.push(receipt);
-        return false;
-      });
-      const own = part.map(([, receipt]) => receipt);
-      const own_sends =
-        sends && part.map(([position]) => sends[position]).map((each) => (Array.isArray(each) ? each : []));
-      const own_action = has_results
-        ? withResults(
-            action,
-            part.map(([position]) => options?.results?.[position]),
-          )
-        : action;
-      const { onLonger, onAbortRequested, onEndedAborted } = options ?? {};
-      const own_options = (onLonger ?? onAbortRequested ?? onEndedAborted) && {
-        ...options,
-        onLonger: (at: number, deadline: number) => onLonger?.(part[at]?.[0] ?? 0, deadline),
-        onAbortRequested: (at: number) => onAbortRequested?.(part[at]?.[0] ?? 0),
-        onEndedAborted: (at: number) => onEndedAborted?.(part[at]?.[0] ?? 0),
-      };
-      const outcomes = await this.#call(queue, own, own_action, own_options ?? options, own_sends, refused_by_client);
-      for (const [at, [position]] of part.entries()) results[position] = outcomes[at] ?? null;
+      part.positions.push(position);
+      part.ids.push(receipt.id);
+      part.leases.push(receipt.lease);
+      if (bound !== undefined) part.sends.push(bound);
+      return null;
     });
-    options?.onSettling?.();
-    await Promise.all(calls);
+    const calls: Promise<void>[] = [];
+    for (const part of parts.values()) {
+      const own_results = has_results ? part.positions.map((position) => options.results?.[position]) : undefined;
+      calls.push(this.#call(part, own_results ? withResults(action, own_results) : action, options, results));
+    }
+    options.onSettling?.();
+    await (calls.length === 1 ? calls[0] : Promise.all(calls));
     return results;
   }
 
@@ -299,53 +291,50 @@ export class Settler {
     return bindSends(this.#connection, this.#catalog, sends, first_number, options);
   }
 
-  /** Settles receipts of one partition and group. */
-  async #call(
-    queue: QueueEntry,
-    receipts: readonly Receipt[],
-    action: Action,
-    options?: PartOptions,
-    sends?: readonly ForwardedMessage[][],
-    refused_by_client: Receipt[] = [],
-  ): Promise<SettleResults> {
-    const { index = 0, group_id = 0 } = receipts[0] ?? refused_by_client[0] ?? {};
-    const settlement = { ids: receipts.map(({ id }) => id), leases: receipts.map(({ lease }) => lease), ...action };
-    const call = (deadlines: number[]): Promise<SettleResponse> => {
-      const fields = {
-        settlement: { deadlines, ...settlement },
-        send_counts: sends?.map(({ length }) => length),
-        sends: sends?.flat(),
-        refused_by_client,
-      };
-      return this.#connection.callPartition('Settle', { queue, index, group_id }, fields, options);
+  /** Settles one part, and writes its failures into `results`. */
+  async #call(part: Part, action: Action, options: PartOptions, results: SettleResults): Promise<void> {
+    const { queue, index, positions, ids, leases, sends, refused_by_client } = part;
+    const has_sends = sends.length + refused_by_client.length > 0;
+    const call = (deadlines: number[] | undefined): Promise<SettleResponse> => {
+      const settlement = { ids, leases, deadlines, ...action };
+      const fields = has_sends
+        ? { settlement, send_counts: sends.map(({ length }) => length), sends: sends.flat(), refused_by_client }
+        : { settlement };
+      return this.#connection.callPartition('Settle', part, fields, options);
     };
     try {
-      const store = sends && queue.partitions.slice(index, index + 1);
-      if (store !== undefined) await this.#connection.levels.check('follow_ups', options, store);
-      const if_deadline = options?.if_deadline;
-      let reply = await call(if_deadline ? receipts.map(() => if_deadline) : []);
+      if (has_sends)
+        await this.#connection.levels.check('follow_ups', options, queue.partitions.slice(index, index + 1));
+      const { if_deadline } = options;
+      let reply = await call(if_deadline ? ids.map(() => if_deadline) : undefined);
       // The store shortens a lease only if the request names the lease's current deadline.
       if (if_deadline === undefined && reply.deadlines.length > 0) reply = await call(reply.deadlines);
-      const { applied, refused, out_of_order, is_store_full, deadlines } = reply;
-      for (const [at, deadline] of deadlines.entries()) if (deadline > 0) options?.onLonger?.(at, deadline);
-      for (const at of reply.abort_requested) options?.onAbortRequested?.(at);
-      for (const at of reply.ended_aborted) options?.onEndedAborted?.(at);
-      const failureOf = (at: number): QueueError => {
-        if (out_of_order.includes(at)) return outOfOrderError();
-        return refused.includes(at) ? noRoomError(queue, is_store_full) : leaseLost();
-      };
-      return receipts.map((_, at) => (applied[at] === true ? null : failureOf(at)));
+      const { applied, deadlines } = reply;
+      for (const [at, deadline] of deadlines.entries())
+        if (deadline > 0) options.onLonger?.(positions[at] ?? 0, deadline);
+      for (const at of reply.abort_requested) options.onAbortRequested?.(positions[at] ?? 0);
+      for (const at of reply.ended_aborted) options.onEndedAborted?.(positions[at] ?? 0);
+      positions.forEach((position, at) => {
+        if (applied[at] !== true) results[position] = failureAt(queue, reply, at);
+      });
     } catch (error) {
-      return this.#failAll(queue, receipts, error);
+      if (!(error instanceof QueueError)) throw error;
+      // Other parts of the request may have been applied.
+      this.#connection.checkReachable(queue, true);
+      for (const position of positions) results[position] = error;
     }
   }
+}
 
-  #failAll(queue: QueueEntry, leases: readonly unknown[], error: unknown): SettleResults {
-    if (!(error instanceof QueueError)) throw error;
-    // Other parts of the request may have been applied.
-    this.#connection.checkReachable(queue, true);
-    return leases.map(() => error);
+/** Finds or adds the part to which a receipt belongs. */
+function partOf(parts: Map<number, Part>, queue: QueueEntry, { group_id, index }: Receipt): Part {
+  const key = group_id * queue.partitions.length + index;
+  let part = parts.get(key);
+  if (part === undefined) {
+    part = { queue, index, group_id, positions: [], ids: [], leases: [], sends: [], refused_by_client: [] };
+    parts.set(key, part);
   }
+  return part;
 }
 
 /** Gives null for a group that the queue has never had, which a store would take for one that is being created. */
@@ -367,7 +356,9 @@ function withResults(action: Action, results: readonly AckResult[]): Action {
   return { notes, results: stored, ...action };
 }
 
-function leaseLost(): QueueError {
+function failureAt(queue: QueueEntry, reply: SettleResponse, at: number): QueueError {
+  if (reply.out_of_order.includes(at)) return outOfOrderError();
+  if (reply.refused.includes(at)) return noRoomError(queue, reply.is_store_full);
   return new QueueError(
     'lease_lost',
     'the lease has ended, and the message may be delivered again: stop working on it',

@@ -1,13 +1,12 @@
 import { createHash } from 'node:crypto';
-import type { QueueEntry, SendResponse } from '../../protocol/messages.js';
+import type { QueueEntry } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
-import { messageIdFormatter } from '../../protocol/queues/ids.js';
 import { checkKey } from '../../protocol/queues/limits.js';
 import { newestFeatureOf } from '../../protocol/queues/message.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { changeEachPartition, eachPartition } from './each_partition.js';
-import { type OutgoingMessage, type SendResult, splitByPartition } from './sender.js';
+import { type OutgoingMessage, type PartitionOutcome, type SendResult, splitByPartition, toResults } from './sender.js';
 
 /** Numbers the messages of a send, so that the partitions recognize them for as long as the source exists. */
 export interface SourceSequence {
@@ -56,7 +55,7 @@ export class SourceClient {
     // Every gateway must choose the same partition for a message without a key, so this hash never changes.
     const seed = createHash('sha256').update(id).digest().readBigUInt64BE();
     const parts = splitByPartition(queue, messages, seed, first_sequence);
-    const results = new Array<SendResult>(messages.length);
+    const outcomes: PartitionOutcome[] = [];
     const failures = await eachPartition(queue, async (index) => {
       const { positions = [], messages: own = [] } = parts.get(index) ?? {};
       const sequences = positions.map((position) => first_sequence + position);
@@ -64,20 +63,17 @@ export class SourceClient {
       if (last_sequence === undefined) return undefined;
       const request = { messages: own, sequences, durable_source: { id, previous_sequence, last_sequence } };
       try {
-        const outcomes = toResults(
-          queue,
-          index,
-          await this.#connection.callPartition('Send', { queue, index }, request, options),
-        );
-        for (const [at, outcome] of outcomes.entries()) results[positions[at] ?? 0] = outcome;
+        const stored = await this.#connection.callPartition('Send', { queue, index }, request, options);
+        outcomes.push({ index, positions, stored });
         return undefined;
       } catch (error) {
         if (!(error instanceof QueueError)) throw error;
-        for (const position of positions) results[position] = { error };
+        outcomes.push({ index, positions, error });
         const is_general = hasReason(error, 'source_behind', 'queue_not_found', 'wrong_store', 'upgrade_required');
         return is_general || positions.length === 0 ? error : undefined;
       }
     });
+    const results = toResults(queue, outcomes);
     const failure = failures.find((each) => each !== undefined);
     const may_be_stored = results.some(({ error }) => error?.outcome_unknown !== false);
     if (results.some(({ error }) => error !== undefined)) this.#connection.checkReachable(queue, may_be_stored);
@@ -118,10 +114,4 @@ export class SourceClient {
     checkKey('source.id', id ?? '');
     await this.#connection.levels.check('sources', options, partitions);
   }
-}
-
-/** A partition does not keep the ids of a source's messages, so a duplicate by its number has the id ''. */
-function toResults(queue: QueueEntry, index: number, { ids, duplicates }: SendResponse): SendResult[] {
-  const idOf = messageIdFormatter(queue, index);
-  return ids.map((id, at) => ({ id: id === 0 ? '' : idOf(id), duplicate: duplicates[at] === true }));
 }

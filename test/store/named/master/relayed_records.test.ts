@@ -24,7 +24,8 @@ for (const [shape, fields] of [
     };
     const bodies = [...'abcd'].map((letter) => Buffer.alloc(40_000, letter));
     const records = bodies.map((body) => new CheckedRecord(Buffer.from(encode('QueueMessage', { body, ...fields }))));
-    const outcomes = await run(client.sendRecords(queue, records, { id: 1n, first_sequence: 1, settled_below: 0 }));
+    const producer = { id: 1n, first_sequence: 1, settled_below: 0 };
+    const outcomes = await run(client.sendChecked(queue, records, { producer }));
     t.like(outcomes, [{ stored: { ids: [1, 2, 3, 4], duplicates: [true, true, true, true] } }]);
     const received = await run(client.receive('q', { max: 10, per_key: 10 }));
     const contentOf = ({ body, key, tenant, priority, headers }: (typeof received)[number] | CheckedRecord) =>
