@@ -14,6 +14,8 @@ import { EXTRA_GROUP, type QueueSpec } from './queues.js';
 import type { Peer, SimRpc } from './rpc.js';
 
 const RESTART_MEAN_MS = 100;
+/** The probabilities that a client uses the gateway of a node, and that a call to that node waits for a later turn. */
+const [OWN_STORE_CHANCE, BUSY_TURN_CHANCE] = [0.5, 0.1];
 /** The failures that any operation may have. A replica that has lost its disk may answer `upgrade_required`. */
 const TRANSIENT: readonly QueueErrorReason[] = ['unavailable', 'overloaded', 'store_full', 'upgrade_required'];
 /** The refusals of a master that is short of memory. */
@@ -75,7 +77,14 @@ export class Client implements Peer {
       random: () => random.integer(0, 2 ** 48 - 2),
     };
     const { environment } = this;
-    this.queues = new QueueClient({ topology: () => rpc.topology, rpc: rpc.clientOf(this), environment });
+    const node = random.chance(OWN_STORE_CHANCE) ? random.pick(world.machines) : undefined;
+    this.queues = new QueueClient({
+      topology: () => rpc.topology,
+      rpc: rpc.clientOf(this),
+      ownStore: node && (() => rpc.ownStoreOf(this, node.id)),
+      budget: { hasTime: () => !world.strikes(BUSY_TURN_CHANCE), defer: (task) => environment.after(1, task) },
+      environment,
+    });
   }
 
   deliver(run: () => void): void {

@@ -1,6 +1,8 @@
 /** The simulated RPC network. Requests and replies get lost or delayed, and requests may arrive twice. */
 import { PhxError } from '../../src/ts/errors.js';
-import { METHOD_ENTRIES } from '../../src/ts/protocol/queues/methods.js';
+import { encode } from '../../src/ts/protocol/messages.js';
+import { QueueError } from '../../src/ts/protocol/queues/errors.js';
+import { METHOD_ENTRIES, type MethodEntry, QUEUE_METHODS } from '../../src/ts/protocol/queues/methods.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import type { RpcReply } from '../../src/ts/rpc/client/call.js';
 import type { RpcClient } from '../../src/ts/rpc/client/client.js';
@@ -8,6 +10,7 @@ import { isWrongReplica } from '../../src/ts/rpc/client/master_client.js';
 import type { RpcCaller } from '../../src/ts/rpc/server/connection.js';
 import type { RpcMethod } from '../../src/ts/rpc/server/server.js';
 import type { Topology } from '../../src/ts/store_client/queues/connection.js';
+import type { OwnStore } from '../../src/ts/store_client/queues/direct_calls.js';
 import type { Nemesis } from '../sim/nemesis.js';
 import type { World } from '../sim/world.js';
 
@@ -41,6 +44,8 @@ export interface Peer {
 export interface Listener extends Peer {
   readonly replica_id: number;
   readonly methods: Readonly<Record<string, RpcMethod>>;
+  /** The replica as a gateway in its process calls it. */
+  readonly own_store: OwnStore;
 }
 
 /** One call in progress. It is also the server's view of the caller. */
@@ -143,6 +148,47 @@ export class SimRpc {
           this.#send(call);
         }),
     };
+  }
+
+  /**
+   * Returns a replica as the gateway in its process calls it, or undefined while it is down. `from` stands for that
+   * gateway and its client, so it outlives the replica, and then does not know what became of its calls.
+   */
+  ownStoreOf(from: Peer, replica_id: number): OwnStore | undefined {
+    const listener = this.#listeners.get(replica_id);
+    if (listener?.alive !== true || !from.alive) return undefined;
+    const { own_store } = listener;
+    const call: OwnStore['call'] = (method, request, onAnswer) => {
+      const { timeline } = this.#world;
+      const sent_ms = timeline.now_ms;
+      const pending = new Call(from, replica_id, method, new Uint8Array(0), () => {
+        from.onDoubt?.();
+        from.deliver(() => onAnswer(new QueueError('unavailable', 'the node has died', true)));
+      });
+      const pass: typeof onAnswer = (answer) => {
+        if (!this.#serving.delete(pending)) return;
+        if (typeof answer === 'number' && !isWrongReplica(answer)) from.onDoubt?.();
+        // A client that reacted at once could loop without any time passing.
+        timeline.after(LATENCY_MEAN_MS, () => from.deliver(() => onAnswer(answer)));
+        if (typeof answer === 'number' || answer instanceof QueueError) return;
+        const { response }: MethodEntry = QUEUE_METHODS[method];
+        from.onReply?.(method, sent_ms, { result: RetCode.OK, body: encode(response, answer as object) });
+        if (!DURABLE_METHODS.has(method)) return;
+        this.#world.sometimes(`a gateway calls its own master: ${method}`);
+        this.#nemesis.acknowledged();
+      };
+      this.#serving.set(pending, listener);
+      listener.deliver(() => {
+        const caller = own_store.call(method, request, pass);
+        pending.onGone(() => caller.leave());
+      });
+      const leave = (): void => {
+        from.onDoubt?.();
+        this.#hangUp(pending);
+      };
+      return { leave };
+    };
+    return { ...own_store, call };
   }
 
   #send(call: Call): void {

@@ -1,4 +1,6 @@
 /** The program of a sender. */
+import { encode } from '../../src/ts/protocol/messages.js';
+import { CheckedRecord } from '../../src/ts/protocol/queues/checked_record.js';
 import type { OutgoingMessage, ProducerSequence } from '../../src/ts/store_client/queues/sender.js';
 import type { Client } from './clients.js';
 import type { Sent } from './history.js';
@@ -11,6 +13,8 @@ const RECENT_MESSAGES = 8;
 /** How often a sender with its own sequence numbers tries one send. */
 const TRIES_MAX = 3;
 const OVERLAPPING_SENDS = 2;
+/** Probability that an attempt travels as records, as on the SDK's stream, and not as over HTTP. */
+const RECORDS_CHANCE = 0.6;
 
 /** Sends messages. It either overlaps its sends, or numbers them itself and repeats them. */
 export async function produce(client: Client): Promise<void> {
@@ -79,7 +83,8 @@ async function send(
   producer: ProducerSequence | undefined,
 ): Promise<boolean> {
   const { world, history, doubts } = client;
-  const contents = messages.map(({ content }) => content);
+  const has_records = world.random.chance(RECORDS_CHANCE);
+  const contents = messages.map(({ content }) => (has_records ? toRecord(content) : content));
   client.trace(`sends ${messages.map(({ serial, content }) => `${serial}(${content.key})`)} to ${queue.name}`);
   const sending = client.queues.send(queue.name, contents, { producer, ...client.options() });
   const results = await client.attempt(queue, null, sending);
@@ -94,7 +99,14 @@ async function send(
     client.trace(`has stored ${message.serial} as ${result.id}`);
     const stored = history.identify(queue, result.id, message);
     stored.acknowledged_ms = Math.min(stored.acknowledged_ms, history.now_ms);
+    if (has_records) world.sometimes('a record is stored');
     if (result.duplicate) world.sometimes(`a duplicate is recognized: ${message.is_resent ? 'dedup_id' : 'sequence'}`);
   }
   return results?.every(({ error }) => error === undefined) === true;
+}
+
+/** A record leaves out the texts that are not set. */
+function toRecord(message: OutgoingMessage): CheckedRecord {
+  const fields = Object.fromEntries(Object.entries(message).filter(([, value]) => value !== ''));
+  return new CheckedRecord(Buffer.from(encode('QueueMessage', fields)));
 }

@@ -57,7 +57,6 @@ export class Server implements Service, Listener {
   readonly name: string;
   readonly replica_id: number;
   readonly methods: Listener['methods'];
-  /** The replica as a gateway in its process calls it. */
   readonly own_store: OwnStore;
   readonly #replica: Replica;
   readonly #rpc: SimRpc;
