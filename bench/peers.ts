@@ -15,6 +15,7 @@ import { withNats } from './peers/nats.js';
 import { withPhxQueue } from './peers/phxqueue.js';
 import { withQueueClient } from './peers/queue_client.js';
 import { withRabbitMq } from './peers/rabbitmq.js';
+import { slowDiskRows } from './peers/slow_disk.js';
 import { withApplication, withFailedNode } from './peers/variants.js';
 import { measureRound, SINGLE_SENDS, WHOLE_CYCLE, WORKLOADS, type Workload } from './peers/workloads.js';
 
@@ -27,7 +28,7 @@ const VARIANTS: readonly Variant[] = [
   { part: 'degraded', start: (engine, use) => withFailedNode(engine, 'SIGKILL', use) },
   { part: 'degraded', start: (engine, use) => withFailedNode(engine, 'SIGSTOP', use) },
 ];
-const PARTS = [...WORKLOADS.map(({ part }) => part), 'application', 'degraded', 'cold', 'idle', 'direct'];
+const PARTS = [...WORKLOADS.map(({ part }) => part), 'slow-disk', 'application', 'degraded', 'cold', 'idle', 'direct'];
 /** The part `cold` measures a master's second to fourth second. The warm master first runs `warm_ups` × `--warm-up`. */
 const COLD = { from_ms: 1_000, seconds: 3, warm_ups: 5 };
 /** The idle workers are measured for this many times `--seconds`. By default that covers many of their heartbeats. */
@@ -147,7 +148,10 @@ function variantRows(run: Run): Promise<Row[]> {
           compareVariants(labels, others, plain, 'of_plain'),
         )
       : variant.start(engine, (broker) => next(rest, [...brokers, broker]));
-  const selected = VARIANTS.filter(({ part }) => options.runs(part));
+  const of_checkouts = (options.text('checkout')?.split(',') ?? []).map(
+    (folder): Variant => ({ part: 'application', start: (_, use) => withApplication(engine, use, folder) }),
+  );
+  const selected = [...VARIANTS, ...of_checkouts].filter(({ part }) => options.runs(part));
   return withPhxQueue(engine, (plain) => next(selected, [{ ...plain, name: 'plain' }]));
 }
 
@@ -215,6 +219,7 @@ await runSubject(
     for (const engine of options.engines) {
       const run = { options, engine };
       if (workloads.length > 0) rows.push(...(await systemRows(workloads, run)));
+      if (options.runs('slow-disk')) rows.push(...(await slowDiskRows(options, engine)));
       if (VARIANTS.some(({ part }) => options.runs(part))) rows.push(...(await variantRows(run)));
       if (options.runs('cold')) rows.push(...(await withPhxQueue(engine, (own) => coldRows(own, run))));
       if (options.runs('idle')) rows.push(await withPhxQueue(engine, (own) => idleRow(own, run)));

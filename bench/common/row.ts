@@ -11,6 +11,8 @@ export interface Latencies {
 /** The resource usage of the servers and of this process; null where it was not measured. */
 export interface Cost {
   readonly store_cpu_s_per_million: number | null;
+  /** The same for the main thread of the busiest server. It limits a cluster whose nodes have their own machines. */
+  readonly main_thread_s_per_million: number | null;
   readonly client_cpu_s_per_million: number | null;
   readonly store_rss_mib: number | null;
   readonly client_rss_mib: number | null;
@@ -48,6 +50,7 @@ export const METRIC_KEYS = [
   'p99_ms',
   'p999_ms',
   'store_cpu_s_per_million',
+  'main_thread_s_per_million',
   'client_cpu_s_per_million',
   'store_rss_mib',
   'client_rss_mib',
@@ -61,6 +64,7 @@ export const NO_LATENCIES: Latencies = { p50_ms: null, p99_ms: null, p999_ms: nu
 
 export const NO_COST: Cost = {
   store_cpu_s_per_million: null,
+  main_thread_s_per_million: null,
   client_cpu_s_per_million: null,
   store_rss_mib: null,
   client_rss_mib: null,

@@ -7,12 +7,20 @@ import { withCleanup, withFolder } from './cleanup.js';
 import type { Report } from './report.js';
 import type { Row } from './row.js';
 
-/** Runs a command line such as `enqueue --size 1024` in a built checkout, and resolves to its rows. */
-export function runSubprocess(checkout: string | URL, command: string): Promise<readonly Row[]> {
+/**
+ * Runs a command line such as `enqueue --size 1024` in a built checkout, and resolves to its rows. `launcher` is a
+ * command that replaces itself with Node.js.
+ */
+export function runSubprocess(
+  checkout: string | URL,
+  command: string,
+  launcher: readonly string[] = [],
+): Promise<readonly Row[]> {
   return withFolder(async (folder) => {
     const [subject, ...args] = command.split(' ');
     const json = join(folder, 'report.json');
-    const child = spawn(process.execPath, [...process.execArgv, `dist/bench/${subject}.js`, ...args, '--json', json], {
+    const [program = '', ...first] = [...launcher, process.execPath, ...process.execArgv];
+    const child = spawn(program, [...first, `dist/bench/${subject}.js`, ...args, '--json', json], {
       cwd: checkout,
       stdio: ['ignore', 'ignore', 'inherit'],
     });

@@ -24,9 +24,13 @@ export interface WatchedServer {
 
 /** Returns the usage of one process, without its children. Returns null if it has exited or there is no /proc. */
 export async function usageOf(pid: number | null): Promise<Usage | null> {
+  return readUsage(`/proc/${pid}/stat`);
+}
+
+function readUsage(path: string): Usage | null {
   try {
     // Under load, each step of an asynchronous read can wait a second for its turn of the event loop.
-    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
+    const stat = readFileSync(path, 'utf8');
     // `fields[0]` is the third field of the file, which follows the command name.
     const fields = stat
       .slice(stat.lastIndexOf(')') + 2)
@@ -51,6 +55,7 @@ export async function peakRssBytes(pid: number | null): Promise<number> {
 /** A sample of a server's cumulative usage. */
 interface UsageSample {
   readonly cpu_s: number;
+  readonly main_thread_s: number;
   readonly written_bytes: number;
 }
 
@@ -78,15 +83,18 @@ export class UsageWatch {
     const deltas = after.flatMap((sample, index) => {
       const before = this.#before[index];
       if (sample === null || before === null || before === undefined) return [];
-      return [{ cpu_s: sample.cpu_s - before.cpu_s, written_bytes: sample.written_bytes - before.written_bytes }];
+      const rise = (key: keyof UsageSample): number => sample[key] - before[key];
+      return [{ cpu_s: rise('cpu_s'), main_thread_s: rise('main_thread_s'), written_bytes: rise('written_bytes') }];
     });
     const payload = items * payload_bytes;
     const complete = items > 0 && deltas.length > 0 && deltas.length === this.#servers.length;
     const sum = (key: keyof UsageSample): number => deltas.reduce((total, each) => total + each[key], 0);
+    const busiest_s = Math.max(...deltas.map(({ main_thread_s }) => main_thread_s));
     const usages = await Promise.all(this.#servers.map(({ pid }) => usageOf(pid)));
     const pids = this.#servers.map(({ pid }) => pid);
     return {
       store_cpu_s_per_million: complete ? (sum('cpu_s') / items) * MILLION : null,
+      main_thread_s_per_million: complete ? (busiest_s / items) * MILLION : null,
       client_cpu_s_per_million: items > 0 ? (user + system) / items : null,
       store_rss_mib: complete ? Math.max(...usages.map((usage) => usage?.rss_bytes ?? 0)) / MIB : null,
       client_rss_mib: process.memoryUsage.rss() / MIB,
@@ -98,6 +106,8 @@ export class UsageWatch {
 }
 
 async function sampleUsage({ pid, writtenBytes }: WatchedServer): Promise<UsageSample | null> {
+  const main = readUsage(`/proc/${pid}/task/${pid}/stat`);
   const [usage, written_bytes] = await Promise.all([usageOf(pid), writtenBytes()]);
-  return usage === null || written_bytes === null ? null : { cpu_s: usage.cpu_s, written_bytes };
+  if (usage === null || main === null || written_bytes === null) return null;
+  return { cpu_s: usage.cpu_s, main_thread_s: main.cpu_s, written_bytes };
 }

@@ -13,7 +13,7 @@ export async function withPhxQueue<T>(
   use: (broker: Broker, cluster: ServeCluster) => Promise<T>,
   checkout = OWN_CHECKOUT,
 ): Promise<T> {
-  const sdk: typeof Sdk = await import(pathToFileURL(resolve(checkout, 'dist/src/ts/client.js')).href);
+  const sdk = await sdkOf(checkout);
   return withServeCluster({ checkout: resolve(checkout), engine }, async (cluster) => {
     const client = await sdk.connect(cluster.urls);
     const broker: Broker = {
@@ -23,6 +23,11 @@ export async function withPhxQueue<T>(
     };
     return use(broker, cluster).finally(() => client.close());
   });
+}
+
+/** Loads the SDK of a built checkout. */
+export function sdkOf(checkout: string): Promise<typeof Sdk> {
+  return import(pathToFileURL(resolve(checkout, 'dist/src/ts/client.js')).href);
 }
 
 /** Adapts a queue of the SDK to the benchmark. */

@@ -1,11 +1,12 @@
 /** Clusters of PhxQueue under harder conditions than the plain one, with which the benchmark compares them. */
+
+import { basename, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { connect, textCodec } from '../../src/ts/client.js';
 import type { Engine } from '../common/options.js';
 import { withSecurity } from '../common/secure.js';
 import { OWN_CHECKOUT, withServeCluster } from '../common/serve.js';
 import type { Broker, BrokerQueue } from './broker.js';
-import { queueOf, withPhxQueue } from './phxqueue.js';
+import { queueOf, sdkOf, withPhxQueue } from './phxqueue.js';
 
 const PARTITIONS = 4;
 const HEADERS = { 'content-type': 'text/plain', 'request-id': '4bf92f3577b34da6a3ce929d0e0e4736', source: 'checkout' };
@@ -13,9 +14,15 @@ const HEADERS = { 'content-type': 'text/plain', 'request-id': '4bf92f3577b34da6a
 const FAILOVER_MS = 2_000;
 
 /** Calls `use` with a cluster that is used as an application would: TLS, a key, headers, partitions, async handlers. */
-export function withApplication<T>(engine: Engine, use: (broker: Broker) => Promise<T>): Promise<T> {
+export async function withApplication<T>(
+  engine: Engine,
+  use: (broker: Broker) => Promise<T>,
+  checkout = OWN_CHECKOUT,
+): Promise<T> {
+  const { connect, textCodec } = await sdkOf(checkout);
+  const label = checkout === OWN_CHECKOUT ? 'application' : `application of ${basename(resolve(checkout))}`;
   return withSecurity(({ env, client: options }) =>
-    withServeCluster({ checkout: OWN_CHECKOUT, engine, env }, async ({ urls, nodes }) => {
+    withServeCluster({ checkout: resolve(checkout), engine, env }, async ({ urls, nodes }) => {
       const secure_urls = urls.map((url) => url.replace('http:', 'https:'));
       const client = await connect(secure_urls, options);
       const createQueue = async (name: string): Promise<BrokerQueue> => {
@@ -27,7 +34,7 @@ export function withApplication<T>(engine: Engine, use: (broker: Broker) => Prom
           delete: plain.delete,
         };
       };
-      const broker = { name: 'application', pids: nodes.flatMap(({ pid }) => pid ?? []), createQueue };
+      const broker = { name: label, pids: nodes.flatMap(({ pid }) => pid ?? []), createQueue };
       return use(broker).finally(() => client.close());
     }),
   );
