@@ -1,7 +1,7 @@
 # Build it in the repository's root: docker build -f deploy/Dockerfile -t phxqueue:local .
 FROM rust:1-slim-bookworm AS rust
 
-FROM node:22-bookworm AS build
+FROM node:26-bookworm AS build
 COPY --from=rust /usr/local/cargo /usr/local/cargo
 COPY --from=rust /usr/local/rustup /usr/local/rustup
 ENV CARGO_HOME=/usr/local/cargo RUSTUP_HOME=/usr/local/rustup PATH=/usr/local/cargo/bin:$PATH
@@ -16,7 +16,7 @@ RUN cd package && npm pkg set dependencies.pg="$(node -p 'require("./package.jso
 RUN cd package && npm pkg delete devDependencies.pg
 RUN cp package-lock.json .npmrc package && cd package && npm ci --omit=dev --ignore-scripts
 
-FROM node:22-bookworm-slim
+FROM node:26-bookworm-slim
 COPY --from=build /build/package /opt/phxqueue
 RUN install -d -o 1000 -g 1000 -m 700 /var/lib/phxqueue
 # On this address, the server needs API keys, and refuses to start without TLS or --behind-tls-proxy.

@@ -27,6 +27,7 @@ const TOOLS = {
   zig: pip('ziglang==0.15.2', 'cargo-zigbuild==0.24.0'),
   node22: conda('nodejs=22'),
   node24: conda('nodejs=24'),
+  node26: conda('nodejs=26'),
   bun: npm('@oven/bun-linux-x64@1.5.0'),
   deno: npm('@deno/linux-x64-glibc@2.9.6'),
   linters: npm('publint@0.3.25', '@arethetypeswrong/cli@0.18.5'),

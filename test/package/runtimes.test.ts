@@ -1,4 +1,4 @@
-// Runs the packed SDK on Node.js 22 and 24, Bun and Deno, and clusters on both versions of Node.js.
+// Runs the packed SDK on Node.js 22, 24 and 26, Bun and Deno, and clusters on those versions of Node.js.
 import { once } from 'node:events';
 import { copyFileSync, readFileSync, realpathSync } from 'node:fs';
 import { type AddressInfo, connect } from 'node:net';
@@ -52,7 +52,7 @@ async function checkSdk(t: ExecutionContext, cwd: string, command: string[], PAT
 
 const PATH = process.env['PATH'] ?? '';
 
-for (const major of [22, 24]) {
+for (const major of [22, 24, 26]) {
   testWith(['micromamba'], `a cluster and the SDK survive the loss of a node on Node.js ${major}`, async (t) => {
     const project = newProject(t, `node${major}`);
     const programs = join(await tool(`node${major}`), 'bin');
