@@ -176,7 +176,7 @@ test('a message that the SDK encodes arrives with the same fields, and its recor
     const LeasedRecords = schema.lookupType('LeasedRecords');
     t.like(LeasedRecords.toObject(LeasedRecords.decode(reply), { longs: Number }), { lease_ms: 5, messages: [leased] });
     const { headers: _compared_below, ...texts } = fields;
-    const [received] = (readRecords(reply, handle, 1) as { messages: ReceivedRecord[] }).messages;
+    const [received] = (readRecords(reply, handle, { partition: 1 }) as { messages: ReceivedRecord[] }).messages;
     t.like(received, {
       attempt: 2,
       isolate: true,

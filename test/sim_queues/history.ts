@@ -181,6 +181,8 @@ export class History {
       delivery.lease_ms = Math.min(delivery.lease_ms, receive.lease_ms);
       deliveries.push(delivery);
     }
+    const partitions = new Set(messages.map(({ receipt }) => receipt.split('.')[3]));
+    if (partitions.size > 1) this.world.sometimes('a receive gets messages of several partitions');
     return deliveries;
   }
 

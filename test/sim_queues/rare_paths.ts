@@ -34,6 +34,7 @@ const RARE_PATHS: readonly string[] = [
   'a message is replaced',
   'a pending id is taken',
   'a queue is updated',
+  'a receive gets messages of several partitions',
   'a receive gets several messages of a key',
   'a received checkpoint is installed',
   'a record is carried forward: dead',

@@ -43,6 +43,8 @@ export interface FramePart {
   readonly handle?: number | undefined;
   readonly opened?: HandleFields | undefined;
   readonly partition?: number | undefined;
+  readonly reads_partitions?: boolean | undefined;
+  readonly partitions?: readonly number[] | undefined;
 }
 
 /** One version of the stream. */
@@ -67,7 +69,7 @@ const PART = new Table({
   id: [1, 'uint'], kind: [2, 'uint'], queue: [3, 'text'], payload: [4, 'bytes'], status: [5, 'uint'],
   retry_after_ms: [6, 'uint'], confirm_id: [7, 'uint'], waited_ms: [8, 'uint'], leader: [9, 'text'],
   limit: [10, 'uint'], continues: [11, 'bool'], age_ms: [12, 'uint'], handle: [13, 'uint'], opened: [14, HANDLE],
-  partition: [15, 'uint'],
+  partition: [15, 'uint'], reads_partitions: [16, 'bool'], partitions: [17, 'uint', 'list'],
 }, [], { is_envelope: true });
 
 /** The content of a WebSocket message of version 2. */

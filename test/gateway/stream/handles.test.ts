@@ -160,6 +160,24 @@ test('a reply on a handle names the leader, also after the gateway has forgotten
   t.like(await stream.send({ handle }), { status: 200, leader });
 });
 
+for (const reads_partitions of [true, false]) {
+  test(`a delivery of several partitions has ${reads_partitions ? 'records' : 'the ordinary form for an older client'}`, async (t) => {
+    const [queue, stream] = [await api.newQueue({ partitions: 3 }), await connectPlainly(t, api.url)];
+    const payload = write('ReceiveCall', { max: 100, wait_ms: 20_000 });
+    // The first delivery tells the gateway the size of the messages.
+    await stream.send({ queue });
+    await stream.receive(queue, { wait_ms: 20_000 });
+    await stream.send({ queue }, Array(96).fill(message('a')));
+    const form = reads_partitions ? 'LeasedRecords' : 'Delivery';
+    const reply = await stream.call(FrameKind.RECEIVE_RECORDS, { queue, reads_partitions }, payload, form);
+    t.is(reply.body.messages.length, 96);
+    const { handle, partitions } = reply;
+    if (reads_partitions)
+      t.deepEqual((await stream.ack({ handle }, { partitions, ...numbersOf(reply) })).body.failures, []);
+    else t.is(handle, undefined);
+  });
+}
+
 test('a bad call on a handle is refused, and stores nothing', async (t) => {
   const [queue, stream] = [await api.newQueue(), await connectPlainly(t, api.url)];
   const { handle } = await stream.send({ queue });

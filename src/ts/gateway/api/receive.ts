@@ -6,6 +6,7 @@ import { receiptFormatter } from '../../protocol/queues/ids.js';
 import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { hasManyHeaders } from '../../protocol/queues/many_headers.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
+import { byPartition, type JointReply } from '../../store_client/queues/joint_lease.js';
 import type { LeaseNotices } from '../../store_client/queues/lease_watcher.js';
 import {
   type Leases,
@@ -21,7 +22,8 @@ import type { OperationCall } from './operation.js';
 
 const DECOMPRESSION = new Decompression();
 
-type Leased = Pick<Leases, 'target' | 'index' | 'reply'>;
+/** Leased messages, with their queue, group and partitions. */
+export type Leased = Pick<Leases, 'target' | keyof JointReply>;
 
 /** What a worker asks for. */
 export interface ReceiveInput
@@ -102,14 +104,14 @@ export async function readMessages(
 
 /** Makes the exchange release leases if its reply does not reach the client. */
 export function releaseIfUndelivered({ client, exchange }: OperationCall, leased: Leased, input: ReceiveInput): void {
-  const { target, index } = leased;
+  const { target } = leased;
+  const formatterAt = byPartition(leased, (index) => receiptFormatter(target.queue, target.group_id, index));
   // The exchange keeps only these numbers, because a slow client may take minutes to read its reply.
   const ids = leased.reply.messages.map(({ id }) => id);
   const leases = leased.reply.messages.map(({ lease }) => lease);
   const unless_repeated = Boolean(input.request_id);
   exchange.ifUndelivered(() => {
-    const receiptOf = receiptFormatter(target.queue, target.group_id, index);
-    const receipts = ids.map((id, at) => receiptOf(id, leases[at] ?? 0));
+    const receipts = ids.map((id, at) => formatterAt(at)(id, leases[at] ?? 0));
     return client.leases.release(target.queue.name, receipts, { unless_repeated });
   });
 }

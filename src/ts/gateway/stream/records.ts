@@ -13,13 +13,12 @@ import { encodesManyHeaders } from '../../protocol/queues/many_headers.js';
 import { fieldsOf } from '../../protocol/queues/message_fields.js';
 import { SettleAction } from '../../protocol/queues/methods.js';
 import { mayBeStale } from '../../store_client/queues/catalog_client.js';
-import type { Leases } from '../../store_client/queues/receiver.js';
 import type { PartitionOutcome } from '../../store_client/queues/sender.js';
 import type { SettleResults } from '../../store_client/queues/settler.js';
 import { VALUE_BYTES } from '../api/json_body.js';
 import type { OperationCall } from '../api/operation.js';
 import { ApiError, invalidField, type Problem, problemOf } from '../api/problem.js';
-import { type ReceiveInput, releaseIfUndelivered } from '../api/receive.js';
+import { type Leased, type ReceiveInput, releaseIfUndelivered } from '../api/receive.js';
 import type { Call, GatewayContext } from '../api/route.js';
 import {
   type ApiMessage,
@@ -41,15 +40,16 @@ const RECORD_BYTES = 4 * VALUE_BYTES;
 export class HandleReply {
   readonly payload: Buffer;
   /** The fields of the reply's part. */
-  readonly fields: Pick<FramePart, 'handle' | 'opened' | 'partition'>;
+  readonly fields: Pick<FramePart, 'handle' | 'opened' | 'partition' | 'partitions'>;
 
   /** `is_known` says that the client has the handle's description already. */
-  constructor(payload: Buffer, { number, queue, group_id }: Handle, is_known: boolean, partition = 0) {
+  constructor(payload: Buffer, { number, queue, group_id }: Handle, is_known: boolean, leased?: Leased) {
     // A sender formats no receipts.
     const { nonce, cluster_id, queue_uid } = queue;
     const opened = is_known ? undefined : group_id === 0 ? { nonce } : { nonce, cluster_id, queue_uid, group_id };
     this.payload = payload;
-    this.fields = { handle: number, opened, partition: partition || undefined };
+    const partitions = leased?.indexes?.slice(0, leased.reply.messages.length);
+    this.fields = { handle: number, opened, partition: leased?.index || undefined, partitions };
   }
 }
 
@@ -127,18 +127,19 @@ export function ackOnHandle(
 
 /**
  * Returns the reply that has the leased messages in their stored form. Returns undefined if one of them needs the
- * ordinary form, because it has steps, an origin or a parent, or belongs to a pub. `known` is a handle that the client has.
+ * ordinary form, because it has steps, an origin or a parent, or belongs to a pub, or if the client cannot read
+ * records of several partitions. `known` is a handle that the client has.
  */
 export function recordsReply(
   call: OperationCall & { readonly exchange: StreamExchange },
-  leases: Pick<Leases, 'target' | 'index' | 'reply'>,
+  leases: Leased,
   input: ReceiveInput,
   known?: number,
 ): HandleReply | undefined {
   const { exchange, caller } = call;
-  const { target, index, reply } = leases;
+  const { target, indexes, reply } = leases;
   const { messages, lease_ms } = reply;
-  if (target.queue.pub_id !== 0) return undefined;
+  if (target.queue.pub_id !== 0 || (indexes && !exchange.part.reads_partitions)) return undefined;
   if (!messages.every(({ message, steps }) => steps.length === 0 && hasOnlyClientFields(message))) return undefined;
   releaseIfUndelivered(call, leases, input);
   exchange.delivers = { count: messages.length };
@@ -146,7 +147,7 @@ export function recordsReply(
   exchange.checkReplyShare();
   const handle = exchange.handles.open(caller, target.queue, target.group_id);
   const payload = encode('LeaseResponse', { messages, lease_ms }) as Buffer;
-  return new HandleReply(payload, handle, handle.number === known, index);
+  return new HandleReply(payload, handle, handle.number === known, leases);
 }
 
 /** Checks the records of a send. Only a batch with many headers gives a promise. */

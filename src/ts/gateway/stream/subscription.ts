@@ -57,6 +57,8 @@ export class StreamSubscription {
       repeated,
       worker,
       onDelivery,
+      // Release 0.5.0 of the SDK would get such deliveries in the ordinary form, which is slower.
+      joins_partitions: exchange.part.kind === FrameKind.SUBSCRIBE || exchange.part.reads_partitions === true,
     });
     this.#subscription = subscription;
     subscription.raise(this.#early_limit);

@@ -48,7 +48,7 @@ export function encodesManyHeaders(records: readonly Uint8Array[]): boolean {
 /** Like `list.map(convert)`, where `convert` decodes the record in `message`. Only many headers give a promise. */
 export function mapRecords<Each extends { readonly message: Uint8Array }, Result>(
   list: readonly Each[],
-  convert: (each: Each) => Result,
+  convert: (each: Each, at: number) => Result,
 ): Result[] | Promise<Result[]> {
   if (DECODINGS.length >= DECODINGS_MAX || !encodesManyHeaders(list.map(({ message }) => message))) {
     return list.map(convert);

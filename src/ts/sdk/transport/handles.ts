@@ -45,6 +45,8 @@ export interface CompactCall {
   readonly handle: Handle | undefined;
   /** Undefined if it is that of the ordinary call, and null if it is too large. */
   readonly payload: Buffer | null | undefined;
+  /** Set in a receive, whose replies may then have records of several partitions. */
+  readonly reads_partitions?: true;
   /** Converts a reply to the form that it has in JSON. It may throw if the reply is malformed. */
   readonly read: (payload: Buffer, handle: Handle, part: FramePart) => unknown;
 }
@@ -70,7 +72,7 @@ export class Handles {
     if (body instanceof PlainAcks) return this.#compactAcks(body);
     if (kind !== FrameKind.RECEIVE && kind !== FrameKind.SUBSCRIBE) return undefined;
     const compact_kind = kind === FrameKind.RECEIVE ? FrameKind.RECEIVE_RECORDS : FrameKind.SUBSCRIBE_RECORDS;
-    return { kind: compact_kind, handle: undefined, payload: undefined, read: readDelivery };
+    return { kind: compact_kind, handle: undefined, payload: undefined, reads_partitions: true, read: readRecords };
   }
 
   /** Returns the handle that a reply describes. The node may open the same one for several calls. */
@@ -97,10 +99,6 @@ export class Handles {
     const read = (reply: Buffer): object => withFailures(Array(ids.length).fill(ACKNOWLEDGED), outcomesIn(reply));
     return { kind: FrameKind.ACK_RECORDS, handle, payload, read };
   }
-}
-
-function readDelivery(payload: Buffer, handle: Handle, { partition = 0 }: FramePart): object {
-  return readRecords(payload, handle, partition);
 }
 
 function readStored(payload: Buffer, handle: Handle): object {

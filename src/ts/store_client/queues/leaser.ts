@@ -1,24 +1,20 @@
 /**
  * Receives without a subscription, by `Lease` calls. This serves a receive that does not wait, one whose master is of an
- * older release or has no room for a subscription, and one that a watch has directed to a partition.
+ * older release or has no room for a subscription, and one that a watch has directed to some partitions.
  */
-import type { LeaseResponse } from '../../protocol/messages.js';
-import { hasReason } from '../../protocol/queues/errors.js';
-import type { ArgumentsOf } from '../../protocol/queues/methods.js';
+
+import { hasReason, QueueError } from '../../protocol/queues/errors.js';
+import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
+import { type ArgumentsOf, SettleAction } from '../../protocol/queues/methods.js';
 import type { GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, PartitionCallOptions, QueueConnection } from './connection.js';
+import type { Portion } from './credit_split.js';
+import { fittingParts, type Leased } from './joint_lease.js';
 import type { Readiness, Wait } from './readiness.js';
 import { readyPartitions } from './ready_partitions.js';
 
 /** The arguments that all calls of one receive share. */
 export type Request = ArgumentsOf<'Lease'>;
-
-/** The reply of a partition, and when its request was sent. */
-export interface Leased {
-  readonly index: number;
-  readonly reply: LeaseResponse;
-  readonly sent_ms: number;
-}
 
 /**
  * One Lease call examines a limited number of messages, and returns none if all their keys are blocked. This many calls
@@ -32,8 +28,10 @@ const LONG_WAIT_MS = 10_000;
 const SHARED_ANSWER_MS = 100;
 /** How long a repeated receive waits for a partition that may hold its leases. This outlasts a failover. */
 const LOOK_UP_MS = 10_000;
+/** How long the leases of some partitions wait for the reply of another. */
+const HOLD_MS = 500;
 
-/** Makes the `Lease` calls of one client. Each method resolves to a reply that has messages, or to undefined. */
+/** Makes the `Lease` calls of one client. Each way to lease resolves to the replies that have messages. */
 export class Leaser {
   readonly #connection: QueueConnection;
   readonly #readinessOf: (target: GroupOfQueue) => Readiness;
@@ -43,8 +41,8 @@ export class Leaser {
     this.#readinessOf = readinessOf;
   }
 
-  /** Finds the leases of an earlier request with the same id, which may have leased from any partition. */
-  async findEarlier(target: GroupOfQueue, request: Request, options: CallOptions): Promise<Leased | undefined> {
+  /** Finds the leases of an earlier request with the same id, which may have leased from any partitions. */
+  async findEarlier(target: GroupOfQueue, request: Request, options: CallOptions): Promise<Leased[]> {
     const { partitions } = target.queue;
     const { signal, timeout_ms = LOOK_UP_MS } = options;
     const limits = partitions.length === 1 ? options : { signal, timeout_ms: Math.min(timeout_ms, LOOK_UP_MS) };
@@ -53,28 +51,92 @@ export class Leaser {
         partitions.length > 1 && hasReason(error, 'unavailable') ? undefined : Promise.reject(error),
       ),
     );
-    return (await Promise.all(lookUps)).find((leased) => leased !== undefined && leased.reply.messages.length > 0);
+    const found = (await Promise.all(lookUps)).flatMap((leased) => (leased?.reply.messages.length ? leased : []));
+    return fittingParts(found, (!request.cancels && request.max) || BATCH_MESSAGES_MAX);
   }
 
-  /** Leases from a partition that a watch has reported. */
+  /** Leases from the partitions that `Readiness` has chosen, all at once. */
   async leaseReported(
+    target: GroupOfQueue,
+    portions: readonly Portion[],
+    request: Request,
+    wait: Wait,
+    options: CallOptions,
+  ): Promise<Leased[]> {
+    const held: Leased[] = [];
+    const failures: unknown[] = [];
+    const releases: Promise<boolean>[] = [];
+    const giveBack = (parts: readonly Leased[]): void => {
+      if (parts.length > 0) this.#readinessOf(target).split.pause();
+      for (const part of parts) releases.push(this.release(target, part, true, options.timeout_ms).catch(() => false));
+    };
+    let [unanswered, is_overdue] = [portions.length, false];
+    // Leases must not expire here while another partition has no master.
+    const onOverdue = (): void => {
+      is_overdue = true;
+      giveBack(held.splice(0));
+    };
+    const cancelTimer = unanswered > 1 ? this.#connection.environment.after(HOLD_MS, onOverdue) : undefined;
+    const ask = async ({ index, max }: Portion): Promise<void> => {
+      try {
+        held.push(...(await this.#leasePortion(target, index, { ...request, max }, wait, options)));
+      } catch (error) {
+        failures.push(error);
+      }
+      unanswered -= 1;
+      if (is_overdue && unanswered > 0) onOverdue();
+    };
+    await Promise.all(portions.map(ask));
+    cancelTimer?.();
+    // Only an error makes the caller repeat its request, which finds the leases of a call without a reply.
+    const doubt = failures.find((error) => error instanceof QueueError && error.outcome_unknown);
+    const kept = doubt === undefined ? fittingParts(held, wait.max) : [];
+    giveBack(held.filter((part) => !kept.includes(part)));
+    const has_strays = (await Promise.all(releases)).includes(false);
+    if (doubt !== undefined) throw doubt;
+    if (has_strays && !options.signal?.aborted)
+      return this.findEarlier(target, request, { timeout_ms: options.timeout_ms });
+    if (kept.length === 0 && failures.length > 0) throw failures[0];
+    return kept;
+  }
+
+  /** Gives leases back without an attempt, and resolves to whether all have ended. See `ReleaseOptions`. */
+  async release(
+    target: GroupOfQueue,
+    { index, reply }: Leased,
+    unless_repeated: boolean,
+    timeout_ms: number | undefined,
+  ): Promise<boolean> {
+    const ids = reply.messages.map(({ id }) => id);
+    const leases = reply.messages.map(({ lease }) => lease);
+    const settlement = { action: SettleAction.RELEASE, ids, leases, unless_repeated, unstarted: true };
+    const { applied } = await this.#connection.callPartition(
+      'Settle',
+      { index, ...target },
+      { settlement },
+      { timeout_ms },
+    );
+    return !applied.includes(false);
+  }
+
+  async #leasePortion(
     target: GroupOfQueue,
     index: number,
     request: Request,
     wait: Wait,
     { signal, timeout_ms }: CallOptions,
-  ): Promise<Leased | undefined> {
+  ): Promise<Leased[]> {
     const has_others = target.queue.partitions.length > 1;
     const limits = { signal, timeout_ms, patience_ms: has_others ? PATIENCE_MS : undefined };
     const waited_ms = Math.floor(this.#connection.environment.monotonic_ms() - wait.since_ms);
     try {
       const leased = await this.#lease(target, index, { waited_ms, ...request }, limits);
-      this.#readinessOf(target).report(index, leased.reply, leased.reply.messages.length > 0);
-      return leased.reply.messages.length > 0 ? leased : undefined;
+      this.#readinessOf(target).reportReply(index, leased.reply);
+      return leased.reply.messages.length > 0 ? [leased] : [];
     } catch (error) {
       this.#readinessOf(target).report(index, { available: 0, next_priority: 0 });
       // A watch reports the partition again once it has a master.
-      if (has_others && hasReason(error, 'unavailable', 'overloaded') && !error.outcome_unknown) return undefined;
+      if (has_others && hasReason(error, 'unavailable', 'overloaded') && !error.outcome_unknown) return [];
       throw error;
     }
   }
@@ -83,33 +145,28 @@ export class Leaser {
    * Ends a wait. This finds the messages that a short wait has missed, and reports a failure that the watches have
    * hidden. Thousands of long waits may end together, so one of them asks for all.
    */
-  async leaseAtEnd(
-    target: GroupOfQueue,
-    request: Request,
-    wait: Wait,
-    options: CallOptions,
-  ): Promise<Leased | undefined> {
+  async leaseAtEnd(target: GroupOfQueue, request: Request, wait: Wait, options: CallOptions): Promise<Leased[]> {
     const readiness = this.#readinessOf(target);
     const now_ms = this.#connection.environment.monotonic_ms();
     // By its age, a master knows whether the receive has been cancelled.
     const aged = { waited_ms: Math.floor(now_ms - wait.since_ms), ...request };
     if (now_ms - wait.since_ms < LONG_WAIT_MS || wait.signal?.aborted) return this.leaseFromAny(target, aged, options);
-    if (now_ms < readiness.asked_ms + SHARED_ANSWER_MS) return undefined;
+    if (now_ms < readiness.asked_ms + SHARED_ANSWER_MS) return [];
     readiness.asked_ms = now_ms;
     return this.leaseFromAny(target, aged, options);
   }
 
   /** Leases from any partition that has messages now. */
-  async leaseFromAny(target: GroupOfQueue, request: Request, options: CallOptions): Promise<Leased | undefined> {
+  async leaseFromAny(target: GroupOfQueue, request: Request, options: CallOptions): Promise<Leased[]> {
     const indexes = target.queue.partitions.length === 1 ? [0] : readyPartitions(this.#connection, target, options);
     for await (const index of indexes) {
       for (let left = EMPTY_LEASES_MAX; left > 0; left -= 1) {
         const leased = await this.#lease(target, index, request, options);
-        if (leased.reply.messages.length > 0) return leased;
+        if (leased.reply.messages.length > 0) return [leased];
         if (leased.reply.available === 0) break;
       }
     }
-    return undefined;
+    return [];
   }
 
   /** An abort waits for a call that may have leased messages, because they would stay leased until they expire. */

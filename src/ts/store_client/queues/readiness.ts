@@ -1,13 +1,21 @@
 import { setMaxListeners } from 'node:events';
 import { sleep } from '../../common/environment.js';
 import { PhxError } from '../../errors.js';
-import { type Addr, decode, encode, type PartitionAddress, type WatchResponse } from '../../protocol/messages.js';
+import {
+  type Addr,
+  decode,
+  encode,
+  type LeaseResponse,
+  type PartitionAddress,
+  type WatchResponse,
+} from '../../protocol/messages.js';
 import { DEFAULT_PRIORITY } from '../../protocol/queues/limits.js';
 import { isSameAddress } from '../../protocol/queues/placement.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import type { GroupOfQueue } from './catalog_client.js';
 import type { QueueConnection } from './connection.js';
+import { CreditSplit, type Portion, type Ready } from './credit_split.js';
 
 /** The duration of one watch, and the extra time after which an unanswered one counts as failed. */
 const WATCH_MS = 30_000;
@@ -27,28 +35,25 @@ export interface Wait {
   readonly signal: AbortSignal | undefined;
   /** See `ReceiveOptions.master_wait_ms`. */
   readonly master_wait_ms?: number | undefined;
-}
-
-/** What a partition has reported. */
-export interface Ready {
-  readonly available: number;
-  readonly next_priority: number;
+  /** See `ReceiveOptions.joins_partitions`. */
+  readonly joins_partitions: boolean;
 }
 
 interface Waiter extends Wait {
   /** The partition at which the receive has a subscription meanwhile. */
   readonly subscribed_at: number | undefined;
-  readonly wake: (index: number | null) => void;
+  readonly wake: (portions: Portion[] | null) => void;
 }
 
 /**
- * Tells the receives of one group which partition gets their credit, longest-waiting first. It prefers the highest
+ * Tells the receives of one group which partitions get their credit, longest-waiting first. It prefers the highest
  * priority, and otherwise lets the partitions take turns. While any receive waits, every replica of the queue's stores
  * holds one watch for all of them.
  */
 export class Readiness {
   /** For `Leaser`: when a receive last asked all partitions at the end of a long wait. */
   asked_ms = Number.NEGATIVE_INFINITY;
+  readonly split: CreditSplit;
   readonly #connection: QueueConnection;
   readonly #rpc: Pick<RpcClient, 'call'>;
   readonly #target: GroupOfQueue;
@@ -69,6 +74,7 @@ export class Readiness {
 
   constructor(connection: QueueConnection, rpc: Pick<RpcClient, 'call'>, target: GroupOfQueue) {
     this.#connection = connection;
+    this.split = new CreditSplit(connection.environment);
     this.#rpc = rpc;
     this.#target = target;
   }
@@ -83,8 +89,8 @@ export class Readiness {
     return this.#available.size === 0 && this.#latest?.is_repeated === true ? this.#latest.index : undefined;
   }
 
-  /** Resolves to the index of a partition that probably has messages, or to null if the wait ends first. */
-  next(wait: Wait, subscribed_at?: number): Promise<number | null> {
+  /** Resolves to the partitions that probably have messages, or to null if the wait ends first. */
+  next(wait: Wait, subscribed_at?: number): Promise<Portion[] | null> {
     const { environment } = this.#connection;
     const left_ms = wait.until_ms - environment.monotonic_ms();
     if (left_ms <= 0 || wait.signal?.aborted === true || this.#connection.is_closed) return Promise.resolve(null);
@@ -94,11 +100,11 @@ export class Readiness {
         // The next in line may need a watch of this receive's partition.
         if (subscribed_at !== undefined) this.#dispatch();
       };
-      const wake = (index: number | null): void => {
+      const wake = (portions: Portion[] | null): void => {
         this.#waiters.splice(this.#waiters.indexOf(waiter), 1);
         cancelTimer();
         wait.signal?.removeEventListener('abort', giveUp);
-        resolve(index);
+        resolve(portions);
       };
       const waiter = { wake, subscribed_at, ...wait };
       const cancelTimer = environment.after(left_ms, giveUp);
@@ -108,9 +114,17 @@ export class Readiness {
     });
   }
 
-  /** Records what a partition has reported, and whether it has delivered messages with that report. */
-  report(index: number, { available, next_priority }: Ready, has_delivered = false): void {
-    if (has_delivered) this.#latest = { index, is_repeated: this.#latest?.index === index };
+  /** Records a partition's reply to a receive. */
+  reportReply(index: number, reply: LeaseResponse): void {
+    if (reply.messages.length > 0) {
+      this.#latest = { index, is_repeated: this.#latest?.index === index };
+      this.split.noteDelivery(index, reply);
+    }
+    this.report(index, reply);
+  }
+
+  /** Records what a partition has reported. */
+  report(index: number, { available, next_priority }: Ready): void {
     if (available > 0) this.#available.set(index, { available, next_priority });
     else this.#available.delete(index);
     this.#dispatch();
@@ -130,11 +144,21 @@ export class Readiness {
         return;
       }
       if (this.#isRefreshDue()) this.#watchAll();
-      const [index, { available, next_priority }] = first;
-      this.#available.delete(index);
-      if (available > waiter.max) this.#available.set(index, { available: available - waiter.max, next_priority });
-      waiter.wake(index);
+      // The other partitions belong to the receives that wait behind this one.
+      const portions =
+        waiter.joins_partitions && this.#waiters.length === 1
+          ? this.split.divide(waiter.max, first, this.#available)
+          : [{ index: first[0], max: waiter.max }];
+      for (const portion of portions) this.#take(portion);
+      waiter.wake(portions);
     }
+  }
+
+  /** A partition that has further messages goes to the end of the line. */
+  #take({ index, max }: Portion): void {
+    const { available = 0, next_priority = 0 } = this.#available.get(index) ?? {};
+    this.#available.delete(index);
+    if (available > max) this.#available.set(index, { available: available - max, next_priority });
   }
 
   /** Without a refresh, a partition that always has messages, or more urgent ones, would hide the others from the receives. */

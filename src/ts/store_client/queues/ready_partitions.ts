@@ -3,7 +3,8 @@ import { setMaxListeners } from 'node:events';
 import { PhxError } from '../../errors.js';
 import type { GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
-import { mostUrgent, type Ready } from './readiness.js';
+import type { Ready } from './credit_split.js';
+import { mostUrgent } from './readiness.js';
 
 /** While a partition has not answered, the others are asked this often. */
 const ASK_AGAIN_MS = 200;

@@ -1,5 +1,5 @@
 import { ignoreFailure, PhxError } from '../../errors.js';
-import type { JournalEntry, LeaseResponse, QueueEntry } from '../../protocol/messages.js';
+import type { JournalEntry, QueueEntry } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, hasReason } from '../../protocol/queues/errors.js';
 import {
   formatMessageId,
@@ -10,13 +10,14 @@ import {
 import { BATCH_MESSAGES_MAX, checkKey, LEASE_MS_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import { mapRecords } from '../../protocol/queues/many_headers.js';
 import { readLeased, readStored, type StoredContent } from '../../protocol/queues/message.js';
-import { SettleAction } from '../../protocol/queues/methods.js';
 import { checkReceiver } from '../../protocol/queues/push.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
-import { type Leased, Leaser, type Request } from './leaser.js';
+import type { Portion } from './credit_split.js';
+import { byPartition, type JointReply, joinParts, type Leased } from './joint_lease.js';
+import { Leaser, type Request } from './leaser.js';
 import { Readiness, type Wait } from './readiness.js';
 import { type Subscribed, Subscriber } from './subscriber.js';
 import { type Receives, type WorkerName, WorkerReporter } from './worker_reporter.js';
@@ -26,7 +27,7 @@ export interface ReceiveOptions extends CallOptions {
   /** @default 'default' */
   readonly group?: string;
   /**
-   * The most messages to return. They all come from one partition, so there may be fewer although more are ready.
+   * The most messages to return. A receive need not ask all partitions, so it may return fewer although more are ready.
    * @default 1
    */
   readonly max?: number | undefined;
@@ -45,6 +46,11 @@ export interface ReceiveOptions extends CallOptions {
    * @default false
    */
   readonly has_waited?: boolean;
+  /**
+   * Whether a receive that waits may lease from several partitions at once.
+   * @default true
+   */
+  readonly joins_partitions?: boolean | undefined;
   /** @default the group's setting */
   readonly lease_ms?: number | undefined;
   /**
@@ -95,11 +101,8 @@ export interface NewLeases {
 }
 
 /** Leased messages in their stored form. The caller must pass them on to a worker, or release them. */
-export interface Leases extends NewLeases {
+export interface Leases extends NewLeases, JointReply {
   readonly target: GroupOfQueue;
-  /** The index of their partition. */
-  readonly index: number;
-  readonly reply: LeaseResponse;
 }
 
 /** The content of a stored message, and the id by which applications know it. */
@@ -182,7 +185,7 @@ export class Receiver {
     if (lease_ms !== undefined) checkInteger('lease_ms', lease_ms, 1, LEASE_MS_MAX);
     checkKey('request_id', request_id);
     checkArgument(!options.cancel || request_id !== '', 'cancel needs the request_id of a receive', 'request_id');
-    const { worker, push_revision = 0 } = options;
+    const { worker, push_revision = 0, master_wait_ms, joins_partitions = true } = options;
     checkKey('worker', worker?.name ?? '');
     const subscription_id = this.newRequestId();
     const request = {
@@ -198,7 +201,7 @@ export class Receiver {
     };
     const now_ms = this.#connection.environment.monotonic_ms();
     const since_ms = options.has_waited === true ? now_ms - CONFIRMED_WAIT_MS : now_ms;
-    const wait = { max, since_ms, until_ms: now_ms + wait_ms, signal, master_wait_ms: options.master_wait_ms };
+    const wait = { max, since_ms, until_ms: now_ms + wait_ms, signal, master_wait_ms, joins_partitions };
     return this.#catalog.withGroup(name, group, options, async (target) => {
       options.checkQueue?.(target.queue);
       this.#connection.checkReachable(target.queue);
@@ -235,40 +238,35 @@ export class Receiver {
     this.#worker_reporter.close();
   }
 
-  /** The receive loop: choose a partition, and ask it. Resolves to a reply that has messages, or to undefined. */
-  async #obtain(
-    target: GroupOfQueue,
-    request: Request,
-    wait: Wait,
-    options: ReceiveOptions,
-  ): Promise<Leased | undefined> {
+  /** The receive loop: choose partitions, and ask them. Resolves to the replies that have messages. */
+  async #obtain(target: GroupOfQueue, request: Request, wait: Wait, options: ReceiveOptions): Promise<Leased[]> {
     if (options.cancel) return this.#leaser.findEarlier(target, { cancels: true, ...request }, options);
     const has_one_partition = target.queue.partitions.length === 1;
     // Whether an earlier request may have leases. Any answer of the only partition includes them.
     let is_in_doubt = Boolean(options.request_id) && options.repeated !== false;
-    let leased =
-      is_in_doubt && !has_one_partition ? await this.#leaser.findEarlier(target, request, options) : undefined;
+    let leased = is_in_doubt && !has_one_partition ? await this.#leaser.findEarlier(target, request, options) : [];
     is_in_doubt &&= has_one_partition;
     if (options.wait_ms === undefined || options.wait_ms === 0) {
-      return leased ?? this.#leaser.leaseFromAny(target, request, options);
+      return leased.length > 0 ? leased : this.#leaser.leaseFromAny(target, request, options);
     }
     // The receive waits at its first choice. A partition that a watch reports has messages, so it is asked without a wait.
     let home = has_one_partition ? 0 : this.#readinessOf(target).busy_partition;
-    for (let reported: number | null = null; leased === undefined; home = undefined) {
+    for (let reported: Portion[] | null = null; leased.length === 0; home = undefined) {
       if (home === undefined) {
-        const index: number | null = reported ?? (await this.#readinessOf(target).next(wait));
-        if (index === null && wait.signal?.aborted !== true) this.#connection.checkReachable(target.queue, is_in_doubt);
-        if (index === null) return this.#leaser.leaseAtEnd(target, request, wait, options);
-        leased = await this.#leaser.leaseReported(target, index, request, wait, options);
+        const portions: Portion[] | null = reported ?? (await this.#readinessOf(target).next(wait));
+        if (portions === null && wait.signal?.aborted !== true)
+          this.#connection.checkReachable(target.queue, is_in_doubt);
+        if (portions === null) return this.#leaser.leaseAtEnd(target, request, wait, options);
+        leased = await this.#leaser.leaseReported(target, portions, request, wait, options);
         reported = null;
         continue;
       }
       const { reply, sent_ms, moved_to, is_in_doubt: is_lost } = await this.#subscribe(target, home, request, wait);
-      if (reply !== null && reply.messages.length > 0) return { index: home, reply, sent_ms };
-      if (reply !== null && has_one_partition) return undefined;
+      if (reply !== null && reply.messages.length > 0) return [{ index: home, reply, sent_ms }];
+      if (reply !== null && has_one_partition) return [];
       if (wait.signal?.aborted === true) {
         const limits = { timeout_ms: ABORTED_LOOK_UP_MS };
-        return is_lost ? this.#leaser.findEarlier(target, request, limits).catch(ignoreFailure) : undefined;
+        return (is_lost && (await this.#leaser.findEarlier(target, request, limits).catch(ignoreFailure))) || [];
       }
       // An empty reply shows that the earlier attempts have leased nothing.
       if (reply === null && (is_lost || is_in_doubt)) leased = await this.#leaser.findEarlier(target, request, options);
@@ -286,9 +284,9 @@ export class Receiver {
     index: number,
     request: Request,
     wait: Wait,
-  ): Promise<Subscribed & { readonly moved_to: number | null }> {
+  ): Promise<Subscribed & { readonly moved_to: Portion[] | null }> {
     const partition = { queue: target.queue, index, group_id: target.group_id };
-    let moved_to: number | null = null;
+    let moved_to: Portion[] | null = null;
     if (target.queue.partitions.length === 1 || wait.signal?.aborted === true) {
       return { moved_to, ...(await this.#subscriber.subscribe(partition, request, wait)) };
     }
@@ -307,31 +305,32 @@ export class Receiver {
       end();
     });
     const { reply } = subscribed;
-    if (reply !== null && reply.messages.length > 0) readiness.report(index, reply, true);
+    if (reply !== null && reply.messages.length > 0) readiness.reportReply(index, reply);
     return { moved_to, ...subscribed };
   }
 
   /** Releases the leased messages if the receive has been aborted. */
-  async #accept(
-    target: GroupOfQueue,
-    leased: Leased | undefined,
-    options: ReceiveOptions,
-  ): Promise<Leases | undefined> {
+  async #accept(target: GroupOfQueue, parts: readonly Leased[], options: ReceiveOptions): Promise<Leases | undefined> {
     const { signal, timeout_ms, request_id } = options;
-    if (leased === undefined) return signal?.aborted === true ? Promise.reject(aborted()) : undefined;
-    const { index, reply, sent_ms } = leased;
-    const partition = { index, ...target };
-    const leases = reply.messages.map(({ lease }) => lease);
     if (signal?.aborted === true) {
       // The caller may have repeated its own id elsewhere. Only this call knows an id that the receiver has made.
-      const unless_repeated = request_id ? true : undefined;
-      const ids = reply.messages.map(({ id }) => id);
-      const settlement = { action: SettleAction.RELEASE, ids, leases, unless_repeated };
-      await this.#connection.callPartition('Settle', partition, { settlement }, { timeout_ms });
-      throw aborted();
+      await Promise.all(parts.map((part) => this.#leaser.release(target, part, Boolean(request_id), timeout_ms)));
+      throw new PhxError('ABORTED', 'the receive was aborted');
     }
-    const confirm = reply.needs_confirmation ? () => this.#subscriber.confirm(partition, leases) : undefined;
-    return { target, index, reply, since_ms: sent_ms + reply.waited_ms, confirm };
+    const [first, ...others] = parts;
+    if (first === undefined) return undefined;
+    const { reply, index, indexes } = joinParts(first, others);
+    const since_ms = Math.min(...parts.map((part) => part.sent_ms + part.reply.waited_ms));
+    const confirm = reply.needs_confirmation ? this.#confirmation(target, parts) : undefined;
+    return { target, reply, index, indexes, since_ms, confirm };
+  }
+
+  /** The result keeps only the numbers of the leases in memory, because a slow client may confirm them late. */
+  #confirmation(target: GroupOfQueue, parts: readonly Leased[]): () => void {
+    const numbers = parts.map(({ index, reply }) => ({ index, leases: reply.messages.map(({ lease }) => lease) }));
+    return () => {
+      for (const { index, leases } of numbers) this.#subscriber.confirm({ index, ...target }, leases);
+    };
   }
 
   #readinessOf(target: GroupOfQueue): Readiness {
@@ -349,21 +348,18 @@ export class Receiver {
   }
 }
 
-function aborted(): PhxError {
-  return new PhxError('ABORTED', 'the receive was aborted');
-}
-
 /** Decodes leased messages. Only many headers give a promise. */
-export function readLeases({
-  target,
-  index,
-  reply,
-}: Omit<Leases, keyof NewLeases>): ReceivedMessage[] | Promise<ReceivedMessage[]> {
-  const { queue, group_id } = target;
-  const [idOf, receiptOf] = [messageIdFormatter(queue, index), receiptFormatter(queue, group_id, index)];
-  return mapRecords(reply.messages, (each) =>
-    readLeased(each, idOf(each.id), receiptOf(each.id, each.lease), reply.lease_ms),
-  );
+export function readLeases(leases: Omit<Leases, keyof NewLeases>): ReceivedMessage[] | Promise<ReceivedMessage[]> {
+  const { queue, group_id } = leases.target;
+  const { messages, lease_ms } = leases.reply;
+  const formattersAt = byPartition(leases, (index) => ({
+    idOf: messageIdFormatter(queue, index),
+    receiptOf: receiptFormatter(queue, group_id, index),
+  }));
+  return mapRecords(messages, (each, at) => {
+    const { idOf, receiptOf } = formattersAt(at);
+    return readLeased(each, idOf(each.id), receiptOf(each.id, each.lease), lease_ms);
+  });
 }
 
 /** Decodes the record of a message. */

@@ -16,7 +16,8 @@ const RELAY_WAIT_MS = 30_000;
 const MASTER_WAIT_MS = 5_000;
 
 /** Options of a subscription. `max` is its first limit. */
-export interface SubscriptionOptions extends Pick<ReceiveOptions, 'max' | 'per_key' | 'lease_ms' | 'worker'> {
+export interface SubscriptionOptions
+  extends Pick<ReceiveOptions, 'max' | 'per_key' | 'lease_ms' | 'worker' | 'joins_partitions'> {
   /** @default 'default' */
   readonly group?: string | undefined;
   /** The id of the first delivery, and whether an earlier request may have had it. See `ReceiveOptions`. */
@@ -229,30 +230,24 @@ export class Subscription {
   }
 
   async #receive(): Promise<Delivery | undefined> {
-    const { per_key, lease_ms, worker } = this.#options;
+    const { per_key, lease_ms, worker, joins_partitions } = this.#options;
     const [limit, limit_ms] = [this.#limit, this.#limit_ms];
     // biome-ignore format: the fields share lines.
     const options = {
       group: this.#group, max: this.#credit, per_key, lease_ms, worker, request_id: this.#request_id,
       repeated: this.#is_in_doubt, wait_ms: RELAY_WAIT_MS, master_wait_ms: MASTER_WAIT_MS,
-      has_waited: this.#is_silent, signal: this.#interruption.signal,
+      has_waited: this.#is_silent, signal: this.#interruption.signal, joins_partitions,
     };
     const leases = await this.#receiver.lease(this.#queue, options).catch(noneIfAborted);
     this.#is_in_doubt = this.#is_repeated;
     this.#may_have_leases &&= leases === undefined && this.#interruption.signal.aborted;
     if (leases === undefined) return undefined;
-    const { target, index, reply, since_ms } = leases;
+    const { target, index, indexes, reply, since_ms } = leases;
     const is_present = this.#wasPresent(since_ms);
     if (is_present) leases.confirm?.();
     const confirm = is_present ? undefined : leases.confirm;
-    return this.#take({
-      target,
-      index,
-      reply,
-      confirm,
-      limit,
-      waited_ms: Math.max(0, Math.floor(since_ms - limit_ms)),
-    });
+    const waited_ms = Math.max(0, Math.floor(since_ms - limit_ms));
+    return this.#take({ target, index, indexes, reply, confirm, limit, waited_ms });
   }
 
   /** Passes a delivery on, or returns it if it is the last. */
