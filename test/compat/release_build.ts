@@ -12,6 +12,7 @@ const RELEASES = {
   '0.2.0': { commit: 'd66681a2', variable: 'PHXQUEUE_RELEASE_0_2_0_BUILD' },
   '0.3.0': { commit: 'd3e3ca3b', variable: 'PHXQUEUE_RELEASE_0_3_0_BUILD' },
   '0.4.0': { commit: '81bbcb6b', variable: 'PHXQUEUE_RELEASE_0_4_0_BUILD' },
+  '0.5.0': { commit: '098141f8', variable: 'PHXQUEUE_RELEASE_0_5_0_BUILD' },
 } as const;
 const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
 

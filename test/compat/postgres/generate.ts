@@ -1,5 +1,5 @@
 /**
- * Writes the PostgreSQL schema and its rows in test/fixtures/release_0_4_0 with a built checkout of that release:
+ * Writes the PostgreSQL schema and its rows in test/fixtures with a built checkout of release 0.4.0 or later:
  * `node dist/test/compat/postgres/generate.js RELEASE_FOLDER`.
  */
 import assert from 'node:assert/strict';
@@ -10,13 +10,15 @@ import { PostgresServer } from '../../../harness/postgres.js';
 import type * as Sdk from '../../../src/ts/client.js';
 import type * as Postgres from '../../../src/ts/postgres.js';
 import { until } from '../../support/waiting.js';
+import { versionOf } from '../names/releases.js';
 import { importEntry } from '../names/sdk.js';
 import { withReleasedNode } from '../serve/released_cluster.js';
-import { PREFIX, ROWS_FILE, SCHEMA_FILE, saveRows } from './recorded_rows.js';
+import { PREFIX, postgresFiles, saveRows } from './recorded_rows.js';
 
 const [folder] = process.argv.slice(2);
 assert.ok(folder, 'usage: generate.js RELEASE_FOLDER');
 const release = resolve(folder);
+const files = postgresFiles(versionOf(release));
 const { connect } = await importEntry<typeof Sdk>(release, 'phxqueue/client');
 const { inbox, outbox } = await importEntry<typeof Postgres>(release, 'phxqueue/postgres');
 
@@ -66,8 +68,8 @@ try {
     await writeInbox(pool, client).finally(() => client.close({ timeoutMs: 1 }));
   });
   await writeOutbox(pool, `${PREFIX}-orders`);
-  await writeFile(SCHEMA_FILE, outbox.installSql);
-  await writeFile(ROWS_FILE, `${JSON.stringify(await saveRows(pool), null, 1)}\n`);
+  await writeFile(files.schema, outbox.installSql);
+  await writeFile(files.rows, `${JSON.stringify(await saveRows(pool), null, 1)}\n`);
 } finally {
   await pool.end();
   await server.close();

@@ -1,12 +1,14 @@
-/** Saves and loads the rows of the schema `phxqueue` that release 0.4.0 wrote. */
+/** Saves and loads the rows of the schema `phxqueue` that a release wrote. */
 import { join } from 'node:path';
 import type pg from 'pg';
 import { fixtureFolder } from '../names/releases.js';
 
-/** The release's `outbox.installSql`. */
-export const SCHEMA_FILE = join(fixtureFolder('0.4.0'), 'postgres_schema.sql');
-/** The file with the `RecordedRows`. */
-export const ROWS_FILE = join(fixtureFolder('0.4.0'), 'postgres_rows.json');
+/** The files with a release's `outbox.installSql`, and with its `RecordedRows`. */
+export function postgresFiles(version: string): Record<'schema' | 'rows', string> {
+  const folder = fixtureFolder(version);
+  return { schema: join(folder, 'postgres_schema.sql'), rows: join(folder, 'postgres_rows.json') };
+}
+
 /** The names of all recorded queues begin with this. */
 export const PREFIX = 'fixture';
 

@@ -1,4 +1,4 @@
-/** The outbox and the inbox continue from the schema and the rows that release 0.4.0 wrote. */
+/** The outbox and the inbox continue from the schemas and the rows that releases wrote. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import type { ExecutionContext } from 'ava';
@@ -15,10 +15,10 @@ import {
 import { newName, readyBodies, SETTINGS, sharedServer } from '../../sdk/client/fixture.js';
 import { assertEventually, TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { importEntry } from '../names/sdk.js';
+import { Api } from '../serve/released_cluster.js';
 import { loadRelease } from '../serve/released_programs.js';
-import { loadRows, PREFIX, type RecordedRows, ROWS_FILE, SCHEMA_FILE } from './recorded_rows.js';
+import { loadRows, PREFIX, postgresFiles, type RecordedRows } from './recorded_rows.js';
 
-const SCHEMA = readFileSync(SCHEMA_FILE, 'utf8');
 const url = await sharedServer();
 
 /** The entry points of one release. */
@@ -26,15 +26,17 @@ type Package = Pick<typeof sdk, 'connect'> & typeof postgres;
 const THIS_RELEASE: Package = { connect: sdk.connect, ...postgres };
 
 /** Loads the fixture into a new database, with new names for its queues. */
-async function load(t: ExecutionContext, is_migrated: boolean) {
+async function load(t: ExecutionContext, version: string, is_migrated: boolean) {
   const [pool, prefix] = [openPool(t, await newDatabase()), newName()];
-  const recorded: RecordedRows = JSON.parse(readFileSync(ROWS_FILE, 'utf8').replaceAll(`"${PREFIX}-`, `"${prefix}-`));
-  await pool.query(SCHEMA);
+  const files = postgresFiles(version);
+  const schema = readFileSync(files.schema, 'utf8');
+  const recorded: RecordedRows = JSON.parse(readFileSync(files.rows, 'utf8').replaceAll(`"${PREFIX}-`, `"${prefix}-`));
+  await pool.query(schema);
   await loadRows(pool, recorded);
   if (is_migrated) {
     await postgres.outbox.install(pool);
     // A process of the old release may still start.
-    await pool.query(SCHEMA);
+    await pool.query(schema);
   }
   return { pool, prefix, recorded };
 }
@@ -45,9 +47,14 @@ async function open(t: ExecutionContext, { connect }: Package): Promise<sdk.Clie
   return client;
 }
 
-async function assertOutbox(t: ExecutionContext, release: Package, is_migrated: boolean): Promise<void> {
+async function assertOutbox(
+  t: ExecutionContext,
+  release: Package,
+  version: string,
+  is_migrated: boolean,
+): Promise<void> {
   const { outbox } = release;
-  const [{ pool, prefix, recorded }, client] = [await load(t, is_migrated), await open(t, release)];
+  const [{ pool, prefix, recorded }, client] = [await load(t, version, is_migrated), await open(t, release)];
   const orders = await client.createQueue<number>(`${prefix}-orders`, SETTINGS);
   const status = (await outbox.status(pool)).find(({ queue }) => queue === orders.name);
   t.like(status, { waiting: 5, failed: 2 });
@@ -64,10 +71,21 @@ async function assertOutbox(t: ExecutionContext, release: Package, is_migrated: 
   t.like(await orders.send(7, { key: '0', dedupId: '7', dedupMode: 'pending' }), { duplicate: true });
 }
 
-async function assertInbox(t: ExecutionContext, release: Package, is_migrated: boolean): Promise<void> {
-  const [{ pool, prefix, recorded }, client] = [await load(t, is_migrated), await open(t, release)];
+async function assertInbox(
+  t: ExecutionContext,
+  release: Package,
+  version: string,
+  is_migrated: boolean,
+): Promise<void> {
+  const [{ pool, prefix, recorded }, client] = [await load(t, version, is_migrated), await open(t, release)];
   const payments = await client.createQueue<string>(`${prefix}-payments`, { keepResults: true, ...SETTINGS });
   const shipments = await client.createQueue<number>(`${prefix}-shipments`, SETTINGS);
+  // The test's cluster takes the place of the recorded one, whose follow-ups no other cluster may send.
+  if (recorded.tables['clusters'] !== undefined) {
+    const { cluster_id } = await new Api([url]).call<{ cluster_id: string }>('GET', `queues/${payments.name}/cluster`);
+    await pool.query('update phxqueue.clusters set id = $1', [cluster_id]);
+    await pool.query("update phxqueue.follow_ups set source = split_part(source, '@', 1) || '@' || $1", [cluster_id]);
+  }
   const book = release.inbox.once(pool, (message: sdk.Message<string>) => {
     message.sendOnAck(shipments, 15, { key: '1' });
     return 'booked now';
@@ -89,20 +107,22 @@ async function assertInbox(t: ExecutionContext, release: Package, is_migrated: b
   await assertEventually(t, () => readyBodies(shipments), [1, 8, 15]);
 }
 
-for (const is_migrated of [false, true]) {
-  const when = is_migrated ? 'after outbox.install' : 'without a migration';
-  postgresTest(`the relay sends each row of release 0.4.0 once, ${when}`, (t) =>
-    assertOutbox(t, THIS_RELEASE, is_migrated),
-  );
-  postgresTest(`the inbox skips what release 0.4.0 has handled and sends its follow-ups, ${when}`, (t) =>
-    assertInbox(t, THIS_RELEASE, is_migrated),
-  );
-}
+for (const version of ['0.4.0', '0.5.0'] as const) {
+  for (const is_migrated of [false, true]) {
+    const when = is_migrated ? 'after outbox.install' : 'without a migration';
+    postgresTest(`the relay sends each row of release ${version} once, ${when}`, (t) =>
+      assertOutbox(t, THIS_RELEASE, version, is_migrated),
+    );
+    postgresTest(`the inbox skips what release ${version} has handled and sends its follow-ups, ${when}`, (t) =>
+      assertInbox(t, THIS_RELEASE, version, is_migrated),
+    );
+  }
 
-fullPostgresTest('the relay and the inbox of release 0.4.0 work on the migrated schema', async (t) => {
-  const { folder } = await loadRelease(t, '0.4.0');
-  const { connect } = await importEntry<typeof sdk>(folder, 'phxqueue/client');
-  const release = { connect, ...(await importEntry<typeof postgres>(folder, 'phxqueue/postgres')) };
-  await assertOutbox(t, release, true);
-  await assertInbox(t, release, true);
-});
+  fullPostgresTest(`the relay and the inbox of release ${version} work on the migrated schema`, async (t) => {
+    const { folder } = await loadRelease(t, version);
+    const { connect } = await importEntry<typeof sdk>(folder, 'phxqueue/client');
+    const release = { connect, ...(await importEntry<typeof postgres>(folder, 'phxqueue/postgres')) };
+    await assertOutbox(t, release, version, true);
+    await assertInbox(t, release, version, true);
+  });
+}

@@ -1,15 +1,17 @@
 /**
- * Records version 2 of the stream in test/fixtures/release_0_4_0 with the codec and the server of a built checkout of
- * that release: `node dist/test/compat/serve/generate_parts.js RELEASE_FOLDER`.
+ * Records version 2 of the stream in test/fixtures with the codec and the server of a built checkout of release 0.4.0
+ * or later: `node dist/test/compat/serve/generate_parts.js RELEASE_FOLDER`.
  */
 import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { FrameKind } from '../../../src/ts/common/stream_frames.js';
+import { levelOfRelease, versionOf } from '../names/releases.js';
 import { importModule } from '../names/sdk.js';
+import { loadProto } from '../wire.js';
 import { type ByteStream, openByteStream, QUEUE } from './recorded_frames.js';
-import { type Exchange, PARTS_FILE, type Part, PartReader, PROTOCOLS } from './recorded_parts.js';
+import { type Exchange, type Part, PartReader, PROTOCOLS, partsFile } from './recorded_parts.js';
 import { withReleasedNode } from './released_cluster.js';
 
 /** A subscription that has waited this long must confirm its delivery. */
@@ -22,6 +24,7 @@ interface Encoder {
 const [folder] = process.argv.slice(2);
 assert.ok(folder, 'usage: generate_parts.js RELEASE_FOLDER');
 const release = resolve(folder);
+const version = versionOf(release);
 const { PARTS } = await importModule<{ PARTS: Encoder }>(release, 'common/stream_versions.js');
 const { PAYLOADS } = await importModule<{ PAYLOADS: Record<number, { call: Encoder }> }>(
   release,
@@ -35,7 +38,8 @@ function receiptIn(replies: readonly Part[]): string {
   return receipt;
 }
 
-async function converse({ socket, next }: ByteStream): Promise<void> {
+/** Returns functions that make calls on a stream, and add them to `exchanges` with their replies. */
+function recorder({ socket, next }: ByteStream) {
   const reader = new PartReader();
   // The ids pass 127, where their encoding grows to two bytes.
   let last_id = 120;
@@ -58,7 +62,12 @@ async function converse({ socket, next }: ByteStream): Promise<void> {
   };
   const call = (...args: Parameters<typeof part>): Promise<Part[]> => exchange(1, part(...args));
   const receive = async (): Promise<string> => receiptIn(await call('RECEIVE', { wait_ms: 30_000, lease_ms: 600_000 }));
+  return { part, exchange, call, receive };
+}
 
+type Recorder = ReturnType<typeof recorder>;
+
+async function converse({ part, exchange, call, receive }: Recorder): Promise<void> {
   const subscription = part('SUBSCRIBE', { max: 1, request_id: 'w', repeated: false, worker: 'fixture' });
   await exchange(0, subscription);
   await delay(IDLE_MS);
@@ -91,8 +100,61 @@ async function converse({ socket, next }: ByteStream): Promise<void> {
   await call('RECEIVE', { max: 0 });
 }
 
+/** Makes the calls that release 0.5.0 added: those with handles and records, and new options of steps. */
+async function converseInRecords({ part, exchange, call, receive }: Recorder): Promise<void> {
+  type Tables = Record<'SEND_RECORDS' | 'ACK_RECORDS', Encoder>;
+  const tables = await importModule<Tables>(release, 'common/stream_records.js');
+  const record = loadProto(release, ['queues.proto']).lookupType('QueueMessage');
+  const partOf = (name: keyof Tables, body: object, handle?: number): object => ({
+    ...part(name, {}),
+    ...(handle !== undefined && { handle, queue: undefined }),
+    payload: tables[name].encode(body),
+  });
+  const send = (first_sequence: number, messages: object[], handle?: number): object => {
+    const records = messages.map((fields) => record.encode({ body: Buffer.of(0xff, 0), ...fields }).finish());
+    return partOf('SEND_RECORDS', { records, producer: { id: 'records', first_sequence } }, handle);
+  };
+  const ack = (replies: readonly Part[], lease_shift = 0): object => {
+    const { handle, payload } = replies.find((reply) => reply.payload?.messages) ?? {};
+    assert.ok(handle !== undefined && payload?.messages, JSON.stringify(replies));
+    const leases = payload.messages.map(({ lease = 0 }) => lease + lease_shift);
+    return partOf('ACK_RECORDS', { ids: payload.messages.map(({ id }) => id), leases }, handle);
+  };
+
+  const content = { key: 'b', tenant: 'acme', priority: 7, headers: [{ name: 'currency', value: Buffer.from('€') }] };
+  const job = { dedup_id: 'b', dedup_mode: 'pending', retry: { max_attempts: 1 }, ...content };
+  const delayed = { dedup_id: 'c', dedup_mode: 'replace', delay_ms: 3_600_000, max_delay_ms: 7_200_000 };
+  const handle = (await exchange(1, send(1, [job, {}, delayed])))[0]?.handle;
+  await exchange(1, send(4, [job, { key: 'c' }, { key: 'c' }], handle));
+  const received = await call('RECEIVE_RECORDS', { max: 2, wait_ms: 30_000 });
+  await exchange(1, ack(received, 1_000));
+  await exchange(1, ack(received));
+  const subscription = part('SUBSCRIBE_RECORDS', { max: 1, request_id: 'r', repeated: false });
+  const first = await exchange(1, subscription);
+  const second = await exchange(2, ack(first), { id: subscription.id, kind: FrameKind.CREDIT, limit: 2 });
+  await exchange(1, { id: subscription.id, kind: FrameKind.CANCEL });
+  await exchange(1, ack(second));
+  await exchange(1, send(7, [{}], 999));
+  await exchange(1, send(7, [{ sent_at_ms: 1 }], handle));
+
+  await exchange(1, send(8, [{}], handle));
+  const lease = { receipt: await receive(), generation: 0, on_abort: 'throw' };
+  await call('STEP', { name: 'inner', outer: 'charge', value: '1', ...lease });
+  await call('RELEASE', { receipts: [lease.receipt], unstarted: true });
+  // A message with steps comes in the ordinary payload.
+  const receipt = receiptIn(await call('RECEIVE_RECORDS', { wait_ms: 30_000 }));
+  await call('SPAWN', { receipt, name: 'ship', queue: QUEUE, messages: [{ body: 'child' }], done: true, invoke: true });
+  await call('SUSPEND', { receipt, name: 'votes', for: 'any_signal', signals: ['vote'], pending: [{ name: 'ship' }] });
+}
+
 await withReleasedNode(release, async (url) => {
   const stream = await openByteStream(url, PROTOCOLS);
-  await converse(stream).finally(() => stream.socket.terminate());
+  const calls = recorder(stream);
+  try {
+    await converse(calls);
+    if (levelOfRelease(version) >= 5) await converseInRecords(calls);
+  } finally {
+    stream.socket.terminate();
+  }
 });
-await writeFile(PARTS_FILE, `${JSON.stringify(exchanges, null, 1)}\n`);
+await writeFile(partsFile(version), `${JSON.stringify(exchanges, null, 1)}\n`);

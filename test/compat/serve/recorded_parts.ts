@@ -1,11 +1,14 @@
-/** The format of the conversation in version 2 of the stream that release 0.4.0 recorded, and a codec for it. */
+/** The format of the conversations in version 2 of the stream that releases recorded, and a codec for them. */
 import { join } from 'node:path';
 import { CURRENT } from '../deployment.js';
 import { fixtureFolder } from '../names/releases.js';
 import { loadProto } from '../wire.js';
 
 /** The file with the `Exchange`s of one stream, in order. */
-export const PARTS_FILE = join(fixtureFolder('0.4.0'), 'stream_parts.json');
+export function partsFile(version: string): string {
+  return join(fixtureFolder(version), 'stream_parts.json');
+}
+
 /** The subprotocols that the release's SDK offers. */
 export const PROTOCOLS = ['phxqueue.v1', 'phxqueue.v2'];
 
@@ -22,11 +25,21 @@ export interface Part {
   readonly status?: number;
   readonly confirm_id?: number;
   readonly continues?: boolean;
-  readonly payload?: { readonly messages?: readonly { readonly receipt: string }[] };
+  readonly handle?: number;
+  readonly opened?: object;
+  readonly partition?: number;
+  readonly payload?: { readonly messages?: readonly Delivered[] };
 }
 
-/** The message types of the payloads of a call and of its reply, by the call's kind. */
-const PAYLOAD_TYPES: Readonly<Record<string, readonly [call: string, reply: string]>> = {
+/** A delivered message. It has a `receipt`, or as a record a `lease`. */
+export interface Delivered {
+  readonly id: string | number;
+  readonly receipt?: string;
+  readonly lease?: number;
+}
+
+/** The message types of the payloads of a call, of its reply and of a reply with a handle, by the call's kind. */
+const PAYLOAD_TYPES: Readonly<Record<string, readonly [call: string, reply: string, with_handle?: string]>> = {
   SEND: ['SendCall', 'Results'],
   RECEIVE: ['ReceiveCall', 'Delivery'],
   SUBSCRIBE: ['ReceiveCall', 'Delivery'],
@@ -38,9 +51,19 @@ const PAYLOAD_TYPES: Readonly<Record<string, readonly [call: string, reply: stri
   STEP: ['StepCall', 'StepReply'],
   SUSPEND: ['StepCall', 'StepReply'],
   SPAWN: ['SpawnCall', 'StepReply'],
+  SEND_RECORDS: ['SendRecords', 'Results', 'Outcomes'],
+  RECEIVE_RECORDS: ['ReceiveCall', 'Delivery', 'LeasedRecords'],
+  SUBSCRIBE_RECORDS: ['ReceiveCall', 'Delivery', 'LeasedRecords'],
+  ACK_RECORDS: ['AckRecords', 'Results', 'Outcomes'],
 };
 
 const root = loadProto(CURRENT, ['stream.proto']);
+const RECORD = loadProto(CURRENT, ['queues.proto']).lookupType('QueueMessage');
+
+/** Decodes the `record` of a delivered message, which a `PartReader` leaves in base64. */
+export function decodeRecord(base64: string): object {
+  return RECORD.decode(Buffer.from(base64, 'base64')).toJSON();
+}
 
 function decodeAs<Value>(name: string, bytes: Uint8Array): Value {
   const type = root.lookupType(name);
@@ -54,17 +77,18 @@ function encodeAs(name: string, value: object): Buffer {
 
 /** Reads the messages of one stream with protobufjs, as a client of another author would. */
 export class PartReader {
-  /** The payload type of the replies to each call. */
-  readonly #reply_types = new Map<number, string>();
+  /** The payload types of the replies to each call. */
+  readonly #reply_types = new Map<number, readonly (string | undefined)[]>();
 
   /** Decodes a WebSocket message. A reply can be decoded only after its call. */
   decode(bytes: Buffer): Part[] {
     const { parts } = decodeAs<{ parts: (Omit<Part, 'payload'> & { payload?: string })[] }>('Parts', bytes);
     return parts.map(({ payload = '', ...part }) => {
-      const [call, reply] = PAYLOAD_TYPES[part.kind ?? ''] ?? [];
-      if (reply !== undefined) this.#reply_types.set(part.id, reply);
-      const { status } = part;
-      const type = status === undefined ? call : status >= 400 ? 'Problem' : this.#reply_types.get(part.id);
+      const [call, ...replies] = PAYLOAD_TYPES[part.kind ?? ''] ?? [];
+      if (call !== undefined) this.#reply_types.set(part.id, replies);
+      const { status, handle } = part;
+      const reply = this.#reply_types.get(part.id)?.[handle === undefined ? 0 : 1];
+      const type = status === undefined ? call : status >= 400 ? 'Problem' : reply;
       return type === undefined ? part : { ...part, payload: decodeAs<object>(type, Buffer.from(payload, 'base64')) };
     });
   }

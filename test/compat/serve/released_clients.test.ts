@@ -1,4 +1,4 @@
-/** The clients of release 0.4.0 pass that release's conformance cases against a node of this checkout. */
+/** A release's conformance cases pass with its clients on a new node, and with the new clients on its node. */
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { build, type Plugin } from 'esbuild';
@@ -10,6 +10,7 @@ import { readCases, runCase } from '../../clients/runner.js';
 import { open } from '../../sdk/client/fixture.js';
 import { startCluster } from '../../serve/fixture.js';
 import { fullTest } from '../../support/tiers.js';
+import { CURRENT } from '../deployment.js';
 import { loadRelease } from './released_programs.js';
 
 /** Cases mostly wait, so several run at once. */
@@ -40,11 +41,19 @@ const pythonDriver: DriverCommand = async (_, release) => {
   return ['env', path, PYTHON, '-B', join(release, DRIVERS, 'python_sync.py')];
 };
 
-async function assertConforms(t: ExecutionContext, commandOf: DriverCommand): Promise<void> {
-  const { folder } = await loadRelease(t, '0.4.0');
-  const { url } = await startCluster(t);
+async function assertConforms(
+  t: ExecutionContext,
+  commandOf: DriverCommand,
+  version: '0.4.0' | '0.5.0',
+  released: 'client' | 'node',
+): Promise<void> {
+  const { folder, program } = await loadRelease(t, version);
+  const node = await (await startCluster(t, { nodes: 0 })).newNode();
+  if (released === 'node') node.program = program;
+  await node.start([]).ready();
+  const { url } = node;
   const server = { url, client: await open(t, url, { transport: 'http' }) };
-  const driver = new Driver(await commandOf(t, folder));
+  const driver = new Driver(await commandOf(t, released === 'client' ? folder : CURRENT));
   t.teardown(() => driver.stop());
   const cases = readCases(join(folder, 'test', 'clients', 'cases'));
   t.true(cases.some(({ title }) => title.startsWith('workflows:')));
@@ -60,9 +69,16 @@ async function assertConforms(t: ExecutionContext, commandOf: DriverCommand): Pr
   t.deepEqual(failures, []);
 }
 
-fullTest('the SDK of release 0.4.0 passes its conformance cases on a new node', (t) => assertConforms(t, nodeDriver));
-
-(HAS_PYTHON ? fullTest : test.serial.skip)(
-  'the Python client of release 0.4.0 passes its conformance cases on a new node',
-  (t) => assertConforms(t, pythonDriver),
-);
+for (const [client, commandOf, declare] of [
+  ['SDK', nodeDriver, fullTest],
+  ['Python client', pythonDriver, HAS_PYTHON ? fullTest : test.serial.skip],
+] as const) {
+  for (const version of ['0.4.0', '0.5.0'] as const) {
+    declare(`the ${client} of release ${version} passes its conformance cases on a new node`, (t) =>
+      assertConforms(t, commandOf, version, 'client'),
+    );
+  }
+  declare(`the new ${client} passes the conformance cases of release 0.5.0 on a node of that release`, (t) =>
+    assertConforms(t, commandOf, '0.5.0', 'node'),
+  );
+}

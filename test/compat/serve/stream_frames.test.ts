@@ -1,18 +1,27 @@
-/** This checkout understands the stream frames that releases 0.3.0 (version 1) and 0.4.0 (version 2) recorded. */
+/** This checkout understands the stream frames that release 0.3.0 (version 1) and later ones (version 2) recorded. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
 import { decodeFrame, encodeFrame } from '../../../src/ts/common/stream_frames.js';
 import { versionOf } from '../../../src/ts/common/stream_versions.js';
 import { startCluster } from '../../serve/fixture.js';
 import { withoutAdditions } from '../shape.js';
 import { FRAMES_FILE, openByteStream, type RecordedFrame } from './recorded_frames.js';
-import { type Exchange, encodeCalls, PARTS_FILE, type Part, PartReader, PROTOCOLS } from './recorded_parts.js';
+import {
+  decodeRecord,
+  type Exchange,
+  encodeCalls,
+  type Part,
+  PartReader,
+  PROTOCOLS,
+  partsFile,
+} from './recorded_parts.js';
 
 const frames: RecordedFrame[] = JSON.parse(readFileSync(FRAMES_FILE, 'utf8'));
-const exchanges: Exchange[] = JSON.parse(readFileSync(PARTS_FILE, 'utf8'));
 /** The keys of a reply whose values differ between runs, or are worded for people. */
 const VARYING = new Set(['id', 'receipt', 'sent_at', 'title', 'detail', 'at', 'deadline']);
+/** The same for the keys that release 0.5.0 added. */
+const VARYING_IN_PARTS = new Set([...VARYING, 'nonce', 'cluster_id', 'queue_uid', 'sent_at_ms', 'stable_id']);
 
 function decode(bytes: Buffer): RecordedFrame['fields'] {
   const frame = decodeFrame(bytes);
@@ -60,17 +69,21 @@ test('a new node answers the calls of release 0.3.0 as that release did', async 
 function stableParts(replies: readonly Part[]): unknown {
   return replies
     .toSorted((one, other) => one.id - other.id)
-    .map(({ id, status, continues, payload }) => {
-      const text = JSON.stringify(payload, (key, value) => (VARYING.has(key) ? typeof value : value));
-      return { id, status, continues, payload: JSON.parse(text) };
+    .map(({ id, status, continues, handle, opened, partition, payload }) => {
+      const text = JSON.stringify({ opened, payload }, (key, value) => {
+        if (key === 'record') return decodeRecord(value);
+        // The id of a record is its number in the partition.
+        return VARYING_IN_PARTS.has(key) && !(key === 'id' && typeof value === 'number') ? typeof value : value;
+      });
+      return { id, status, continues, handle, partition, ...JSON.parse(text) };
     });
 }
 
 function receiptsIn(replies: readonly Part[]): string[] {
-  return replies.flatMap(({ payload }) => payload?.messages?.map(({ receipt }) => receipt) ?? []);
+  return replies.flatMap(({ payload }) => payload?.messages?.flatMap(({ receipt }) => receipt ?? []) ?? []);
 }
 
-test('each kind of part of release 0.4.0 is decoded, and encoded to the same bytes', (t) => {
+function assertSameBytes(t: ExecutionContext, exchanges: readonly Exchange[], kind_count: number): void {
   const version = versionOf('phxqueue.v2');
   const kinds = new Set<number>();
   for (const hex of exchanges.flatMap(({ call, replies }) => [call, ...replies])) {
@@ -78,10 +91,10 @@ test('each kind of part of release 0.4.0 is decoded, and encoded to the same byt
     for (const { kind = 0 } of parts) kinds.add(kind);
     t.is(Buffer.concat(version.encode(parts)).toString('hex'), hex);
   }
-  t.is(kinds.size, 15);
-});
+  t.is(kinds.size, kind_count);
+}
 
-test('a new node answers the calls of release 0.4.0 as that release did', async (t) => {
+async function assertSameReplies(t: ExecutionContext, exchanges: readonly Exchange[]): Promise<void> {
   const { socket, next } = await openByteStream((await startCluster(t)).url, PROTOCOLS);
   t.teardown(() => socket.terminate());
   const reader = new PartReader();
@@ -102,4 +115,12 @@ test('a new node answers the calls of release 0.4.0 as that release did', async 
     for (const [index, receipt] of receiptsIn(recorded).entries()) receipts.set(receipt, receiptsIn(current)[index]);
     confirm_id = current.find((part) => part.confirm_id !== undefined)?.confirm_id ?? confirm_id;
   }
-});
+}
+
+for (const [version, kind_count] of Object.entries({ '0.4.0': 15, '0.5.0': 19 })) {
+  const exchanges: Exchange[] = JSON.parse(readFileSync(partsFile(version), 'utf8'));
+  test(`each kind of part of release ${version} is decoded, and encoded to the same bytes`, (t) =>
+    assertSameBytes(t, exchanges, kind_count));
+  test(`a new node answers the calls of release ${version} as that release did`, (t) =>
+    assertSameReplies(t, exchanges));
+}
