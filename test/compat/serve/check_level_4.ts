@@ -5,10 +5,11 @@ import { assertEventually, TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { UNIQUE } from './level_4_states.js';
 import { ADMIN_SECRET, type Api, type Contents, type FixtureCluster, PLACES } from './released_cluster.js';
 
-const PATIENT = { timeoutMs: TEST_TIMEOUT_MS };
+/** The options of a call that may wait as long as its test. */
+export const PATIENT = { timeoutMs: TEST_TIMEOUT_MS };
 
 /** Finds the id of a message by its queue and body. */
-type IdOf = (queue: string, body: string) => string;
+export type IdOf = (queue: string, body: string) => string;
 
 /** The handler of the recorded workflows. Its result shows which values came from their journals. */
 function resume(client: Client, parts: string): (message: Message<string>) => Promise<unknown[]> {

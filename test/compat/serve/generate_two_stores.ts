@@ -1,14 +1,17 @@
 /**
- * Writes the data folders and the backup of release 0.3.0 or 0.4.0 into test/fixtures, with a built checkout of that
+ * Writes the data folders and the backup of release 0.3.0 or later into test/fixtures, with a built checkout of that
  * release: `node dist/test/compat/serve/generate_two_stores.js RELEASE_FOLDER`.
  */
 import assert from 'node:assert/strict';
 import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { basename, resolve } from 'node:path';
+import type * as Sdk from '../../../src/ts/client.js';
 import { until } from '../../support/waiting.js';
 import { pack } from '../archive.js';
-import { fixtureFolder, versionOf } from '../names/releases.js';
+import { fixtureFolder, levelOfRelease, versionOf } from '../names/releases.js';
+import { importEntry } from '../names/sdk.js';
 import { ids, writeLevel4 } from './level_4_states.js';
+import { writeLevel5 } from './level_5_states.js';
 import { type Api, type Contents, filesOf, OPENED_AT_MS, WRITTEN_AT_MS } from './released_cluster.js';
 import { PUSH_KEY, PUSH_PORT, STORES, TwoStores } from './two_stores.js';
 import { lease, receipts, SETTINGS, send, sends, writeAll, YEAR_MS } from './write_states.js';
@@ -17,7 +20,9 @@ const [release] = process.argv.slice(2);
 assert.ok(release, 'usage: generate_two_stores.js RELEASE_FOLDER');
 const version = versionOf(release);
 const files = filesOf(version);
-const level_4_ids = version === '0.3.0' ? undefined : ids;
+const level = levelOfRelease(version);
+const known_ids = level >= 4 ? ids : undefined;
+const sdk = await importEntry<typeof Sdk>(resolve(release), 'phxqueue/client');
 
 /** Writes priorities, tenants, a source, and schedules that are not due when the fixtures are opened. */
 async function writeJobs(api: Api, queue: string, store: number): Promise<void> {
@@ -73,9 +78,11 @@ async function writePush(api: Api, queue: string, store: number): Promise<void> 
   await send(api, queue, { messages: [{ body: 'pushed' }] });
 }
 
-async function writePlace(api: Api, place: string): Promise<void> {
+async function writePlace({ fixture }: TwoStores, place: string): Promise<void> {
+  const { api } = fixture;
   await writeAll(api, place);
-  if (level_4_ids !== undefined) await writeLevel4(api, place);
+  if (level >= 4) await writeLevel4(api, place);
+  if (level >= 5) await writeLevel5(fixture, sdk, place);
   for (const store of STORES) {
     const prefix = `${place}-${store}`;
     await writeJobs(api, `${prefix}-jobs`, store);
@@ -94,14 +101,14 @@ async function writeFolders(program: string): Promise<unknown> {
       (await api.call<{ stores: { state: string }[] }>('GET', 'cluster/stores')).stores[1]?.state === 'active';
     await until('store 2 is active', areActive);
     await api.call('PATCH', 'cluster/stores/2', { weight: 120 });
-    await writePlace(api, 'checkpoint');
+    await writePlace(stores, 'checkpoint');
     for (const node of cluster.nodes) node.signal('SIGUSR2');
     for (const node of cluster.nodes) assert.equal(await node.logged(/^checkpoints:/), 'checkpoints: all');
-    await writePlace(api, 'log');
+    await writePlace(stores, 'log');
     await send(api, 'checkpoint-partitions', { messages: [{ key: 'account-0', body: 'after the checkpoint' }] });
     await rm(files.backup, { force: true });
     await stores.fixture.run('backup', 'create', files.backup);
-    const everything = await stores.everything(level_4_ids);
+    const everything = await stores.everything(known_ids);
     await Promise.all(cluster.nodes.map((node) => node.stop()));
     const folders = cluster.nodes.map(({ data }) => basename(data));
     await pack(cluster.folder, folders, files.folders);
@@ -117,9 +124,9 @@ async function readRestored(program: string): Promise<unknown> {
     await stores.restore(files.backup);
     await stores.start();
     const haveEnded = async (): Promise<boolean> =>
-      !/"in_flight":[1-9]/.test(JSON.stringify(await stores.everything(level_4_ids)));
+      !/"in_flight":[1-9]/.test(JSON.stringify(await stores.everything(known_ids)));
     await until('the leases have ended', haveEnded);
-    return await stores.everything(level_4_ids);
+    return await stores.everything(known_ids);
   } finally {
     await stores.close();
   }
@@ -132,6 +139,6 @@ const contents: Contents = {
   restored: await readRestored(program),
   sends,
   receipts,
-  ...(level_4_ids && { ids }),
+  ...(known_ids && { ids }),
 };
 await writeFile(files.contents, `${JSON.stringify(contents)}\n`);

@@ -10,27 +10,33 @@ export const UNIQUE = {
   replace: { dedup_id: 'draft', dedup_mode: 'replace', delay_ms: YEAR_MS, max_delay_ms: YEAR_MS },
 } as const;
 
-/** The id of each message of this file, by its queue and body. */
+/** The id of each message of `sendNamed`, by its queue and body. */
 export const ids: Record<string, string> = {};
 
-async function create(api: Api, queue: string, store: number, settings = {}): Promise<void> {
+/** Creates a queue that keeps results, in one store. */
+export async function create(api: Api, queue: string, store: number, settings = {}): Promise<void> {
   await api.call('PUT', `queues/${queue}`, { ...SETTINGS, stores: [store], keep_results: true, ...settings });
 }
 
 /** Sends a message whose body is `name` as JSON, and returns its path. */
-async function sendNamed(api: Api, queue: string, name: string, fields = {}): Promise<string> {
+export async function sendNamed(api: Api, queue: string, name: string, fields = {}): Promise<string> {
   const [id = ''] = (await send(api, queue, { messages: [{ body: JSON.stringify(name), ...fields }] })).ids;
   ids[`${queue} ${name}`] = id;
   return `queues/${queue}/messages/${id}`;
 }
 
-async function receiveOne(api: Api, queue: string): Promise<Message> {
-  const { messages } = await api.call<{ messages: Message[] }>('POST', `queues/${queue}/receive`, { wait_ms: 30_000 });
+/** Waits for a message of the default group, and leases it. */
+export async function receiveOne(api: Api, queue: string, fields = {}): Promise<Message> {
+  const { messages } = await api.call<{ messages: Message[] }>('POST', `queues/${queue}/receive`, {
+    wait_ms: 30_000,
+    ...fields,
+  });
   assert.ok(messages[0], `${queue} has a message`);
   return messages[0];
 }
 
-async function ackWithResult(api: Api, queue: string, result: string): Promise<void> {
+/** Receives the next message, and acknowledges it with a result. */
+export async function ackWithResult(api: Api, queue: string, result: string): Promise<void> {
   const acks = [{ receipt: (await receiveOne(api, queue)).receipt, result: JSON.stringify(result) }];
   assert.deepEqual(await api.call('POST', `queues/${queue}/ack`, { acks }), { results: [{ ok: true }] });
 }
@@ -48,8 +54,9 @@ async function startWorkflow(api: Api, queue: string, name: string) {
 /** Writes a workflow that waits for the signal `approved`, and has not read the signal `early`. */
 async function writeWaiting(api: Api, queue: string): Promise<void> {
   const { path, add } = await startWorkflow(api, queue, 'waiting');
-  await add('suspend', { name: 'approved', for: 'signal' });
+  // From level 5, a signal of any name would wake the suspended workflow.
   await api.call('POST', `${path}/signals/early`, { value: '"unread"' });
+  await add('suspend', { name: 'approved', for: 'signal' });
 }
 
 /** Writes a workflow in each kind of wait. One of the parent's two children in the other store has ended. */

@@ -62,7 +62,7 @@ export interface Contents {
   readonly sends: RecordedSend[];
   /** The receipt of the message in flight, by queue. */
   readonly receipts: Record<string, string>;
-  /** From release 0.4.0 on: the ids of the messages with the states of level 4, by queue and body. */
+  /** From release 0.4.0 on: the ids of the messages with the states of levels 4 and 5, by queue and body. */
   readonly ids?: Record<string, string>;
 }
 

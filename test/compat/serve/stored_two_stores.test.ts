@@ -10,6 +10,7 @@ import { assertEventually, until } from '../../support/waiting.js';
 import { unpack } from '../archive.js';
 import { withoutAdditions } from '../shape.js';
 import { assertLevel4 } from './check_level_4.js';
+import { assertLevel5 } from './check_level_5.js';
 import { assertDelivers, assertLevel, assertRemembers, consume } from './check_states.js';
 import { type Api, type Contents, filesOf, type Message, OPENED_AT_MS, PLACES } from './released_cluster.js';
 import { PREFIXES, PUSH_KEY, TwoStores } from './two_stores.js';
@@ -17,6 +18,7 @@ import { PREFIXES, PUSH_KEY, TwoStores } from './two_stores.js';
 const RELEASES = [
   { version: '0.3.0', level: 3 },
   { version: '0.4.0', level: 4 },
+  { version: '0.5.0', level: 5 },
 ];
 
 async function prepare(t: ExecutionContext): Promise<TwoStores> {
@@ -87,6 +89,7 @@ async function assertEffects(
   t: ExecutionContext,
   stores: TwoStores,
   contents: Contents,
+  level: number,
   is_restored: boolean,
 ): Promise<void> {
   const { api } = stores.fixture;
@@ -100,7 +103,8 @@ async function assertEffects(
     await assertDelivers(t, api, queue);
   }
   await assertJobs(t, stores);
-  if (contents.ids !== undefined) await assertLevel4(t, stores.fixture, contents);
+  if (level >= 4) await assertLevel4(t, stores.fixture, contents);
+  if (level >= 5) await assertLevel5(t, stores.fixture, contents, is_restored);
 }
 
 for (const { version, level } of RELEASES) {
@@ -119,11 +123,11 @@ for (const { version, level } of RELEASES) {
     const stores = await openFolders(t);
     await upgrade(t, stores);
     await assertWhole(t, stores, contents, contents.folders);
-    await assertEffects(t, stores, contents, false);
+    await assertEffects(t, stores, contents, level, false);
   });
 
   fullTest(`the data of release ${version} takes effect without cluster upgrade`, async (t) => {
-    await assertEffects(t, await openFolders(t), contents, false);
+    await assertEffects(t, await openFolders(t), contents, level, false);
   });
 
   fullTest(`two stores that are restored from a backup of release ${version} have all its data`, async (t) => {
@@ -133,6 +137,6 @@ for (const { version, level } of RELEASES) {
     await assertWhole(t, stores, contents, contents.restored);
     await upgrade(t, stores);
     await assertWhole(t, stores, contents, contents.restored);
-    await assertEffects(t, stores, contents, true);
+    await assertEffects(t, stores, contents, level, true);
   });
 }

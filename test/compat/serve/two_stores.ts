@@ -1,4 +1,4 @@
-/** Starts and reads the cluster of the fixtures of releases 0.3.0 and 0.4.0, which has two stores of one node each. */
+/** Starts and reads the cluster of the fixtures of release 0.3.0 and later, which has two stores of one node each. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer, type IncomingHttpHeaders } from 'node:http';
@@ -80,7 +80,7 @@ export class TwoStores {
 
   /**
    * Extends `Api.everything` with stores, tenants, results, schedules, sources, waiting sends and push settings. With
-   * the `ids` of a `Contents`, it also reads the states of level 4.
+   * the `ids` of a `Contents`, it also reads the states of levels 4 and 5.
    */
   async everything(ids?: Contents['ids']): Promise<unknown> {
     const { api } = this.fixture;
