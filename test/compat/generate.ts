@@ -16,9 +16,10 @@ import { generateLocks, generateStore } from './generate_data.js';
 import { generatePeerBytes } from './generate_peer_bytes.js';
 import { extractConfigKeys, schemaKeys } from './names/config_keys.js';
 import { commandNames, extractFlags } from './names/flags.js';
+import { jsonOutput } from './names/json_output.js';
 import { nodeNames } from './names/node.js';
 import { pythonNames } from './names/python.js';
-import { namesFolder, versionOf } from './names/releases.js';
+import { levelOfRelease, namesFolder, versionOf, WITH_SERVER_NAMES } from './names/releases.js';
 import { entriesOf, protoNames, runtimeNames, withDeclarations } from './names/sdk.js';
 import { deploymentMetrics, NAMES_LAYOUT, serverNames } from './names/servers.js';
 import { sqlNames } from './names/sql.js';
@@ -74,11 +75,13 @@ async function names(release: string): Promise<void> {
     await saveList('commands', await commandNames(release));
     for (const [category, list] of Object.entries(await nodeNames(release))) await saveList(category, list);
   }
+  if (levelOfRelease(version) >= 5) await saveList('json_output', await jsonOutput(release));
   if (entriesOf(release).includes('phxqueue/postgres')) await saveList('sql', await sqlNames(release));
   if (existsSync(join(release, 'clients', 'python'))) await saveList('python', await pythonNames(release));
   const deployment = await Deployment.prepare(NAMES_LAYOUT);
   try {
-    if (version !== FIRST_VERSION) return await saveList('metrics', await deploymentMetrics(deployment, release));
+    if (!WITH_SERVER_NAMES.some((each) => each === version))
+      return await saveList('metrics', await deploymentMetrics(deployment, release));
     let samples = 0;
     const found = await serverNames(deployment, release, () => ++samples === STATUS_SAMPLES);
     for (const [category, list] of Object.entries(found)) await saveList(category, list);

@@ -1,11 +1,13 @@
 /** Every public name of every release still exists. Adding a name needs no change to these tests. */
 import test, { type ExecutionContext } from 'ava';
+import { fullTest } from '../support/tiers.js';
 import { CURRENT, Deployment } from './deployment.js';
 import { type ConfigSamples, schemaKeys, UNKNOWN_KEY, unknownKeys } from './names/config_keys.js';
 import { commandNames, type Flags, flagError } from './names/flags.js';
+import { jsonOutput } from './names/json_output.js';
 import { nodeNames } from './names/node.js';
 import { hasInterpreter, pythonNames } from './names/python.js';
-import { RELEASES, type Release, released, since } from './names/releases.js';
+import { RELEASES, type Release, released, since, WITH_SERVER_NAMES } from './names/releases.js';
 import { protoNames, runtimeNames, withDeclarations } from './names/sdk.js';
 import { NAMES_LAYOUT, serverNames } from './names/servers.js';
 import { sqlNames } from './names/sql.js';
@@ -64,13 +66,13 @@ test('configuration keys of later releases are in the schemas', async (t) => {
 });
 
 // The tests that wait for servers run first and alone, because the others can hold them up beyond their time limit.
-test.serial('a deployment from files has all released metrics, and the routes and JSON keys of 0.1.0', async (t) => {
+test.serial('a deployment from files has all released metrics, routes and JSON keys', async (t) => {
   const deployment = await Deployment.forTest(t, NAMES_LAYOUT);
-  const status_keys = released('0.1.0', 'status_keys');
+  const status_keys = WITH_SERVER_NAMES.flatMap((version) => released(version, 'status_keys'));
   const names = await serverNames(deployment, CURRENT, (found) => status_keys.every((key) => found.has(key)));
   t.deepEqual(
     Object.entries(names).flatMap(([category, current]) =>
-      missing(t, category === 'metrics' ? RELEASES : ['0.1.0'], category, current),
+      missing(t, category === 'metrics' ? RELEASES : WITH_SERVER_NAMES, category, current),
     ),
     [],
   );
@@ -82,6 +84,10 @@ test.serial('released HTTP routes, their fields and the metrics of a node are se
     Object.entries(names).flatMap(([category, current]) => missing(t, since('0.2.0'), category, current)),
     [],
   );
+});
+
+fullTest('the subcommands of phxqueue print the released keys with --json', async (t) => {
+  t.deepEqual(missing(t, since('0.5.0'), 'json_output', await jsonOutput(CURRENT)), []);
 });
 
 test('released SQL functions accept the same calls, and tables keep their columns', async (t) => {

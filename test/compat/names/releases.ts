@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { CURRENT } from '../deployment.js';
 
 /** The releases whose names are recorded, oldest first. */
-export const RELEASES = ['0.1.0', '0.2.0', '0.3.0', '0.4.0'] as const;
+export const RELEASES = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.5.0'] as const;
 
 /** The version of a release whose names are recorded. */
 export type Release = (typeof RELEASES)[number];
@@ -13,6 +13,9 @@ export type Release = (typeof RELEASES)[number];
 export function since(first: Release): Release[] {
   return RELEASES.slice(RELEASES.indexOf(first));
 }
+
+/** The releases for which the routes and JSON keys of a deployment from files are recorded, besides its metrics. */
+export const WITH_SERVER_NAMES: readonly Release[] = ['0.1.0', ...since('0.5.0')];
 
 /** The version of a checkout. */
 export function versionOf(checkout: string): string {

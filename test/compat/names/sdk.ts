@@ -85,8 +85,10 @@ class TypeWalk {
     for (const property of checker.getPropertiesOfType(type)) {
       const is_own = property.declarations.some((declaration) => !declaration.path.includes('/node_modules/'));
       if (!is_own || property.name.includes('#')) continue;
-      this.names.push(`${path}.${property.name}`);
-      this.walk(checker.getTypeOfSymbol(property), `${path}.${property.name}`, depth + 1);
+      // The compiler's name for a symbol key ends with a number that differs between runs.
+      const member = `${path}.${property.name.replace(/@\d+$/, '')}`;
+      this.names.push(member);
+      this.walk(checker.getTypeOfSymbol(property), member, depth + 1);
     }
     for (const kind of [SignatureKind.Call, SignatureKind.Construct]) {
       for (const signature of checker.getSignaturesOfType(type, kind)) {
