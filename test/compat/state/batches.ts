@@ -1,9 +1,8 @@
 /** Produces logs with large sends, leases and acks, which the pair simulator lacks. */
-import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
-import { batchValue } from '../../../src/ts/paxos/core/value.js';
 import type { QueueSettings } from '../../../src/ts/protocol/messages.js';
 import { Random } from '../../sim/random.js';
 import type * as Fixture from '../../store/named/replicated/leases/fixture.js';
+import { valueOfCommands } from './recorded_logs.js';
 
 const RANDOM_COMMANDS = 120;
 const DRAIN_ROUNDS_MAX = 20;
@@ -162,7 +161,6 @@ export function batchLogs(fixture: typeof Fixture): { name: string; values: stri
   return Object.entries(WORKLOADS).map(([name, workload], index) => {
     const traffic = new Traffic(fixture, workload, index + 1);
     traffic.run();
-    const values = traffic.instances.map((commands) => Buffer.from(batchValue(ballotFrom(0), commands)));
-    return { name, values: values.map((value) => value.toString('hex')) };
+    return { name, values: traffic.instances.map(valueOfCommands) };
   });
 }

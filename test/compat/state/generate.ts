@@ -13,6 +13,7 @@ import type * as Worlds from '../../sim_queues/pairs/world.js';
 import type * as Fixture from '../../store/named/replicated/leases/fixture.js';
 import { fixtureFolder, levelOfRelease, versionOf } from '../names/releases.js';
 import { batchLogs } from './batches.js';
+import { level5Values } from './level_5_commands.js';
 import { applyValue, digestOf, digestOfResults, logsFile, operationsIn, type RecordedLog } from './recorded_logs.js';
 
 const SEEDS = 70;
@@ -67,7 +68,7 @@ async function record(seed: number): Promise<Run | null> {
   return run;
 }
 
-function recordBatches({ name, values }: Pick<RecordedLog, 'name' | 'values'>): RecordedLog {
+function withDigests({ name, values }: Pick<RecordedLog, 'name' | 'values'>): RecordedLog {
   const replica = new StoreStateMachine(1);
   const [digests, results]: [string[], string[]] = [[], []];
   for (const [index, hex] of values.entries()) {
@@ -82,16 +83,17 @@ function save(kind: 'command' | 'batch', recorded: readonly RecordedLog[]): Prom
 }
 
 await mkdir(fixtureFolder(version), { recursive: true });
-if (version !== '0.4.0') {
+const logs: RecordedLog[] = [];
+if (levelOfRelease(version) >= 5) {
   const fixture = await load<typeof Fixture>('test/store/named/replicated/leases/fixture.js');
-  await save('batch', batchLogs(fixture).map(recordBatches));
+  await save('batch', batchLogs(fixture).map(withDigests));
+  logs.push(withDigests({ name: 'level 5', values: level5Values(fixture) }));
 }
 const runs: Run[] = [];
 for (let seed = 1; seed <= SEEDS; seed += 1) {
   const run = await record(seed);
   if (run !== null) runs.push(run);
 }
-const logs: RecordedLog[] = [];
 const missing = new Set(runs.flatMap(({ covered }) => covered));
 for (let count = 0; count < RUNS_MAX; count += 1) {
   const gain = ({ covered }: Run): number => new Set(covered.filter((name) => missing.has(name))).size;

@@ -1,6 +1,8 @@
 /** The format of the Paxos logs that releases recorded, and their replay. */
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
+import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
+import { batchValue } from '../../../src/ts/paxos/core/value.js';
 import { commandsIn } from '../../../src/ts/paxos/driver/recovery.js';
 import { decode, type SendResponse } from '../../../src/ts/protocol/messages.js';
 import type { LeaseGrant } from '../../../src/ts/store/named/replicated/leases/grant.js';
@@ -8,7 +10,7 @@ import { CommandKind, decodeCommand } from '../../../src/ts/store/state/command.
 import type { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { fixtureFolder } from '../names/releases.js';
 
-/** The gzipped JSON file with a release's `RecordedLog`s: those of the pair simulator, or those of batches.ts. */
+/** The gzipped JSON file with a release's `RecordedLog`s: those with all kinds of command, or with large batches. */
 export function logsFile(version: string, kind: 'command' | 'batch'): string {
   return join(fixtureFolder(version), `${kind}_logs.json.gz`);
 }
@@ -20,7 +22,7 @@ export interface RecordedLog {
   readonly values: readonly string[];
   /** The digest of the release's snapshot after each instance. */
   readonly digests: readonly string[];
-  /** In the logs of batches: the digest of each instance's results. */
+  /** Except in the pair simulator's logs: the digest of each instance's results. */
   readonly results?: readonly string[];
 }
 
@@ -48,6 +50,11 @@ export function digestOfResults(hex: string, results: readonly unknown[]): strin
     ]);
   });
   return shortDigest(JSON.stringify(answers));
+}
+
+/** The value of an instance with these commands, in hexadecimal. */
+export function valueOfCommands(commands: readonly (readonly Uint8Array[])[]): string {
+  return Buffer.from(batchValue(ballotFrom(0), commands)).toString('hex');
 }
 
 /** Applies the value of an instance, and returns the results of its commands. */

@@ -74,5 +74,8 @@ function missingOperations(version: string, at_level: number, added: readonly st
 
 test('the recorded logs have the operations of jobs, workflows and moves at the level of their release', (t) => {
   t.deepEqual(missingOperations('0.4.0', 4), []);
-  t.deepEqual(missingOperations('0.5.0', 5, ['release_journals']), []);
+  t.deepEqual(
+    missingOperations('0.5.0', 5, ['release_journals', 'fail_step', 'continue_as_new', 'share', 'reset_time']),
+    [],
+  );
 });
