@@ -89,7 +89,7 @@ export class Session {
   link(queue: string): QueueLink {
     if (this.#is_closed) throw closedError();
     let link = this.#links.get(queue);
-    this.#unused.delete(queue);
+    if (this.#unused.size > 0) this.#unused.delete(queue);
     if (link === undefined) {
       if (this.#links.size >= this.#links_cleanup_at) this.#forgetIdleLinks();
       link = new QueueLink(this.#transport, queue);

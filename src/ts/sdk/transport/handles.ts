@@ -88,14 +88,14 @@ export class Handles {
   #compactAcks({ messages }: PlainAcks): CompactCall | undefined {
     const handle = messages[0] instanceof ReceivedRecord ? messages[0].handle : undefined;
     if (handle?.owner !== this) return undefined;
-    const [ids, leases, partitions]: [number[], number[], number[]] = [[], [], []];
-    for (const message of messages) {
-      if (!(message instanceof ReceivedRecord) || message.handle !== handle) return undefined;
-      ids.push(message.number);
-      leases.push(message.lease);
-      partitions.push(message.partition);
-    }
-    const payload = ACK_RECORDS.encode({ ids, leases, partitions: partitions.some(Boolean) ? partitions : undefined });
+    const hasHandle = (each: object): each is ReceivedRecord =>
+      each instanceof ReceivedRecord && each.handle === handle;
+    if (!messages.every(hasHandle)) return undefined;
+    const ids = messages.map(({ number }) => number);
+    const leases = messages.map(({ lease }) => lease);
+    const has_partitions = messages.some(({ partition }) => partition !== 0);
+    const partitions = has_partitions ? messages.map(({ partition }) => partition) : undefined;
+    const payload = ACK_RECORDS.encode({ ids, leases, partitions });
     const read = (reply: Buffer): object => withFailures(Array(ids.length).fill(ACKNOWLEDGED), outcomesIn(reply));
     return { kind: FrameKind.ACK_RECORDS, handle, payload, read };
   }

@@ -48,6 +48,8 @@ export class StreamCall {
   /** The number of messages that the call has got. */
   #received = 0;
   #is_cancelled = false;
+  /** Whether the stream will call `takeCredit`, so that further free slots need no notice. */
+  #has_offered = false;
   #resolve: (reply: unknown) => void = ignore;
   #reject: (error: PhxQueueError) => void = ignore;
   #compact: CompactCall | undefined;
@@ -128,6 +130,7 @@ export class StreamCall {
 
   /** Returns the part that states a subscription's new limit, if that has risen. */
   takeCredit(): FramePart | undefined {
+    this.#has_offered = false;
     const limit = this.#received + (this.#subscription?.credit() ?? 0);
     if (this.#is_cancelled || limit <= this.#limit) return undefined;
     this.#limits.push({ limit, sent_ms: now() });
@@ -150,7 +153,9 @@ export class StreamCall {
   }
 
   readonly #onCredit = (): void => {
-    if (this.#received + (this.#subscription?.credit() ?? 0) > this.#limit) this.#host.offerCredit(this);
+    if (this.#has_offered || this.#received + (this.#subscription?.credit() ?? 0) <= this.#limit) return;
+    this.#has_offered = true;
+    this.#host.offerCredit(this);
   };
 
   #abort(signal: AbortSignal): void {

@@ -15,12 +15,14 @@ const RESOLVED = Promise.resolve();
 export interface Start {
   /** Returns whether the handler is still running. It must not throw. `now_ms` is by `now()`. */
   start(now_ms: number): boolean;
+  /** The message that waits behind this one. Only the queue sets it. */
+  next?: Start | undefined;
 }
 
 class StartQueue {
-  #waiting: Start[] = [];
-  /** The number of messages at the front of `#waiting` that have had their turn. */
-  #taken = 0;
+  /** The ends of the list of waiting messages. An array would be allocated again whenever it has been empty. */
+  #first: Start | undefined;
+  #last: Start | undefined;
   #is_starting = false;
   #slice_began_ms: number | undefined;
   /** The latest handler, while it may still continue in a microtask and block the event loop there. */
@@ -34,7 +36,9 @@ class StartQueue {
 
   /** Starts a message now, or after those that wait. */
   add(start: Start): void {
-    this.#waiting.push(start);
+    if (this.#last === undefined) this.#first = start;
+    else this.#last.next = start;
+    this.#last = start;
     this.#continue();
   }
 
@@ -48,13 +52,14 @@ class StartQueue {
   #continue(): void {
     if (this.#is_starting) return;
     this.#is_starting = true;
-    for (let next = this.#waiting[this.#taken]; next !== undefined; next = this.#waiting[this.#taken]) {
+    for (let first = this.#first; first !== undefined; first = this.#first) {
       const now_ms = now();
       if (!this.#mayStart(now_ms)) break;
-      this.#taken += 1;
-      if (next.start(now_ms)) this.#running = next;
+      this.#first = first.next;
+      first.next = undefined;
+      if (first === this.#last) this.#last = undefined;
+      if (first.start(now_ms)) this.#running = first;
     }
-    if (2 * this.#taken > this.#waiting.length) [this.#waiting, this.#taken] = [this.#waiting.slice(this.#taken), 0];
     this.#is_starting = false;
   }
 
