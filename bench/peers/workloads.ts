@@ -4,8 +4,9 @@ import type { Broker, BrokerQueue } from './broker.js';
 
 /** The consumer's limit, unless it drains a backlog. */
 const SLOTS = 1_000;
-/** A backlog has this many messages for each second of a round, which is more than any system drains. */
-const BACKLOG_PER_S = { plain: 8_000, prefetched: 80_000 };
+/** The messages of a backlog for each second of a round. One size for all systems would take the slow ones long to fill. */
+const BACKLOG_PER_S = { first: 8_000, max: 512_000 };
+const BACKLOG_ENDED = new Error('the backlog was too short for the round');
 
 /** A load that every system gets. */
 export interface Workload {
@@ -62,19 +63,33 @@ export const WORKLOADS: readonly Workload[] = [
 type Call = MeasuredCalls['call'];
 
 let queues_created = 0;
+/** By system and part: the size of backlog that its rounds have needed so far. */
+const backlogs_per_s = new Map<string, number>();
 
-/** Measures one round on a new queue. */
+/** Measures one round on a new queue. A round that drains its whole backlog is repeated with twice as many messages. */
 export async function measureRound(broker: Broker, workload: Workload, seconds: number): Promise<CallStats> {
+  const name = `${broker.name} ${workload.part}`;
+  for (let per_s = backlogs_per_s.get(name) ?? BACKLOG_PER_S.first; ; per_s *= 2) {
+    backlogs_per_s.set(name, per_s);
+    try {
+      return await measureOnce(broker, workload, seconds, per_s * seconds);
+    } catch (error) {
+      if (error !== BACKLOG_ENDED || per_s >= BACKLOG_PER_S.max) throw error;
+    }
+  }
+}
+
+async function measureOnce(broker: Broker, workload: Workload, seconds: number, backlog: number): Promise<CallStats> {
   const { payload_bytes, concurrency, rate_per_s, length = 1, warm_up_ms } = workload;
   queues_created += 1;
   const queue = await broker.createQueue(`bench-${queues_created}`);
-  const call = await (workload.drains ? prepareDraining(queue, workload, seconds) : prepareSending(queue, workload));
+  const call = await (workload.drains ? prepareDraining(queue, workload, backlog) : prepareSending(queue, workload));
   const servers = broker.pids.map((pid) => ({ pid, writtenBytes: async () => 0 }));
   const calls = { seconds: seconds * length, warm_up_ms, items: 1, payload_bytes, servers, call };
   const stats = await (rate_per_s === undefined
     ? measureClosedLoop({ callers: concurrency, ...calls })
-    : measureOpenLoop({ calls_per_s: rate_per_s, ...calls }));
-  await queue.delete();
+    : measureOpenLoop({ calls_per_s: rate_per_s, ...calls })
+  ).finally(() => queue.delete());
   return { ...stats, written_per_payload_byte: null };
 }
 
@@ -97,12 +112,11 @@ async function prepareSending(queue: BrokerQueue, { payload_bytes, keyed, consum
 async function prepareDraining(
   queue: BrokerQueue,
   { payload_bytes, prefetch }: Workload,
-  seconds: number,
+  count: number,
 ): Promise<Call> {
   const body = '.'.repeat(payload_bytes);
-  const backlog_per_s = prefetch === undefined ? BACKLOG_PER_S.plain : BACKLOG_PER_S.prefetched;
   let backlog = 0;
-  for (; backlog < backlog_per_s * seconds; backlog += SLOTS) {
+  for (; backlog < count; backlog += SLOTS) {
     await Promise.all(Array.from({ length: SLOTS }, () => queue.send(body, undefined)));
   }
   let [handled, counted] = [0, 0];
@@ -113,7 +127,7 @@ async function prepareDraining(
   };
   await queue.consume(1, handle, prefetch);
   return async () => {
-    if (counted === backlog) throw new Error('the backlog was too short for the round');
+    if (counted === backlog) throw BACKLOG_ENDED;
     if (counted === handled) {
       await new Promise<void>((resolve) => {
         onHandled = resolve;
