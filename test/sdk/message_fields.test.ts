@@ -49,9 +49,13 @@ const SAMPLES: Record<FieldName | 'body' | 'headers', Sample> = {
     expected: true,
   },
   dedup_mode: {
-    options: { dedupId: 'pending', dedupMode: 'pending', delayMs: 60 * MINUTE_MS },
-    read: async (_, queue) => (await queue.send(BYTES, { dedupId: 'pending', dedupMode: 'pending' })).duplicate,
-    expected: true,
+    options: { dedupId: 'latest', dedupMode: 'replace', delayMs: 60 * MINUTE_MS },
+    read: async (_, queue) => {
+      await queue.send(BYTES, { dedupId: 'latest', dedupMode: 'replace' });
+      const delayed = await all(queue.peek({ state: 'delayed' }));
+      return delayed.some(({ headers }) => headers['sample'] === 'dedup_mode') ? 'kept' : 'replaced';
+    },
+    expected: 'replaced',
   },
   max_delay_ms: {
     options: { dedupId: 'series', dedupMode: 'replace', delayMs: 90 * MINUTE_MS, maxDelayMs: 30 * MINUTE_MS },
@@ -96,14 +100,16 @@ async function checkSamples(t: ExecutionContext, queue: Queue<Uint8Array>, way: 
   const received = await queue.receive({ max: NAMES.length });
   await Promise.all(received.map((message) => message.nack()));
   const delayed = await all(queue.peek({ state: 'delayed' }));
+  const found: Record<string, unknown> = {};
   for (const name of NAMES) {
     const delivered = received.find(({ headers }) => headers['sample'] === name);
     // `bytes` is a copy, which the application may change.
     delivered?.bytes.fill(0);
     const { dueAt, sentAt } = delayed.find(({ headers }) => headers['sample'] === name) ?? {};
     const seen = { delivered, due_at: dueAt, due_minutes: minutesBetween(sentAt, dueAt) };
-    t.deepEqual(await SAMPLES[name].read(seen, queue), SAMPLES[name].expected, `${name} ${way}`);
+    found[name] = await SAMPLES[name].read(seen, queue);
   }
+  t.deepEqual(found, Object.fromEntries(NAMES.map((name) => [name, SAMPLES[name].expected])), `the fields ${way}`);
 }
 
 function minutesBetween(from: Date | undefined, to: Date | undefined): number {

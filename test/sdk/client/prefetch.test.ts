@@ -46,10 +46,12 @@ for (const transport of ['auto', 'http'] as const) {
     queue.work(() => Promise.all([started.open(), finish.opened]), { prefetch: 500 });
     await started.opened;
     await untilCount(queue, 'inFlight', 1);
+    await queue.send(4);
+    t.like(await queue.group().info(), { inFlight: 1, ready: 4 });
     const attempts: number[] = [];
     queue.work(({ attempt }) => attempts.push(attempt));
-    await untilCount(queue, 'acknowledged', 3);
-    t.deepEqual(attempts, [1, 1, 1]);
+    await untilCount(queue, 'acknowledged', 4);
+    t.deepEqual(attempts, [1, 1, 1, 1]);
   });
 
   test(`${transport}: close costs the waiting messages no attempt`, async (t) => {
