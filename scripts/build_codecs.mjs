@@ -19,6 +19,8 @@ const ROOTS = [
   'ScheduleEntry',
 ];
 const LENGTH_DELIMITED = 2;
+/** The `bytes` fields that every replica reads for every message, with the reader's cheaper method for each. */
+const BYTES_READERS = { 'SentMessage.record': 'plainContent', 'SentMessage.dedup_digest': 'optionalContent' };
 
 /** Returns the source of the module, given the reflection objects of all messages. */
 export function codecsSource(messages) {
@@ -65,7 +67,8 @@ function readCases(field) {
   const nested = (body) =>
     `case ${id * 8 + LENGTH_DELIMITED}: { const end = reader.enter(); ${body} reader.end = end; break; }`;
   if (resolvedType) return [nested(store(`read${resolvedType.name}(reader${repeated ? '' : `, ${target}`})`))];
-  const read = store(`reader.${type === 'bytes' ? 'content' : type}()`);
+  const method = type === 'bytes' ? (BYTES_READERS[`${field.parent.name}.${field.name}`] ?? 'content') : type;
+  const read = store(`reader.${method}()`);
   const single = `case ${id * 8 + protobuf.types.basic[type]}: ${read} break;`;
   return repeated && type in protobuf.types.packed
     ? [single, nested(`while (reader.pos < reader.end) ${read}`)]
@@ -86,34 +89,35 @@ export function omittedValueOf(field) {
   return is_scalar && id >= 30 && id <= 99 && fullName.startsWith('.phxqueue.queues.') ? defaultOf(field) : undefined;
 }
 
+/** The function adds the length of each sub-message and packed list to `lengths`, in the order in which they are written. */
 function sizeSource({ name, fieldsArray: fields }) {
-  const lines = eachValue(fields, (field, tag) => {
-    const size =
-      field.resolvedType || field.is_packed
-        ? `SIZE_OF.delimited(${contentSize(field)})`
-        : `SIZE_OF.${field.type}(value)`;
-    return `size += ${protobuf.Writer.create().uint32(tag).len} + ${size};`;
+  const lines = eachValue(fields, ({ type, resolvedType, is_packed }, tag) => {
+    if (!resolvedType && !is_packed) return `size += ${tag.length} + SIZE_OF.${type}(value);`;
+    const measure = is_packed
+      ? `let length = 0; for (const each of value) length += SIZE_OF.${type}(each); lengths.push(length);`
+      : `const at = lengths.push(0) - 1; const length = sizeOf${resolvedType.name}(value, lengths); lengths[at] = length;`;
+    return `${measure} size += ${tag.length} + SIZE_OF.delimited(length);`;
   });
-  return `\nfunction sizeOf${name}(message: Init<${name}>): number {\n  let size = 0;\n${lines}  return size;\n}\n`;
+  const parameters = `message: Init<${name}>, ${lines.includes('lengths.push') ? '' : '_'}lengths: number[]`;
+  return `\nfunction sizeOf${name}(${parameters}): number {\n  let size = 0;\n${lines}  return size;\n}\n`;
 }
 
 function writerSource({ name, fieldsArray: fields }) {
-  const lines = eachValue(fields, (field, tag) => {
-    const { type, resolvedType, is_packed } = field;
-    if (!resolvedType && !is_packed) return `writer.uint32(${tag}); writer.${type}(value);`;
+  const lines = eachValue(fields, ({ type, resolvedType, is_packed }, tag) => {
+    const head = tag.map((byte) => `writer.buffer[writer.pos++] = ${byte};`).join(' ');
+    if (!resolvedType && !is_packed) return `${head} writer.${type}(value);`;
     const content = is_packed
       ? `for (const each of value) writer.${type}(each);`
       : `write${resolvedType.name}(writer, value);`;
-    return `writer.uint32(${tag}); writer.uint32(${contentSize(field)}); ${content}`;
+    return `${head} writer.nextLength(); ${content}`;
   });
   return `\nfunction write${name}(writer: WireWriter, message: Init<${name}>): void {\n${lines}}\n`;
 }
 
-function contentSize({ type, resolvedType }) {
-  return resolvedType ? `sizeOf${resolvedType.name}(value)` : `SIZE_OF.packed(value, SIZE_OF.${type})`;
-}
-
-/** Returns code that runs a statement for each `value` that gets a tag, in the order of the field numbers. */
+/**
+ * Returns code that runs a statement for each `value` that gets a tag, in the order of the field numbers.
+ * `statementOf` gets the bytes of the tag.
+ */
 function eachValue(fields, statementOf) {
   const lines = fields
     .toSorted((one, other) => one.id - other.id)
@@ -121,7 +125,9 @@ function eachValue(fields, statementOf) {
       const { id, name, type, repeated, resolvedType, options } = each;
       const is_packed = repeated && options?.packed === true;
       const tag = id * 8 + (resolvedType || is_packed ? LENGTH_DELIMITED : protobuf.types.basic[type]);
-      const statement = statementOf({ type, resolvedType, is_packed }, tag);
+      const statement = statementOf({ type, resolvedType, is_packed }, [
+        ...protobuf.Writer.create().uint32(tag).finish(),
+      ]);
       const field = `message.${name}`;
       const omitted = omittedValueOf(each);
       const has_values = is_packed ? ` && ${field}.length > 0` : omitted ? ` && ${field} !== ${omitted}` : '';

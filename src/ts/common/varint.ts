@@ -18,7 +18,7 @@ export function writeVarint(target: Uint8Array, start: number, value: number): n
 
 /** Returns the number of bytes that `writeVarint` writes for `value`. */
 export function varintBytes(value: number): number {
-  let bytes = 1;
-  for (let rest = value; rest >= 0x80; rest = rest > UINT32_MAX ? Math.floor(rest / 0x80) : rest >>> 7) bytes += 1;
-  return bytes;
+  if (value < 0x80) return 1;
+  const bits = value > UINT32_MAX ? 64 - Math.clz32(value / 2 ** 32) : 32 - Math.clz32(value);
+  return ((bits + 6) / 7) | 0;
 }

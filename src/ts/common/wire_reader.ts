@@ -32,6 +32,12 @@ export class WireReader {
   /** Reads a tag: field number · 8 + wire type. */
   tag(): number {
     const start = this.pos;
+    const first = this.bytes[start] ?? 0;
+    // The fields 1 to 15 have tags of one byte.
+    if (first >= 8 && first < 0x80 && start < this.end) {
+      this.pos = start + 1;
+      return first;
+    }
     this.varint();
     const tag = this.low;
     if (this.high !== 0 || tag >>> 3 === 0 || this.pos - start > TAG_BYTES_MAX) throw malformed('tag', start);
@@ -141,6 +147,21 @@ export class WireReader {
     const content = this.bytes.subarray(this.pos, end);
     this.pos = end;
     return content;
+  }
+
+  /** Like `content`, but never returns a `Buffer`, which takes longer to create. */
+  plainContent(): Uint8Array {
+    const end = this.contentEnd();
+    const content = new Uint8Array(this.bytes.buffer, this.bytes.byteOffset + this.pos, end - this.pos);
+    this.pos = end;
+    return content;
+  }
+
+  /** Like `content`, but returns `NO_BYTES` instead of creating an empty view. */
+  optionalContent(): Uint8Array {
+    if (this.pos >= this.end || this.bytes[this.pos] !== 0) return this.content();
+    this.pos += 1;
+    return NO_BYTES;
   }
 
   /**

@@ -41,7 +41,7 @@ export const SessionState = { JOINING: 0, SERVING: 1, STANDBY: 2, LEAVING: 3 } a
 /** A generated codec that needs no conversion for protobufjs. */
 interface BatchCodec {
   read(reader: WireReader): object;
-  sizeOf(message: object): number;
+  sizeOf(message: object, lengths: number[]): number;
   write(writer: WireWriter, message: object): void;
 }
 
@@ -71,7 +71,8 @@ export function decode<Name extends MessageName>(name: Name, bytes: Uint8Array):
 export function encode<Name extends MessageName>(name: Name, message: Init<Messages[Name]>): Uint8Array {
   const codec = BATCH_CODEC_OF.get(name);
   if (codec === undefined) return SCHEMAS[name].codec.encode(toGenerated(name, message as object)).finish();
-  const writer = new WireWriter(codec.sizeOf(message as object));
+  const lengths: number[] = [];
+  const writer = new WireWriter(codec.sizeOf(message as object, lengths), lengths);
   codec.write(writer, message as object);
   assert(writer.pos === writer.buffer.length, 'a message fills the buffer that was sized for it');
   return writer.buffer;

@@ -16,18 +16,24 @@ export const SIZE_OF = {
   string: (value: string): number => SIZE_OF.delimited(isShortAscii(value) ? value.length : Buffer.byteLength(value)),
   /** The size of some content together with its length. */
   delimited: (content_bytes: number): number => varintBytes(content_bytes) + content_bytes,
-  /** The size of the content of a packed list. */
-  packed: <Value>(values: readonly Value[], sizeOf: (value: Value) => number): number =>
-    values.reduce((sum, value) => sum + sizeOf(value), 0),
 };
 
 /** Fills a buffer of a known size. */
 export class WireWriter {
   readonly buffer: Buffer;
   pos = 0;
+  readonly #lengths: readonly number[];
+  #lengths_written = 0;
 
-  constructor(size: number) {
+  /** `lengths` has those of the sub-messages and packed lists, which the caller has measured to find the size. */
+  constructor(size: number, lengths: readonly number[] = []) {
     this.buffer = Buffer.allocUnsafe(size);
+    this.#lengths = lengths;
+  }
+
+  /** Writes the length of the next sub-message or packed list. */
+  nextLength(): void {
+    this.pos = writeVarint(this.buffer, this.pos, this.#lengths[this.#lengths_written++] ?? 0);
   }
 
   bool(value: boolean): void {
