@@ -211,7 +211,10 @@ export class QueueContext {
    * at half speed, so that delays still end and the agreed time catches up.
    */
   now(paxos_group: number): Times {
-    const state = this.state(paxos_group);
+    return this.#nowIn(paxos_group, this.state(paxos_group));
+  }
+
+  #nowIn(paxos_group: number, state: Times): Times {
     const clock_ms = Math.max(this.#clocks.get(paxos_group)?.now_ms() ?? 0, state.clock_ms);
     const { log, environment } = this.options;
     const agreed_ms = log.clock?.now_ms();
@@ -224,8 +227,9 @@ export class QueueContext {
 
   /** A command with a time that is ahead could follow a reset of the time in the log, and undo it. */
   #timesToStamp(paxos_group: number, level: number): Times {
-    const now = this.now(paxos_group);
-    const is_slowed = now.wall_ms === slowestWallMs(this.state(paxos_group), now.clock_ms);
+    const state = this.state(paxos_group);
+    const now = this.#nowIn(paxos_group, state);
+    const is_slowed = now.wall_ms === slowestWallMs(state, now.clock_ms);
     return is_slowed && hasFeature(level, 'time_resets') ? { clock_ms: now.clock_ms, wall_ms: HALF_SPEED } : now;
   }
 
@@ -251,8 +255,9 @@ export class QueueContext {
   partition(target: QueueTarget): Partition {
     const paxos_group = this.paxosGroupOf(target);
     this.checkMaster(paxos_group);
-    this.state(paxos_group).checkCluster(target.cluster_id);
-    return this.state(paxos_group).get(target.queue_uid, target.queue_id);
+    const state = this.state(paxos_group);
+    state.checkCluster(target.cluster_id);
+    return state.get(target.queue_uid, target.queue_id);
   }
 
   /**

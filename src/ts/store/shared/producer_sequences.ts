@@ -155,7 +155,9 @@ export class GroupSequences {
    */
   lookup(queue_id: number, producer: string): (sequence: number) => number | undefined {
     const state = this.#producers.get(keyOf(queue_id, producer));
-    return (sequence) => (state === undefined ? undefined : knownCursor(state, sequence));
+    if (state === undefined) return () => undefined;
+    const new_from = Math.max(state.open.last + 1, state.settled_below);
+    return (sequence) => (sequence >= new_from ? undefined : knownCursor(state, sequence));
   }
 
   /** Lowers every time that is later than `to_ms` to it. A future time would make every repeated send look forgotten. */

@@ -111,6 +111,11 @@ export class StoreStateMachine implements StateMachine {
     return state;
   }
 
+  /** The current states of all Paxos groups. */
+  get paxos_groups(): readonly GroupState[] {
+    return this.#groups;
+  }
+
   /** Shorthand for `group(group).features`. */
   features(group: number): FeatureStates {
     return this.group(group).features;

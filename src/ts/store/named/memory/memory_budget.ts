@@ -256,8 +256,8 @@ export class MemoryBudget {
   /** A cheap check that every queue has room, which needs no current accounts. */
   #isPlentiful(): boolean {
     let [state_bytes, largest_bytes] = [0, 0];
-    for (let paxos_group = 0; paxos_group < this.#context.options.log.groups; paxos_group += 1) {
-      const bytes = this.#context.state(paxos_group).state_bytes;
+    for (const { features } of this.#context.options.machine.paxos_groups) {
+      const bytes = features.partitions.state_bytes;
       state_bytes += bytes;
       largest_bytes = Math.max(largest_bytes, bytes);
     }

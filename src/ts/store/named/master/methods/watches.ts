@@ -145,8 +145,13 @@ export class Watches {
   available(target: Required<CommandTarget>): number {
     const partition = this.#context.find(target);
     const group = partition?.groups.get(target.group_id);
-    if (partition === undefined || group === undefined || this.#rates.throttledMs(group) > 0) return 0;
-    if (this.#context.state(this.#context.paxosGroupOf(target)).placements.isSuspended(partition)) return 0;
+    return partition === undefined || group === undefined ? 0 : this.#availableIn(partition, group);
+  }
+
+  #availableIn(partition: Partition, group: LeaseGroup): number {
+    // A worker that keeps up asks after every command, and nearly always finds all messages in flight.
+    if (group.ledger.open_count === group.unsettled.in_flight.size || this.#rates.throttledMs(group) > 0) return 0;
+    if (this.#context.state(this.#context.paxosGroupOf(partition)).placements.isSuspended(partition)) return 0;
     return this.#context.memory.available(partition, group);
   }
 
@@ -266,7 +271,7 @@ export class Watches {
     }
     if (rivals === null) return false;
     const supply = this.#supplyOf(partition, group);
-    const available = this.available(target);
+    const available = this.#availableIn(partition, group);
     const free = supply.free(available);
     if (free === 0) return false;
     // The count leaves out the later messages of a key, so a worker that takes those too is not held to its part.

@@ -60,10 +60,12 @@ export class Timings {
   settling(ids: readonly number[], leases: readonly number[], wall_ms: number): (applied: readonly boolean[]) => void {
     const starts = ids.map((id, at) => {
       const delivery = this.#group.unsettled.get(id);
-      if (delivery === undefined || delivery.lease !== leases[at]) return 0;
+      const lease = leases[at] ?? 0;
+      if (delivery?.lease !== lease) return 0;
+      const { first_received_ms } = delivery;
       // A wake moves `ready_ms` past the first delivery.
-      const is_first = delivery.attempts <= 1 && delivery.ready_ms <= delivery.first_received_ms;
-      return this.#retry_starts.get(delivery.lease) || (is_first ? delivery.first_received_ms : 0);
+      const is_first = delivery.attempts <= 1 && delivery.ready_ms <= first_received_ms;
+      return this.#retry_starts.get(lease) || (is_first ? first_received_ms : 0);
     });
     return (applied) => {
       for (let at = 0; at < starts.length; at += 1) {

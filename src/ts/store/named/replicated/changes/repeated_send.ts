@@ -13,7 +13,13 @@ export function checkRemembered(
   wall_ms: number,
 ): void {
   if (attempt === undefined) return;
-  const runs = messages.map(({ sequence }) => ({ first: sequence, items: 1 }));
+  const runs: { first: number; items: number }[] = [];
+  for (const { sequence } of messages) {
+    const run = runs.at(-1);
+    // The number 0 means none, so no run continues from it.
+    if (run !== undefined && run.first > 0 && sequence === run.first + run.items) run.items += 1;
+    else runs.push({ first: sequence, items: 1 });
+  }
   const began_ms = attempt.age_ms > 0 ? wall_ms - attempt.age_ms : undefined;
   if (!sequences.isForgotten(queue_id, { producer, runs }, queue.queue_uid, began_ms)) return;
   const problem = `queue "${queue.name}" has had too many senders to know whether an earlier attempt was stored`;

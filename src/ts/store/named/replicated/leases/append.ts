@@ -12,6 +12,7 @@ import type { CommandContext } from './command.js';
 import { digestText } from './digests.js';
 import { MAX_BYTES_ID } from './limit_shares.js';
 import { DEDUP_IDS_MAX, SEND_STATE_BYTES_MAX, STATE_BYTES_MAX } from './limits.js';
+import { MessageRun } from './message_ref.js';
 import type { Partition } from './partition.js';
 import { findReplaceable, freedBy } from './replacements.js';
 import { storeReturned } from './returns.js';
@@ -59,17 +60,28 @@ export function appendMessages(
   // A copy of a pub's item has the item's cursor as its id.
   const is_copy = kindOf(send) === 'pub_copy';
   const [ids, replaced]: [number[], number[]] = [[], []];
-  for (const [index, message] of messages.entries()) {
+  const is_run = partition.allows_runs && messages.every((message) => fitsRun(partition, message));
+  const run = is_run ? new MessageRun() : undefined;
+  for (const message of messages) {
+    const index = ids.length;
     const original = originals[index];
     if (original === undefined && send.returned !== undefined) ids.push(storeReturned(partition, send, index, now));
     else if (original === undefined)
-      ids.push(store(partition, message, is_copy ? message.sequence : undefined, replaced, now));
+      ids.push(store(partition, message, is_copy ? message.sequence : undefined, replaced, now, run));
     else ids.push(typeof original === 'number' ? original : (ids[original.index] ?? 0));
   }
+  if (run?.refs.length) partition.makeRunReady(run, wall_ms);
   // This may use up positions. Doing it last keeps the ids of a send consecutive.
   for (const id of replaced) partition.control?.retire(id);
   recordSequences(state, partition, send, ids, wall_ms);
   return { ids, duplicates: originals.map((original) => original !== undefined) };
+}
+
+/** Whether a message is ready at once, in lane 0, and needs no other state than the window of `dedup_id`s. */
+function fitsRun({ settings }: Partition, message: SentMessage): boolean {
+  const { due_ms, lane, dedup_mode, dedup_digest, retry, schedule, parent } = message;
+  if (dedup_mode !== DedupMode.window || (settings.keep_results && dedup_digest.length > 0)) return false;
+  return due_ms === 0 && lane === 0 && retry === undefined && schedule === '' && parent === undefined;
 }
 
 /** Stores the messages that a send has stored in another copy of the partition, under the same ids, without limits. */
@@ -120,7 +132,8 @@ function recordSequences(
 /** Groups the messages whose sequence numbers and ids are both consecutive. A send usually makes one run. */
 function runsOf(messages: readonly SentMessage[], ids: readonly number[]): SequenceRun[] {
   const runs: { first: number; items: number }[] = [];
-  for (const [index, { sequence }] of messages.entries()) {
+  for (let index = 0; index < messages.length; index += 1) {
+    const sequence = messages[index]?.sequence ?? 0;
     const run = runs.at(-1);
     const continues =
       run !== undefined && sequence === run.first + run.items && ids[index] === (ids[index - 1] ?? 0) + 1;
@@ -226,7 +239,7 @@ export function idsWithDigest({ dedup, control, settings }: Partition, digest: U
 
 /**
  * Returns the id of the message, which is its first position unless one is given. If it replaces another message, it
- * adds that one's id to `replaced`.
+ * adds that one's id to `replaced`. With `run`, it adds the message to that, and the caller makes it ready.
  */
 function store(
   partition: Partition,
@@ -234,6 +247,7 @@ function store(
   given_id: number | undefined,
   replaced: number[],
   now: CommandContext,
+  run?: MessageRun,
 ): number {
   const { record, key_hash, dedup_digest, dedup_mode, max_delay_ms, retry, lane } = message;
   const earlier = dedup_mode === DedupMode.replace ? findReplaceable(partition, message, now.wall_ms) : undefined;
@@ -247,6 +261,7 @@ function store(
   // A message that is already due still waits for the due messages that one command could not release.
   const must_wait = due_ms > now.wall_ms || (due_ms > 0 && partition.delayed.next_due_ms <= now.wall_ms);
   if (must_wait) partition.delayed.add(ref);
+  else if (run !== undefined) run.add(ref);
   else partition.makeReady(ref);
   if (earlier !== undefined) replaced.push(earlier.id);
   if (retry !== undefined) partition.useControl().setRetries(id, retry);

@@ -70,6 +70,15 @@ class Page {
   /** The index of each row in its heap, and its batch. Neither is part of the buffer that a snapshot shares. */
   readonly heap_indexes = new Array<number>(PAGE_ROWS).fill(0);
   readonly batches = new Array<LeaseBatch | null>(PAGE_ROWS).fill(null);
+
+  /** Returns `view`, after copying it if a snapshot refers to it. */
+  writable(): DataView {
+    if (this.is_shared) {
+      this.view = new DataView(this.view.buffer.slice(0));
+      this.is_shared = false;
+    }
+    return this.view;
+  }
 }
 
 /** Numbered rows. A new row gets the lowest free number, so replicas agree on it and the last pages can be freed. */
@@ -86,13 +95,39 @@ export class DeliveryRows {
     page.used |= 1 << index;
     if (page.used === -1) this.#open.delete(number);
     const row = number * PAGE_ROWS + index + 1;
-    writeRef(this.#writable(row), offsetOf(row), ref);
-    this.setFloat(row, RowField.lane, ref.lane);
+    const view = page.writable();
+    writeRef(view, index * ROW_BYTES, ref);
+    view.setFloat64(index * ROW_BYTES + RowField.lane, ref.lane, true);
     return row;
   }
 
+  /** Puts a new row in flight, and counts the attempt. */
+  startLease(row: number, lease: number, received_ms: number, due_ms: number): void {
+    const view = this.#pageOf(row).writable();
+    const at = offsetOf(row);
+    view.setUint32(at + RefField.attempts, view.getUint32(at + RefField.attempts, true) + 1, true);
+    view.setUint32(at + RowField.state, DeliveryState.IN_FLIGHT, true);
+    view.setFloat64(at + RowField.lease, lease, true);
+    view.setFloat64(at + RowField.first_received_ms, received_ms, true);
+    view.setFloat64(at + RowField.due_ms, due_ms, true);
+  }
+
+  /** Whether a row is in flight under a lease, has no marks, and is the first of its key. */
+  hasPlainLease(row: number, lease: number): boolean {
+    const { view } = this.#pageOf(row);
+    const at = offsetOf(row);
+    return (
+      lease !== 0 &&
+      view.getFloat64(at + RowField.lease, true) === lease &&
+      view.getUint32(at + RowField.state, true) === DeliveryState.IN_FLIGHT &&
+      view.getUint32(at + RowField.previous, true) === 0
+    );
+  }
+
   free(row: number): void {
-    const [page, view, at] = [this.#pageOf(row), this.#writable(row), offsetOf(row)];
+    const page = this.#pageOf(row);
+    const view = page.writable();
+    const at = offsetOf(row);
     for (let field = 0; field < ROW_BYTES; field += 8) view.setFloat64(at + field, 0);
     if (page.used === -1) this.#open.add(pageNumberOf(row));
     page.used &= ~(1 << (row - 1));
@@ -106,7 +141,9 @@ export class DeliveryRows {
   }
 
   ref(row: number): MessageRef {
-    return readRef(this.#pageOf(row).view, offsetOf(row), this.float(row, RowField.lane));
+    const { view } = this.#pageOf(row);
+    const at = offsetOf(row);
+    return readRef(view, at, view.getFloat64(at + RowField.lane, true));
   }
 
   float(row: number, field: number): number {
@@ -114,7 +151,9 @@ export class DeliveryRows {
   }
 
   setFloat(row: number, field: number, value: number): void {
-    this.#writable(row).setFloat64(offsetOf(row) + field, value, true);
+    this.#pageOf(row)
+      .writable()
+      .setFloat64(offsetOf(row) + field, value, true);
   }
 
   uint(row: number, field: number): number {
@@ -122,7 +161,9 @@ export class DeliveryRows {
   }
 
   setUint(row: number, field: number, value: number): void {
-    this.#writable(row).setUint32(offsetOf(row) + field, value, true);
+    this.#pageOf(row)
+      .writable()
+      .setUint32(offsetOf(row) + field, value, true);
   }
 
   state(row: number): DeliveryState {
@@ -151,8 +192,18 @@ export class DeliveryRows {
     return this.#pages[pageNumberOf(row)]?.batches[indexOf(row)] ?? null;
   }
 
-  setBatch(row: number, batch: LeaseBatch | null): void {
+  setBatch(row: number, batch: LeaseBatch): void {
     this.#pageOf(row).batches[indexOf(row)] = batch;
+  }
+
+  /** Takes a row out of its batch, if it has one, and returns that batch. */
+  leaveBatch(row: number): LeaseBatch | null {
+    const { batches } = this.#pageOf(row);
+    const index = indexOf(row);
+    const batch = batches[index] ?? null;
+    batches[index] = null;
+    if (batch !== null) batch.in_flight -= 1;
+    return batch;
   }
 
   /** Writes `pages u32 | pages x bits of the used rows u32`, and then the 32 rows of each page that has a used one. */
@@ -196,15 +247,6 @@ export class DeliveryRows {
     const page = this.#pages[pageNumberOf(row)];
     assert(page !== undefined, 'the row is in use');
     return page;
-  }
-
-  #writable(row: number): DataView {
-    const page = this.#pageOf(row);
-    if (page.is_shared) {
-      page.view = new DataView(page.view.buffer.slice(0));
-      page.is_shared = false;
-    }
-    return page.view;
   }
 }
 

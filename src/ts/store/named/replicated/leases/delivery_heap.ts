@@ -50,16 +50,39 @@ export class DeliveryHeap {
     else this.#enqueue(row);
   }
 
+  /** Adds rows that are in ascending order. Once one has joined the queue, the others need no comparison. */
+  addAscending(rows: readonly number[]): void {
+    const queued = this.#queued;
+    for (const row of rows) {
+      if (this.#queued > queued) this.#enqueue(row);
+      else this.add(row);
+    }
+  }
+
   /** Removes a row without comparing it, so its due time may have changed since it was added. */
   remove(row: number): void {
+    this.#take(row);
+    this.#trimQueue();
+  }
+
+  removeAll(rows: readonly number[]): void {
+    for (const row of rows) this.#take(row);
+    this.#trimQueue();
+  }
+
+  /** Removes a row, and leaves a gap if it was in the queue. */
+  #take(row: number): void {
     const index = this.#rows.heapIndex(row);
-    if (index >= 0) {
-      this.#heap.removeAt(index);
-      return;
+    if (index >= 0) this.#heap.removeAt(index);
+    else {
+      this.#queue[~index] = 0;
+      this.#queued -= 1;
     }
+  }
+
+  #trimQueue(): void {
     const queue = this.#queue;
-    queue[~index] = 0;
-    this.#queued -= 1;
+    if (queue.length === 0) return;
     if (this.#queued === 0 || queue.length > 2 * this.#queued + SPARE_GAPS) this.#compact();
     else {
       while (queue[this.#head] === 0) this.#head += 1;

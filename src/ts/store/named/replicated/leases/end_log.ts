@@ -75,6 +75,21 @@ export class EndLog {
     if (!this.positions.add(position)) this.#repeats.put({ key: position, last_number: run * RUN_ENDS_MAX + length });
   }
 
+  /** Adds the ends of the positions from `first` to `last`. */
+  addRange(first: number, last: number, ended_ms: number): void {
+    const has_repeats = first < last && this.positions.countIn(first, last) > 0;
+    for (let position = first; position <= last; position += 1) {
+      this.add(position, ended_ms);
+      if (has_repeats || position === last) continue;
+      const run = this.#end_run - 1;
+      const length = this.#lengthOf(run);
+      const further = Math.min(last - position, RUN_ENDS_MAX - length);
+      this.#pageOf(run).setUint16(offsetOf(run) + RunField.length, length + further, true);
+      this.positions.addRange(position + 1, position + further);
+      position += further;
+    }
+  }
+
   /** See `TimeOrdered`. */
   lowerTimes(to_ms: number, mayContinue: () => boolean): void {
     const first = lowerBound(this.#first_run, this.#end_run, (run) => this.#timeOf(run) <= to_ms);

@@ -135,6 +135,7 @@ export function beginCommand(
   const budget = state.has_lanes ? state.budget : null;
   budget?.begin(instance);
   const view = viewOf(body);
+  const { buffer: body_buffer, byteOffset: body_start } = body;
   return {
     level: stamped.level,
     budget,
@@ -142,8 +143,8 @@ export function beginCommand(
     clock_ms: state.clock_ms,
     wall_ms: state.wall_ms,
     locate({ buffer, byteOffset, length }) {
-      assert(buffer === body.buffer, 'a decoded field is a view of its command');
-      const start = byteOffset - body.byteOffset;
+      assert(buffer === body_buffer, 'a decoded field is a view of its command');
+      const start = byteOffset - body_start;
       const checksum = itemChecksum(view, start, start + length);
       return { instance, offset: offset + body_offset + start, length, checksum };
     },

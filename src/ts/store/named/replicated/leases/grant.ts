@@ -7,7 +7,7 @@ import { digestText } from './digests.js';
 import type { LeaseGroup } from './lease_group.js';
 import { EXPIRED, LOST } from './lease_numbers.js';
 import { ISOLATE_AFTER_EXPIRIES } from './limits.js';
-import type { MessageRef, RecordLocation } from './message_ref.js';
+import type { MessageRef, MessageRun, RecordLocation } from './message_ref.js';
 import { revokeSuccessors } from './settle.js';
 
 /** A lease at the moment when it was granted. */
@@ -68,6 +68,11 @@ export class LeaseReply {
     return this.grants.length >= this.#max;
   }
 
+  /** The number of further messages that the command allows. */
+  get room(): number {
+    return this.#max - this.grants.length;
+  }
+
   /** Whether the reply has some messages of a key, and may have more. */
   wantsMoreOf(key_hash: number): boolean {
     return this.#per_key > 1 && (this.#granted_by_key.get(key_hash) ?? this.#per_key) < this.#per_key;
@@ -103,6 +108,25 @@ export class LeaseReply {
     this.#bytes += this.#sizeOf(ref);
     if (isIsolated(delivery.expiries)) this.#max = 0;
     if (this.#per_key > 1) this.#granted_by_key.set(ref.key_hash, (this.#granted_by_key.get(ref.key_hash) ?? 0) + 1);
+  }
+
+  /** Whether the reply has space for a message after a run, and no later message of its key may have to follow it. */
+  admitsAfter({ sum }: MessageRun, { key_hash, length }: MessageRef): boolean {
+    return this.#bytes + sum.bytes + length <= BATCH_BYTES_MAX && (key_hash === 0 || this.#per_key <= 1);
+  }
+
+  /** Gives the messages of a run their first leases. The caller takes them out of the backlog. */
+  addRun(run: MessageRun): void {
+    const { leases, unsettled } = this.#group;
+    const { deadline_ms: due_ms, request, grants } = this;
+    const first_received_at_ms = this.#wall_ms;
+    unsettled.addRun(run, { first_lease: leases.last + 1, received_ms: first_received_at_ms, due_ms, request });
+    for (const { id, attempts, instance, offset, length, checksum } of run.refs) {
+      const lease = leases.issue();
+      const attempt = attempts + 1;
+      grants.push({ id, lease, attempt, isolate: false, first_received_at_ms, instance, offset, length, checksum });
+    }
+    this.#bytes += run.sum.bytes;
   }
 
   #sizeOf({ id, length }: MessageRef): number {

@@ -26,6 +26,8 @@ export interface MessageSource {
   readonly wall_ms: number;
   /** Null until a command has needed it. */
   readonly control: JobControl | null;
+  /** Whether commands may apply a `MessageRun` at once. */
+  readonly allows_runs: boolean;
   /** The part of a group's `concurrency` that the partition may use. */
   shareOf(group_id: number): number;
   /** Returns a position that is higher than all earlier ones. */
@@ -201,6 +203,14 @@ export abstract class LeaseGroup {
     const ref = this.unsettled.remove(delivery);
     this.ledger.settle(ref, outcome);
     return ref;
+  }
+
+  /**
+   * Acknowledges, without results, the leases from index `from` on whose messages form a run. Returns their number. After
+   * 0, the caller must settle that lease by itself.
+   */
+  acknowledgeRun(_ids: readonly number[], _leases: readonly number[], _from: number): number {
+    return 0;
   }
 
   /** Turns an unsettled message into a dead letter. */

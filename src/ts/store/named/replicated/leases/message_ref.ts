@@ -119,3 +119,30 @@ export class MessageSum {
     this.digest = reader.i32();
   }
 }
+
+/**
+ * Messages of lane 0 with consecutive positions. A send, a lease or an ack updates each bitmap, sum and counter once for
+ * a whole run, and leaves exactly the state that the same messages would leave one at a time.
+ */
+export class MessageRun {
+  readonly refs: MessageRef[] = [];
+  readonly sum = new MessageSum();
+  /** The messages that have a key. */
+  readonly keyed: MessageRef[] = [];
+  /** The first and the last position. Both are 0 while the run is empty. */
+  first = 0;
+  last = 0;
+
+  /** Whether a message may be added next. */
+  continuesWith({ position, lane }: MessageRef): boolean {
+    return lane === 0 && (this.last === 0 || position === this.last + 1);
+  }
+
+  add(ref: MessageRef): void {
+    this.refs.push(ref);
+    if (ref.key_hash !== 0) this.keyed.push(ref);
+    this.sum.add(ref);
+    this.first ||= ref.position;
+    this.last = ref.position;
+  }
+}

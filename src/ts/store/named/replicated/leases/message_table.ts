@@ -2,7 +2,7 @@ import { lowerBound } from '../../../../common/binary_search.js';
 import { assert } from '../../../../errors.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { PositionSet } from './collections/position_set.js';
-import { type MessageRef, MessageSum, REF_BYTES, RefField } from './message_ref.js';
+import { type MessageRef, type MessageRun, MessageSum, REF_BYTES, RefField } from './message_ref.js';
 import { CHUNK_REFS_MAX, LANE_BYTES, RefChunk } from './ref_chunk.js';
 
 /**
@@ -32,6 +32,8 @@ const HAS_LANES = 2 ** 31;
 const MERGED_REFS_MAX = CHUNK_REFS_MAX / 4;
 /** For more ids than this, one scan of the table costs less than a search for each. */
 const FILTERED_IDS_MAX = 32;
+/** A search first tests whether it ends in this many last chunks. */
+const RECENT_CHUNKS = 3;
 /** The estimated memory of a chunk besides its buffers. */
 const CHUNK_OVERHEAD_BYTES = 400;
 
@@ -110,14 +112,20 @@ export class MessageTable implements Relocatable {
 
   append(ref: MessageRef): void {
     assert(this.last_position < ref.position, 'positions increase');
-    let chunk = this.#chunks.at(-1);
-    if (chunk === undefined || chunk.count === CHUNK_REFS_MAX) {
-      // A table that has filled a chunk will probably fill the next. Growing that one would leave holes in the heap.
-      chunk = chunk === undefined ? new RefChunk() : new RefChunk(CHUNK_REFS_MAX);
-      this.#chunks.push(chunk);
-    }
+    const chunk = this.#openChunk();
     chunk.insert(chunk.count, ref);
     this.#count(ref, 1);
+  }
+
+  appendRun({ refs, first, last, sum }: MessageRun): void {
+    assert(this.last_position < first, 'positions increase');
+    let chunk = this.#openChunk();
+    for (const ref of refs) {
+      if (chunk.count === CHUNK_REFS_MAX) chunk = this.#openChunk();
+      chunk.insert(chunk.count, ref);
+    }
+    this.sum.merge(sum);
+    this.#positions?.addRange(first, last);
   }
 
   /** Adds a reference at any position, in place of the one that has that position. */
@@ -450,6 +458,16 @@ export class MessageTable implements Relocatable {
     if (this.#positions !== null) this.indexPositions();
   }
 
+  /** The last chunk, or a new one if that is full. */
+  #openChunk(): RefChunk {
+    const last = this.#chunks.at(-1);
+    if (last !== undefined && last.count < CHUNK_REFS_MAX) return last;
+    // A table that has filled a chunk will probably fill the next. Growing that one would leave holes in the heap.
+    const chunk = last === undefined ? new RefChunk() : new RefChunk(CHUNK_REFS_MAX);
+    this.#chunks.push(chunk);
+    return chunk;
+  }
+
   #count(ref: MessageRef, sign: 1 | -1): void {
     this.sum.add(ref, sign);
     if (ref.lane !== 0) this.lane_count += sign;
@@ -459,7 +477,14 @@ export class MessageTable implements Relocatable {
 
   /** Returns the index of a position in the chunk `#number`, or -1 if the table does not have the position. */
   #seek(position: number): number {
-    let chunk = this.#number < this.#chunks.length ? this.#chunks[this.#number] : undefined;
+    const recent = this.#number < this.#chunks.length ? this.#chunks[this.#number] : undefined;
+    const guess = recent?.guessIndex(position) ?? -1;
+    return guess >= 0 ? guess : this.#search(position, recent);
+  }
+
+  /** Continues `#seek` for a position that lies behind a gap, or outside the `recent` chunk. */
+  #search(position: number, recent: RefChunk | undefined): number {
+    let chunk = recent;
     if (
       chunk === undefined ||
       position < chunk.field(0, RefField.position) ||
@@ -467,12 +492,10 @@ export class MessageTable implements Relocatable {
     ) {
       this.#number = this.#chunkWith(RefField.position, position);
       chunk = this.#chunks[this.#number];
-      if (chunk === undefined) return -1;
+      if (chunk === undefined || position < chunk.field(0, RefField.position)) return -1;
+      const guess = chunk.guessIndex(position);
+      if (guess >= 0) return guess;
     }
-    // Positions are usually consecutive.
-    const guess = position - chunk.field(0, RefField.position);
-    if (guess < 0) return -1;
-    if (guess < chunk.count && chunk.field(guess, RefField.position) === position) return guess;
     const index = indexWith(chunk, RefField.position, position);
     return chunk.field(index, RefField.position) === position ? index : -1;
   }
@@ -486,6 +509,9 @@ export class MessageTable implements Relocatable {
   #chunkWith(field: number, value: number): number {
     let low = 0;
     let high = this.#chunks.length;
+    // Most searches are for recent messages, which lie behind a long history.
+    const old = high > RECENT_CHUNKS ? this.#chunks[high - RECENT_CHUNKS - 1] : undefined;
+    if (old !== undefined && lastOf(old, field) < value) low = high - RECENT_CHUNKS;
     while (low < high) {
       const middle = (low + high) >>> 1;
       const chunk = this.#chunks[middle];

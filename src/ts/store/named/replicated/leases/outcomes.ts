@@ -66,7 +66,9 @@ export class Outcomes {
   /** The size with which the outcomes count against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
     const { purged, expired, skipped, unknown } = this.bulk;
-    let bytes = purged.bytes + expired.bytes + skipped.bytes + unknown.bytes + this.#summaries.state_bytes;
+    let bytes = purged.bytes + expired.bytes + skipped.bytes + unknown.bytes;
+    if (!this.has_rows) return bytes;
+    bytes += this.#summaries.state_bytes;
     for (const table of this.#errors) bytes += table.state_bytes;
     return bytes;
   }

@@ -31,7 +31,7 @@ import { Level2Group } from './level_2/level_2_group.js';
 import { type GroupPair, upgradeGroups } from './level_2/upgrade.js';
 import { equalShare, LimitShares, MAX_BYTES_ID } from './limit_shares.js';
 import { STATE_WEIGHTS } from './limits.js';
-import { type MessageRef, MessageSum, movedRef } from './message_ref.js';
+import { type MessageRef, type MessageRun, MessageSum, movedRef } from './message_ref.js';
 import { MessageTable, type RecordCopy, type Relocatable, TableId } from './message_table.js';
 
 /** The bit of the encoded number of sources that announces the control state. */
@@ -65,6 +65,8 @@ export class Partition implements MessageSource {
   /** The feature level and the time of the command that is changing the partition. No snapshot has them. */
   level = 0;
   wall_ms = 0;
+  /** The `state_bytes` after the last change, which the sum of the Paxos group contains. */
+  counted_bytes = 0;
   readonly messages = new MessageTable();
   /** What the groups' lanes have in common. It exists exactly if the partition `has_lanes`. */
   shared: SharedBacklog | null = null;
@@ -108,6 +110,11 @@ export class Partition implements MessageSource {
   /** Whether the groups are `LaneGroup`s. Until the first command of feature level 3, they are `Level2Group`s. */
   get has_lanes(): boolean {
     return this.shared !== null;
+  }
+
+  /** Whether commands may apply a `MessageRun` at once. The control state must see each message in its turn. */
+  get allows_runs(): boolean {
+    return this.shared !== null && this.control === null;
   }
 
   /** The size with which the partition counts against `STATE_BYTES_MAX`. */
@@ -293,6 +300,17 @@ export class Partition implements MessageSource {
     }
     // A group may have aborted the message while it was delayed.
     if (this.control !== null) for (const { control } of this.groups.values()) control?.endIfAborted(ref.id);
+  }
+
+  /** Like `makeReady`, for new messages that have the time of the current command. Requires `allows_runs`. */
+  makeRunReady(run: MessageRun, wall_ms: number): void {
+    const { shared } = this;
+    if (shared === null || shared.is_behind || wall_ms < this.messages.newest_ms) {
+      for (const ref of run.refs) this.makeReady(ref);
+      return;
+    }
+    shared.appendRun(run);
+    for (const { ledger } of shared.groups) ledger.entered.merge(run.sum);
   }
 
   /** Makes some of the delayed messages that are due ready, in the order of their due times. */

@@ -88,6 +88,14 @@ export class RefChunk {
     return this.#id_filter.mayHave(id);
   }
 
+  /** The index of a position if the chunk has no gap before it, which is usual. Otherwise -1. */
+  guessIndex(position: number): number {
+    const index = position - this.field(0, RefField.position);
+    if (index < 0 || index >= this.count) return -1;
+    // A difference of two doubles is a double, with which all later address arithmetic would be slower.
+    return this.field(index | 0, RefField.position) === position ? index | 0 : -1;
+  }
+
   at(index: number): MessageRef {
     return readRef(this.#refs, (this.#start + index) * REF_BYTES, this.lane(index));
   }
@@ -108,13 +116,14 @@ export class RefChunk {
 
   /** `position` is that of another reference, or 0 for none. */
   setLink(index: number, link: number, position: number): void {
-    const before = this.link(index, link);
-    if (before === position) return;
+    const at = (this.#start + index) * LINKS + link;
+    const before = this.#links?.[at] ?? 0;
     const distance = position === 0 ? 0 : position - this.field(index, RefField.position);
+    if (before === distance) return;
     this.#links ??= new Int32Array(this.#capacity * LINKS);
     if (distance !== (distance | 0) && this.#links instanceof Int32Array) this.#links = new Float64Array(this.#links);
-    this.#links[(this.#start + index) * LINKS + link] = distance;
-    this.#link_count += Math.sign(position) - Math.sign(before);
+    this.#links[at] = distance;
+    this.#link_count += Number(distance !== 0) - Number(before !== 0);
     // A chunk that still grows would soon need the buffer again.
     if (this.#start + this.count === CHUNK_REFS_MAX) this.#dropUnusedLinks();
   }
@@ -132,7 +141,7 @@ export class RefChunk {
     if (this.#links !== null) this.#links[row * LINKS + Link.previous] = this.#links[row * LINKS + Link.next] = 0;
     this.sum.add(ref);
     this.#noteId(ref.id);
-    this.#first_instance = null;
+    if (this.#first_instance !== null) this.#first_instance = Math.min(this.#first_instance, ref.instance);
     if (count + 1 === CHUNK_REFS_MAX) this.#dropUnusedLinks();
   }
 

@@ -32,7 +32,11 @@ export function settleLeases(
   const { action, ids, leases, duration_ms, dead, deadlines, unless_repeated } = settlement;
   const reason = settlement.reason.length === 0 ? null : now.locate(settlement.reason);
   const is_unstarted = action === SettleAction.RELEASE && settlement.unstarted;
+  const may_have_runs = action === SettleAction.ACK && admitAck === undefined && settlement.notes.length === 0;
+  let run_end = 0;
   return ids.map((id, index) => {
+    if (may_have_runs && index >= run_end) run_end = index + group.acknowledgeRun(ids, leases, index);
+    if (index < run_end) return true;
     const lease = leases[index] ?? 0;
     const delivery = group.unsettled.get(id);
     if (action === SettleAction.ACK && awaitsLateAck(group, lease)) {

@@ -136,13 +136,14 @@ export class GroupPartitions implements Times, SendState {
 
   /** Runs a change of a partition, and keeps `state_bytes` current. */
   change<Result>(partition: Partition, run: () => Result): Result {
-    const before = partition.state_bytes;
     partition.level = this.level;
     partition.wall_ms = this.wall_ms;
     try {
       return run();
     } finally {
-      this.state_bytes += partition.state_bytes - before;
+      const { state_bytes } = partition;
+      this.state_bytes += state_bytes - partition.counted_bytes;
+      partition.counted_bytes = state_bytes;
     }
   }
 
@@ -201,7 +202,8 @@ export class GroupPartitions implements Times, SendState {
   add(partition: Partition): void {
     this.#partitions.set(keyOf(partition.queue.queue_uid, partition.queue_id), partition);
     if (partition.queue.pub_id !== 0) this.#of_pubs.add(partition);
-    this.state_bytes += partition.state_bytes;
+    partition.counted_bytes = partition.state_bytes;
+    this.state_bytes += partition.counted_bytes;
   }
 }
 

@@ -3,7 +3,7 @@ import { NumberMap } from './collections/number_map.js';
 import { Delivery, DeliveryRows, DeliveryState, type LeaseBatch, RowField } from './delivery.js';
 import { DeliveryHeap } from './delivery_heap.js';
 import { digestText } from './digests.js';
-import { type MessageRef, MessageSum, RefField } from './message_ref.js';
+import { type MessageRef, MessageRun, MessageSum, RefField } from './message_ref.js';
 import type { RecordCopy, Relocatable } from './message_table.js';
 
 /** The `due_ms` of a wait without a deadline. Infinity would make the order of two such waits undefined. */
@@ -18,6 +18,15 @@ export interface UnsettledListener {
   moved(delivery: Delivery, from: Place | null, to: Place | null): void;
   /** The last unsettled message of a key has been removed, and this was the key's successor. */
   unblocked(position: number): void;
+}
+
+/** The first leases of the messages of a run. */
+export interface RunLeases {
+  readonly first_lease: number;
+  readonly received_ms: number;
+  readonly due_ms: number;
+  /** The digest of the request id, or empty. */
+  readonly request: string;
 }
 
 /**
@@ -75,6 +84,10 @@ export class Unsettled implements Relocatable {
     return this.in_flight.size - this.#freed_slots;
   }
 
+  has(id: number): boolean {
+    return this.#row_of_id.get(id) !== 0;
+  }
+
   get(id: number): Delivery | undefined {
     const row = id > 0 ? this.#row_of_id.get(id) : 0;
     return row === 0 ? undefined : new Delivery(this.#rows, row);
@@ -99,17 +112,56 @@ export class Unsettled implements Relocatable {
   /** Adds a message after all others of its key. */
   add(ref: MessageRef, state: DeliveryState = DeliveryState.WAITING, due_ms = 0): Delivery {
     const rows = this.#rows;
-    const row = rows.allocate(ref);
-    const previous = ref.key_hash === 0 ? 0 : this.#last_of_key.get(ref.key_hash);
+    const row = this.#append(ref);
     rows.setUint(row, RowField.state, state);
     rows.setFloat(row, RowField.due_ms, due_ms);
-    this.#join(previous, row, RowField.previous, RowField.next);
-    this.#passSuccessor(previous, row);
-    this.#join(this.#latest, row, RowField.earlier, RowField.later);
-    this.#index(row, ref);
+    const place = this.#placeOf(row);
+    this[place].add(row);
+    this.sum.add(ref);
     const delivery = new Delivery(rows, row);
-    this.listener?.moved(delivery, null, this.#placeOf(row));
+    this.listener?.moved(delivery, null, place);
     return delivery;
+  }
+
+  /** Adds the messages of a run in flight, with consecutive lease numbers. It does not tell the listener. */
+  addRun({ refs, sum }: MessageRun, { first_lease, received_ms, due_ms, request }: RunLeases): void {
+    const added: number[] = [];
+    for (const ref of refs) {
+      const row = this.#append(ref);
+      this.#rows.startLease(row, first_lease + added.length, received_ms, due_ms);
+      added.push(row);
+    }
+    this.sum.merge(sum);
+    this.in_flight.addAscending(added);
+    if (request !== '') this.#joinBatch(added, request);
+  }
+
+  /**
+   * Removes the messages from index `from` on, for as long as they form a run and are in flight under these leases. It
+   * tells the listener only about the other messages that this unblocks.
+   */
+  removeRun(ids: readonly number[], leases: readonly number[], from: number): MessageRun {
+    const rows = this.#rows;
+    const run = new MessageRun();
+    const removed: number[] = [];
+    let batch: LeaseBatch | null = null;
+    for (let index = from; index < ids.length; index += 1) {
+      const row = this.#row_of_id.get(ids[index] ?? 0);
+      if (row === 0 || !rows.hasPlainLease(row, leases[index] ?? 0)) break;
+      const ref = rows.ref(row);
+      if (!run.continuesWith(ref)) break;
+      run.add(ref);
+      removed.push(row);
+      this.#unlink(row, ref);
+      const left = rows.leaveBatch(row);
+      if (left !== batch) this.#trimBatch(batch);
+      batch = left;
+    }
+    this.#trimBatch(batch);
+    this.in_flight.removeAll(removed);
+    for (const row of removed) rows.free(row);
+    this.sum.merge(run.sum, -1);
+    return run;
   }
 
   /** Removes a message, which unblocks the next one of its key if it was the first. Returns its reference. */
@@ -120,13 +172,8 @@ export class Unsettled implements Relocatable {
     const place = this.#placeOf(row);
     this.#leaveHeap(delivery, place);
     this.#leaveBatch(row);
-    this.#row_of_id.set(ref.id, 0);
     this.sum.add(ref, -1);
-    const [earlier, later] = [rows.uint(row, RowField.earlier), rows.uint(row, RowField.later)];
-    this.#join(earlier, later, RowField.earlier, RowField.later);
-    if (earlier === 0) this.#earliest = later;
-    if (later === 0) this.#latest = earlier;
-    if (ref.key_hash !== 0) this.#leaveKey(row, ref.key_hash);
+    this.#unlink(row, ref);
     this.listener?.moved(delivery, place, null);
     rows.free(row);
     return ref;
@@ -192,14 +239,7 @@ export class Unsettled implements Relocatable {
 
   /** Records that the request with this digest leased a message. */
   joinBatch({ row }: Delivery, request: string): LeaseBatch {
-    let batch = this.#batches.get(request);
-    if (batch === undefined) {
-      batch = { request, rows: [row], in_flight: 0, is_repeated: false };
-      this.#batches.set(request, batch);
-    } else batch.rows.push(row);
-    batch.in_flight += 1;
-    this.#rows.setBatch(row, batch);
-    return batch;
+    return this.#joinBatch([row], request);
   }
 
   /** The messages that the request with this digest leased, and that are still in flight, in their original order. */
@@ -263,7 +303,34 @@ export class Unsettled implements Relocatable {
     }
   }
 
-  /** Adds a row whose links are set to the maps and its heap. */
+  /** Stores a message in a new row, at the ends of both lists. The caller adds it to a heap and to the sum. */
+  #append(ref: MessageRef): number {
+    const row = this.#rows.allocate(ref);
+    if (ref.key_hash !== 0) {
+      const previous = this.#last_of_key.get(ref.key_hash);
+      this.#join(previous, row, RowField.previous, RowField.next);
+      this.#passSuccessor(previous, row);
+      this.#last_of_key.set(ref.key_hash, row);
+    }
+    this.#join(this.#latest, row, RowField.earlier, RowField.later);
+    this.#earliest ||= row;
+    this.#latest = row;
+    this.#row_of_id.set(ref.id, row);
+    return row;
+  }
+
+  /** Takes a row out of the maps and both lists. */
+  #unlink(row: number, { id, key_hash }: MessageRef): void {
+    this.#row_of_id.set(id, 0);
+    const earlier = this.#rows.uint(row, RowField.earlier);
+    const later = this.#rows.uint(row, RowField.later);
+    this.#join(earlier, later, RowField.earlier, RowField.later);
+    if (earlier === 0) this.#earliest = later;
+    if (later === 0) this.#latest = earlier;
+    if (key_hash !== 0) this.#leaveKey(row, key_hash);
+  }
+
+  /** Adds a decoded row to the maps and its heap. */
   #index(row: number, ref: MessageRef): void {
     const rows = this.#rows;
     this.#row_of_id.set(ref.id, row);
@@ -330,11 +397,25 @@ export class Unsettled implements Relocatable {
     return placeOf(this.#rows.state(row), this.#rows.uint(row, RowField.previous) !== 0);
   }
 
+  /** A new batch keeps the list `rows`. */
+  #joinBatch(rows: number[], request: string): LeaseBatch {
+    let batch = this.#batches.get(request);
+    if (batch === undefined) {
+      batch = { request, rows, in_flight: 0, is_repeated: false };
+      this.#batches.set(request, batch);
+    } else for (const row of rows) batch.rows.push(row);
+    batch.in_flight += rows.length;
+    for (const row of rows) this.#rows.setBatch(row, batch);
+    return batch;
+  }
+
   #leaveBatch(row: number): void {
-    const batch = this.#rows.batch(row);
+    this.#trimBatch(this.#rows.leaveBatch(row));
+  }
+
+  /** Frees the memory of the rows that have left a batch. */
+  #trimBatch(batch: LeaseBatch | null): void {
     if (batch === null) return;
-    this.#rows.setBatch(row, null);
-    batch.in_flight -= 1;
     if (batch.in_flight === 0) this.#batches.delete(batch.request);
     else if (batch.rows.length > 2 * batch.in_flight) batch.rows = this.#membersOf(batch);
   }

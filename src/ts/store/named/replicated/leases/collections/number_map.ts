@@ -19,6 +19,7 @@ export class NumberMap {
 
   /** The value of a key, or 0 if there is none. */
   get(key: number): number {
+    if (this.size === 0) return 0;
     const hash = hashOf(key);
     return this.#shardOf(hash).get(key, hash);
   }

@@ -1,3 +1,4 @@
+import { assert } from '../../../../../errors.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
 
 const WORDS = 128;
@@ -55,9 +56,7 @@ export class PositionSet {
     if (page === undefined) return false;
     const bit = position - page.start;
     this.#store(page, bit >>> 5, (page.words[bit >>> 5] ?? 0) & ~(1 << bit), -1);
-    if (page.count > 0) return true;
-    this.#pages.splice(this.#recent, 1);
-    if (spare_pages.length < SPARE_PAGES_MAX) spare_pages.push(page);
+    if (page.count === 0) this.#dropRecent(page);
     return true;
   }
 
@@ -119,6 +118,39 @@ export class PositionSet {
     }
   }
 
+  /** Removes the positions from `first` to `last`, which must all be members. */
+  deleteRange(first: number, last: number): void {
+    for (let next = first; next <= last; ) {
+      const page = this.#ensurePage(next);
+      const low = next - page.start;
+      const high = Math.min(PAGE_BITS - 1, last - page.start);
+      for (let at = low >>> 5; at <= high >>> 5; at += 1) {
+        const word = page.words[at] ?? 0;
+        const mask = maskOf(at, low, high);
+        assert((word & mask) === mask, 'a deleted range has only members');
+        page.words[at] = word ^ mask;
+      }
+      page.count -= high - low + 1;
+      this.count -= high - low + 1;
+      next = page.start + PAGE_BITS;
+      if (page.count === 0) this.#dropRecent(page);
+    }
+  }
+
+  /** The number of consecutive members from a position on, but at most `max`. */
+  runLength(position: number, max: number): number {
+    let length = 0;
+    while (length < max) {
+      const page = this.#pages[this.#indexOf(position + length)];
+      if (page === undefined || page.start > position + length) return length;
+      const bit = position + length - page.start;
+      const gaps = ~(page.words[bit >>> 5] ?? 0) >>> bit;
+      if (gaps !== 0) return Math.min(max, length + lowestBit(gaps));
+      length += 32 - (bit & 31);
+    }
+    return max;
+  }
+
   /** Adds the members of another set. It may leave out those that are not from `first` to `last`. */
   addAll(other: PositionSet, first = 0, last = NONE): this {
     for (const { start, words } of other.#pages.slice(other.#indexOf(first), other.#indexOf(last) + 1)) {
@@ -175,6 +207,12 @@ export class PositionSet {
     page.first_word = Math.min(page.first_word, at);
     page.count += added;
     this.count += added;
+  }
+
+  /** Removes the page that was used last, which has become empty. */
+  #dropRecent(page: Page): void {
+    this.#pages.splice(this.#recent, 1);
+    if (spare_pages.length < SPARE_PAGES_MAX) spare_pages.push(page);
   }
 
   #ensurePage(position: number): Page {

@@ -18,7 +18,7 @@ import {
   RECONCILED_READS_MAX,
   UNSETTLED_MAX,
 } from '../limits.js';
-import { type MessageRef, MessageSum } from '../message_ref.js';
+import { type MessageRef, MessageRun, MessageSum } from '../message_ref.js';
 import { type Relocatable, TableId } from '../message_table.js';
 import { BULK_OUTCOMES, type Details, NO_DETAILS, Outcomes } from '../outcomes.js';
 import { StepBudget } from '../step_budget.js';
@@ -107,6 +107,11 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     return this.settings.history_ms > 0 && hasFeature(this.source.level, 'history_from_end');
   }
 
+  /** Whether the current command may lease or acknowledge a run at once. */
+  get #allows_runs(): boolean {
+    return this.source.allows_runs && !this.settings.keep_results && !this.is_behind;
+  }
+
   settledBefore(): number {
     return Math.min(this.waiting.first, this.taken.first, this.source.messages.last_position + 1);
   }
@@ -114,6 +119,11 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   /** Whether the group has yet to settle the message at a position. */
   holds(position: number): boolean {
     return this.waiting.has(position) || this.taken.has(position);
+  }
+
+  /** Whether the group has yet to settle a message from `first` to `last`. */
+  holdsAny(first: number, last: number): boolean {
+    return this.waiting.countIn(first, last) > 0 || this.taken.countIn(first, last) > 0;
   }
 
   /** Whether the message at a position is a redriven copy rather than the original. */
@@ -178,6 +188,21 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     }
   }
 
+  /** Like `enter`. Requires `is_behind` to be false. */
+  enterRun({ keyed, first, last, sum }: MessageRun): void {
+    const { scheduler } = this;
+    this.waiting.addRange(first, last);
+    this.#waiting_sum.merge(sum);
+    scheduler.count(0, null, 'ready', sum.count);
+    let eligible_from = first;
+    for (const { position, key_hash } of keyed) {
+      if (!this.#queueBehindKey(position, key_hash)) continue;
+      scheduler.offerRange(eligible_from, position - 1);
+      eligible_from = position + 1;
+    }
+    scheduler.offerRange(eligible_from, last);
+  }
+
   /** Adds stored messages to the backlog, and returns their sum. It resets the scheduler, which `catchUp` refills. */
   enterAll(positions: PositionSet): MessageSum {
     const sum = this.#shared.sumOfAdded(positions, this.waiting.addAll(positions), this.#waiting_sum);
@@ -220,10 +245,9 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     if (!this.#keeps_ends) return;
     const { messages, wall_ms } = this.source;
     const [is_exact, is_redriven] = [this.settings.keep_results, this.isRedriven(position)];
-    const is_prompt = wall_ms - time_ms <= END_PRECISION_MS && time_ms > (this.ends?.newest_ms ?? 0);
-    if (is_prompt && !is_exact && !is_redriven && position < this.waiting.first && position < this.taken.first) return;
+    if (!is_exact && !is_redriven && this.#endsPromptly(time_ms) && this.#endsInOrder(position)) return;
     this.ends ??= new EndLog();
-    const ended_ms = is_exact ? wall_ms : Math.ceil(wall_ms / END_PRECISION_MS) * END_PRECISION_MS;
+    const ended_ms = is_exact ? wall_ms : roundedEnd(wall_ms);
     this.ends.add(position, ended_ms);
     // A status and a list use the first reference of a message, so that one has to stay too.
     const first = is_redriven ? messages.firstWithId(id, position) : undefined;
@@ -245,12 +269,15 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.catchUp(now.steps());
     scheduler.advance(now.clock_ms);
     const search = reply.children_from === 0 ? null : { from: reply.children_from, steps: now.steps() };
+    const may_have_runs = search === null && has_space && this.#allows_runs;
     for (let last: MessageRef | undefined; !reply.is_full && this.#canLease(has_space); ) {
-      const ref = search ? this.nextChild(search) : (this.#follower(reply, last) ?? this.#next());
+      const out_of_turn = search ? this.nextChild(search) : this.#follower(reply, last);
+      const ref = search ? out_of_turn : (out_of_turn ?? this.#next());
       if (ref === undefined) return;
+      last = undefined;
+      if (may_have_runs && out_of_turn === undefined && ref.lane === 0 && this.#leaseRun(reply, ref)) continue;
       const is_new = this.waiting.has(ref.position);
       const earlier = unsettled.get(ref.id);
-      last = undefined;
       if (is_new && earlier !== undefined) {
         // The message was both redriven and replayed, and its other copy has yet to be settled.
         this.discard(ref, 'superseded');
@@ -374,6 +401,20 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     return ref;
   }
 
+  override acknowledgeRun(ids: readonly number[], leases: readonly number[], from: number): number {
+    // A group that uses only other lanes need not look for runs.
+    if (!this.#allows_runs || !this.scheduler.tenantOf(0)?.in_flight) return 0;
+    const run = this.unsettled.removeRun(ids, leases, from);
+    const { count } = run.sum;
+    if (count === 0) return 0;
+    for (let index = from; index < from + count; index += 1) this.leases.acknowledge(leases[index] ?? 0);
+    this.taken.deleteRange(run.first, run.last);
+    this.scheduler.count(0, 'in_flight', null, count);
+    this.ledger.settleAll(run.sum, 'acknowledged');
+    this.#finishRun(run);
+    return count;
+  }
+
   /** Forgets what happened to a message that has left the table. Returns the log space that this frees. */
   forget({ position, id }: MessageRef, is_redriven: boolean): number {
     const { outcomes } = this;
@@ -473,6 +514,31 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     return has_space ? in_flight.size < UNSETTLED_MAX : in_flight.size + retry_count < DRAINING_LEASES_MAX;
   }
 
+  /** Leases the run of the backlog that begins with the scheduler's next message. Returns false if there is none. */
+  #leaseRun(reply: LeaseReply, head: MessageRef): boolean {
+    const { scheduler, unsettled, waiting } = this;
+    const first = head.position;
+    const room = Math.min(reply.room, this.free_slots, UNSETTLED_MAX - unsettled.in_flight.size);
+    const end = first + waiting.runLength(first, scheduler.runLength(first, room));
+    if (end === first) return false;
+    const run = new MessageRun();
+    for (let position = first, last_id = 0; position < end; position += 1) {
+      const ref = position === first ? head : this.#shared.at(position);
+      // A message may have a second copy, which must not be leased beside the first. Ascending ids are all different.
+      if (ref.id <= last_id || unsettled.has(ref.id) || !reply.admitsAfter(run, ref)) break;
+      run.add(ref);
+      last_id = ref.id;
+    }
+    if (run.refs.length === 0) return false;
+    reply.addRun(run);
+    for (const { position, key_hash } of run.keyed) this.#advanceKey(position, key_hash);
+    waiting.deleteRange(first, run.last);
+    this.#waiting_sum.merge(run.sum, -1);
+    this.taken.addRange(first, run.last);
+    scheduler.serveRange(first, run.last);
+    return true;
+  }
+
   /** Returns `control`, and creates it if the group keeps times. */
   #timedControl(): GroupControl | null {
     return this.keeps_times ? this.source.useControl().of(this) : this.control;
@@ -543,9 +609,13 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   /** Counts a backlog message, and offers it unless its key is blocked. Call this in ascending order of position. */
   #schedule({ position, key_hash, lane }: MessageRef): void {
     this.scheduler.count(lane, null, 'ready');
-    const is_blocked =
-      key_hash !== 0 && (this.#waitsBehind(position) || this.unsettled.setSuccessor(key_hash, position));
+    const is_blocked = key_hash !== 0 && this.#queueBehindKey(position, key_hash);
     if (!is_blocked) this.scheduler.offer(lane, position, true);
+  }
+
+  /** Lets a backlog message wait for the earlier messages of its key. Returns false if there are none. */
+  #queueBehindKey(position: number, key_hash: number): boolean {
+    return this.#waitsBehind(position) || this.unsettled.setSuccessor(key_hash, position);
   }
 
   /** Whether the backlog has an earlier message of the same key. A key leaves in order, so one neighbour decides. */
@@ -573,6 +643,11 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     const was_eligible = this.scheduler.withdraw(lane, position);
     this.scheduler.count(lane, 'ready', null);
     if (key_hash === 0 || (!was_eligible && this.unsettled.successorOf(key_hash) !== position)) return;
+    this.#advanceKey(position, key_hash);
+  }
+
+  /** Makes the next message after `position` the first of its key in the backlog. */
+  #advanceKey(position: number, key_hash: number): void {
     const { chains } = this.#shared;
     let next = chains.next(position);
     while (next !== 0 && !this.waiting.has(next)) next = chains.next(next);
@@ -612,6 +687,36 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     if (original !== undefined) this.outcomes.clearBulk(original.position);
   }
 
+  /** Whether a message that ends now became ready so recently that this time can stand for its end. */
+  #endsPromptly(ready_ms: number): boolean {
+    return this.source.wall_ms - ready_ms <= END_PRECISION_MS && ready_ms > (this.ends?.newest_ms ?? 0);
+  }
+
+  #endsInOrder(position: number): boolean {
+    return position < this.waiting.first && position < this.taken.first;
+  }
+
+  /** Like `#finish`, for acks without results. */
+  #finishRun(run: MessageRun): void {
+    const { refs, first, last } = run;
+    const { wall_ms } = this.source;
+    // Once one end is recorded, so are all later ones, unless a reset of the time has left messages in the future.
+    if (this.#shared.redriven.countIn(first, last) > 0 || refs.some(({ time_ms }) => time_ms > wall_ms)) {
+      for (const ref of refs) this.#finish(ref, 'acknowledged', NO_DETAILS);
+      return;
+    }
+    this.#shared.releaseRun(run, this);
+    const late = this.#endsInOrder(first) ? refs.find(({ time_ms }) => !this.#endsPromptly(time_ms)) : refs[0];
+    if (late !== undefined && this.#keeps_ends) {
+      this.ends ??= new EndLog();
+      this.ends.addRange(late.position, last, roundedEnd(wall_ms));
+    }
+    for (const ref of refs) {
+      this.outcomes.acknowledge(ref, NO_DETAILS, false);
+      this.onSettled?.(ref.id);
+    }
+  }
+
   /** Records how a message has left the group. */
   #finish(ref: MessageRef, outcome: Outcome, result: Details): void {
     const { outcomes } = this;
@@ -633,6 +738,10 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.workflows?.ended(this, ref.id, outcome === 'discarded' ? 'purged' : outcome, result);
     this.onSettled?.(ref.id);
   }
+}
+
+function roundedEnd(wall_ms: number): number {
+  return Math.ceil(wall_ms / END_PRECISION_MS) * END_PRECISION_MS;
 }
 
 function countOf(place: Place | null): TenantCount | null {

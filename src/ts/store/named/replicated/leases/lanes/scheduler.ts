@@ -152,25 +152,29 @@ export class Scheduler {
     return tenant.served > this.#serial - TENANT_HEAD_START;
   }
 
-  /** Moves a message between two counts of its tenant. Null means that the message arrives or leaves. */
-  count(lane: number, from: TenantCount | null, to: TenantCount | null): void {
+  /** Moves messages between two counts of their tenant. Null means that they arrive or leave. */
+  count(lane: number, from: TenantCount | null, to: TenantCount | null, messages = 1): void {
     if (from === to) return;
     const tenant = this.#ensureTenant(lane);
     // The ranks do not depend on `ready`, unless the tenant was idle or becomes idle.
-    const is_same_rank = (from ?? to) === 'ready' && (from === null || to === null) && tenant.ready > 1;
+    const is_same_rank = (from ?? to) === 'ready' && (from === null || to === null) && tenant.ready > messages;
     if (!is_same_rank) this.#change(tenant);
     // A new tenant goes ahead of those that were served recently. It does not go ahead of all, or they could starve.
     if (tenant.is_idle) tenant.served = Math.max(tenant.served, this.#serial - TENANT_HEAD_START);
-    if (from !== null) tenant[from] -= 1;
-    if (to !== null) tenant[to] += 1;
+    if (from !== null) tenant[from] -= messages;
+    if (to !== null) tenant[to] += messages;
   }
 
-  /** Counts a lease against its tenant's turn and rate. */
-  serve(lane: number): void {
+  /** Counts leases against their tenant's turn and rate. */
+  serve(lane: number, leases = 1): void {
     const tenant = this.#change(this.#ensureTenant(lane));
-    this.#serial += 1;
+    this.#serial += leases;
     tenant.served = this.#serial;
-    if (this.#interval_ms > 0) tenant.paced_ms = Math.max(tenant.paced_ms + this.#interval_ms, this.#clock_ms);
+    if (this.#interval_ms > 0) {
+      // A product would round differently from these sums, which snapshots store.
+      for (let left = leases; left > 0; left -= 1)
+        tenant.paced_ms = Math.max(tenant.paced_ms + this.#interval_ms, this.#clock_ms);
+    }
   }
 
   /** Makes a message eligible. `is_newest` means that no later message of its lane has been offered with this flag. */
@@ -203,6 +207,26 @@ export class Scheduler {
     queue.head = lane === 0 ? this.#plain.first : this.#findHead(lane, queue);
     if (queue.head === NONE) tenant.remove(queue);
     return true;
+  }
+
+  /** Makes the messages of lane 0 from `first` to `last` eligible. The range may be empty. */
+  offerRange(first: number, last: number): void {
+    if (first > last) return;
+    this.offer(0, first, true);
+    this.#plain.addRange(first + 1, last);
+  }
+
+  /** How many consecutive messages of lane 0 are leased next, from its head on. It is 0 if another lane may compete. */
+  runLength(head: number, max: number): number {
+    return this.#laned.count > 0 ? 0 : this.#plain.runLength(head, max);
+  }
+
+  /** Counts the eligible messages of lane 0 from its head to `last` as leased. */
+  serveRange(head: number, last: number): void {
+    this.#plain.deleteRange(head + 1, last);
+    this.withdraw(0, head);
+    this.count(0, 'ready', 'in_flight', last - head + 1);
+    this.serve(0, last - head + 1);
   }
 
   /** Forgets all messages. It keeps the tenants whose recent leases still affect their turn or their rate limit. */

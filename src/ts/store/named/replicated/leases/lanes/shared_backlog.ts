@@ -7,7 +7,7 @@ import type { SectionReader, SectionWriter } from '../../../../shared/sections.j
 import { ENTRY_BYTES } from '../collections/number_map.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { JobControl } from '../control/job_control.js';
-import { type MessageRef, MessageSum } from '../message_ref.js';
+import { type MessageRef, type MessageRun, MessageSum } from '../message_ref.js';
 import type { MessageTable } from '../message_table.js';
 import type { StepBudget } from '../step_budget.js';
 import { FirstCopies } from './first_copies.js';
@@ -72,6 +72,16 @@ export class SharedBacklog {
     for (const group of groups) group.enter(ref);
   }
 
+  /** Like `append`, for all groups. None of them may be behind, and the table must have no later time than the run. */
+  appendRun(run: MessageRun): void {
+    this.#messages.appendRun(run);
+    if (this.groups.length === 0) return;
+    this.held.addRange(run.first, run.last);
+    this.held_sum.merge(run.sum);
+    for (const { position, key_hash } of run.keyed) this.chains.link(position, key_hash);
+    for (const group of this.groups) group.enterRun(run);
+  }
+
   /** Notes that a group needs some messages of the table. */
   hold(positions: PositionSet): void {
     const added = new PositionSet().addAll(positions).deleteAll(this.held);
@@ -86,6 +96,17 @@ export class SharedBacklog {
     this.held_sum.add(ref, -1);
     if (this.#dropped.count > 0) this.#dropped.delete(position);
     if (key_hash !== 0) this.chains.unlink(position, key_hash);
+  }
+
+  /** Like `release`, for messages that the group `by` has held until now. */
+  releaseRun({ refs, keyed, first, last, sum }: MessageRun, by: LaneGroup): void {
+    if (this.#dropped.count > 0 || this.groups.some((group) => group !== by && group.holdsAny(first, last))) {
+      for (const ref of refs) this.release(ref);
+      return;
+    }
+    this.held.deleteRange(first, last);
+    this.held_sum.merge(sum, -1);
+    for (const { position, key_hash } of keyed) this.chains.unlink(position, key_hash);
   }
 
   /** Queues any number of messages for `release`, which `catchUp` then calls a few at a time. */
