@@ -1,4 +1,4 @@
-/** The requests of a worker with `prefetch`. The clock stands still unless a test moves it, so the tests are serial. */
+/** The requests of a worker with `prefetch`. The clock is frozen unless a test moves it, so the tests are serial. */
 import test, { type ExecutionContext } from 'ava';
 import type { WorkOptions } from '../../../src/ts/index.js';
 import { Lease } from '../../../src/ts/sdk/working/lease.js';

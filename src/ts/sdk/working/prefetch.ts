@@ -92,7 +92,7 @@ export class Prefetcher<Body> {
       refused.add(lease);
       if (key !== undefined) keys.add(key);
     }
-    // More such messages may be on their way.
+    // More such messages may be in flight.
     if (this.limit > 0) this.#pauseUntil(this.#endReceive());
     this.#deliveries_to_resume = refused.size > 0 ? RETURN_DELIVERIES_MAX : 1;
     return refused.size > 0 ? refused : undefined;
