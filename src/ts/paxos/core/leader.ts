@@ -172,10 +172,7 @@ export function flushProposals(state: PaxosState): void {
   const { role } = state;
   if (role.type !== 'leader') return;
   // Every step ends here, and most have nothing to propose. They skip the quorum checks.
-  const is_recovered = role.next_instance > role.barrier;
-  if (is_recovered && state.waiting.length === 0 && state.change === null && !needsNoop(state, role.next_instance))
-    return;
-  while (mayPropose(state, role, role.next_instance)) {
+  while (hasValueToPropose(state, role) && mayPropose(state, role, role.next_instance)) {
     const instance = role.next_instance;
     const value = instance <= role.barrier ? recoveredValue(role, instance) : nextValue(state, role, instance);
     if (value === null) return;
@@ -183,6 +180,12 @@ export function flushProposals(state: PaxosState): void {
     role.recovered.delete(instance);
     proposeAt(state, role, instance, value);
   }
+}
+
+function hasValueToPropose(state: PaxosState, { next_instance, barrier }: Leader): boolean {
+  return (
+    next_instance <= barrier || state.waiting.length > 0 || state.change !== null || needsNoop(state, next_instance)
+  );
 }
 
 /**

@@ -116,6 +116,7 @@ export function interrupt(group: LeaseGroup, delivery: Delivery, ending: number,
 /** Ends the leases, backoffs and waits that are due. A message whose lease has expired is ready again at once. */
 export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
   const { unsettled } = group;
+  if (unsettled.count === 0) return;
   for (const steps = now.steps(); group.next_due_ms <= now.clock_ms && steps.take(); ) {
     const leased = unsettled.in_flight.first;
     if (leased === undefined || leased.due_ms > now.clock_ms) {

@@ -37,6 +37,8 @@ export class GroupPartitions implements Times, SendState {
   readonly #partitions = new Map<string, Partition>();
   /** The partitions that copy the items of pubs. */
   readonly #of_pubs = new Set<Partition>();
+  /** The last result of `find`. A request looks its partition up several times, and each key is a new string. */
+  #recent: Partition | undefined;
   /** The uids of deleted queues, so that a late install cannot create a partition again. */
   readonly #closed = new Set<number>();
 
@@ -64,7 +66,9 @@ export class GroupPartitions implements Times, SendState {
   }
 
   find(queue_uid: number, queue_id: number): Partition | undefined {
-    return this.#partitions.get(keyOf(queue_uid, queue_id));
+    if (this.#recent?.queue_id !== queue_id || this.#recent.queue.queue_uid !== queue_uid)
+      this.#recent = this.#partitions.get(keyOf(queue_uid, queue_id));
+    return this.#recent;
   }
 
   isClosed(queue_uid: number): boolean {
@@ -124,6 +128,7 @@ export class GroupPartitions implements Times, SendState {
 
   /** Deletes the partitions of a queue for good. */
   close(queue_uid: number): void {
+    this.#recent = undefined;
     this.#closed.add(queue_uid);
     this.placements.close(queue_uid);
     for (const [key, partition] of this.#partitions) {
@@ -195,11 +200,13 @@ export class GroupPartitions implements Times, SendState {
 
   /** Removes a partition that has moved away. Unlike after `close`, its queue may come back. */
   remove(partition: Partition): void {
+    this.#recent = undefined;
     this.#partitions.delete(keyOf(partition.queue.queue_uid, partition.queue_id));
     this.state_bytes -= partition.state_bytes;
   }
 
   add(partition: Partition): void {
+    this.#recent = undefined;
     this.#partitions.set(keyOf(partition.queue.queue_uid, partition.queue_id), partition);
     if (partition.queue.pub_id !== 0) this.#of_pubs.add(partition);
     partition.counted_bytes = partition.state_bytes;

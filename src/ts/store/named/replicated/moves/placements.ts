@@ -77,6 +77,7 @@ export class Placements {
 
   /** The error for the requests and commands of a copy, or null if no move or restore keeps it from serving. */
   refusalOf(id: CopyId): QueueError | null {
+    if (this.#placements.size === 0 && this.#arrivals.size === 0) return null;
     const placement = this.find(id);
     if (placement?.moved_to !== undefined) return new MovedError(placement.moved_to);
     if (placement?.frozen_for || this.arrival(id))
