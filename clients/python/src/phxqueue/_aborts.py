@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Collection
 
 from ._errors import PhxQueueError
-from ._handling import Held
 from ._io import any_done, now, spawn
+from ._job import Held
 from ._json import to_json
 from ._lease import Lease, renew_all
 from ._limits import BATCH_MESSAGES_MAX

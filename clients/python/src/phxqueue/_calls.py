@@ -6,11 +6,12 @@ An operation checks its arguments on the caller's thread, hands the work to the 
 import asyncio
 import functools
 import inspect
+import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, cast, overload
 
-from ._io import is_io_work, mailbox_of, wake
+from ._io import Mailbox, is_io_work, mailbox_of, wake
 
 Params = ParamSpec("Params")
 Result = TypeVar("Result")
@@ -24,22 +25,74 @@ class Awaiting:
     """The base of the classes whose operations must be awaited."""
 
 
-class ObservedFuture(Future[Result]):
-    """A future with a callback that runs on the caller's thread. The I/O thread must run no code of an application."""
+class LightFuture(Generic[Result]):
+    """The future of a send. It has one waiter, and so needs no condition variable, which makes a `Future` costly."""
 
-    on_end: Callable[[object], None] | None = None
-    """Gets the result, or the error that the caller gets."""
+    __slots__ = ("_callback", "_error", "_is_done", "_result", "_unfinished", "is_cancelled", "on_end")
+
+    def __init__(self) -> None:
+        self.is_cancelled = False
+        # Gets the result or the error on the caller's thread. The I/O thread must run no code of an application.
+        self.on_end: Callable[[object], None] | None = None
+        self._is_done = False
+        self._error: BaseException | None = None
+        # How the waiter is woken: a thread waits for the lock, and a task for the function.
+        self._unfinished: threading.Lock | None = None
+        self._callback: Callable[[Any], object] | None = None
+
+    def complete(self, result: Result, error: BaseException | None = None) -> None:
+        """Passes the outcome to the waiter. Call it only once."""
+        self._result, self._error = result, error
+        # The waiter registers first and reads this flag then, so one of the two threads sees the other.
+        self._is_done = True
+        if self._unfinished is not None:
+            self._unfinished.release()
+        if self._callback is not None:
+            self._callback(self)
+
+    def add_done_callback(self, callback: Callable[[Any], object]) -> None:
+        """Sets the only callback, which may be called twice."""
+        self._callback = callback
+        if self._is_done:
+            callback(self)
+
+    def cancel(self) -> None:
+        """Notes that the caller has stopped waiting."""
+        self.is_cancelled = True
+
+    def done(self) -> bool:
+        """Whether the outcome is there."""
+        return self._is_done
+
+    def result(self) -> Result:
+        """Blocks until the outcome is there."""
+        if not self._is_done:
+            (unfinished := threading.Lock()).acquire()
+            self._unfinished = unfinished
+            if not self._is_done:
+                unfinished.acquire()
+        if self._error is None:
+            return self._result
+        try:
+            raise self._error
+        finally:
+            # The traceback refers to this object, which would form a cycle.
+            self._error = None
 
 
-def _observe(future: Future[Any], outcome: object) -> None:
-    if isinstance(future, ObservedFuture) and future.on_end is not None:
+AnyFuture = Future[Result] | LightFuture[Result]
+"""What an operation returns."""
+
+
+def _observe(future: AnyFuture[Any], outcome: object) -> None:
+    if isinstance(future, LightFuture) and future.on_end is not None:
         future.on_end(outcome)
 
 
-def block_on(future: Future[Result]) -> Result:
+def block_on(future: AnyFuture[Result]) -> Result:
     """Waits for an operation. A KeyboardInterrupt withdraws it, if that is still possible."""
     try:
-        if is_io_work() and not future.done():
+        if not future.done() and is_io_work():
             raise RuntimeError("a blocking call cannot run on the client's own thread, as it may in a finalizer")
         result = future.result()
     except BaseException as error:
@@ -50,12 +103,11 @@ def block_on(future: Future[Result]) -> Result:
     return result
 
 
-async def wait_on(future: Future[Result]) -> Result:
+async def wait_on(future: AnyFuture[Result]) -> Result:
     """Waits for an operation. A cancellation withdraws it, if that is still possible."""
     loop = asyncio.get_running_loop()
     waiter: asyncio.Future[None] = loop.create_future()
-    post = mailbox_of(loop).post
-    future.add_done_callback(lambda _: post(wake, waiter))
+    future.add_done_callback(functools.partial(_post_wake, mailbox_of(loop), waiter))
     try:
         await waiter
     except BaseException as error:
@@ -65,10 +117,14 @@ async def wait_on(future: Future[Result]) -> Result:
     return block_on(future)
 
 
+def _post_wake(mailbox: Mailbox, waiter: "asyncio.Future[None]", _: object) -> None:
+    mailbox.post(wake, waiter)
+
+
 class operation(Generic[Params, Result]):
     """Decorates a method that returns a future. It blocks in a `Blocking`, and is a coroutine in an `Awaiting`."""
 
-    def __init__(self, start: Callable[Concatenate[Any, Params], Future[Result]]) -> None:
+    def __init__(self, start: Callable[Concatenate[Any, Params], AnyFuture[Result]]) -> None:
         @functools.wraps(start)
         def blocking(*args: Any, **kwargs: Any) -> Result:
             return block_on(start(*args, **kwargs))
@@ -77,7 +133,7 @@ class operation(Generic[Params, Result]):
         self._awaiting = functools.wraps(start)(self._to_async(start))
 
     @staticmethod
-    def _to_async(start: Callable[..., Future[Any]]) -> Callable[..., Any]:
+    def _to_async(start: Callable[..., AnyFuture[Any]]) -> Callable[..., Any]:
         async def awaiting(*args: Any, **kwargs: Any) -> Any:
             return await wait_on(start(*args, **kwargs))
 
@@ -98,7 +154,7 @@ class eager_operation(operation[Params, Result]):
     """An operation that starts at its call. A handler that forgets to await a nack must not acknowledge its message."""
 
     @staticmethod
-    def _to_async(start: Callable[..., Future[Any]]) -> Callable[..., Any]:
+    def _to_async(start: Callable[..., AnyFuture[Any]]) -> Callable[..., Any]:
         def awaiting(*args: Any, **kwargs: Any) -> Any:
             waiting: Any = wait_on(start(*args, **kwargs))
             waiting.__qualname__ = start.__qualname__

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from ._bodies import JSON, Codec, Schema, choose_codec
 from ._client import BaseClient
 from ._errors import argument_error
-from ._handling import Batching
+from ._job import Batching
 from ._limits import check_group, check_name
 from ._queue import BaseQueue
 from ._runners import Around, AroundAsync

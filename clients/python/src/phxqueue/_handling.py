@@ -8,24 +8,22 @@ import contextvars
 import functools
 import math
 from collections import deque
-from collections.abc import Awaitable, Callable
-from concurrent.futures import Future
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from . import _tracing as tracing
 from ._delivery import Host
-from ._errors import FULL_CODES, PhxQueueError, closed_error, is_final, is_suspension, logger, members_of
+from ._errors import FULL_CODES, PhxQueueError, closed_error, logger
+from ._handler_call import Caller, HandlerCall, give_up
 from ._io import any_done, backoff, spawn, wake
+from ._job import Held, Job
 from ._lease import Lease, keep_all, renew_all
-from ._message import BaseMessage, result_fields, to_reason
+from ._message import BaseMessage, to_reason
 from ._repeats import Repeats, settle_repeatedly
 from ._room import WaitingAcks
-from ._runners import Abandoned, LoopRunner, Runner
+from ._runners import Abandoned, Runner
 from ._session import Session, has_level_5
-from ._starts import CallTimer, Stall
-from ._supervisor import Supervisor
-from ._workflow import Workflow
+from ._starts import Stall
 
 # How many more calls of hooks than handlers may run at once. A batch must not get a thread for each message.
 _EXTRA_REPORTS_MAX = 32
@@ -35,50 +33,6 @@ _HOOK_S_MIN = 30
 _NO_ROOM_DELAY_MS = 30_000
 # How long a final failure waits for the answer whether its message has been aborted.
 _ABORT_CHECK_S = 2
-
-
-@dataclass(frozen=True)
-class Batching:
-    """How `Queue.work_batch` fills its batches."""
-
-    size: int
-    wait_s: float
-
-
-@dataclass(frozen=True)
-class Job:
-    """The checked arguments of `Queue.work` or `Queue.work_batch`."""
-
-    path: str
-    # The fields of each receive.
-    fields: dict[str, object]
-    concurrency: int
-    timeout_s: float
-    batching: Batching | None
-    wrap: Callable[[Lease], BaseMessage[Any]]
-    handler: Callable[[Any], object]
-    on_error: Callable[[BaseException, Any], object] | None
-    on_dead_letter: Callable[[BaseException, Any], object] | None
-    supervisor: Supervisor | None = None
-    throws_on_abort: bool = False
-
-
-class Held:
-    """A message that a worker holds."""
-
-    __slots__ = ("finished", "key", "later", "lease", "message", "timed_out_step")
-
-    def __init__(self, lease: Lease, message: BaseMessage[Any]) -> None:
-        self.lease = lease
-        self.message = message
-        # Messages with equal values here must be handled in order.
-        self.key: object = lease if message.key is None else (message.tenant, message.key)
-        # The next message of the key, if the worker holds it too.
-        self.later: Held | None = None
-        # Resolving this future stops the wait for the handler, or for the earlier messages of the key.
-        self.finished: asyncio.Future[None] | None = None
-        # The step that was running when the handler's time ran out.
-        self.timed_out_step: str | None = None
 
 
 @dataclass(frozen=True)
@@ -127,18 +81,21 @@ class Handling:
         self._gives_up = gives_up
         self._changes = session.changes
         self._host = Host(runner, job.throws_on_abort, is_closing)
+        self._caller = Caller(session, job, runner, context, self.stall, self._may_start, self.report)
+        # The messages whose plain acks `_send_acks` has yet to send.
+        self._acks: list[Held] = []
         self._is_closed = False
         self._has_asked_for_level = False
         # The calls of hooks that have yet to start, each with the name of its option and what follows its end.
         self._waiting_reports: deque[tuple[str, Callable[[], object], Callable[[], object] | None]] = deque()
 
     def hold(self, lease: Lease) -> Held:
-        """Takes charge of a message, which must then be passed to `handle`."""
+        """Takes charge of a message, which must then be passed to `handle` or `handle_each`."""
         held = Held(lease, self._job.wrap(lease))
-        held.message._report, held.message._host = self.report, self._host
+        held.message._report, held.message._host = self._caller.report, self._host
         lease.is_unstarted = True
         lease.is_in_batch = self._job.batching is not None
-        lease.on_abort.append(lambda: self._note_loss(held))
+        lease.on_abort.append(functools.partial(self._note_loss, held))
         self.running.add(held)
         self.unsettled += 1
         return held
@@ -151,23 +108,55 @@ class Handling:
         keys = {held.key for held in self.running if held.lease in leases}
         return sum(held.key in keys for held in self.running)
 
-    async def handle_one(self, held: Held) -> None:
-        """Does what `handle` does for a single message, at a lower cost."""
-        await keep_all([held.lease])
-        if held.lease.needs_confirmation(self.unsettled):
-            await self._confirm([[held]])
-        if self._may_start(held) and not self.stall.is_active:
-            await self._call([held])
+    async def handle_each(self, messages: list[Held]) -> None:
+        """Starts a call of the handler for each message of a receive. Those of one key follow each other."""
+        await keep_all([held.lease for held in messages])
+        for held in _link_keys(messages):
+            if held.later is None:
+                self._handle_one(held)
+            else:
+                spawn(self.handle([[each] for each in held.with_later()]))
+
+    def _handle_one(self, held: Held) -> None:
+        """Does what `handle` does for a single message. The usual message needs no task, which is costly."""
+        supervisor = self._job.supervisor
+        is_usual = self._may_start(held) and not (self.stall.is_active or held.lease.needs_confirmation(self.unsettled))
+        if is_usual and (supervisor is None or supervisor.take_free_turn()):
+            HandlerCall(self._caller, [held], self.unsettled, self._finish_one).start()
+        else:
+            spawn(self.handle([[held]]))
+
+    def _finish_one(self, call: list[Held]) -> None:
+        [held] = call
+        if self._job.supervisor is not None:
+            self._job.supervisor.end_turn([held.lease])
         self.running.remove(held)
         self._changes.notify()
-        await self._finish(held, None)
+        if not held.lease.has_plain_ack:
+            spawn(self._finish(held, None))
+            return
+        if not self._acks:
+            spawn(self._send_acks())
+        self._acks.append(held)
+
+    async def _send_acks(self) -> None:
+        """Leaves to `_finish` each ack that fails, or that the handler has sent itself."""
+        acks, self._acks, outcomes = self._acks, [], {}
+        for held in acks:
+            if outcome := held.lease.send_ack(functools.partial(self._forget, held)):
+                outcomes[held] = outcome
+            else:
+                spawn(self._finish(held, None))
+        for held, outcome in outcomes.items():
+            if await outcome is not None:
+                spawn(self._finish(held, None))
 
     async def handle(self, calls: list[list[Held]], turn: asyncio.Task[None] | None = None) -> None:
         """Makes one call of the handler after the other, and returns once all settlements have begun.
 
         Once a message is not acknowledged, the later ones of its key are given back.
         """
-        _link_keys(calls)
+        _link_keys([held for call in calls for held in call])
         await keep_all([held.lease for call in calls for held in call])
         if turn is not None:
             await turn
@@ -208,7 +197,7 @@ class Handling:
 
     def interrupt(self) -> None:
         """Stops waiting for the handlers, and gives their messages back."""
-        _give_up(list(self.running), "release", closed_error())
+        give_up(list(self.running), "release", closed_error())
 
     def close(self) -> None:
         """Frees the runner. Later failures go to the logger."""
@@ -286,13 +275,15 @@ class Handling:
             await settle_repeatedly(lease, self._gives_up)
 
     def _may_start(self, held: Held) -> bool:
-        return not self._is_closing() and held.lease.choice is None and held.message.abort_reason is None
+        lease = held.lease
+        return not (lease.choice or lease.abort_reason or lease.abort_request or self._is_closing())
 
     async def _may_follow(self, held: Held, earlier: asyncio.Task[bool]) -> bool:
         """Waits for the settlement of an earlier message of the key, unless that has been refused."""
         if not earlier.done() and held.lease not in self.waiting_acks:
-            held.finished = self._session.io.loop.create_future()
-            ends: list[asyncio.Future[Any]] = [earlier, held.finished]
+            stopped: asyncio.Future[None] = self._session.io.loop.create_future()
+            held.stop_waiting = functools.partial(wake, stopped)
+            ends: list[asyncio.Future[Any]] = [earlier, stopped]
             await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
         return held.lease not in self.waiting_acks and earlier.done() and earlier.result()
 
@@ -301,172 +292,19 @@ class Handling:
         if waiting := [held for call in calls for held in call if self._may_start(held)]:
             await any_done(math.inf, spawn(renew_all([held.lease for held in waiting])), self._stopped)
 
-    async def _call_in_turn(self, call: list[Held], supervisor: Supervisor) -> None:
-        leases = [held.lease for held in call]
+    async def _call(self, call: list[Held]) -> None:
+        """Calls the handler in its turn, and waits until each lease has a choice."""
+        supervisor, leases = self._job.supervisor, [held.lease for held in call]
         try:
-            if await supervisor.take_turn(leases):
+            if supervisor is not None and await supervisor.take_turn(leases):
                 await self._confirm([call])
             if any(map(self._may_start, call)):
-                await self._call_handler(call)
+                ended: asyncio.Future[None] = self._session.io.loop.create_future()
+                HandlerCall(self._caller, call, self.unsettled, lambda _: wake(ended)).start()
+                await ended
         finally:
-            supervisor.end_turn(leases)
-
-    def _call(self, call: list[Held]) -> Awaitable[None]:
-        supervisor = self._job.supervisor
-        return self._call_handler(call) if supervisor is None else self._call_in_turn(call, supervisor)
-
-    async def _call_handler(self, call: list[Held]) -> None:
-        """Waits until each lease has a choice. The inner functions run where the handler does."""
-        loop, job, supervisor = self._session.io.loop, self._job, self._job.supervisor
-        finished: asyncio.Future[None] = loop.create_future()
-        started: list[Held] = []
-        end_span: tracing.End | None = None
-        timer = CallTimer(
-            [held.lease for held in call],
-            self.unsettled,
-            job.timeout_s,
-            self.stall,
-            finished,
-            # A reference to `timer` would form a cycle, which keeps the messages until the garbage collector runs.
-            lambda expired: self._time_out(started or call, expired),
-        )
-        for held in call:
-            held.lease.timer = timer
-
-        def run() -> object:
-            nonlocal end_span
-            if not timer.start():
-                raise Abandoned
             if supervisor is not None:
-                supervisor.begin_call(timer)
-            started.extend(self._select(call))
-            if not started or (supervisor is not None and not supervisor.admit(len(started))):
-                raise Abandoned
-            messages = [held.message for held in started]
-            if job.batching is None and isinstance(self._runner, LoopRunner):
-                started[0].lease.task = asyncio.current_task()
-            if tracing.tracer is not None:
-                end_span = tracing.tracer.process(messages, self._session.transport.url, job.batching is not None)
-            return job.handler(messages if job.batching else messages[0])
-
-        def done(result: object, error: BaseException | None) -> None:
-            call[0].lease.task = None
-            if error is not None and not timer.has_started:
-                # A handler that has not run, for example for lack of a thread, has not failed.
-                if not isinstance(error, Abandoned | asyncio.CancelledError):
-                    self._session.io.post(self.stall.begin, error)
-                error = Abandoned()
-            workflows = [held.message._workflow for held in started if held.message._workflow is not None]
-            drains = [each.drain() for each in workflows] if workflows and error is None else None
-            if drains is None or all(each.done() for each in drains):
-                return conclude(workflows, result, error)
-
-            def resume() -> None:
-                if not finished.done():
-                    self._runner.start(lambda: None, lambda *_: conclude(workflows, result, None), self._context.copy())
-                elif supervisor is not None:
-                    supervisor.end_call(timer)
-
-            # The steps that the handler has left running may still fail it.
-            self._session.io.post(self._call_after, drains, resume)
-
-        def conclude(workflows: list[Workflow], result: object, error: BaseException | None) -> None:
-            ends: list[Future[None]] = []
-            try:
-                for workflow in workflows:
-                    error = workflow.check_return() if error is None else workflow.explain(error)
-                if workflows and error is not None:
-                    ends = [workflow.fail(error) for workflow in workflows]
-                has_suspended = is_suspension(error) and any(
-                    held.lease.is_suspended or held.lease.is_given_back for held in started
-                )
-                self._conclude(started or call, result, Abandoned() if has_suspended else error)
-                if end_span is not None:
-                    end_span(None if has_suspended else error)
-            finally:
-                if supervisor is not None:
-                    supervisor.end_call(timer)
-                self._session.io.post(self._call_after, ends, wake, finished)
-
-        cancel = self._runner.start(run, done, self._context.copy())
-        if cancel is not None and len(call) > 1:
-            cancel = _once_all_have_ended(call, cancel)
-        for held in call:
-            held.finished = finished
-            if cancel is not None:
-                held.lease.on_abort.append(cancel)
-        await finished
-        timer.cancel()
-
-    def _call_after(self, ends: list[Future[None]], function: Callable[..., object], *args: object) -> None:
-        if ends:
-            ends.pop().add_done_callback(lambda _: self._session.io.post(self._call_after, ends, function, *args))
-        else:
-            function(*args)
-
-    def _select(self, call: list[Held]) -> list[Held]:
-        """Decodes the bodies, and returns the messages that the handler gets. A blocked event loop may delay this."""
-        refusals: dict[Held, PhxQueueError] = {}
-        for held in filter(self._may_start, call):
-            try:
-                _ = held.message.body
-            except PhxQueueError as error:
-                refusals[held] = error
-        # A message may have been aborted while a slow codec ran.
-        selected, stopped_keys = [], set()
-        for held in call:
-            if held.key not in stopped_keys and self._may_start(held):
-                if held not in refusals:
-                    held.lease.is_unstarted = False
-                    selected.append(held)
-                    continue
-                held.lease.choose("nack", {"reason": to_reason(refusals[held]), "dead": True}, refusals[held])
-                self._session.io.post(self.report, refusals[held], held.message)
-            held.lease.choose("release")
-            stopped_keys.add(held.key)
-        return selected
-
-    def _conclude(self, call: list[Held], result: object, error: BaseException | None) -> None:
-        """Chooses how the leases end that the handler has not settled itself."""
-        first = call[0].lease
-        action, fields = "nack", {}
-        if error is None:
-            keeps_result = self._job.batching is None and first.json.get("keep_results") and not first.choice
-            action, fields = "ack", result_fields(result, call[0].message._report_omission) if keeps_result else {}
-            for held in call:
-                held.message._on_late_call = self.report
-        elif isinstance(error, Abandoned):
-            action = "release"
-        elif isinstance(error, asyncio.CancelledError) and (
-            stop_reason := next((held.lease.abort_reason for held in call if held.lease.abort_reason), None)
-        ):
-            error, fields = stop_reason, {"reason": to_reason(stop_reason)}
-        else:
-            members = members_of(error)
-            # The error of a batch does not say which message is at fault.
-            fields = {"reason": to_reason(error), "dead": len(call) == 1 and _is_final(call[0], error)}
-            call = _release_bystanders(call, members)
-            # A handler may raise the reason for which the worker has given up its message, which is no further failure.
-            if failed := [held.message for held in call if not all(_is_own_abort(held, each) for each in members)]:
-                self._session.io.post(self.report, error, *failed)
-        for held in call:
-            held.lease.choose(action, fields, error)
-
-    def _time_out(self, call: list[Held], timer: CallTimer) -> None:
-        limit_ms = self._job.timeout_s * 1000
-        problem = f"the handler did not finish within {limit_ms:.0f} ms: raise the worker's timeout_ms"
-        error = PhxQueueError("handler_timeout", problem)
-        messages = [held.message for held in call if held.lease.abort_reason is None]
-        self._session.has_timed_out = True
-        if self._job.supervisor is not None:
-            self._job.supervisor.time_out(timer)
-        for held in call:
-            if held.message._workflow is not None and held.lease.choice is None and held.lease.abort_reason is None:
-                held.timed_out_step = held.message._workflow.scheduler.find_running_step()
-        _give_up(call, "nack", error)
-        # A report may let other threads run, so it comes after the actions have been told to stop.
-        if messages:
-            self.report(error, *messages)
+                supervisor.end_turn(leases)
 
     async def _finish(self, held: Held, earlier: _Settlement | None) -> bool:
         """Settles a message after an earlier one of its key, and returns whether the later ones may follow."""
@@ -485,11 +323,14 @@ class Handling:
                 self.report(error, held.message)
             return False
         finally:
-            lease.drop()
-            self.waiting_acks.discard(lease)
-            self.unsettled -= 1
-            self.ended += 1
-            self._changes.notify()
+            self._forget(held)
+
+    def _forget(self, held: Held, _result: object = None) -> None:
+        held.lease.drop()
+        self.waiting_acks.discard(held.lease)
+        self.unsettled -= 1
+        self.ended += 1
+        self._changes.notify()
 
     async def _settle_with_hook(self, held: Held) -> None:
         """Calls `on_dead_letter` once the server has stored a final failure."""
@@ -544,24 +385,26 @@ class Handling:
             return True
         if self.waiting_acks.is_full:
             return False
-        each: Held | None = held
-        while each is not None:
+        for each in held.with_later():
             self.waiting_acks.add(each.lease)
             # After a plain ack, the handler of the next message may already be running.
-            if each.finished is not None and each.lease.timer is None:
-                wake(each.finished)
-            each = each.later
+            if each.stop_waiting is not None and each.lease.timer is None:
+                each.stop_waiting()
         self._changes.notify()
         return True
 
 
-def _link_keys(calls: list[list[Held]]) -> None:
+def _link_keys(messages: list[Held]) -> list[Held]:
+    """Sets `later`, and returns the first message of each key."""
     last: dict[object, Held] = {}
-    for call in calls:
-        for held in call:
-            if earlier := last.get(held.key):
-                earlier.later = held
-            last[held.key] = held
+    firsts = []
+    for held in messages:
+        if earlier := last.get(held.key):
+            earlier.later = held
+        else:
+            firsts.append(held)
+        last[held.key] = held
+    return firsts
 
 
 def _is_dead_letter(held: Held) -> bool:
@@ -570,58 +413,3 @@ def _is_dead_letter(held: Held) -> bool:
     is_last, workflow = held.message._is_last_attempt or bool(fields.get("dead")), held.message._workflow
     is_aborted = held.lease.abort_request is not None if workflow is None else workflow.is_aborted
     return action == "nack" and is_last and not is_aborted
-
-
-def _is_final(held: Held, error: BaseException) -> bool:
-    if (workflow := held.message._workflow) is None:
-        return is_final(error)
-    # If the server has missed the report of an abort, the next run repeats it.
-    return not workflow.ends_aborted and (is_final(error) or workflow.is_final(error))
-
-
-def _is_own_abort(held: Held, error: BaseException) -> bool:
-    lease, workflow = held.lease, held.message._workflow
-    if error is lease.abort_request or error is lease.abort_reason:
-        return True
-    return workflow is not None and workflow.is_abort(error)
-
-
-def _release_bystanders(call: list[Held], errors: list[BaseException]) -> list[Held]:
-    """Returns the messages that fail. If only aborts and lost leases have stopped a batch, it releases the others."""
-    owners = {
-        id(reason): held
-        for held in call
-        for reason in (held.lease.abort_request, held.lease.abort_reason, held.lease.loss)
-        if reason is not None
-    }
-    stopped = {owners.get(id(error)) or owners.get(id(error.__cause__)) for error in errors}
-    if None in stopped:
-        return call
-    for held in call:
-        if held not in stopped:
-            held.lease.choose("release")
-    return [held for held in call if held in stopped]
-
-
-def _once_all_have_ended(call: list[Held], cancel: Callable[[], object]) -> Callable[[], None]:
-    """Delays a cancellation, because one lost lease must not cost the others of its batch an attempt."""
-    open_leases = [held.lease for held in call]
-
-    def check() -> None:
-        while open_leases and (open_leases[-1].abort_reason or open_leases[-1].choice):
-            open_leases.pop()
-            if not open_leases:
-                cancel()
-
-    return check
-
-
-def _give_up(call: list[Held], action: str, reason: PhxQueueError) -> None:
-    fields = {"reason": to_reason(reason)} if action == "nack" else {}
-    # A handler that sees the first abort could otherwise return and acknowledge the other messages.
-    for held in call:
-        held.lease.choose(action, fields, reason)
-    for held in call:
-        held.lease.abort(reason)
-        if held.finished is not None:
-            wake(held.finished)

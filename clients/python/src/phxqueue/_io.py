@@ -40,6 +40,7 @@ now: Callable[[], float] = (
 )
 # The shared generator is the application's, which may have seeded it. `SystemRandom` makes a system call each time.
 jitter = random.Random()
+_IF_STILL_LOCKED = contextlib.suppress(RuntimeError)
 
 
 class Channel(Generic[Item]):
@@ -71,7 +72,7 @@ class Channel(Generic[Item]):
 
     def _wake_one(self) -> None:
         if self._empty.locked():
-            with contextlib.suppress(RuntimeError):
+            with _IF_STILL_LOCKED:
                 self._empty.release()
 
 
@@ -100,9 +101,14 @@ class Mailbox:
 
     def _deliver(self) -> None:
         self._is_awake = False
-        for _ in range(len(self._calls)):
-            function, args = self._calls.popleft()
-            self._loop.call_soon(function, *args)
+        try:
+            for _ in range(len(self._calls)):
+                function, args = self._calls.popleft()
+                function(*args)
+        except BaseException:
+            # The loop reports the error, and the remaining calls follow in its next turn.
+            self._loop.call_soon(self._deliver)
+            raise
 
 
 mailbox_of = functools.lru_cache(maxsize=16)(Mailbox)
@@ -190,7 +196,7 @@ class IoThread:
                 return complete(future, None, error)
             task.add_done_callback(finish)
             if cancellable:
-                future.add_done_callback(lambda _: future.cancelled() and self.post(task.cancel))
+                future.add_done_callback(lambda ended: ended.cancelled() and self.post(task.cancel))
 
         self.post(begin)
         return future

@@ -97,8 +97,7 @@ class Lease:
         self._lock = threading.Lock()
         self._settling: Outcome | None = None
         self._is_settled = False
-        # Concurrent extensions could reach the server in either order.
-        self._extending = asyncio.Lock()
+        self._extension_lock: asyncio.Lock | None = None
         self._timer: RoughTimer | None = None
 
     def choose(self, action: str, fields: Json | None = None, failure: BaseException | None = None) -> str:
@@ -114,6 +113,17 @@ class Lease:
     def action(self) -> str | None:
         """The action that has been chosen."""
         return self.choice[0] if self.choice else None
+
+    @property
+    def has_plain_ack(self) -> bool:
+        """Whether the choice is an ack without follow-ups."""
+        return self.choice is not None and self.choice[0] == "ack" and not self.sends
+
+    @property
+    def _extending(self) -> asyncio.Lock:
+        """Concurrent extensions could reach the server in either order. Most leases never need this lock."""
+        self._extension_lock = self._extension_lock or asyncio.Lock()
+        return self._extension_lock
 
     @property
     def until(self) -> float:
@@ -151,6 +161,13 @@ class Lease:
             if len(self.sends) == ACK_SENDS_MAX:
                 raise argument_error(f"an ack may send at most {ACK_SENDS_MAX} messages")
             self.sends.append(message)
+
+    def send_ack(self, on_stored: Callable[[Json], None]) -> Outcome | None:
+        """Sends the chosen ack, or returns None if that has begun. After an error, the caller must call `settle`."""
+        if self._settling is not None or self.choice is None:
+            return None
+        self._settling = self._settler.add(f"{self._path}/ack", self.json["receipt"], self.choice[1], on_stored)
+        return self._settling
 
     async def settle(self, repeat: Repeat | None = None) -> None:
         """Carries out the choice, or repeats it after a failure. Nobody may cancel this."""
@@ -223,7 +240,8 @@ class Lease:
     def drop(self) -> None:
         """Stops extending the lease, and forgets its handler."""
         self.on_abort.clear()
-        self.timer = None
+        # The traceback of a failure refers to the message, which would form a cycle.
+        self.timer = self.failure = None
         self._leave_keeper()
         self._stop_extending()
 
@@ -244,7 +262,10 @@ class Lease:
 
     def _watch(self, pause_share: float, left_share: float) -> None:
         wait_s = max(pause_share, left_share - _DUE_SHARE) * self.lease_ms / 1000
-        self._timer = RoughTimer(wait_s, lambda: spawn(self._tick()))
+        self._timer = RoughTimer(wait_s, self._start_tick)
+
+    def _start_tick(self) -> None:
+        spawn(self._tick())
 
     async def _tick(self) -> None:
         if not self._is_live():

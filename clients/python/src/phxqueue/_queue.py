@@ -24,12 +24,12 @@ from ._bodies import (
     encode_message,
     split_message,
 )
-from ._calls import Awaiting, Blocking, ReadPage, block_on, listing, operation, takes_reply, wait_on
+from ._calls import Awaiting, Blocking, LightFuture, ReadPage, block_on, listing, operation, takes_reply, wait_on
 from ._delivery import QueueRef
 from ._errors import PhxQueueError, argument_error, closed_error, is_too_old, needing_level_5
 from ._group import AsyncGroup, Group
-from ._handling import Batching, Job
 from ._io import any_done, now, spawn
+from ._job import Batching, Job
 from ._journal import encode_value
 from ._json import Json, to_json, well_formed
 from ._lease import Lease
@@ -134,7 +134,7 @@ class BaseQueue(QueueRef[Body]):
     """The operations of a queue. Settings, status and schedules are dictionaries in the form of the HTTP API."""
 
     @operation
-    def send(self, body: Body, **options: Unpack[MessageOptions]) -> Future[SentMessage]:
+    def send(self, body: Body, **options: Unpack[MessageOptions]) -> LightFuture[SentMessage]:
         """Sends a message, and returns once a majority of the nodes has it on disk.
 
         Concurrent calls share requests, calls keep their order, and retries create no duplicates.
@@ -142,7 +142,7 @@ class BaseQueue(QueueRef[Body]):
         return self._send([(body, options)], is_batch=False)
 
     @operation
-    def send_batch(self, messages: Iterable[BatchMessage]) -> Future[list[SentMessage]]:
+    def send_batch(self, messages: Iterable[BatchMessage]) -> LightFuture[list[SentMessage]]:
         """Sends any number of messages in order. An invalid message fails the call before anything is sent.
 
         The batch is not a transaction: if only some messages fail, a `SendBatchError` has the outcome of each.
@@ -393,7 +393,7 @@ class BaseQueue(QueueRef[Body]):
         """Lists the queue's schedules, sorted by name."""
         return self._client._session.read_pages(f"{self._path}/schedules", "schedules")
 
-    def _send(self, messages: Iterable[tuple[Body, Mapping[str, Any]]], *, is_batch: bool) -> Future[Any]:
+    def _send(self, messages: Iterable[tuple[Body, Mapping[str, Any]]], *, is_batch: bool) -> LightFuture[Any]:
         session = self._client._session
         with SendSpans(self.name, session.transport.url) as spans:
             encoded = [encode_message(self._codec, body, spans.start(options)) for body, options in messages]

@@ -4,9 +4,10 @@ import asyncio
 import inspect
 import signal
 import threading
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine, Generator, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from contextvars import Context, ContextVar
+from types import AsyncGeneratorType, GeneratorType
 from typing import Any, Protocol
 
 from ._errors import logger
@@ -22,8 +23,8 @@ NOT_CALLED = "the function is a generator, so it would never run"
 NEEDS_LOOP = object()
 
 _thread = threading.local()
-# Tells whether the call that has created this context is still running.
-_is_running: ContextVar[Callable[[], bool]] = ContextVar("phxqueue_is_running", default=lambda: False)
+# Its element tells whether the call that has created this context is still running.
+_is_running: ContextVar[Sequence[bool]] = ContextVar("phxqueue_is_running", default=(False,))
 
 
 class Abandoned(Exception):
@@ -65,7 +66,7 @@ class ThreadRunner:
 
     def __init__(self, on_loop_end: Callable[[], object], around: Around | None = None) -> None:
         self._around = around
-        self._jobs: Channel[tuple[Call, Done] | None] = Channel()
+        self._jobs: Channel[tuple[Call, Done, Context] | None] = Channel()
         # One entry for each idle thread. The I/O thread must not wait for a semaphore whose holder runs a finalizer.
         self._idle: list[None] = []
         self._threads = 0
@@ -80,30 +81,29 @@ class ThreadRunner:
                 done(None, error)
                 return
             self._threads += 1
-        self._jobs.put((lambda: context.run(self._call, call), done))
+        self._jobs.put((call, done, context))
 
     def close(self) -> None:
         for _ in range(self._threads):
             self._jobs.put(None)
 
     def _call(self, call: Call) -> Any:
-        is_running = True
-        _is_running.set(lambda: is_running)
+        _is_running.set(is_running := [True])
         try:
             if self._around is None:
                 return block_on_call(call)
             with self._around():
                 return block_on_call(call)
         finally:
-            is_running = False
+            is_running[0] = False
 
     def _serve(self) -> None:
         _thread.is_runner = True
         while job := self._jobs.get():
-            call, done = job
+            call, done, context = job
             result, failure = None, None
             try:
-                result = call()
+                result = context.run(self._call, call)
             except BaseException as error:
                 failure = error
             self._idle.append(None)
@@ -112,6 +112,8 @@ class ThreadRunner:
             except Exception:
                 # The thread counts as idle, so it must take the next call.
                 logger.exception("cannot finish a call of a handler or a hook")
+            # An idle thread must not keep its last message in memory.
+            del job, call, done, context, result, failure
 
 
 class LoopRunner:
@@ -122,46 +124,62 @@ class LoopRunner:
         self._on_loop_end = on_loop_end
         self._loop = asyncio.get_running_loop()
         self._post = mailbox_of(self._loop).post
-        self._tasks: set[asyncio.Task[Any]] = set()
+        self._tasks: dict[_LoopCall, asyncio.Task[Any]] = {}
         # `asyncio.run` cancels all tasks when it ends, and this task tells that from a failure of a handler.
         self._sentinel = self._loop.create_task(asyncio.Event().wait(), name="phxqueue-worker")
         self._sentinel.add_done_callback(lambda _: self._on_loop_end())
 
     def start(self, call: Call, done: Done, context: Context) -> Callable[[], object]:
-        tasks: list[asyncio.Task[Any]] = []
-
-        def begin() -> None:
-            if self._sentinel.done():
-                done(None, Abandoned())
-                return
-            running = await_call(call) if self._around is None else _await_inside(self._around, call)
-            context.run(_is_running.set, lambda: not (tasks and tasks[0].done()))
-            tasks.append(context.run(self._loop.create_task, running))
-            self._tasks.add(tasks[0])
-            tasks[0].add_done_callback(finish)
-
-        def finish(task: "asyncio.Task[Any]") -> None:
-            self._tasks.discard(task)
-            if task.cancelled():
-                done(None, Abandoned() if self._sentinel.done() else asyncio.CancelledError())
-            elif isinstance(task.exception(), KeyboardInterrupt) and _gets_ctrl_c():
-                done(None, Abandoned())
-            else:
-                # An exception may be false, such as an empty collection of errors.
-                done(task.result() if task.exception() is None else None, task.exception())
-
-        if not self._post(begin):
+        running = _LoopCall(self, call, done)
+        if not self._post(running.begin, context):
             self._on_loop_end()
             done(None, Abandoned())
-        return lambda: self._post(lambda: tasks and tasks[0].cancel())
+        return running.cancel
 
     def close(self) -> None:
         self._post(self._sentinel.cancel)
 
 
-async def _await_inside(around: AroundAsync, call: Call) -> Any:
-    async with around():
-        return await await_call(call)
+class _LoopCall:
+    """One call of a `LoopRunner`. The runner keeps its task, because the task's error may refer to this object."""
+
+    __slots__ = ("_call", "_done", "_runner")
+
+    def __init__(self, runner: LoopRunner, call: Call, done: Done) -> None:
+        self._runner = runner
+        self._call = call
+        self._done = done
+
+    def begin(self, context: Context) -> None:
+        runner = self._runner
+        if runner._sentinel.done():
+            self._done(None, Abandoned())
+            return
+        task = runner._tasks[self] = context.run(runner._loop.create_task, self._run())
+        task.add_done_callback(self._finish)
+
+    def cancel(self) -> None:
+        self._runner._post(lambda: (task := self._runner._tasks.get(self)) and task.cancel())
+
+    async def _run(self) -> Any:
+        _is_running.set(is_running := [True])
+        try:
+            if self._runner._around is None:
+                return await await_call(self._call)
+            async with self._runner._around():
+                return await await_call(self._call)
+        finally:
+            is_running[0] = False
+
+    def _finish(self, task: "asyncio.Task[Any]") -> None:
+        del self._runner._tasks[self]
+        if task.cancelled():
+            self._done(None, Abandoned() if self._runner._sentinel.done() else asyncio.CancelledError())
+        # An exception may be false, such as an empty collection of errors.
+        elif (error := task.exception()) is None:
+            self._done(task.result(), None)
+        else:
+            self._done(None, Abandoned() if isinstance(error, KeyboardInterrupt) and _gets_ctrl_c() else error)
 
 
 def _gets_ctrl_c() -> bool:
@@ -172,7 +190,7 @@ def _gets_ctrl_c() -> bool:
 
 def is_in_running_call() -> bool:
     """Whether the caller is a handler or a hook, or a task of one that has not returned yet."""
-    return _is_running.get()()
+    return _is_running.get()[0]
 
 
 def is_runner_thread() -> bool:
@@ -182,7 +200,9 @@ def is_runner_thread() -> bool:
 
 def block_on_call(call: Call) -> Any:
     """Calls an application's function in the blocking form, and refuses one whose code has not run."""
-    result = resolve_without_loop(call())
+    if (result := call()) is None:
+        return None
+    result = resolve_without_loop(result)
     if result is NEEDS_LOOP or inspect.isgenerator(result) or inspect.isasyncgen(result):
         raise TypeError(NOT_BLOCKING)
     return result
@@ -222,8 +242,8 @@ async def await_call(call: Call) -> Any:
     """Calls an application's function, which may be async."""
     result, awaited = call(), None
     # Awaiting some objects, such as a row of the Tortoise ORM, gives the object itself.
-    while result is not awaited and inspect.isawaitable(result):
+    while result is not None and result is not awaited and inspect.isawaitable(result):
         awaited, result = result, await result
-    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+    if isinstance(result, (GeneratorType, AsyncGeneratorType)):
         raise TypeError(NOT_CALLED)
     return result

@@ -1,6 +1,5 @@
 """Collects the concurrent sends to one queue into requests. It runs on the I/O thread."""
 
-import functools
 import math
 import re
 from collections import deque
@@ -8,9 +7,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from ._calls import ObservedFuture
+from ._calls import LightFuture
 from ._errors import PhxQueueError, from_problem, is_transient, with_outcome
-from ._io import backoff, complete, now
+from ._io import backoff, now
 from ._json import Json, to_json
 from ._limits import BATCH_MESSAGES_MAX
 from ._producer_id import ProducerId
@@ -53,33 +52,33 @@ class SendCall:
     """One call of `send` or `send_batch`."""
 
     def __init__(self, messages: Sequence[Json], *, is_batch: bool) -> None:
-        self.future: ObservedFuture[Any] = ObservedFuture()
+        self.future: LightFuture[Any] = LightFuture()
         self.sends = [_Send(self, message) for message in messages]
         self.until = math.inf
         self._is_batch = is_batch
         self._unfinished = len(messages)
         if not messages:
-            self.future.set_result([])
+            self.future.complete([])
 
     def finish_one(self) -> None:
         """Gives the caller the outcome once every message has one."""
         self._unfinished -= 1
         if self._unfinished > 0:
             return
-        results = [outcome for send in self.sends if (outcome := send.sent or send.error)]
-        errors = [result for result in results if isinstance(result, PhxQueueError)]
-        self.sends = []
+        sends, self.sends = self.sends, []
         if not self._is_batch:
-            return complete(self.future, results[0], errors[0] if errors else None)
+            return self.future.complete(sends[0].sent, sends[0].error)
+        results = [outcome for send in sends if (outcome := send.sent or send.error)]
+        errors = [result for result in results if isinstance(result, PhxQueueError)]
         if not errors:
-            return complete(self.future, results)
+            return self.future.complete(results)
         first = errors[0]
         # The server counts the messages of its request, which may be any part of the batch.
         detail = re.sub(r"^messages\[\d+\]", f"messages[{results.index(first)}]", first.detail)
         error = SendBatchError(first.code, f"{len(errors)} of {len(results)} messages failed: {detail}")
         error.retryable, error.status, error.results = first.retryable, first.status, results
         error.outcome_unknown = len(errors) < len(results) or any(each.outcome_unknown for each in errors)
-        complete(self.future, None, error)
+        self.future.complete(None, error)
 
 
 class _Send:
@@ -131,7 +130,8 @@ class Sender:
             raise PhxQueueError("buffer_full", problem, retryable=True)
         call.until = now() + self._transport.timeout_s
         self._backlog += call.sends
-        self._buffered_bytes += sum(len(send.json) + _SEND_OVERHEAD_BYTES for send in call.sends)
+        for send in call.sends:
+            self._buffered_bytes += len(send.json) + _SEND_OVERHEAD_BYTES
 
     async def run(self) -> None:
         """Sends the backlog until it is empty."""
@@ -148,7 +148,7 @@ class Sender:
         size, time = 0, now()
         while self._backlog and len(sends) < BATCH_MESSAGES_MAX:
             send = self._backlog[0]
-            if send.call.until <= time or send.call.future.cancelled():
+            if send.call.until <= time or send.call.future.is_cancelled:
                 problem = "the message waited too long for earlier sends, and was not sent"
                 send.error = PhxQueueError("timeout", problem, retryable=True)
                 self._finish(self._backlog.popleft())
@@ -200,7 +200,8 @@ class Sender:
         was_repeated = False
         repeats = any(send.sent or (send.error and send.error.outcome_unknown) for send in sends)
 
-        @functools.cache
+        messages = b",".join([send.json for send in sends])
+
         def body(is_unknown: bool) -> bytes:
             nonlocal was_repeated
             was_repeated = is_unknown
@@ -208,7 +209,7 @@ class Sender:
             # A deployment from files ignores the numbers, and refuses such a request instead of storing duplicates.
             if is_unknown or repeats:
                 producer["repeated"] = True
-            return b'{"producer":%b,"messages":[%b]}' % (to_json(producer), b",".join(send.json for send in sends))
+            return b'{"producer":%b,"messages":[%b]}' % (to_json(producer), messages)
 
         try:
             results = await self._transport.results(self._path, body, len(sends), until, began if repeats else None)

@@ -19,8 +19,9 @@ from concurrent.futures import Future
 from typing import Any, NamedTuple, Protocol, TypeVar
 from urllib.parse import quote
 
+from ._calls import LightFuture
 from ._errors import PhxQueueError, closed_error, logger
-from ._io import Changes, IoThread, any_done, complete, io_thread, now, spawn
+from ._io import Changes, IoThread, any_done, io_thread, now, spawn
 from ._json import Json, to_json
 from ._lease import Lease, read_leases
 from ._logs import flush_logs
@@ -165,7 +166,7 @@ class Session:
 
         return self.call(read)
 
-    def send(self, path: str, call: SendCall) -> Future[Any]:
+    def send(self, path: str, call: SendCall) -> LightFuture[Any]:
         """Sends messages to the queue with this path."""
         self.io.post(self._add_send, path, call)
         return call.future
@@ -230,7 +231,7 @@ class Session:
 
     def _add_send(self, path: str, call: SendCall) -> None:
         if self.is_closed:
-            return complete(call.future, None, closed_error())
+            return call.future.complete(None, closed_error())
         if path not in self._senders:
             if len(self._senders) >= _SENDERS_MAX:
                 self._senders = {each: sender for each, sender in self._senders.items() if not sender.is_replaceable}
@@ -239,7 +240,7 @@ class Session:
         try:
             sender.add(call)
         except PhxQueueError as error:
-            return complete(call.future, None, error)
+            return call.future.complete(None, error.with_traceback(None))
         if not sender.is_running:
             sender.is_running = True
             self.start(sender.run())

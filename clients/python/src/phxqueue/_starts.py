@@ -1,5 +1,6 @@
 """Watches whether the calls of a worker's handler start, and end in time. It runs on the I/O thread."""
 
+import abc
 import asyncio
 import contextvars
 import math
@@ -50,25 +51,16 @@ class Stall:
             self._session.changes.notify()
 
 
-class CallTimer:
+class CallTimer(abc.ABC):
     """Times one call. The handler's time counts from its start, so a message that waits cannot time out."""
 
-    def __init__(
-        self,
-        leases: list[Lease],
-        held_count: int,
-        timeout_s: float,
-        stall: Stall,
-        finished: "asyncio.Future[None]",
-        on_timeout: Callable[["CallTimer"], object],
-    ) -> None:
+    def __init__(self, leases: list[Lease], held_count: int, timeout_s: float, stall: Stall) -> None:
         self.leases = leases
         self._held_count = held_count
         self._timeout_s = timeout_s
         self._stall = stall
-        self._finished = finished
-        self._on_timeout = on_timeout
         self.has_started = False
+        self.has_ended = False
         # When the handler's time ends, and how much of that time makes up for a process or loop that was blocked.
         self.due = math.inf
         self.excused_s = 0.0
@@ -79,9 +71,17 @@ class CallTimer:
         self._claim = threading.Lock()
         self._timer: RoughTimer | asyncio.TimerHandle = RoughTimer(min(_CHECK_S, timeout_s), self._check)
 
-    def start(self) -> bool:
+    @abc.abstractmethod
+    def time_out(self) -> None:
+        """The timer calls this when the handler's time has run out."""
+
+    @abc.abstractmethod
+    def end(self) -> None:
+        """The timer calls this when it has given back the messages of a handler that has not started."""
+
+    def claim(self) -> bool:
         """Runs where the handler does. Returns False if it is too late."""
-        if self._claim.acquire(blocking=False):
+        if self._claim.acquire(False):
             self.due, self._stall.wait_s = now() + self._timeout_s, _WAIT_S
             self.has_started = True
         return self.has_started
@@ -99,7 +99,7 @@ class CallTimer:
         self._move(self.due + lost_s, self.excused_s + lost_s)
 
     def _move(self, due: float, excused_s: float) -> None:
-        if self._finished.done():
+        if self.has_ended:
             return
         was_paused, self.due, self.excused_s = self.due == math.inf, due, excused_s
         if self.on_change is not None:
@@ -110,32 +110,33 @@ class CallTimer:
 
     def cancel(self) -> None:
         """Stops the timer."""
+        self.has_ended = True
         self._timer.cancel()
 
     def _check(self) -> None:
-        if self._finished.done():
+        if self.has_ended:
             return
         if not self.has_started:
             self._check_wait()
         elif now() >= (due := max(self.due, *(lease.value_due for lease in self.leases))):
-            self._on_timeout(self)
+            self.time_out()
         elif any(lease.is_unstarted and lease.choice is None for lease in self.leases):
             # The codec is still running.
             self._confirm()
-            self._timer = self._finished.get_loop().call_at(min(due, now() + _CHECK_S), self._check)
+            self._timer = asyncio.get_running_loop().call_at(min(due, now() + _CHECK_S), self._check)
         elif due < math.inf:
-            self._timer = self._finished.get_loop().call_at(due, self._check)
+            self._timer = asyncio.get_running_loop().call_at(due, self._check)
 
     def _check_wait(self) -> None:
         if (now() >= self._give_up_at or self._stall.is_closing()) and self._claim.acquire(blocking=False):
             for lease in self.leases:
                 lease.choose("release")
-            self._finished.set_result(None)
             self._stall.begin("the event loop is blocked")
+            self.end()
             return
         self._confirm()
         # A handler that starts meanwhile may have a shorter time limit.
-        self._timer = self._finished.get_loop().call_later(min(_CHECK_S, max(self._timeout_s, 0.01)), self._check)
+        self._timer = asyncio.get_running_loop().call_later(min(_CHECK_S, max(self._timeout_s, 0.01)), self._check)
 
     def _confirm(self) -> None:
         if stale := [lease for lease in self.leases if lease.needs_confirmation(self._held_count)]:

@@ -31,8 +31,11 @@ class Supervisor(Protocol):
     def take_turn(self, leases: list[Lease]) -> Awaitable[bool]:
         """Waits until a call may start, and returns whether it has had to wait."""
 
+    def take_free_turn(self) -> bool:
+        """Like `take_turn`, but returns False and takes no turn if a call might have to wait."""
+
     def end_turn(self, leases: list[Lease]) -> None:
-        """Follows each `take_turn`, once the worker has stopped waiting for the handler."""
+        """Ends each turn, once the worker has stopped waiting for the handler."""
 
     def begin_call(self, timer: CallTimer) -> None:
         """Runs before any code of the application."""

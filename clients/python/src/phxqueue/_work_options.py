@@ -6,7 +6,7 @@ from typing import Any, Literal, TypedDict
 
 from . import _limits as limits
 from ._errors import argument_error
-from ._handling import Batching
+from ._job import Batching
 from ._json import Json
 from ._options import read_choice, read_integer, to_seconds
 from ._runners import NOT_BLOCKING

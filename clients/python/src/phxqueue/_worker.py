@@ -12,8 +12,9 @@ from collections.abc import Callable
 from concurrent.futures import Future
 
 from ._aborts import AbortWatch
-from ._handling import Batching, Handling, Held, Job
+from ._handling import Handling
 from ._io import any_done, backoff, now, spawn, wake
+from ._job import Batching, Held, Job
 from ._json import Json
 from ._lease import Lease, keep_all
 from ._limits import BATCH_MESSAGES_MAX
@@ -59,7 +60,7 @@ class WorkerLoop:
         context.run(current_worker.set, self)
         context.run(in_handler_context.set, True)
         self._handling = Handling(
-            session, job, runner(lambda: self.close(0)), context, lambda: self._is_closing, lambda: self._gives_up
+            session, job, runner(lambda: self.close(0)), context, self._is_closing, lambda: self._gives_up
         )
         self._aborts = AbortWatch(session, job.path, self._handling.running)
         self._is_stopped = False
@@ -71,7 +72,6 @@ class WorkerLoop:
         self._done: asyncio.Future[None] = session.io.loop.create_future()
         session.io.post(self._begin)
 
-    @property
     def _is_closing(self) -> bool:
         return self._is_stopped or self.session.is_closing
 
@@ -166,14 +166,16 @@ class WorkerLoop:
 
     async def _run(self) -> None:
         handling, pauses = self._handling, None
-        while await self._changes.until(lambda: self._is_closing or self._free_slots() > 0) and not self._is_closing:
+        while (
+            await self._changes.until(lambda: self._is_closing() or self._free_slots() > 0) and not self._is_closing()
+        ):
             try:
                 pause_s = await self._receive()
                 pauses = None
             except Exception as error:
                 handling.report(error, None)
                 pause_s = next(pauses := pauses or backoff(0.25, 5))
-            await self._changes.until(lambda: self._is_closing, pause_s)
+            await self._changes.until(self._is_closing, pause_s)
         await self._changes.until(lambda: handling.unsettled == 0 and (handling.reports == 0 or self._is_interrupted))
         if not self._is_interrupted:
             await flush_logs()
@@ -202,11 +204,7 @@ class WorkerLoop:
                 self._batches += 1
                 spawn(self._isolate(messages))
             elif self._job.batching is None:
-                by_key: dict[object, list[list[Held]]] = {}
-                for held in messages:
-                    by_key.setdefault(held.key, []).append([held])
-                for calls in by_key.values():
-                    spawn(self._handling.handle(calls) if len(calls) > 1 else self._handling.handle_one(calls[0][0]))
+                spawn(self._handling.handle_each(messages))
                 if was_idle and len(leases) == wanted and self._job.concurrency > 1:
                     # Otherwise the first handler that ends would start a receive for its slot alone.
                     await self._changes.until(lambda: not self._handling.running, _QUICK_S)
@@ -250,7 +248,7 @@ class WorkerLoop:
         due, leases = now() + batching.wait_s, [held.lease for held in batch]
 
         def must_end() -> bool:
-            return self._is_closing or self._is_paused
+            return self._is_closing() or self._is_paused
 
         while len(batch) < batching.size and (now() < due or len(leases) == BATCH_MESSAGES_MAX):
             await _keep(leases, batch)
@@ -301,10 +299,10 @@ class WorkerLoop:
         async def wait_for_others() -> None:
             for pause in range(1, _PAUSES_MAX + 1):
                 set_paused(True)
-                if await until(lambda: self._is_closing or is_alone(), pause_s) or pause == _PAUSES_MAX:
+                if await until(lambda: self._is_closing() or is_alone(), pause_s) or pause == _PAUSES_MAX:
                     return
                 set_paused(False)
-                await until(lambda: self._is_closing, pause_s)
+                await until(self._is_closing, pause_s)
 
         async def handle() -> None:
             try:

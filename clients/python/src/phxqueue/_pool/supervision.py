@@ -221,6 +221,9 @@ class WorkerSupervisor:
     def take_turn(self, leases: list[Lease]) -> Awaitable[bool]:
         return self._supervision.turns.take(leases)
 
+    def take_free_turn(self) -> bool:
+        return self._supervision.turns.take_free()
+
     def end_turn(self, leases: list[Lease]) -> None:
         supervision = self._supervision
         if supervision.turns.end(leases) and not supervision.calls.has_timed_out:

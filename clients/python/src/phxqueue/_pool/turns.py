@@ -39,6 +39,13 @@ class Turns:
         self._running += 1
         return must_wait
 
+    def take_free(self) -> bool:
+        """Lets a call start if there are no suspects, and returns whether it may."""
+        if self.suspects or self._alone:
+            return False
+        self._running += 1
+        return True
+
     def end(self, leases: list[Lease]) -> bool:
         """Ends a call, and returns whether it has run alone."""
         self._running -= 1

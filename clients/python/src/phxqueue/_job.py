@@ -1,0 +1,62 @@
+"""What the parts of a worker share: its options, and the messages that it holds."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from ._lease import Lease
+from ._message import BaseMessage
+from ._supervisor import Supervisor
+
+
+@dataclass(frozen=True)
+class Batching:
+    """How `Queue.work_batch` fills its batches."""
+
+    size: int
+    wait_s: float
+
+
+@dataclass(frozen=True)
+class Job:
+    """The checked arguments of `Queue.work` or `Queue.work_batch`."""
+
+    path: str
+    # The fields of each receive.
+    fields: dict[str, object]
+    concurrency: int
+    timeout_s: float
+    batching: Batching | None
+    wrap: Callable[[Lease], BaseMessage[Any]]
+    handler: Callable[[Any], object]
+    on_error: Callable[[BaseException, Any], object] | None
+    on_dead_letter: Callable[[BaseException, Any], object] | None
+    supervisor: Supervisor | None = None
+    throws_on_abort: bool = False
+
+
+class Held:
+    """A message that a worker holds."""
+
+    __slots__ = ("key", "later", "lease", "message", "stop_waiting", "timed_out_step")
+
+    def __init__(self, lease: Lease, message: BaseMessage[Any]) -> None:
+        self.lease = lease
+        self.message = message
+        # Messages with equal values here must be handled in order.
+        self.key: object = lease if message.key is None else (message.tenant, message.key)
+        # The next message of the key, if the worker holds it too.
+        self.later: Held | None = None
+        # This function ends the wait for the handler, or for the earlier messages of the key.
+        self.stop_waiting: Callable[[], object] | None = None
+        # The step that was running when the handler's time ran out.
+        self.timed_out_step: str | None = None
+
+    def with_later(self) -> Iterator[Held]:
+        """Yields this message and the later ones of its key."""
+        each: Held | None = self
+        while each is not None:
+            yield each
+            each = each.later
