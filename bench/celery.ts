@@ -1,7 +1,6 @@
 /**
- * `npm run bench -- celery`: the Python pool beside Celery on a quorum queue of RabbitMQ, with one node each and the
- * same number of processes. Celery is installed into a temporary folder, unless CELERY_PYTHON names an interpreter
- * that has Celery and h11.
+ * `npm run bench -- celery`: the Python pool beside Celery on a quorum queue of RabbitMQ, with one node each.
+ * Celery is installed into a temporary folder, unless CELERY_PYTHON names an interpreter that has Celery and h11.
  */
 import { execFile } from 'node:child_process';
 import { delimiter, join } from 'node:path';
@@ -21,12 +20,39 @@ import { median, medianRatio } from './storage/medians.js';
 
 const PACKAGES = ['celery==5.7.0', 'h11'];
 const PROCESSES = 2;
+const PARTS = ['windows', 'prefetch'];
 const run = promisify(execFile);
 
-/** What rounds.py prints for each system and window. */
+/** The settings with which the two systems are compared. */
+interface Case {
+  /** Follows the name of each row. */
+  readonly suffix: string;
+  readonly window: number;
+  readonly pool_flags: readonly string[];
+  readonly celery_flags: readonly string[];
+}
+
+/** Each system holds 16 messages and runs 4, in its default way: the pool in threads, and Celery in processes. */
+const PREFETCH_CASE: Case = {
+  suffix: ', 16 held and 4 running',
+  window: 16,
+  pool_flags: ['--concurrency=4', '--prefetch=12'],
+  celery_flags: ['--concurrency=4', '--prefetch-multiplier=4'],
+};
+
+function windowCase(window: number): Case {
+  return {
+    suffix: '',
+    window,
+    pool_flags: [`--processes=${PROCESSES}`, `--concurrency=${window}`],
+    celery_flags: [`--concurrency=${PROCESSES}`, `--prefetch-multiplier=${window}`],
+  };
+}
+
+/** What rounds.py prints for each system and case. */
 interface Rounds {
   readonly system: string;
-  readonly window: number;
+  readonly case: Case;
   readonly rates: readonly number[];
   readonly latencies_ms: readonly number[];
 }
@@ -44,7 +70,9 @@ async function installCelery(folder: string): Promise<string> {
 function runRounds(python: string, options: Options, urls: Readonly<Record<string, string>>): Promise<Rounds[]> {
   const [rate, windows] = [options.number('rate'), options.numbers('window').filter((window) => window > 0)];
   const counts = { items: options.number('items'), sends: Math.ceil(rate * options.number('seconds')) };
-  const plan = { processes: PROCESSES, rounds: options.number('rounds'), rate, windows, ...counts };
+  const cases = options.runs('windows') ? windows.map(windowCase) : [];
+  if (options.runs('prefetch')) cases.push(PREFETCH_CASE);
+  const plan = { rounds: options.number('rounds'), rate, cases, ...counts };
   const PYTHONPATH = ['bench/celery', 'clients/python/src'].map((path) => join(OWN_CHECKOUT, path)).join(delimiter);
   return withFolder(async (cwd) => {
     progress('celery: measuring');
@@ -59,14 +87,22 @@ function runRounds(python: string, options: Options, urls: Readonly<Record<strin
 }
 
 function toRows(all: readonly Rounds[], engine: Engine): Row[] {
-  return all.flatMap(({ system, window, rates, latencies_ms }) => {
-    const peer = all.find((other) => other.window === window && other.system === 'Celery' && system !== 'Celery');
+  return all.flatMap(({ system, case: { suffix, window }, rates, latencies_ms }, index) => {
+    // The rounds of Celery follow those of the pool.
+    const peer = system === 'Celery' ? undefined : all[index + 1];
     const labels = { subject: 'celery', engine, system, payload_bytes: 100, concurrency: window, failed: 0 };
     const rate = peer && { details: { rate_of_celery: medianRatio(rates, peer.rates) } };
     const latency = peer && { details: { p50_of_celery: median(latencies_ms) / median(peer.latencies_ms) } };
     return [
-      { case: 'empty jobs', items_per_s: median(rates), ...labels, ...NO_LATENCIES, ...NO_COST, ...rate },
-      { case: 'send to handler', items_per_s: null, ...labels, ...latenciesOf(latencies_ms), ...NO_COST, ...latency },
+      { case: `empty jobs${suffix}`, items_per_s: median(rates), ...labels, ...NO_LATENCIES, ...NO_COST, ...rate },
+      {
+        case: `send to handler${suffix}`,
+        items_per_s: null,
+        ...labels,
+        ...latenciesOf(latencies_ms),
+        ...NO_COST,
+        ...latency,
+      },
     ];
   });
 }
@@ -84,8 +120,17 @@ async function measure(options: Options, python: string, AMQP_URL: string): Prom
 await runSubject(
   {
     subject: 'celery',
-    about: `Compares the Python pool with Celery on RabbitMQ. Each of ${PROCESSES} processes holds --window messages.`,
-    options: { engine: 'native', window: '4,64', items: '2000', rate: '50', seconds: '1', rounds: '3' },
+    about: `Compares the Python pool with Celery on RabbitMQ. In the part windows, each of ${PROCESSES} processes holds --window messages.`,
+    options: {
+      engine: 'native',
+      only: PARTS.join(),
+      window: '4,64',
+      items: '2000',
+      rate: '50',
+      seconds: '1',
+      rounds: '3',
+    },
+    parts: PARTS,
   },
   (options) => {
     const program = findProgram('rabbitmq-server');

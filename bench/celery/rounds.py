@@ -22,10 +22,10 @@ WAIT_S = 120
 
 
 class System:
-    """One queue and its worker. `window` is the number of messages that each process may hold."""
+    """One queue and its worker. `case` is a `Case` of celery.ts."""
 
-    def __init__(self, stack, name, window, arguments):
-        self.result = {"system": name, "window": window, "rates": [], "latencies_ms": []}
+    def __init__(self, stack, name, case, arguments):
+        self.result = {"system": name, "case": case, "rates": [], "latencies_ms": []}
         self._records = Path(f"{self.queue}.records")
         self._records.touch()
         env = {**os.environ, "QUEUE": self.queue, "RECORDS": str(self._records)}
@@ -62,11 +62,11 @@ class System:
 
 
 class PhxQueue(System):
-    def __init__(self, stack, window):
-        self.queue = f"phxqueue-{window}"
+    def __init__(self, stack, case):
+        self.queue = f"phxqueue-{uuid.uuid4().hex}"
         self._queue = stack.enter_context(phxqueue.connect(os.environ["PHXQUEUE_URL"])).create_queue(self.queue)
-        flags = [f"--processes={plan['processes']}", f"--concurrency={window}"]
-        super().__init__(stack, "PhxQueue", window, ["-m", "phxqueue", "work", "phxqueue_app:handlers", *flags])
+        flags = case["pool_flags"]
+        super().__init__(stack, "PhxQueue", case, ["-m", "phxqueue", "work", "phxqueue_app:handlers", *flags])
 
     def send(self, body):
         self._queue.send(body)
@@ -76,13 +76,13 @@ class PhxQueue(System):
 
 
 class Celery(System):
-    def __init__(self, stack, window):
-        self.queue = f"celery-{window}"
+    def __init__(self, stack, case):
+        self.queue = f"celery-{uuid.uuid4().hex}"
         self._task = celery_app.make_app(self.queue).tasks["job"]
         self._unconfirmed_task = celery_app.make_app(self.queue, confirms=False).tasks["job"]
-        flags = [f"--concurrency={plan['processes']}", f"--prefetch-multiplier={window}"]
+        flags = list(case["celery_flags"])
         flags += ["--without-gossip", "--without-mingle", "--without-heartbeat", f"--hostname={self.queue}"]
-        super().__init__(stack, "Celery", window, ["-m", "celery", "--quiet", "--app=celery_app", "worker", *flags])
+        super().__init__(stack, "Celery", case, ["-m", "celery", "--quiet", "--app=celery_app", "worker", *flags])
 
     def send(self, body):
         self._task.delay(*body)
@@ -97,7 +97,7 @@ class Celery(System):
 def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     with contextlib.ExitStack() as stack:
-        systems = [kind(stack, window) for window in plan["windows"] for kind in (PhxQueue, Celery)]
+        systems = [kind(stack, case) for case in plan["cases"] for kind in (PhxQueue, Celery)]
         for system in systems:
             system.drain(plan["items"] // 2)
             system.time_single_jobs(plan["items"] // 4, math.inf)

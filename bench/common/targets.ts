@@ -191,6 +191,12 @@ export const GOALS: readonly Goal[] = [
   peersGoal('whole cycle, SDK', { at_least: { of_queue_client: 0.9 } }),
   peersGoal('one send at a time, SDK', { at_least: { of_queue_client: 0.9 } }),
   { name: 'empty jobs in Python', subject: 'celery', case: 'empty jobs', at_least: { rate_of_celery: 2 } },
+  {
+    name: 'empty jobs in Python, with prefetch',
+    subject: 'celery',
+    case: 'empty jobs, 16 held and 4 running',
+    at_least: { rate_of_celery: 2 },
+  },
   { name: 'send to handler in Python', subject: 'celery', case: 'send to handler', at_most: { p50_of_celery: 1 } },
   {
     name: 'soak',

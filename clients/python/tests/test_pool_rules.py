@@ -89,6 +89,23 @@ def test_a_wait_for_batches_needs_their_size(capsys, monkeypatch):
     assert "--batch-wait-ms needs --batch-size" in capsys.readouterr().err
 
 
+def test_a_prefetch_is_refused_beside_a_batch_size_and_outside_its_range(capsys, monkeypatch):
+    monkeypatch.setattr(parent, "Pool", None)
+    assert run_pool(dataclasses.asdict(options_of("--prefetch=1", "--batch-size=2")), []) == 2
+    assert "--prefetch does not apply to batches" in capsys.readouterr().err
+    with pytest.raises(SystemExit):
+        options_of("--prefetch=-1")
+    assert "--prefetch: must be an integer from 0 to 10000" in capsys.readouterr().err
+
+
+def test_the_flag_for_a_prefetch_skips_batches_and_handlers_that_have_their_own():
+    handlers = phxqueue.Handlers(Mock(phxqueue.Client))
+    for register in (handlers.on("a"), handlers.on("b", prefetch=0), handlers.on_batch("c")):
+        register(print)
+    served = find_handlers(options_of("--prefetch=8"), Setup(handlers=[handlers]))
+    assert [each.registration.options.get("prefetch") for each in served] == [8, 0, None]
+
+
 def test_the_table_grows_and_keeps_its_entries(reader):
     table = Table(reader.descriptor)
     offsets = [table.add_call(number, 0) for number in range(200)]

@@ -69,6 +69,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     add_number("--processes", 1, _PROCESSES_MAX, "default: 1", 1)
     parser.add_argument("--group", metavar="NAME", help="default: default")
     add_number("--concurrency", 1, limits.CONCURRENCY_MAX, "the calls of a handler at once in a process; default: 1")
+    add_number("--prefetch", 0, limits.PREFETCH_MAX, "the messages that may wait for those calls; default: 0")
     add_number("--per-key", 1, limits.BATCH_MESSAGES_MAX, "the most messages of one key in a receive; default: 1")
     add_number("--batch-size", 1, limits.HANDLER_BATCH_MAX, "call a single function with lists of up to N messages")
     add_number("--batch-wait-ms", 0, limits.LEASE_MS_MAX, "how long a batch waits for more messages; default: 0")
@@ -101,6 +102,8 @@ def run_pool(options: Mapping[str, Any], handlers: Sequence[str], setup: str | N
     problem = "the pool needs a POSIX system, such as Linux or macOS" if os.name != "posix" else None
     if checked.batch_wait_ms is not None and checked.batch_size is None:
         problem = "--batch-wait-ms needs --batch-size"
+    if checked.prefetch and checked.batch_size is not None:
+        problem = "--prefetch does not apply to batches: raise --batch-size or --concurrency instead"
     try:
         # The parent may need the certificate only after days, when a process freezes.
         with_certificate(None, checked.client_cert_file, checked.client_key_file)

@@ -8,7 +8,7 @@ import contextvars
 import functools
 import math
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any
 
@@ -16,13 +16,14 @@ from ._delivery import Host
 from ._errors import FULL_CODES, PhxQueueError, closed_error, logger
 from ._handler_call import Caller, HandlerCall, give_up
 from ._io import any_done, backoff, spawn, wake
-from ._job import Held, Job
+from ._job import Held, Job, link_keys
 from ._lease import Lease, keep_all, renew_all
 from ._message import BaseMessage, to_reason
+from ._prefetch import Prefetch
 from ._repeats import Repeats, settle_repeatedly
 from ._room import WaitingAcks
 from ._runners import Abandoned, Runner
-from ._session import Session, has_level_5
+from ._session import Session, has_level_5, release_all
 from ._starts import Stall
 
 # How many more calls of hooks than handlers may run at once. A batch must not get a thread for each message.
@@ -33,6 +34,8 @@ _HOOK_S_MIN = 30
 _NO_ROOM_DELAY_MS = 30_000
 # How long a final failure waits for the answer whether its message has been aborted.
 _ABORT_CHECK_S = 2
+# How long an ack waits for those of prefetched messages, so that they share a request.
+_ACK_DELAY_S = 0.005
 
 
 @dataclass(frozen=True)
@@ -63,6 +66,7 @@ class Handling:
         context: contextvars.Context,
         is_closing: Callable[[], bool],
         gives_up: Callable[[], bool],
+        end_poll: Callable[[], object],
     ) -> None:
         # The messages whose handlers run or have yet to start.
         self.running: set[Held] = set()
@@ -72,6 +76,7 @@ class Handling:
         self.ended = 0
         self.waiting_acks = WaitingAcks()
         self.stall = Stall(session, runner, is_closing)
+        self.prefetch = Prefetch(job, self, end_poll) if job.prefetch else None
         self._stopped: asyncio.Future[None] = session.io.loop.create_future()
         self._session = session
         self._job = job
@@ -100,22 +105,46 @@ class Handling:
         self.unsettled += 1
         return held
 
+    def release_waiting(self, messages: list[Held]) -> Coroutine[Any, Any, None]:
+        """Keeps prefetched messages from starting, and returns the request that gives them back."""
+        for held in messages:
+            held.lease.choose("release")
+            self.running.remove(held)
+            if held.stop_waiting is not None:
+                held.stop_waiting()
+
+        async def release() -> None:
+            await release_all([held.lease for held in messages], self._gives_up)
+            for held in messages:
+                self._forget(held)
+
+        return release()
+
+    def leases_without_room(self) -> set[Lease]:
+        """The leases of the workflows that wait for room for a value. They take no slots."""
+        return set(self._host.without_room.values())
+
     def count_without_slots(self) -> int:
         """Counts the workflows that wait for room for a value, and the later messages of their keys."""
         if not self._host.without_room:
             return 0
-        leases = set(self._host.without_room.values())
+        leases = self.leases_without_room()
         keys = {held.key for held in self.running if held.lease in leases}
         return sum(held.key in keys for held in self.running)
 
     async def handle_each(self, messages: list[Held]) -> None:
         """Starts a call of the handler for each message of a receive. Those of one key follow each other."""
-        await keep_all([held.lease for held in messages])
-        for held in _link_keys(messages):
-            if held.later is None:
-                self._handle_one(held)
-            else:
+        await keep_all([held.lease for held in messages if held in self.running])
+        if self._job.fields.get("per_key", 1) != 1:
+            for held in link_keys(messages):
                 spawn(self.handle([[each] for each in held.with_later()]))
+        elif self.prefetch is None:
+            for held in messages:
+                self._handle_one(held)
+        else:
+            for held in messages:
+                self.prefetch.line_up(held, self._handle_one)
+            self.prefetch.advance()
 
     def _handle_one(self, held: Held) -> None:
         """Does what `handle` does for a single message. The usual message needs no task, which is costly."""
@@ -132,6 +161,9 @@ class Handling:
             self._job.supervisor.end_turn([held.lease])
         self.running.remove(held)
         self._changes.notify()
+        if self.prefetch is not None:
+            self.prefetch.leave(held)
+            self.prefetch.advance()
         if not held.lease.has_plain_ack:
             spawn(self._finish(held, None))
             return
@@ -141,6 +173,8 @@ class Handling:
 
     async def _send_acks(self) -> None:
         """Leaves to `_finish` each ack that fails, or that the handler has sent itself."""
+        if self.prefetch is not None and self.prefetch.waiting and self.prefetch.limit:
+            await self._changes.until(lambda: not self.running, _ACK_DELAY_S)
         acks, self._acks, outcomes = self._acks, [], {}
         for held in acks:
             if outcome := held.lease.send_ack(functools.partial(self._forget, held)):
@@ -156,8 +190,8 @@ class Handling:
 
         Once a message is not acknowledged, the later ones of its key are given back.
         """
-        _link_keys([held for call in calls for held in call])
-        await keep_all([held.lease for call in calls for held in call])
+        link_keys([held for call in calls for held in call])
+        await keep_all([held.lease for call in calls for held in call if held in self.running])
         if turn is not None:
             await turn
         # By key: the last settlement that may be something other than an ack.
@@ -168,9 +202,11 @@ class Handling:
             for held in call:
                 if held.key in doubts and not await self._may_follow(held, doubts[held.key].task):
                     held.lease.choose("release")
+            if self.prefetch is not None and not await self._wait_for_slot(call[0], self.prefetch):
+                return
             if any(held.lease.needs_confirmation(self.unsettled) for held in call):
                 # One request also covers the calls that are likely to start before its reply is out of date.
-                await self._confirm(calls[index : index + 2 * (index - confirmed_index) + 1])
+                await self.confirm(calls[index : index + 2 * (index - confirmed_index) + 1])
                 confirmed_index = index
             if any(map(self._may_start, call)) and not self.stall.is_active:
                 await self._call(call)
@@ -184,11 +220,17 @@ class Handling:
                     doubts[held.key] = _Settlement(held.lease, settling)
                 if is_failure:
                     stopped_keys.add(held.key)
+            if self.prefetch is not None:
+                self.prefetch.leave(call[0])
+                # The next message of the key lines up first, because it may have come before the others.
+                self._session.io.loop.call_soon(self.prefetch.advance)
             self._changes.notify()
 
     def stop(self) -> None:
-        """Ends the waits for a confirmation and for room, once the worker is closing."""
+        """Ends the waits for a slot, for a confirmation and for room, once the worker is closing."""
         wake(self._stopped)
+        if self.prefetch is not None:
+            self.prefetch.close()
 
     def wind_down(self) -> None:
         """Asks the workflows to give their messages back once their running steps have ended."""
@@ -281,13 +323,23 @@ class Handling:
     async def _may_follow(self, held: Held, earlier: asyncio.Task[bool]) -> bool:
         """Waits for the settlement of an earlier message of the key, unless that has been refused."""
         if not earlier.done() and held.lease not in self.waiting_acks:
-            stopped: asyncio.Future[None] = self._session.io.loop.create_future()
+            stopped = held.key_wait = self._session.io.loop.create_future()
             held.stop_waiting = functools.partial(wake, stopped)
             ends: list[asyncio.Future[Any]] = [earlier, stopped]
             await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
         return held.lease not in self.waiting_acks and earlier.done() and earlier.result()
 
-    async def _confirm(self, calls: list[list[Held]]) -> None:
+    async def _wait_for_slot(self, held: Held, prefetch: Prefetch) -> bool:
+        """Returns False if the message has gone back, with the later ones of its key."""
+        if self._may_start(held):
+            ended: asyncio.Future[None] = self._session.io.loop.create_future()
+            held.stop_waiting = functools.partial(wake, ended)
+            prefetch.line_up(held, lambda _: wake(ended))
+            prefetch.advance()
+            await ended
+        return held in self.running
+
+    async def confirm(self, calls: list[list[Held]]) -> None:
         """Asks whether messages that have waited are still wanted. If no server can say, they start anyway."""
         if waiting := [held for call in calls for held in call if self._may_start(held)]:
             await any_done(math.inf, spawn(renew_all([held.lease for held in waiting])), self._stopped)
@@ -297,7 +349,7 @@ class Handling:
         supervisor, leases = self._job.supervisor, [held.lease for held in call]
         try:
             if supervisor is not None and await supervisor.take_turn(leases):
-                await self._confirm([call])
+                await self.confirm([call])
             if any(map(self._may_start, call)):
                 ended: asyncio.Future[None] = self._session.io.loop.create_future()
                 HandlerCall(self._caller, call, self.unsettled, lambda _: wake(ended)).start()
@@ -326,6 +378,7 @@ class Handling:
             self._forget(held)
 
     def _forget(self, held: Held, _result: object = None) -> None:
+        held.is_forgotten = True
         held.lease.drop()
         self.waiting_acks.discard(held.lease)
         self.unsettled -= 1
@@ -386,25 +439,14 @@ class Handling:
         if self.waiting_acks.is_full:
             return False
         for each in held.with_later():
+            if each.is_forgotten:
+                continue
             self.waiting_acks.add(each.lease)
-            # After a plain ack, the handler of the next message may already be running.
-            if each.stop_waiting is not None and each.lease.timer is None:
-                each.stop_waiting()
+            # After a plain ack, the next message may already be running, or waiting for a slot.
+            if each.key_wait is not None:
+                wake(each.key_wait)
         self._changes.notify()
         return True
-
-
-def _link_keys(messages: list[Held]) -> list[Held]:
-    """Sets `later`, and returns the first message of each key."""
-    last: dict[object, Held] = {}
-    firsts = []
-    for held in messages:
-        if earlier := last.get(held.key):
-            earlier.later = held
-        else:
-            firsts.append(held)
-        last[held.key] = held
-    return firsts
 
 
 def _is_dead_letter(held: Held) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -35,22 +36,39 @@ class Job:
     on_dead_letter: Callable[[BaseException, Any], object] | None
     supervisor: Supervisor | None = None
     throws_on_abort: bool = False
+    prefetch: int = 0
 
 
 class Held:
     """A message that a worker holds."""
 
-    __slots__ = ("key", "later", "lease", "message", "stop_waiting", "timed_out_step")
+    __slots__ = (
+        "delivered_at",
+        "is_forgotten",
+        "key",
+        "key_wait",
+        "later",
+        "lease",
+        "message",
+        "stop_waiting",
+        "timed_out_step",
+    )
 
     def __init__(self, lease: Lease, message: BaseMessage[Any]) -> None:
         self.lease = lease
         self.message = message
+        # Only a worker with `prefetch` sets this time.
+        self.delivered_at = 0.0
         # Messages with equal values here must be handled in order.
         self.key: object = lease if message.key is None else (message.tenant, message.key)
         # The next message of the key, if the worker holds it too.
         self.later: Held | None = None
-        # This function ends the wait for the handler, or for the earlier messages of the key.
+        # This function ends the wait for the handler, for a slot, or for the earlier messages of the key.
         self.stop_waiting: Callable[[], object] | None = None
+        # Resolving this future ends only the last of those waits.
+        self.key_wait: asyncio.Future[None] | None = None
+        # Whether the worker has finished with the message.
+        self.is_forgotten = False
         # The step that was running when the handler's time ran out.
         self.timed_out_step: str | None = None
 
@@ -60,3 +78,16 @@ class Held:
         while each is not None:
             yield each
             each = each.later
+
+
+def link_keys(messages: list[Held]) -> list[Held]:
+    """Sets `later`, and returns the first message of each key."""
+    last: dict[object, Held] = {}
+    firsts = []
+    for held in messages:
+        if earlier := last.get(held.key):
+            earlier.later = held
+        else:
+            firsts.append(held)
+        last[held.key] = held
+    return firsts

@@ -353,7 +353,8 @@ async def keep_all(leases: list[Lease]) -> None:
             lease._watch(0, left_share)
     if short:
         await renew_all(short)
-    for lease in short:
+    # A prefetched message may have gone back meanwhile.
+    for lease in (each for each in short if not each._is_settled):
         lease._watch(0, left_share := lease._left_share())
         if left_share <= 0:
             lease._expire()

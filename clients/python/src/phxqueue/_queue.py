@@ -52,7 +52,15 @@ from ._session import POLL_MS, POLL_S_MIN, release_all
 from ._supervisor import Supervisor
 from ._tracing import SendSpans
 from ._transport import Transport
-from ._work_options import LeaseOptions, WorkOptions, check_batching, check_options, check_work, throws_on_abort
+from ._work_options import (
+    LeaseOptions,
+    WorkOptions,
+    check_batching,
+    check_options,
+    check_work,
+    read_prefetch,
+    throws_on_abort,
+)
 from ._worker import WorkerLoop, waiting_worker
 from ._workflow import remove_handled_id
 
@@ -493,8 +501,10 @@ class BaseQueue(QueueRef[Body]):
             raise closed_error()
         wrap = lambda lease: kind(self, session, group, lease)  # noqa: E731
         hooks = options.get("on_error"), options.get("on_dead_letter")
-        throws = throws_on_abort(options)
-        job = Job(self._path, fields, concurrency, timeout_s, batching, wrap, handler, *hooks, supervisor, throws)
+        throws, prefetch = throws_on_abort(options), read_prefetch(options)
+        job = Job(
+            self._path, fields, concurrency, timeout_s, batching, wrap, handler, *hooks, supervisor, throws, prefetch
+        )
         return WorkerLoop(session, job, runner)
 
 

@@ -25,6 +25,9 @@ class Supervisor(Protocol):
     def end_receive(self, leases: list[Lease]) -> bool:
         """Notes the leases of that receive. Returns False if the pool may have released them meanwhile."""
 
+    def note_wait(self, lease: Lease, until: float) -> None:
+        """Notes when the pool may release a prefetched message of a frozen process. 0 means never."""
+
     def is_suspect(self, lease: Lease) -> bool:
         """Whether the message may have made a process hang, and so needs a call of its own."""
 

@@ -31,6 +31,9 @@ class WorkOptions(LeaseOptions, total=False):
 
     concurrency: int
     """The most messages that the worker handles at once. The default is 1."""
+    prefetch: int | None
+    """How many messages the worker holds beyond its free slots, by default 0. It speeds up short jobs. A message that
+    has not started within a second goes back without an attempt. `work_batch` has no prefetch."""
     timeout_ms: float | None
     """How long a handler may run before its attempt fails. The default is 15 minutes, and None means no limit."""
     on_error: Callable[[BaseException, Any], object] | None
@@ -54,12 +57,19 @@ def check_work(
     check_handler(handler, is_batch=batching is not None, is_blocking=is_blocking)
     if throws_on_abort(options) and batching is not None:
         raise argument_error('on_abort="throw" needs work, because a batch cannot wait for its clean-up')
+    if read_prefetch(options) and batching is not None:
+        raise argument_error("prefetch does not apply to batches: raise their size or concurrency instead")
     for name, hook in {"on_error": options.get("on_error"), "on_dead_letter": options.get("on_dead_letter")}.items():
         if is_blocking and inspect.iscoroutinefunction(hook):
             raise TypeError(NOT_BLOCKING)
         if hook is not None:
             _check_function(name, hook, "error", "message")
     return group, fields, concurrency, timeout_s
+
+
+def read_prefetch(options: WorkOptions) -> int:
+    """Reads the option `prefetch`."""
+    return read_integer("prefetch", options.get("prefetch"), 0, limits.PREFETCH_MAX, 0)
 
 
 def throws_on_abort(options: WorkOptions) -> bool:

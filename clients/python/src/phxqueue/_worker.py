@@ -38,6 +38,9 @@ _PAUSE_S_MAX = 10
 _PAUSES_MAX = 3
 # How long the next receive from a backlog waits for handlers that have been quicker than a receive.
 _QUICK_S = 0.002
+_QUICK_PREFETCH_S = 0.005
+# How long the next receive from a backlog waits until half of the prefetched messages have started.
+_REFILL_S = 0.05
 
 current_worker: contextvars.ContextVar[WorkerLoop | None] = contextvars.ContextVar("phxqueue_worker", default=None)
 """The worker that has called the running function. A task inherits it, and may outlive that call."""
@@ -49,7 +52,7 @@ def waiting_worker() -> WorkerLoop | None:
 
 
 class WorkerLoop:
-    """Leases only as many messages as it can start. It runs on the I/O thread, unless a method says otherwise."""
+    """Leases the messages that it can start or prefetch. It runs on the I/O thread, unless a method says otherwise."""
 
     def __init__(self, session: Session, job: Job, runner: MakeRunner) -> None:
         self.session = session
@@ -60,7 +63,13 @@ class WorkerLoop:
         context.run(current_worker.set, self)
         context.run(in_handler_context.set, True)
         self._handling = Handling(
-            session, job, runner(lambda: self.close(0)), context, self._is_closing, lambda: self._gives_up
+            session,
+            job,
+            runner(lambda: self.close(0)),
+            context,
+            self._is_closing,
+            lambda: self._gives_up,
+            self.end_poll,
         )
         self._aborts = AbortWatch(session, job.path, self._handling.running)
         self._is_stopped = False
@@ -161,7 +170,9 @@ class WorkerLoop:
         if batching := self._job.batching:
             has_room = self._batches < concurrency and unsettled <= (2 * concurrency - 1) * batching.size
             return batching.size if has_room else 0
-        slots = min(concurrency - len(self._handling.running), 2 * concurrency - unsettled)
+        prefetch = self._handling.prefetch
+        held_max = concurrency + (0 if prefetch is None or self.session.is_isolating else prefetch.limit)
+        slots = min(held_max - len(self._handling.running), 2 * held_max - unsettled)
         return slots + self._handling.count_without_slots()
 
     async def _run(self) -> None:
@@ -198,16 +209,17 @@ class WorkerLoop:
                 await self._give_back(leases)
                 return 0
             messages = list(map(self._handling.hold, leases))
+            if messages and (prefetch := self._handling.prefetch):
+                messages = prefetch.add(messages)
             self._aborts.start()
-            if isolates:
+            if isolates and messages:
                 self.session.is_isolating = self.session.is_paused = True
                 self._batches += 1
                 spawn(self._isolate(messages))
             elif self._job.batching is None:
-                spawn(self._handling.handle_each(messages))
-                if was_idle and len(leases) == wanted and self._job.concurrency > 1:
-                    # Otherwise the first handler that ends would start a receive for its slot alone.
-                    await self._changes.until(lambda: not self._handling.running, _QUICK_S)
+                await self._handling.handle_each(messages)
+                if len(leases) == wanted:
+                    await self._wait_for_room(was_idle)
             elif messages:
                 try:
                     await self._fill(messages, self._job.batching)
@@ -217,6 +229,15 @@ class WorkerLoop:
         finally:
             self._is_receiving = False
             self._changes.notify()
+
+    async def _wait_for_room(self, was_idle: bool) -> None:
+        """Follows a full reply. Otherwise the first handler that ends would start a receive for its slot alone."""
+        handling, until = self._handling, self._changes.until
+        if (prefetch := handling.prefetch) and prefetch.waiting:
+            await until(lambda: not handling.running, _QUICK_PREFETCH_S)
+            await until(lambda: len(prefetch.waiting) <= prefetch.limit // 2, _REFILL_S)
+        elif was_idle and self._job.concurrency > 1:
+            await until(lambda: not handling.running, _QUICK_S)
 
     async def _lease(self, count: int, wait_s: float) -> list[Lease]:
         """Makes one receive. It returns no messages if `end_poll` has ended it."""
@@ -241,7 +262,8 @@ class WorkerLoop:
         return []
 
     async def _give_back(self, leases: list[Lease]) -> None:
-        await release_unstarted(leases, lambda: self._gives_up)
+        release, prefetch = release_unstarted(leases, lambda: self._gives_up), self._handling.prefetch
+        await (prefetch.pause_for(release) if prefetch and leases else release)
 
     async def _fill(self, batch: list[Held], batching: Batching) -> None:
         """Adds messages until the batch is full or has waited long enough. A key's messages come in one reply."""

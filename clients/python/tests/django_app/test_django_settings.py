@@ -63,6 +63,7 @@ def test_a_check_names_each_mistake_in_the_setting(setting, expected):
     [
         ({"OPTIONS": {"RETRIES": True}}, "has no key 'RETRIES': use 'RETRY'"),
         ({"OPTIONS": {"CONCURRENCY": 0}}, "['CONCURRENCY'] is not valid"),
+        ({"OPTIONS": {"PREFETCH": -1}}, "['PREFETCH'] is not valid"),
         ({"OPTIONS": {"QUEUE_PREFIX": "a b"}}, "['QUEUE_PREFIX'] is not valid"),
         ({"QUEUES": "mail"}, "must be a list of names"),
         ({"QUEUES": ["q" * 41]}, "may have 40 characters"),

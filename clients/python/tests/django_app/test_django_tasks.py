@@ -479,3 +479,8 @@ def test_a_message_of_a_schedule_needs_only_the_task_and_its_arguments(default_q
 @pytest.mark.skipif(not hasattr(type(echo), "_reconstruct"), reason="this version cannot pickle a task")
 def test_a_result_can_be_pickled_for_a_cache():
     assert pickle.loads(pickle.dumps(run(echo, 1))).return_value == [[1], {}]
+
+
+def test_the_prefetch_of_a_backend_applies_to_its_handlers(configure):
+    configure({"PREFETCH": 8})
+    assert {each.options["prefetch"] for each in framework.default_task_backend.make_handlers()._registered} == {8}

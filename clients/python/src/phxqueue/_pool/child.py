@@ -204,19 +204,24 @@ class Child:
         self.kill()
 
     async def _keep_messages(self) -> None:
-        """Keeps the messages of a frozen process from losing an attempt."""
+        """Keeps the messages of a frozen process from losing an attempt, and releases those that it has prefetched."""
+        released: set[Entry] = set()
         rescue, heartbeat = self._rescuer(), self._heartbeat
         extend_at, search_until = now(), now() + POLL_MS / 1000 + 2 * _SEARCH_S
         while self._table.heartbeat == heartbeat:
             began = now()
             self._table.fence(began)
             entries = self._table.read()
-            leases = [entry for entry in entries if entry.kind == Kind.LEASE]
+            leases = [entry for entry in entries if entry.kind == Kind.LEASE and entry not in released]
             if leases and began >= extend_at and await rescue.extend(leases):
                 self._table.note_extension(began)
                 extend_at = began + min(entry.lease_ms for entry in leases) / 3000
             if began < search_until:
                 await rescue.release_unread(entry for entry in entries if entry.kind == Kind.RECEIVE)
+            # This comes after the end of the receives, which would lease the messages again.
+            if overdue := [entry for entry in leases if 0 < entry.due <= began]:
+                await rescue.release(overdue)
+                released.update(overdue)
             pause_s = min(_SEARCH_S, max(extend_at - now(), HEARTBEAT_S)) if leases else _SEARCH_S
             await asyncio.sleep(pause_s)
 

@@ -87,8 +87,7 @@ def find_handlers(options: PoolOptions, setup: Setup) -> list[Served]:
     found = [*map(_load, options.handlers), *setup.handlers]
     is_function = len(options.handlers) == 1 and not isinstance(found[0], Handlers)
     chosen = [_register_function(options, found[0])] if is_function else _select(options, found)
-    flags = {name: value for name in _WORK_OPTIONS if (value := getattr(options, name)) is not None}
-    chosen = [dataclasses.replace(each, options=cast(WorkOptions, flags | each.options)) for each in chosen]
+    chosen = [_apply_flags(options, each) for each in chosen]
     check_distinct(chosen)
     # The parent uses the certificate for every client.
     given = [name for name in CONNECTION_FLAGS if given_flag(name) and name not in CERTIFICATE_FLAGS]
@@ -100,6 +99,12 @@ def find_handlers(options: PoolOptions, setup: Setup) -> list[Served]:
         handler = each.registration
         check_work(handler.handler, handler.options, handler.batching, is_blocking=not each.is_async)
     return served
+
+
+def _apply_flags(options: PoolOptions, registration: Registration) -> Registration:
+    names = _WORK_OPTIONS if registration.batching else (*_WORK_OPTIONS, "prefetch")
+    flags = {name: value for name in names if (value := getattr(options, name)) is not None}
+    return dataclasses.replace(registration, options=cast(WorkOptions, flags | registration.options))
 
 
 def _load(reference: str) -> Any:

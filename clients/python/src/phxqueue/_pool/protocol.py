@@ -42,6 +42,7 @@ class PoolOptions:
     group: str | None
     processes: int
     concurrency: int | None
+    prefetch: int | None
     per_key: int | None
     batch_size: int | None
     batch_wait_ms: int | None

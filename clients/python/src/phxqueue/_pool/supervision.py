@@ -215,6 +215,10 @@ class WorkerSupervisor:
         # The parent fences first and reads then. So if it has seen this receive, the fence shows here.
         return self._table.fenced_at < began
 
+    def note_wait(self, lease: Lease, until: float) -> None:
+        if (at := self._offsets.get(lease)) is not None:
+            self._table.set_due(at, until)
+
     def is_suspect(self, lease: Lease) -> bool:
         return lease.json["id"] in self._supervision.turns.suspects
 

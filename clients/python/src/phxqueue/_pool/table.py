@@ -36,6 +36,7 @@ class Entry(NamedTuple):
     # The number of a call. A lease has that of its handler's call, or 0 before it starts.
     call: int
     # When a call's time ends, and how much of that time makes up for a process or an event loop that was blocked.
+    # The lease of a prefetched message is due when its wait for a slot ends. Any other lease has 0.
     due: float
     excused_s: float
     worker: int
@@ -95,6 +96,10 @@ class Table:
     def start_lease(self, at: int, call: int) -> None:
         """Notes which call handles a lease."""
         _CALL.pack_into(self._memory, at, call)
+
+    def set_due(self, at: int, due: float) -> None:
+        """Changes when a lease is due."""
+        _TIME.pack_into(self._memory, at + _CALL.size, due)
 
     def remove(self, at: int) -> None:
         """Frees an entry."""

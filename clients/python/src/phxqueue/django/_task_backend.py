@@ -16,7 +16,7 @@ from .._bodies import BYTES, JSON, decode_body
 from .._errors import PhxQueueError, argument_error
 from .._handlers import Handlers
 from .._json import Json, to_json
-from .._limits import CONCURRENCY_MAX, DELAY_MS_MAX, check_name
+from .._limits import CONCURRENCY_MAX, DELAY_MS_MAX, PREFETCH_MAX, check_name
 from .._options import read_flag, read_integer
 from . import _outbox as outbox
 from ._sending import send_message
@@ -57,6 +57,7 @@ def _read_number(low: int, high: int) -> Reader:
 
 _OPTIONS: dict[str, Reader] = {
     "CONCURRENCY": _read_number(1, CONCURRENCY_MAX),
+    "PREFETCH": _read_number(0, PREFETCH_MAX),
     "TIMEOUT_MS": _read_number(0, DELAY_MS_MAX),
     "RETRY": read_flag,
     "QUEUE_PREFIX": _read_prefix,
@@ -147,7 +148,8 @@ class TaskBackend(BaseTaskBackend):
     def make_handlers(self) -> Handlers:
         """Returns a handler for each of those queues."""
         handlers = Handlers()
-        options = {name: value for name in ("concurrency", "timeout_ms") if (value := self._option(name)) is not None}
+        names = ("concurrency", "prefetch", "timeout_ms")
+        options = {name: value for name in names if (value := self._option(name)) is not None}
         for queue, name in self._served.items():
             handlers.on(queue, **options)(TaskHandler(self, name, self._option("retry")))
         return handlers
