@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
-from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, TypedDict
+from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, TypedDict, cast
 
 from . import _limits as limits
 from ._errors import PhxQueueError, argument_error
@@ -169,6 +169,8 @@ def bytes_of(message: Json) -> bytes:
 def decode_body(codec: Codec[Body], message: Json) -> Body:
     """Returns the body of a message of the HTTP API, or raises `invalid_body`."""
     try:
+        if codec is JSON and (text := message.get("body")) is not None:
+            return cast(Body, json.loads(text))
         return codec.decode(bytes_of(message))
     except Exception as cause:
         raise PhxQueueError("invalid_body", f"the queue's codec cannot decode the body: {cause}") from cause

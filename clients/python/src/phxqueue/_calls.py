@@ -7,14 +7,19 @@ import asyncio
 import functools
 import inspect
 import threading
+from collections import deque
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, cast, overload
 
-from ._io import Mailbox, is_io_work, mailbox_of, wake
+from ._io import is_io_work, mailbox_of, wake
 
 Params = ParamSpec("Params")
 Result = TypeVar("Result")
+
+# How many waiting threads a reply wakes at once, and how soon twice as many follow.
+_FIRST_WAKEUPS = 4
+_WAKEUPS_S = 0.02
 
 
 class Blocking:
@@ -25,10 +30,32 @@ class Awaiting:
     """The base of the classes whose operations must be awaited."""
 
 
+class Wakeups:
+    """Wakes the threads that wait for one reply, each through another. All at once, they would fight for the GIL."""
+
+    def __init__(self) -> None:
+        self.locks: deque[threading.Lock] = deque()
+
+    def begin(self, count: int = _FIRST_WAKEUPS) -> None:
+        """Runs on the I/O thread. It wakes ever more threads, because some may be slow or have stopped waiting."""
+        for _ in range(min(count, len(self.locks))):
+            self.wake_next()
+        if self.locks:
+            asyncio.get_running_loop().call_later(_WAKEUPS_S, self.begin, 2 * count)
+
+    def wake_next(self) -> None:
+        """Any thread may call this."""
+        try:
+            lock = self.locks.popleft()
+        except IndexError:
+            return
+        lock.release()
+
+
 class LightFuture(Generic[Result]):
     """The future of a send. It has one waiter, and so needs no condition variable, which makes a `Future` costly."""
 
-    __slots__ = ("_callback", "_error", "_is_done", "_result", "_unfinished", "is_cancelled", "on_end")
+    __slots__ = ("_callback", "_error", "_is_done", "_result", "_unfinished", "_wakeups", "is_cancelled", "on_end")
 
     def __init__(self) -> None:
         self.is_cancelled = False
@@ -40,13 +67,17 @@ class LightFuture(Generic[Result]):
         self._unfinished: threading.Lock | None = None
         self._callback: Callable[[Any], object] | None = None
 
-    def complete(self, result: Result, error: BaseException | None = None) -> None:
-        """Passes the outcome to the waiter. Call it only once."""
+    def complete(self, result: Result, error: BaseException | None = None, wakeups: Wakeups | None = None) -> None:
+        """Passes the outcome to the waiter, or leaves the waking of a thread to `wakeups`. Call it only once."""
         self._result, self._error = result, error
         # The waiter registers first and reads this flag then, so one of the two threads sees the other.
         self._is_done = True
         if self._unfinished is not None:
-            self._unfinished.release()
+            self._wakeups = wakeups
+            if wakeups is None:
+                self._unfinished.release()
+            else:
+                wakeups.locks.append(self._unfinished)
         if self._callback is not None:
             self._callback(self)
 
@@ -71,6 +102,8 @@ class LightFuture(Generic[Result]):
             self._unfinished = unfinished
             if not self._is_done:
                 unfinished.acquire()
+                if self._wakeups is not None:
+                    self._wakeups.wake_next()
         if self._error is None:
             return self._result
         try:
@@ -107,7 +140,7 @@ async def wait_on(future: AnyFuture[Result]) -> Result:
     """Waits for an operation. A cancellation withdraws it, if that is still possible."""
     loop = asyncio.get_running_loop()
     waiter: asyncio.Future[None] = loop.create_future()
-    future.add_done_callback(functools.partial(_post_wake, mailbox_of(loop), waiter))
+    future.add_done_callback(functools.partial(_post_wake, waiter))
     try:
         await waiter
     except BaseException as error:
@@ -117,8 +150,8 @@ async def wait_on(future: AnyFuture[Result]) -> Result:
     return block_on(future)
 
 
-def _post_wake(mailbox: Mailbox, waiter: "asyncio.Future[None]", _: object) -> None:
-    mailbox.post(wake, waiter)
+def _post_wake(waiter: "asyncio.Future[None]", _: object) -> None:
+    mailbox_of(waiter.get_loop()).post(wake, waiter)
 
 
 class operation(Generic[Params, Result]):

@@ -6,6 +6,7 @@ import json
 from collections.abc import Collection, Iterator, Mapping
 from datetime import date, time
 from decimal import Decimal
+from json.encoder import encode_basestring
 from typing import Any
 from uuid import UUID
 
@@ -50,7 +51,7 @@ _ENCODER = json.JSONEncoder(separators=(",", ":"), allow_nan=False, ensure_ascii
 def to_json(value: object) -> bytes:
     """Encodes a value as JSON that JavaScript can parse, which rules out NaN and Infinity."""
     try:
-        text = _ENCODER.encode(value)
+        text = encode_basestring(value) if type(value) is str else _ENCODER.encode(value)
     except TypeError as error:
         # The encoder converts only values, and refuses a key such as a UUID.
         if not str(error).startswith("keys must be") or has_iterator(value):
@@ -61,6 +62,16 @@ def to_json(value: object) -> bytes:
     if _MASK in data:
         warn_of_masked_secret(value, data)
     return data
+
+
+def fields_to_json(fields: Json) -> bytes:
+    """Like `to_json`, for a few fields of the HTTP API. The encoder sets itself up anew for anything but a text."""
+    text = ""
+    for name, value in fields.items():
+        if type(value) is not str:
+            return to_json(fields)
+        text += f',"{name}":{encode_basestring(value)}'
+    return f"{{{text[1:]}}}".encode(errors="backslashreplace")
 
 
 def warn_of_masked_secret(value: object, data: bytes) -> None:

@@ -12,6 +12,7 @@ from urllib.parse import quote, urlencode
 from uuid import UUID
 
 from . import _limits as limits
+from . import _tracing as tracing
 from ._bodies import (
     BYTES,
     BatchMessage,
@@ -147,7 +148,11 @@ class BaseQueue(QueueRef[Body]):
 
         Concurrent calls share requests, calls keep their order, and retries create no duplicates.
         """
-        return self._send([(body, options)], is_batch=False)
+        # The usual send has neither a span nor headers to look through.
+        if tracing.tracer is not None or "headers" in options:
+            return self._send([(body, options)], is_batch=False)
+        call = SendCall([encode_message(self._codec, body, options)], is_batch=False)
+        return self._client._session.send(self._path, call)
 
     @operation
     def send_batch(self, messages: Iterable[BatchMessage]) -> LightFuture[list[SentMessage]]:

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from ._calls import LightFuture
+from ._calls import LightFuture, Wakeups
 from ._errors import PhxQueueError, from_problem, is_transient, with_outcome
 from ._io import backoff, now
-from ._json import Json, to_json
+from ._json import Json, fields_to_json, to_json
 from ._limits import BATCH_MESSAGES_MAX
 from ._producer_id import ProducerId
 from ._transport import Transport
@@ -60,14 +60,14 @@ class SendCall:
         if not messages:
             self.future.complete([])
 
-    def finish_one(self) -> None:
+    def finish_one(self, wakeups: Wakeups | None) -> None:
         """Gives the caller the outcome once every message has one."""
         self._unfinished -= 1
         if self._unfinished > 0:
             return
         sends, self.sends = self.sends, []
         if not self._is_batch:
-            return self.future.complete(sends[0].sent, sends[0].error)
+            return self.future.complete(sends[0].sent, sends[0].error, wakeups)
         results = [outcome for send in sends if (outcome := send.sent or send.error)]
         errors = [result for result in results if isinstance(result, PhxQueueError)]
         if not errors:
@@ -86,7 +86,7 @@ class _Send:
 
     def __init__(self, call: SendCall, message: Json) -> None:
         self.call = call
-        self.json = to_json(message)
+        self.json = fields_to_json(message)
         self.has_dedup_id = "dedup_id" in message
         self.sent: SentMessage | None = None
         self.error: PhxQueueError | None = None
@@ -139,8 +139,10 @@ class Sender:
             self._producer_id = self._producer_ids.use()
             await self._store(sends, self._settled_below, now())
             self._settled_below += len(sends)
+            wakeups = Wakeups()
             for send in sends:
-                self._finish(send)
+                self._finish(send, wakeups)
+            wakeups.begin()
         self.is_running = False
 
     def _take(self) -> list[_Send]:
@@ -159,11 +161,11 @@ class Sender:
             sends.append(self._backlog.popleft())
         return sends
 
-    def _finish(self, send: _Send) -> None:
+    def _finish(self, send: _Send, wakeups: Wakeups | None = None) -> None:
         self._buffered_bytes -= len(send.json) + _SEND_OVERHEAD_BYTES
         if send.error is not None and send.error.outcome_unknown:
             self._gave_up_at = now()
-        send.call.finish_one()
+        send.call.finish_one(wakeups)
 
     async def _store(self, sends: list[_Send], first: int, began: float) -> None:
         """Repeats a request until each of its messages is stored or has failed for good."""

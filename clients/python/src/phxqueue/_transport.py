@@ -487,10 +487,11 @@ def _is_final(error: BaseException | None) -> bool:
 
 
 def _is_result(result: object) -> bool:
-    match result:
-        case {"id": str()} | {"ok": True} | {"error": {"code": str()}}:
-            return True
-    return False
+    if not isinstance(result, dict):
+        return False
+    if result.get("ok") is True or isinstance(result.get("id"), str):
+        return True
+    return isinstance(error := result.get("error"), dict) and isinstance(error.get("code"), str)
 
 
 def _unreachable(failures: list[PhxQueueError]) -> PhxQueueError:
