@@ -572,7 +572,7 @@ def test_the_report_of_a_long_step_is_repeated_because_a_failover_loses_it(flow,
 def test_the_status_names_the_step_in_which_a_handler_has_timed_out(flow, form):
     async def handler(message):
         def hang(context):
-            message._session.io.post(message._lease.timer._on_timeout, message._lease.timer)
+            message._session.io.post(message._lease.timer.time_out)
             return context.signal.wait(TIMEOUT_S) if form == "blocking" else asyncio.Future()
 
         await done(message.step.run("flight", int))

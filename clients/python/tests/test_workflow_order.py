@@ -294,7 +294,7 @@ def test_no_task_gets_a_value_after_the_worker_has_given_up_its_handler(flow):
         async def timing_out(method, path, *args, **options):
             reply = await request(method, path, *args, **options)
             if path.endswith("/steps"):
-                message._lease.timer._on_timeout(message._lease.timer)
+                message._lease.timer.time_out()
             return reply
 
         transport.request = timing_out
