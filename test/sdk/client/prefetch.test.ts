@@ -80,11 +80,3 @@ for (const transport of ['auto', 'http'] as const) {
     await t.notThrowsAsync(untilCount(queue, 'acknowledged', 2));
   });
 }
-
-test('a prefetch that is no integer in its range is refused', async (t) => {
-  const queue = (await open(t, url)).queue('any');
-  for (const prefetch of [-1, 1.5, 10_001, Number.NaN, 'many'] as number[]) {
-    const message = /^prefetch must be an integer from 0 to 10000, not /;
-    t.throws(() => queue.work(() => undefined, { prefetch }), { code: 'invalid_argument', message });
-  }
-});

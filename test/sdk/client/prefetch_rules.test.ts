@@ -98,3 +98,40 @@ test.serial('messages that have waited share the extension that reveals a cancel
   t.deepEqual(started, ['slow', '0', '1', '3']);
   t.is(seen.filter(({ path }) => path.endsWith('/extend')).length, 1);
 });
+
+test.serial('a prefetch that is no integer in its range is ignored, as in earlier releases', async (t) => {
+  for (const prefetch of [-1, 1.5, 10_001, Number.NaN, 'many'] as number[]) {
+    const { asked, sees } = await work(t, [{ id: 'a' }], { prefetch });
+    await sees('ack a');
+    t.is(asked()[0], 1);
+  }
+});
+
+test.serial('a release that gets no answer does not stop the worker for ever', async (t) => {
+  const answer = gate<undefined>();
+  const judge: Judge = (action) => (action === 'release' ? answer.opened : undefined);
+  const { started, sees } = await work(t, [{ id: 'a' }, { id: 'marked', last_attempt: true }], {}, judge);
+  await sees('ack a');
+  answer.open(undefined);
+  t.deepEqual(started, ['a']);
+});
+
+test.serial('messages start in the order of their delivery if the handler awaits its own ack', async (t) => {
+  const { client, offer, sees, actions } = await scripted(t);
+  offer('jobs', { id: 'a1', key: 'a' }, { id: 'a2', key: 'a' }, { id: 'b' });
+  client.queue('jobs').work((message) => message.ack(), { prefetch: 8, perKey: 2 });
+  await sees('ack b');
+  t.deepEqual(actions, ['ack a1', 'ack a2', 'ack b']);
+});
+
+test.serial('a message goes back if a handler has blocked the event loop for a second', async (t) => {
+  const { client, offer, actions } = await scripted(t);
+  offer('jobs', { id: 'blocking' }, { id: 'late' });
+  const block = (): void => {
+    now_ms += 1_000;
+  };
+  client.queue('jobs').work(block, { prefetch: 1 });
+  const ofLate = () => actions.filter((action) => action.endsWith('late'));
+  await until('the worker has decided', () => ofLate().length > 0, 1);
+  t.deepEqual(ofLate(), ['release late']);
+});

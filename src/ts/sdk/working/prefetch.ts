@@ -1,6 +1,7 @@
 /** The messages that a worker with the option `prefetch` holds until a slot is free. */
 import { now, startTimer, stopTimer } from '../clock.js';
 import { PARTITIONS_MAX } from '../limits.js';
+import type { Delivery } from './handler_runner.js';
 import { KeyRun, type RunHost } from './key_run.js';
 import type { Lease } from './lease.js';
 import type { Held } from './lease_keeper.js';
@@ -17,6 +18,8 @@ const PROMPT_MS = 400;
  * message then finds a free slot even if other partitions have their turns first.
  */
 const RETURN_DELIVERIES_MAX = PARTITIONS_MAX;
+/** Handlers wait this long for such a release. That outlasts a failover, but not the outage of one of several stores. */
+const PAUSE_MS_MAX = 3_000;
 
 interface Waiting<Body> {
   readonly held: Held;
@@ -26,6 +29,8 @@ interface Waiting<Body> {
 /** The messages of one key and delivery. `Prefetcher` keeps their list, and starts each of them. */
 class PrefetchedRun<Body> extends KeyRun<Body> {
   is_running = false;
+  /** The number of its messages that have not been given a slot. */
+  unstarted = 0;
   readonly delivered_ms: number;
   readonly #prefetcher: Prefetcher<Body>;
 
@@ -39,8 +44,12 @@ class PrefetchedRun<Body> extends KeyRun<Body> {
     return this.#prefetcher.pause;
   }
 
-  override continue(): void {
+  override onHandled(held: Held, delivery: Delivery<Body> | undefined): void {
     this.is_running = false;
+    super.onHandled(held, delivery);
+  }
+
+  override continue(): void {
     this.#prefetcher.onHandled(this);
   }
 }
@@ -111,6 +120,7 @@ export class Prefetcher<Body> {
       const key = lease.scoped_key;
       const run = runs.get(key) ?? new PrefetchedRun(this.#host, this, now_ms);
       if (key !== undefined) runs.set(key, run);
+      run.unstarted += 1;
       this.#waiting.push({ held: this.#host.runner.keeper.hold(lease), run });
     }
     this.fillSlots();
@@ -124,12 +134,16 @@ export class Prefetcher<Body> {
     this.#is_starting = true;
     const { runner } = this.#host;
     while (runner.keeper.held.size - this.#waiting.length - runner.keeper.started_aside_count < this.#concurrency) {
+      // A handler that blocks the event loop also delays the timer.
+      const now_ms = now();
+      this.#giveBackOverdue(now_ms);
       const next = this.#takeNext();
       if (next === undefined) break;
       this.#starts_since_renewal += 1;
       const { lease } = next.held;
-      if (!this.#is_renewing && lease.abort_reason === undefined && !lease.isConfirmed(now())) void this.#renewNext();
+      if (!this.#is_renewing && lease.abort_reason === undefined && !lease.isConfirmed(now_ms)) void this.#renewNext();
       next.run.is_running = true;
+      next.run.unstarted -= 1;
       runner.run(next.held, next.run);
     }
     this.#is_starting = false;
@@ -137,7 +151,7 @@ export class Prefetcher<Body> {
 
   /** Continues after a message of `run` has left its slot. */
   onHandled(run: PrefetchedRun<Body>): void {
-    if (!run.is_wanted) this.#giveBack((each) => each === run);
+    if (!run.is_wanted && run.unstarted > 0) this.#giveBack((each) => each === run);
     if (this.#limit < this.#limit_max && now() - run.delivered_ms < PROMPT_MS) this.#limit += 1;
     this.fillSlots();
   }
@@ -169,20 +183,22 @@ export class Prefetcher<Body> {
   #watchOldest(): void {
     const oldest = this.#waiting[0];
     if (oldest === undefined) return;
-    this.#timer ??= startTimer(this.#giveBackOverdue, Math.ceil(oldest.run.delivered_ms + WAIT_MS_MAX - now()));
+    this.#timer ??= startTimer(this.#onTimer, Math.ceil(oldest.run.delivered_ms + WAIT_MS_MAX - now()));
   }
 
-  readonly #giveBackOverdue = (): void => {
+  readonly #onTimer = (): void => {
     this.#timer = undefined;
-    const now_ms = now();
-    const isOverdue = ({ delivered_ms }: PrefetchedRun<Body>): boolean => now_ms - delivered_ms >= WAIT_MS_MAX;
-    if (this.#waiting[0] !== undefined && isOverdue(this.#waiting[0].run)) {
-      if (this.limit > 0) void this.#endReceive();
-      this.#limit = 0;
-      this.#giveBack(isOverdue);
-    }
+    this.#giveBackOverdue(now());
     this.#watchOldest();
   };
+
+  #giveBackOverdue(now_ms: number): void {
+    const oldest = this.#waiting[0];
+    if (oldest === undefined || now_ms - oldest.run.delivered_ms < WAIT_MS_MAX) return;
+    if (this.limit > 0) void this.#endReceive();
+    this.#limit = 0;
+    this.#giveBack(({ delivered_ms }) => now_ms - delivered_ms >= WAIT_MS_MAX);
+  }
 
   #giveBack(matches: (run: PrefetchedRun<Body>) => boolean): void {
     const all = this.#waiting;
@@ -191,7 +207,12 @@ export class Prefetcher<Body> {
   }
 
   #pauseUntil(end: Promise<unknown>): void {
-    const pause = Promise.all([this.pause, end]).then(() => {
+    let timer: NodeJS.Timeout | undefined;
+    const limit = new Promise<void>((resolve) => {
+      timer = startTimer(resolve, PAUSE_MS_MAX);
+    });
+    const pause = Promise.all([this.pause, Promise.race([end, limit])]).then(() => {
+      stopTimer(timer);
       if (this.pause === pause) this.pause = undefined;
     });
     this.pause = pause;

@@ -1,6 +1,5 @@
 /** The public types of workers. */
 import { argumentError } from '../errors.js';
-import { checkRange } from '../limits.js';
 import { ignoreOption, OptionReader } from '../options.js';
 import type { Message } from './message.js';
 
@@ -125,9 +124,8 @@ const PREFETCH_MAX = 10_000;
 export function readPrefetch(prefetch: number | undefined): number | undefined {
   const given: unknown = prefetch;
   if (given === undefined || given === '') return undefined;
-  if (typeof given !== 'number' && typeof given !== 'string') return ignoreOption('prefetch', given, 'a number');
-  checkRange('prefetch', prefetch, 0, PREFETCH_MAX);
-  return prefetch;
+  if (typeof given === 'number' && Number.isInteger(given) && given >= 0 && given <= PREFETCH_MAX) return given;
+  return ignoreOption('prefetch', given, `an integer from 0 to ${PREFETCH_MAX}`);
 }
 
 const CLOSE_OPTIONS = new OptionReader<CloseOptions>('close', { timeoutMs: 'number' });
