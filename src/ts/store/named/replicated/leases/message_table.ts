@@ -511,7 +511,7 @@ export class MessageTable implements Relocatable {
     let high = this.#chunks.length;
     // Most searches are for recent messages, which lie behind a long history.
     const old = high > RECENT_CHUNKS ? this.#chunks[high - RECENT_CHUNKS - 1] : undefined;
-    if (old !== undefined && lastOf(old, field) < value) low = high - RECENT_CHUNKS;
+    if (field === RefField.position && old !== undefined && lastOf(old, field) < value) low = high - RECENT_CHUNKS;
     while (low < high) {
       const middle = (low + high) >>> 1;
       const chunk = this.#chunks[middle];
