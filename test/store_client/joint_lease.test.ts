@@ -9,9 +9,9 @@ import type { ReceivedMessage, ReceiveOptions } from '../../src/ts/store_client/
 import { MIB, startVirtual } from '../store/named/master/background/virtual_store.js';
 
 /** A queue with three partitions. Each letter of a text is a message, and a, b and c name its partition. */
-async function start(t: ExecutionContext) {
+async function start(t: ExecutionContext, max_attempts = 9) {
   const { cluster, clock, client, run } = startVirtual(t);
-  const settings = { partitions: 3, max_attempts: 9, backoff_min_ms: 0, backoff_max_ms: 0 };
+  const settings = { partitions: 3, max_attempts, backoff_min_ms: 0, backoff_max_ms: 0 };
   const { queue } = await run(client.catalog.createQueue('q', settings));
   const keys = Array.from({ length: 300 }, (_, at) => `${at}`);
   const keys_of = [0, 1, 2].map((index) => keys.filter((key) => partitionOfKey(queue, key) === index));
@@ -86,7 +86,7 @@ test('a repeated or cancelled receive finds its leases in all partitions, at ano
   await send('abbc');
   const lost = await receive({ request_id: 'r', repeated: false });
   t.is(textOf(lost), 'abbc');
-  t.deepEqual(receiptsOf(await receive({ request_id: 'r' }, other)), receiptsOf(lost));
+  t.deepEqual(receiptsOf(await receive({ request_id: 'r', max: 1 }, other)), receiptsOf(lost));
   t.deepEqual(receiptsOf(await receive({ request_id: 'r', cancel: true, max: 1 }, other)), receiptsOf(lost));
 });
 
@@ -106,7 +106,7 @@ test('a receive delivers the leases that it cannot give back because it has repe
   let calls = 0;
   interceptLeases(0, async (reply) => (++calls > 1 ? reply : Promise.reject(new PhxError('RPC_IO', 'lost'))));
   interceptLeases(2, (reply) => sleep(clock, 1_000).then(() => reply));
-  t.is(textOf(await receive()), 'aac');
+  t.is(textOf(await receive({ request_id: 'r', repeated: false })), 'aac');
 });
 
 test('a receive fails if the outcome at one partition stays unknown, and the other messages lose no attempt', async (t) => {
@@ -149,4 +149,24 @@ test('a reply keeps its size limit when the messages are larger than the earlier
   for (const text of ['aaaaa', 'bbbbb']) await send(text, MIB);
   t.is(textOf(await receive()), 'aaaaa');
   t.is(attemptsOf(await receive()), '11111');
+});
+
+test('a short lease goes back before it expires, and later receives ask one partition at a time', async (t) => {
+  const { send, receive, clock, interceptLeases } = await start(t);
+  await send('abc');
+  interceptLeases(2, (reply) => sleep(clock, 300).then(() => reply));
+  t.is(textOf(await receive({ lease_ms: 400 })), 'c');
+  t.is(attemptsOf(await receive()), '1');
+});
+
+test('a receive asks one partition at a time while messages are on their last attempts', async (t) => {
+  const { send, receive } = await start(t, 1);
+  await send('abc');
+  t.is(textOf(await receive()), 'a');
+});
+
+test('two receives that wait get a partition each', async (t) => {
+  const { send, begin, run } = await start(t);
+  await send('ab');
+  t.deepEqual((await run(Promise.all([begin(), begin()]))).map(textOf), ['a', 'b']);
 });

@@ -167,10 +167,10 @@ for (const reads_partitions of [true, false]) {
     // The first delivery tells the gateway the size of the messages.
     await stream.send({ queue });
     await stream.receive(queue, { wait_ms: 20_000 });
-    await stream.send({ queue }, Array(96).fill(message('a')));
+    await stream.send({ queue }, Array(60).fill(message('a')));
     const form = reads_partitions ? 'LeasedRecords' : 'Delivery';
     const reply = await stream.call(FrameKind.RECEIVE_RECORDS, { queue, reads_partitions }, payload, form);
-    t.is(reply.body.messages.length, 96);
+    t.is(reply.body.messages.length, 60);
     const { handle, partitions } = reply;
     if (reads_partitions)
       t.deepEqual((await stream.ack({ handle }, { partitions, ...numbersOf(reply) })).body.failures, []);

@@ -23,7 +23,7 @@ import type { OperationCall } from './operation.js';
 const DECOMPRESSION = new Decompression();
 
 /** Leased messages, with their queue, group and partitions. */
-export type Leased = Pick<Leases, 'target' | keyof JointReply>;
+export type LeasedMessages = Pick<Leases, 'target' | keyof JointReply>;
 
 /** What a worker asks for. */
 export interface ReceiveInput
@@ -87,7 +87,7 @@ export function admitReceive({ caller, exchange }: OperationCall, queue: string,
 /** Decodes leased messages for one reply, and releases those that do not fit. */
 export async function readMessages(
   call: OperationCall,
-  leases: Leased,
+  leases: LeasedMessages,
   input: ReceiveInput,
 ): Promise<readonly ReceivedMessage[]> {
   const { client, exchange } = call;
@@ -103,7 +103,11 @@ export async function readMessages(
 }
 
 /** Makes the exchange release leases if its reply does not reach the client. */
-export function releaseIfUndelivered({ client, exchange }: OperationCall, leased: Leased, input: ReceiveInput): void {
+export function releaseIfUndelivered(
+  { client, exchange }: OperationCall,
+  leased: LeasedMessages,
+  input: ReceiveInput,
+): void {
   const { target } = leased;
   const formatterAt = byPartition(leased, (index) => receiptFormatter(target.queue, target.group_id, index));
   // The exchange keeps only these numbers, because a slow client may take minutes to read its reply.

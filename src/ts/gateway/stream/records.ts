@@ -18,7 +18,7 @@ import type { SettleResults } from '../../store_client/queues/settler.js';
 import { VALUE_BYTES } from '../api/json_body.js';
 import type { OperationCall } from '../api/operation.js';
 import { ApiError, invalidField, type Problem, problemOf } from '../api/problem.js';
-import { type Leased, type ReceiveInput, releaseIfUndelivered } from '../api/receive.js';
+import { type LeasedMessages, type ReceiveInput, releaseIfUndelivered } from '../api/receive.js';
 import type { Call, GatewayContext } from '../api/route.js';
 import {
   type ApiMessage,
@@ -43,7 +43,7 @@ export class HandleReply {
   readonly fields: Pick<FramePart, 'handle' | 'opened' | 'partition' | 'partitions'>;
 
   /** `is_known` says that the client has the handle's description already. */
-  constructor(payload: Buffer, { number, queue, group_id }: Handle, is_known: boolean, leased?: Leased) {
+  constructor(payload: Buffer, { number, queue, group_id }: Handle, is_known: boolean, leased?: LeasedMessages) {
     // A sender formats no receipts.
     const { nonce, cluster_id, queue_uid } = queue;
     const opened = is_known ? undefined : group_id === 0 ? { nonce } : { nonce, cluster_id, queue_uid, group_id };
@@ -132,7 +132,7 @@ export function ackOnHandle(
  */
 export function recordsReply(
   call: OperationCall & { readonly exchange: StreamExchange },
-  leases: Leased,
+  leases: LeasedMessages,
   input: ReceiveInput,
   known?: number,
 ): HandleReply | undefined {

@@ -1,6 +1,6 @@
 /** Joins the leases that one receive gets from several partitions. They share a request id, and travel in one reply. */
 import type { LeaseResponse } from '../../protocol/messages.js';
-import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
+import { BATCH_BYTES_MAX, BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
 
 /** The reply of a partition, and when its request was sent. */
 export interface Leased {
@@ -28,15 +28,15 @@ export function sizeOfReply({ messages }: LeaseResponse): number {
   return bytes;
 }
 
-/** Returns the parts that fit into one reply of `max` messages, but at least one. A message to isolate travels alone. */
-export function fittingParts(parts: readonly Leased[], max: number): Leased[] {
+/** Returns the parts that fit into one reply, but at least one. A message to isolate travels alone. */
+export function fittingParts(parts: readonly Leased[]): Leased[] {
   const isolated = parts.find(({ reply }) => reply.messages[0]?.isolate);
   if (isolated !== undefined) return [isolated];
   let [count, bytes] = [0, 0];
   return parts.filter(({ reply }, at) => {
     count += reply.messages.length;
     bytes += sizeOfReply(reply);
-    return at === 0 || (count <= max && bytes <= BATCH_BYTES_MAX);
+    return at === 0 || (count <= BATCH_MESSAGES_MAX && bytes <= BATCH_BYTES_MAX);
   });
 }
 

@@ -4,8 +4,8 @@
  */
 
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
-import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
 import { type ArgumentsOf, SettleAction } from '../../protocol/queues/methods.js';
+import { settingsOf } from '../../protocol/queues/settings.js';
 import type { GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, PartitionCallOptions, QueueConnection } from './connection.js';
 import type { Portion } from './credit_split.js';
@@ -15,6 +15,9 @@ import { readyPartitions } from './ready_partitions.js';
 
 /** The arguments that all calls of one receive share. */
 export type Request = ArgumentsOf<'Lease'>;
+
+/** The options of a receive's caller. It may have chosen the request id. */
+type CallerOptions = CallOptions & { readonly request_id?: string };
 
 /**
  * One Lease call examines a limited number of messages, and returns none if all their keys are blocked. This many calls
@@ -28,8 +31,8 @@ const LONG_WAIT_MS = 10_000;
 const SHARED_ANSWER_MS = 100;
 /** How long a repeated receive waits for a partition that may hold its leases. This outlasts a failover. */
 const LOOK_UP_MS = 10_000;
-/** How long the leases of some partitions wait for the reply of another. */
-const HOLD_MS = 500;
+/** How long the leases of some partitions wait for the reply of another, at most and as a share of a lease. */
+const HOLD = { longest_ms: 500, share: 1 / 4 };
 
 /** Makes the `Lease` calls of one client. Each way to lease resolves to the replies that have messages. */
 export class Leaser {
@@ -52,7 +55,7 @@ export class Leaser {
       ),
     );
     const found = (await Promise.all(lookUps)).flatMap((leased) => (leased?.reply.messages.length ? leased : []));
-    return fittingParts(found, (!request.cancels && request.max) || BATCH_MESSAGES_MAX);
+    return fittingParts(found);
   }
 
   /** Leases from the partitions that `Readiness` has chosen, all at once. */
@@ -61,14 +64,14 @@ export class Leaser {
     portions: readonly Portion[],
     request: Request,
     wait: Wait,
-    options: CallOptions,
+    options: CallerOptions,
   ): Promise<Leased[]> {
     const held: Leased[] = [];
     const failures: unknown[] = [];
     const releases: Promise<boolean>[] = [];
     const giveBack = (parts: readonly Leased[]): void => {
       if (parts.length > 0) this.#readinessOf(target).split.pause();
-      for (const part of parts) releases.push(this.release(target, part, true, options.timeout_ms).catch(() => false));
+      for (const part of parts) releases.push(this.release(target, part, options).catch(() => false));
     };
     let [unanswered, is_overdue] = [portions.length, false];
     // Leases must not expire here while another partition has no master.
@@ -76,7 +79,8 @@ export class Leaser {
       is_overdue = true;
       giveBack(held.splice(0));
     };
-    const cancelTimer = unanswered > 1 ? this.#connection.environment.after(HOLD_MS, onOverdue) : undefined;
+    const cancelTimer =
+      unanswered > 1 ? this.#connection.environment.after(holdMs(target, request), onOverdue) : undefined;
     const ask = async ({ index, max }: Portion): Promise<void> => {
       try {
         held.push(...(await this.#leasePortion(target, index, { ...request, max }, wait, options)));
@@ -90,25 +94,27 @@ export class Leaser {
     cancelTimer?.();
     // Only an error makes the caller repeat its request, which finds the leases of a call without a reply.
     const doubt = failures.find((error) => error instanceof QueueError && error.outcome_unknown);
-    const kept = doubt === undefined ? fittingParts(held, wait.max) : [];
+    const kept = doubt === undefined ? fittingParts(held) : [];
     giveBack(held.filter((part) => !kept.includes(part)));
-    const has_strays = (await Promise.all(releases)).includes(false);
+    // A release leaves the leases of a repeated call, which must then reach the worker.
+    const has_unreleased = (await Promise.all(releases)).includes(false);
     if (doubt !== undefined) throw doubt;
-    if (has_strays && !options.signal?.aborted)
+    if (has_unreleased && !options.signal?.aborted)
       return this.findEarlier(target, request, { timeout_ms: options.timeout_ms });
     if (kept.length === 0 && failures.length > 0) throw failures[0];
     return kept;
   }
 
-  /** Gives leases back without an attempt, and resolves to whether all have ended. See `ReleaseOptions`. */
+  /** Gives leases back without an attempt, and resolves to whether all have ended. */
   async release(
     target: GroupOfQueue,
     { index, reply }: Leased,
-    unless_repeated: boolean,
-    timeout_ms: number | undefined,
+    { request_id, timeout_ms }: CallerOptions,
   ): Promise<boolean> {
     const ids = reply.messages.map(({ id }) => id);
     const leases = reply.messages.map(({ lease }) => lease);
+    // The caller may have repeated its own id elsewhere. Only this receive knows an id that the client has made.
+    const unless_repeated = Boolean(request_id);
     const settlement = { action: SettleAction.RELEASE, ids, leases, unless_repeated, unstarted: true };
     const { applied } = await this.#connection.callPartition(
       'Settle',
@@ -182,4 +188,9 @@ export class Leaser {
     const reply = await this.#connection.callPartition('Lease', { queue, index, group_id }, request, limits);
     return { index, reply, sent_ms };
   }
+}
+
+function holdMs({ queue, group_id }: GroupOfQueue, { lease_ms }: Request): number {
+  const group = queue.groups.find((each) => each.group_id === group_id);
+  return Math.min(HOLD.longest_ms, HOLD.share * (lease_ms ?? settingsOf(queue, group).lease_ms));
 }

@@ -118,7 +118,7 @@ export class Readiness {
   reportReply(index: number, reply: LeaseResponse): void {
     if (reply.messages.length > 0) {
       this.#latest = { index, is_repeated: this.#latest?.index === index };
-      this.split.noteDelivery(index, reply);
+      this.split.noteDelivery(reply);
     }
     this.report(index, reply);
   }

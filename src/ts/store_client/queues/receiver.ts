@@ -311,10 +311,8 @@ export class Receiver {
 
   /** Releases the leased messages if the receive has been aborted. */
   async #accept(target: GroupOfQueue, parts: readonly Leased[], options: ReceiveOptions): Promise<Leases | undefined> {
-    const { signal, timeout_ms, request_id } = options;
-    if (signal?.aborted === true) {
-      // The caller may have repeated its own id elsewhere. Only this call knows an id that the receiver has made.
-      await Promise.all(parts.map((part) => this.#leaser.release(target, part, Boolean(request_id), timeout_ms)));
+    if (options.signal?.aborted === true) {
+      await Promise.all(parts.map((part) => this.#leaser.release(target, part, options)));
       throw new PhxError('ABORTED', 'the receive was aborted');
     }
     const [first, ...others] = parts;

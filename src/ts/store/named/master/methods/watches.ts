@@ -136,11 +136,6 @@ export class Watches {
     if (line !== undefined) this.#serve(line);
   }
 
-  /** Whether a proposed command may make messages ready that no subscription will take. A lease can share its commit. */
-  expectsMessages(group: LeaseGroup): boolean {
-    return Boolean(this.#supplies.get(group)?.free(0));
-  }
-
   /** An upper bound on the messages that a group can lease from a partition now. The caller checks mastership. */
   available(target: Required<CommandTarget>): number {
     const partition = this.#context.find(target);
