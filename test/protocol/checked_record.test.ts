@@ -1,13 +1,13 @@
 /** The check of the records that clients encode themselves, and the SDK's codec for them. */
 import test from 'ava';
 import protobuf from 'protobufjs';
+import { BinaryBody } from '../../src/ts/common/binary_body.js';
 import { SEND_RECORDS } from '../../src/ts/common/stream_records.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { decode, encode, type Init, type QueueMessage } from '../../src/ts/protocol/messages.js';
 import { CheckedRecord, hasOnlyClientFields } from '../../src/ts/protocol/queues/checked_record.js';
 import { decodeSend, encodeSend } from '../../src/ts/protocol/queues/many_headers.js';
 import { checkMessage, newRecord, storedCopy } from '../../src/ts/protocol/queues/message.js';
-import { BinaryBody } from '../../src/ts/sdk/binary_body.js';
 import { CheckedSends } from '../../src/ts/sdk/transport/calls.js';
 import { Handles } from '../../src/ts/sdk/transport/handles.js';
 import { type ReceivedRecord, readRecords } from '../../src/ts/sdk/transport/received_record.js';

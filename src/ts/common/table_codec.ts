@@ -5,10 +5,11 @@
 import { isUtf8 } from 'node:buffer';
 import { types } from 'node:util';
 import { assert } from '../errors.js';
+import { BinaryBody } from './binary_body.js';
 
 /**
  * The type of a field. `base64` is bytes on the wire and a text in a value. `body` is a message's body: a node sees
- * bytes, and a client sees a text in `body` or else in `body_base64`.
+ * bytes, and a client sees a text in `body` or else a `BinaryBody` in `body_base64`.
  */
 export type FieldType = 'uint' | 'bool' | 'text' | 'bytes' | 'base64' | 'body' | Table;
 
@@ -278,7 +279,7 @@ class Input {
   /** Gives a client the body in one of its two forms, and removes an earlier body of the other form. */
   #setBody(value: Value, text: unknown, end: number): void {
     if (text === null) {
-      value['body_base64'] = this.#bytes.toString('base64', this.#at, end);
+      value['body_base64'] = BinaryBody.copyOf(this.#bytes.subarray(this.#at, end));
       if (value['body'] !== undefined) delete value['body'];
     } else {
       value['body'] = text;

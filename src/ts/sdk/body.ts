@@ -2,9 +2,9 @@
 
 import { isUtf8 } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
+import { BinaryBody } from '../common/binary_body.js';
 import { describeValue } from '../common/describe.js';
 import { errorMessage } from '../errors.js';
-import { BinaryBody } from './binary_body.js';
 import { argumentError, PhxQueueError, warnOnce } from './errors.js';
 import { toJsonBody } from './json_body.js';
 import type { MessageJson } from './wire.js';

@@ -4,6 +4,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { runInNewContext } from 'node:vm';
 import test from 'ava';
 import protobuf from 'protobufjs';
+import { BinaryBody } from '../../../src/ts/common/binary_body.js';
 import { FrameKind, STREAM_ROUTES } from '../../../src/ts/common/stream_frames.js';
 import { PAYLOADS, PROBLEM } from '../../../src/ts/common/stream_payloads.js';
 import { nextRequestId, PARTS, versionOf } from '../../../src/ts/common/stream_versions.js';
@@ -150,7 +151,7 @@ test('a client gets a body as text or else as base64, of any size, and any heade
   const sent = [{ body: Buffer.from(large), headers }, { body: Buffer.of(0xff) }, { body: Buffer.of() }];
   const messages = [
     { body: large, headers },
-    { body_base64: '/w==', headers: {} },
+    { body_base64: BinaryBody.of(0xff), headers: {} },
     { body: '', headers: {} },
   ];
   t.deepEqual(decoded(reply, reply.encode({ messages: sent }), 'client'), { messages });
@@ -197,7 +198,7 @@ test('the parts of an embedded message are merged, and the last value of each fi
 test('the last body wins, whether or not the earlier one was text', (t) => {
   const { reply } = tablesOf(FrameKind.RECEIVE);
   t.deepEqual(decoded(reply, hex('0a06 0a0161 0a01ff'), 'client'), {
-    messages: [{ body_base64: '/w==', headers: {} }],
+    messages: [{ body_base64: BinaryBody.of(0xff), headers: {} }],
   });
   t.deepEqual(decoded(reply, hex('0a06 0a01ff 0a0161'), 'client'), { messages: [{ body: 'a', headers: {} }] });
 });
