@@ -7,6 +7,7 @@ from support import TIMEOUT_S
 
 from phxqueue._calls import Wakeups
 from phxqueue._io import Mailbox
+from phxqueue._sender import SendCall
 
 
 def test_a_reply_wakes_the_last_thread_although_all_others_have_stopped_waiting():
@@ -32,3 +33,12 @@ def test_a_posted_call_that_fails_is_reported_and_holds_up_no_later_one():
         assert errors == [ValueError]
 
     asyncio.run(main())
+
+
+def test_an_empty_batch_keeps_its_result_if_a_closed_client_refuses_it_before_the_caller_looks(client):
+    session, is_delivered = client._session, threading.Event()
+    client.close()
+    future = session.send("/unused", SendCall([], is_batch=True))
+    session.io.post(is_delivered.set)
+    assert is_delivered.wait(TIMEOUT_S)
+    assert future.result() == []

@@ -1,6 +1,7 @@
 """A worker with `prefetch` holds messages beyond its slots, which costs them neither their order nor an attempt."""
 
 import asyncio
+import dataclasses
 import json
 import threading
 
@@ -10,12 +11,14 @@ from support import TIMEOUT_MS, TIMEOUT_S, run_async, status, until, until_state
 import phxqueue
 from phxqueue import _lease, _prefetch
 from phxqueue._http import Connection
+from phxqueue._pool.protocol import PoolOptions
 
 
 @pytest.fixture(autouse=True)
 def endless_waits(monkeypatch):
     monkeypatch.setattr(_prefetch, "_WAIT_S_MAX", 10 * TIMEOUT_S)
     monkeypatch.setattr(_prefetch, "_PROMPT_S", TIMEOUT_S)
+    monkeypatch.setattr(_prefetch, "_RELEASE_S_MAX", TIMEOUT_S)
 
 
 @pytest.fixture
@@ -139,6 +142,30 @@ def test_last_attempts_go_back_before_a_handler_starts_and_then_come_one_for_eac
     assert any(count in events[7:] for count in range(2, 7))
 
 
+@pytest.mark.parametrize("max_attempts", [1, 3], ids=["last attempts", "overdue messages"])
+def test_a_release_without_an_answer_stops_neither_handlers_nor_receives(queue, gate, max_attempts, monkeypatch):
+    monkeypatch.setattr(_prefetch, "_WAIT_S_MAX", 0.05)
+    monkeypatch.setattr(_prefetch, "_RELEASE_S_MAX", 0.05)
+    forward, is_releasing = Connection.exchange, threading.Event()
+
+    async def exchange(connection, method, target, headers, body):
+        if target.endswith("/release"):
+            is_releasing.set()
+            while not gate.is_set():
+                await asyncio.sleep(0.01)
+        return await forward(connection, method, target, headers, body)
+
+    monkeypatch.setattr(Connection, "exchange", exchange)
+    first, *others = send(queue, 6, retry={"max_attempts": max_attempts})
+    worker = queue.work(lambda _: is_releasing.wait(), prefetch=5)
+    assert queue.result(first.id, timeout_ms=TIMEOUT_MS)
+    assert queue.result(queue.send("later").id, timeout_ms=TIMEOUT_MS)
+    gate.set()
+    assert attempts_of(queue, others) == [1] * 5
+    worker.close()
+    assert (worker._loop.load, len(worker._loop._handling.waiting_acks)) == (0, 0)
+
+
 def test_a_suspect_of_a_crash_does_not_wait(queue, gate, events):
     suspect = queue.send("suspect")
     for _ in range(2):
@@ -185,3 +212,8 @@ def test_the_pool_releases_the_waiting_messages_of_a_process_that_crashes_or_fre
     assert attempts_of(queue, others) == [1, 1]
     pools.open_gate()
     assert body == "crash" or (attempts_of(queue, [first]), pools.stop(), len(pools.events("start"))) == ([1], 0, 1)
+
+
+def test_a_process_accepts_the_options_of_a_parent_that_knows_no_prefetch():
+    options = {field.name: None for field in dataclasses.fields(PoolOptions) if field.name != "prefetch"}
+    assert PoolOptions(**options).prefetch is None

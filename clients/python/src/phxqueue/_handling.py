@@ -8,7 +8,7 @@ import contextvars
 import functools
 import math
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
@@ -19,7 +19,7 @@ from ._io import any_done, backoff, spawn, wake
 from ._job import Held, Job, link_keys
 from ._lease import Lease, keep_all, renew_all
 from ._message import BaseMessage, to_reason
-from ._prefetch import Prefetch
+from ._prefetch import Prefetch, is_answered_soon
 from ._repeats import Repeats, settle_repeatedly
 from ._room import WaitingAcks
 from ._runners import Abandoned, Runner
@@ -105,8 +105,8 @@ class Handling:
         self.unsettled += 1
         return held
 
-    def release_waiting(self, messages: list[Held]) -> Coroutine[Any, Any, None]:
-        """Keeps prefetched messages from starting, and returns the request that gives them back."""
+    def release_waiting(self, messages: list[Held]) -> asyncio.Task[None]:
+        """Keeps prefetched messages from starting, and returns the task that gives them back."""
         for held in messages:
             held.lease.choose("release")
             self.running.remove(held)
@@ -114,11 +114,15 @@ class Handling:
                 held.stop_waiting()
 
         async def release() -> None:
-            await release_all([held.lease for held in messages], self._gives_up)
+            request = spawn(release_all([held.lease for held in messages], self._gives_up))
+            if not await is_answered_soon(request):
+                for held in messages:
+                    self._free_slot(held)
+            await request
             for held in messages:
                 self._forget(held)
 
-        return release()
+        return spawn(release())
 
     def leases_without_room(self) -> set[Lease]:
         """The leases of the workflows that wait for room for a value. They take no slots."""

@@ -7,7 +7,7 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, Protocol
 
-from ._io import now, spawn
+from ._io import any_done, now, spawn
 from ._job import Held, Job, link_keys
 from ._lease import Lease
 
@@ -18,6 +18,8 @@ _PROMPT_S = 0.4
 # After it has released a message that must not wait, the worker prefetches nothing until such a message has found a
 # slot, or for this many deliveries. Otherwise that message could always arrive behind others.
 _CAREFUL_DELIVERIES = 64
+# A release holds up the worker for at most this long, because the store of its messages may be down.
+_RELEASE_S_MAX = 3.0
 
 Start = Callable[[Held], object]
 
@@ -29,7 +31,7 @@ class Holder(Protocol):
 
     def leases_without_room(self) -> set[Lease]: ...
 
-    def release_waiting(self, messages: list[Held]) -> Coroutine[Any, Any, None]: ...
+    def release_waiting(self, messages: list[Held]) -> "asyncio.Task[None]": ...
 
     def confirm(self, calls: list[list[Held]]) -> Coroutine[Any, Any, None]: ...
 
@@ -79,7 +81,7 @@ class Prefetch:
         if not refused:
             return messages
         # A handler that crashed the process before the answer would make these messages dead letters.
-        self.pause_for(self._holder.release_waiting(list(refused)))
+        self.pause_for(is_answered_soon(self._holder.release_waiting(list(refused))))
         kept = [held for held in messages if held not in refused]
         for held in kept:
             if held.later in refused:
@@ -112,7 +114,7 @@ class Prefetch:
                 held, start = self._starting.popleft()
                 start(held)
 
-    def pause_for(self, request: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+    def pause_for(self, request: Coroutine[Any, Any, object]) -> None:
         """Makes a request, and starts no handler until it has ended."""
 
         async def pause() -> None:
@@ -123,7 +125,7 @@ class Prefetch:
                 self.advance(is_confirmed=True)
 
         self._pauses += 1
-        return spawn(pause())
+        spawn(pause())
 
     def close(self) -> None:
         """Gives back all waiting messages."""
@@ -181,7 +183,12 @@ class Prefetch:
             self.leave(held)
         self._line = sorted(entry for entry in self._line if entry[1] not in released)
         if released:
-            spawn(self._holder.release_waiting(list(released)))
+            self._holder.release_waiting(list(released))
+
+
+async def is_answered_soon(release: "asyncio.Task[None]") -> bool:
+    """Waits for as long as a release may hold up the worker, and returns whether it has ended."""
+    return await any_done(_RELEASE_S_MAX, release)
 
 
 def _is_overdue(held: Held) -> bool:

@@ -168,7 +168,9 @@ class Session:
 
     def send(self, path: str, call: SendCall) -> LightFuture[Any]:
         """Sends messages to the queue with this path."""
-        self.io.post(self._add_send, path, call)
+        # An empty batch has its result already.
+        if call.sends:
+            self.io.post(self._add_send, path, call)
         return call.future
 
     def close(self, limit_s: float) -> Future[None]:

@@ -19,6 +19,7 @@ from ._json import Json
 from ._lease import Lease, keep_all
 from ._limits import BATCH_MESSAGES_MAX
 from ._logs import flush_logs
+from ._prefetch import is_answered_soon
 from ._repeats import CLOSE_GRACE_S
 from ._runners import MakeRunner, is_in_running_call
 from ._session import (
@@ -262,8 +263,11 @@ class WorkerLoop:
         return []
 
     async def _give_back(self, leases: list[Lease]) -> None:
-        release, prefetch = release_unstarted(leases, lambda: self._gives_up), self._handling.prefetch
-        await (prefetch.pause_for(release) if prefetch and leases else release)
+        if leases:
+            release = spawn(release_unstarted(leases, lambda: self._gives_up))
+            if prefetch := self._handling.prefetch:
+                prefetch.pause_for(is_answered_soon(release))
+            await release
 
     async def _fill(self, batch: list[Held], batching: Batching) -> None:
         """Adds messages until the batch is full or has waited long enough. A key's messages come in one reply."""

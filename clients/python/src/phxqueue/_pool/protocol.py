@@ -42,7 +42,6 @@ class PoolOptions:
     group: str | None
     processes: int
     concurrency: int | None
-    prefetch: int | None
     per_key: int | None
     batch_size: int | None
     batch_wait_ms: int | None
@@ -58,6 +57,8 @@ class PoolOptions:
     ca_file: str | None
     client_cert_file: str | None
     client_key_file: str | None
+    # A parent of 0.5.0 lacks this option, and may start a process after the package has been upgraded.
+    prefetch: int | None = None
 
 
 def encode(kind: str, fields: Json) -> bytes:
