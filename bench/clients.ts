@@ -16,13 +16,15 @@ import { median, medianRatio } from './storage/medians.js';
 
 /** This program uses no code of a checkout, so the same one measures both. */
 const REQUESTS = join(OWN_CHECKOUT, 'dist/bench/clients/requests.js');
+/** PYTHONPATH chooses the checkout whose client this program measures. */
+const PYTHON_CYCLE = join(OWN_CHECKOUT, 'bench/clients/cycle.py');
 const CLIENTS = [
   { part: 'sdk', system: 'Node SDK, stream', command: [process.execPath, 'dist/bench/clients/cycle.js', 'stream'] },
   { part: 'sdk-http', system: 'Node SDK, HTTP', command: [process.execPath, 'dist/bench/clients/cycle.js', 'http'] },
   { part: 'http', system: 'HTTP API', command: [process.execPath, REQUESTS, 'http'] },
   { part: 'sqs', system: 'SQS API', command: [process.execPath, REQUESTS, 'sqs'] },
-  { part: 'asyncio', system: 'Python, asyncio', command: [PYTHON, 'bench/clients/cycle.py', 'asyncio'] },
-  { part: 'threads', system: 'Python, threads', command: [PYTHON, 'bench/clients/cycle.py', 'threads'] },
+  { part: 'asyncio', system: 'Python, asyncio', command: [PYTHON, PYTHON_CYCLE, 'asyncio'] },
+  { part: 'threads', system: 'Python, threads', command: [PYTHON, PYTHON_CYCLE, 'threads'] },
 ];
 const PARTS = CLIENTS.map(({ part }) => part);
 

@@ -49,8 +49,11 @@ def measure():
 
 def with_threads():
     arrivals = {body: SimpleQueue() for body in bodies}
+    # Starting a thousand threads beside running callers would take longer than the round.
+    all_started = threading.Event()
 
     def call(body):
+        all_started.wait()
         while not is_over.is_set():
             queue.send(body)
             arrivals[body].get()
@@ -60,6 +63,7 @@ def with_threads():
         queue = client.create_queue(name)
         worker = queue.work(lambda message: arrivals[message.body].put(None), concurrency=concurrency)
         callers = threads.map(call, bodies)
+        all_started.set()
         measure()
         list(callers)
         worker.close()
