@@ -65,10 +65,10 @@ test.serial('Reconcile is clean until a message leaves a group without being acc
   await consumeOne();
   t.like(await reconcile(), [{ clean: true }]);
 
-  const { settle } = Ledger.prototype;
-  Ledger.prototype.settle = () => undefined;
+  const { settleAll } = Ledger.prototype;
+  Ledger.prototype.settleAll = () => undefined;
   t.teardown(() => {
-    Ledger.prototype.settle = settle;
+    Ledger.prototype.settleAll = settleAll;
   });
   await consumeOne();
   t.like(await reconcile(), [{ clean: false, findings: [{ kind: 'settlement', consumer_group: 1 }] }]);
