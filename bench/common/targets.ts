@@ -180,6 +180,7 @@ export const GOALS: readonly Goal[] = [
   peersGoal('whole cycle, 1 KiB', { payload_bytes: 1_024, at_least: { rate_of_best_peer: 3.5 } }),
   peersGoal('one send at a time', { at_least: { rate_of_best_peer: 1.25 } }),
   peersGoal('one slot drains a backlog', { at_least: { rate_of_best_peer: 1.1 } }),
+  peersGoal('one slot with a prefetch of 32', { at_least: { rate_of_best_peer: 1.5 } }),
   peersGoal('send to handler at 500/s', { at_most: { p50_of_best_peer: 0.8, p99_of_best_peer: 0.8 } }),
   peersGoal('send to handler at 10/s', { at_most: { p50_of_best_peer: 1.1 } }),
   peersGoal('200 idle workers on 100 queues', { at_most: { cpu_percent: 4 } }),
