@@ -9,6 +9,8 @@ import sys
 import phxqueue
 
 COUNT = 50
+# Workers and clients are cycles themselves. A timer may outlast one, which would then count in a later case.
+KEPT = []
 gc.disable()
 
 
@@ -37,8 +39,7 @@ async def measure(client, name):
         worker = queue.work(handler, concurrency=10, on_error=lambda *_: None, **options)
         await done(queue.result((await done(queue.send(1, priority=0))).id, timeout_ms=120_000))
         await done(worker.close())
-        # A worker is a cycle itself.
-        workers.append(worker)
+        KEPT.append(worker)
 
     async def send_and_receive():
         for _ in range(COUNT):
@@ -51,7 +52,6 @@ async def measure(client, name):
             with contextlib.suppress(phxqueue.PhxQueueError):
                 await done(missing.send(1))
 
-    workers = []
     for case, running in {
         "acks": work("1"),
         "prefetch and per_key": work("1", prefetch=10, per_key=2),
@@ -71,6 +71,7 @@ async def main(url, name):
         client = kind(url, timeout_ms=120_000, failover_ms=120_000)
         counts |= {f"{kind.__name__}: {case}": count async for case, count in measure(client, name)}
         await done(client.close())
+        KEPT.append(client)
     print(json.dumps(counts))
 
 
