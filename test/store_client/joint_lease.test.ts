@@ -43,7 +43,7 @@ async function start(t: ExecutionContext, max_attempts = 9) {
   // The first delivery tells the client the size of the messages.
   await send('a');
   await ack(await receive());
-  return { other: cluster.connect(), clock, run, send, begin, receive, ack, interceptLeases };
+  return { client, other: cluster.connect(), clock, run, send, begin, receive, ack, interceptLeases };
 }
 
 const textOf = (messages: ReceivedMessage[]) =>
@@ -73,6 +73,15 @@ for (const [behaviour, options, expected] of [
     t.is(textOf(await receive(options)), expected);
   });
 }
+
+test('a group that pushes asks one partition, because a release could change a webhook-id', async (t) => {
+  const { client, run, send, receive } = await start(t);
+  const push = { url: 'http://127.0.0.1:1/', concurrency: 1, timeout_ms: 1_000 };
+  await run(client.catalog.setPush({ queue: 'q', group: 'default', push, random_secret: `whsec_${'A'.repeat(32)}` }));
+  const push_revision = (await run(client.catalog.getQueue('q'))).groups[0]?.push?.revision;
+  await send('aaabbbccc');
+  t.is(textOf(await receive({ push_revision })), 'aaa');
+});
 
 test('a receive leaves out the partitions that have reported a lower priority', async (t) => {
   const { send, receive } = await start(t);

@@ -4,7 +4,7 @@ import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { sizeOfReply } from './joint_lease.js';
 
 /** The most partitions that one receive asks at once. */
-const PARTITIONS_MAX = 8;
+const JOINED_PARTITIONS_MAX = 8;
 /** A receive adds no partition once it expects this many messages. Its worker could start them before others answer. */
 const ENOUGH_MESSAGES = 64;
 /** How long a `pause` lasts. */
@@ -60,7 +60,7 @@ export class CreditSplit {
       const count = Math.min(available, spare);
       expected.set(index, count);
       spare -= count;
-      if (spare === 0 || credit - spare >= ENOUGH_MESSAGES || expected.size === PARTITIONS_MAX) break;
+      if (spare === 0 || credit - spare >= ENOUGH_MESSAGES || expected.size === JOINED_PARTITIONS_MAX) break;
     }
     // Any of the partitions may have more messages by now, so they get equal parts of the spare credit.
     return Array.from(expected, ([index, count], at) => ({

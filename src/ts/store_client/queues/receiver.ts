@@ -47,7 +47,7 @@ export interface ReceiveOptions extends CallOptions {
    */
   readonly has_waited?: boolean;
   /**
-   * Whether a receive that waits may lease from several partitions at once.
+   * Whether a receive that waits may lease from several partitions at once. A group that pushes never does.
    * @default true
    */
   readonly joins_partitions?: boolean | undefined;
@@ -185,7 +185,10 @@ export class Receiver {
     if (lease_ms !== undefined) checkInteger('lease_ms', lease_ms, 1, LEASE_MS_MAX);
     checkKey('request_id', request_id);
     checkArgument(!options.cancel || request_id !== '', 'cancel needs the request_id of a receive', 'request_id');
-    const { worker, push_revision = 0, master_wait_ms, joins_partitions = true } = options;
+    const { worker, push_revision = 0, master_wait_ms } = options;
+    // Unconfirmed and joined leases may be released, which could change the `webhook-id` of a message that was pushed.
+    const may_release = push_revision === 0;
+    const joins_partitions = may_release && options.joins_partitions !== false;
     checkKey('worker', worker?.name ?? '');
     const subscription_id = this.newRequestId();
     const request = {
@@ -196,8 +199,7 @@ export class Receiver {
       request_id: request_id || subscription_id,
       subscription_id,
       push_revision,
-      // The release of an unconfirmed lease would change the `webhook-id` of a message that may have been pushed.
-      confirms: push_revision === 0,
+      confirms: may_release,
     };
     const now_ms = this.#connection.environment.monotonic_ms();
     const since_ms = options.has_waited === true ? now_ms - CONFIRMED_WAIT_MS : now_ms;
