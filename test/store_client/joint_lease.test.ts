@@ -78,7 +78,7 @@ test('a group that pushes asks one partition, because a release could change a w
   const { client, run, send, receive } = await start(t);
   const push = { url: 'http://127.0.0.1:1/', concurrency: 1, timeout_ms: 1_000 };
   await run(client.catalog.setPush({ queue: 'q', group: 'default', push, random_secret: `whsec_${'A'.repeat(32)}` }));
-  const push_revision = (await run(client.catalog.getQueue('q'))).groups[0]?.push?.revision;
+  const push_revision = (await run(client.catalog.getQueue('q'))).groups[0]?.push?.revision ?? 0;
   await send('aaabbbccc');
   t.is(textOf(await receive({ push_revision })), 'aaa');
 });
