@@ -5,7 +5,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
 
-// AVA does not export its runner. test/harness/pool.test.ts checks that the pinned version works here.
+// AVA does not export its runner. test/system/harness/pool.test.ts checks that the pinned version works here.
 const { default: Runner } = await import(new URL('../lib/runner.js', import.meta.resolve('ava')));
 
 const unhandled = new Map();

@@ -14,6 +14,7 @@ import { counterRaiser, newClusterId, serveTarget } from '../../src/ts/restore/t
 import { encodeAdd, encodeCursors } from '../../src/ts/store/state/command.js';
 import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
 import { queueItem } from '../support/items.js';
+import { like } from '../support/like.js';
 
 const NOW_MS = 1_900_000_000_000;
 
@@ -43,12 +44,12 @@ async function restore(checkpoint: GroupImage['checkpoint'], values: Uint8Array[
 
 test('an acknowledgement after the first cut is left out, and an item after it is kept', async (t) => {
   const restored = await restore(null, valuesOf(add('a'), acknowledge(1), add('b'), acknowledge(2), add('c')), 2);
-  t.like(restored, { items: [1, 2, 3], prev: 1 });
+  like(t, restored, { items: [1, 2, 3], prev: 1 });
 });
 
 test('the restored log lacks instance 1, so that a joining replica gets the checkpoint and not the old values', async (t) => {
   const { checkpoint } = await restore(null, valuesOf(add('a')));
-  t.like(checkpoint, { first_needed: 2, first_retained: 2, instance: 2 });
+  like(t, checkpoint, { first_needed: 2, first_retained: 2, instance: 2 });
 });
 
 test('retained items keep their cursors on both sides of the gaps that several restores leave', async (t) => {

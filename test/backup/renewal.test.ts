@@ -3,7 +3,8 @@ import test, { type ExecutionContext } from 'ava';
 import { parseMessageId, parseReceipt } from '../../src/ts/protocol/queues/ids.js';
 import { counterRaiser, newClusterId } from '../../src/ts/restore/target.js';
 import { StoreRenewal } from '../../src/ts/store/backup/renewal.js';
-import { startVirtual } from '../store/named/master/background/virtual_store.js';
+import { like } from '../support/like.js';
+import { startVirtual } from '../support/virtual_store.js';
 
 const RESTORED_MS = Date.UTC(2026, 0, 1);
 
@@ -42,5 +43,5 @@ test('queue ids fit in 32 bits after 300 restores in a row', async (t) => {
   store.restart();
   const { queue } = await run(client.catalog.createQueue('new'));
   t.true(queue.queue_uid > 300 * 2 ** 16 && queue.queue_uid < 2 ** 32);
-  t.like(await run(client.send('new', [{ body: Buffer.from('pay') }])), [{ duplicate: false }]);
+  like(t, await run(client.send('new', [{ body: Buffer.from('pay') }])), [{ duplicate: false }]);
 });

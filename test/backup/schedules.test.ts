@@ -6,6 +6,7 @@ import { StoreRenewal } from '../../src/ts/store/backup/renewal.js';
 import { TwoCutMachine } from '../../src/ts/store/backup/two_cuts.js';
 import { COMMAND_OFFSET, refusalOf, START_MS, TestQueue } from '../store/named/replicated/leases/fixture.js';
 import { definitionOf } from '../store/named/schedules/fixture.js';
+import { like } from '../support/like.js';
 
 const raise = (counter: number): number => counter + 2 ** 40;
 
@@ -49,7 +50,8 @@ test('a backup keeps the changes and runs of schedules between its cuts, and rep
   queue.apply('schedule', { name: 'new', pause: true });
   queue.apply('schedule', { name: 'deleted', remove: true });
   restore(queue, new TwoCutMachine(1, first_cut));
-  t.like(
+  like(
+    t,
     [...(queue.partition.schedules?.after('') ?? []), 'end'],
     [{ name: 'kept', next_ms: START_MS + 3_000 }, { name: 'new', next_ms: START_MS + 2_000, paused: true }, 'end'],
   );

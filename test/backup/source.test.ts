@@ -6,6 +6,7 @@ import type { BackupRequest } from '../../src/ts/protocol/backup.js';
 import { decodeJson, encodeJson } from '../../src/ts/protocol/member_list.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import type { RpcClient } from '../../src/ts/rpc/client/client.js';
+import { like } from '../support/like.js';
 
 /** Replica 1 is the master at instance 10, replica 2 follows it, and replica 3 is down. */
 function sourceWith(followerAt: (call: number) => number): Source {
@@ -27,7 +28,7 @@ function sourceWith(followerAt: (call: number) => number): Source {
 test('reads from a follower, once it has applied all that was acknowledged before the backup', async (t) => {
   const source = sourceWith((call) => 8 + call);
   await source.open();
-  t.like(source, { cluster: 'replica 2', groups: [{ first_cut: { instance: 10 } }] });
+  like(t, source, { cluster: 'replica 2', groups: [{ first_cut: { instance: 10 } }] });
 });
 
 test('reads from the master if the follower stays behind', async (t) => {

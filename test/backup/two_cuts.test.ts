@@ -12,6 +12,7 @@ import {
   refusalOf,
   TestQueue,
 } from '../store/named/replicated/leases/fixture.js';
+import { like } from '../support/like.js';
 
 const GAP = 2 ** 40;
 
@@ -59,7 +60,7 @@ test('a message that was sent between the cuts keeps its id, although earlier co
   queue.nack(queue.receive(), { dead: true });
   const [id] = queue.send(['later']).ids;
   restore();
-  t.like(queue.receive(), [{ body: 'dies' }, { body: 'later', id }]);
+  like(t, queue.receive(), [{ body: 'dies' }, { body: 'later', id }]);
   t.true((queue.send(['new']).ids[0] ?? 0) > GAP);
 });
 
@@ -108,8 +109,8 @@ test('a group that was created between the cuts exists, and a copy of a pub cont
   queue.update({}, [{ group_id: 1 }, { group_id: 2 }]);
   queue.send([{ body: 'item', sequence: 7 }], { copied_through: 9 });
   restore();
-  t.like(queue.send([{ body: 'item', sequence: 7 }], { copied_through: 9 }), { duplicates: [true] });
-  t.like(queue.receive({ group_id: 2 }), [{ body: 'item', id: 7 }]);
+  like(t, queue.send([{ body: 'item', sequence: 7 }], { copied_through: 9 }), { duplicates: [true] });
+  like(t, queue.receive({ group_id: 2 }), [{ body: 'item', id: 7 }]);
 });
 
 test('ends all leases, voids every old receipt, and keeps attempts and counts', (t) => {
@@ -125,7 +126,7 @@ test('ends all leases, voids every old receipt, and keeps attempts and counts', 
   restore();
   const old = [...acknowledged, ...expired, ...in_flight, ...unseen];
   t.false(queue.ack(old).includes(true));
-  t.like(queue.counts(), { ready: 4, in_flight: 0, received: 3, acknowledged: 1 });
+  like(t, queue.counts(), { ready: 4, in_flight: 0, received: 3, acknowledged: 1 });
   const again = queue.receive({ request_id: 'r' });
   t.deepEqual(
     again.map(({ body, attempt }) => `${body} ${attempt}`),

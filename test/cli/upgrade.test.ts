@@ -1,15 +1,12 @@
 // Tests the `upgrade` command, which raises the feature level of a cluster: the version number that determines which
 // commands its log may contain.
-import { join } from 'node:path';
 import test from 'ava';
-import { storeTool } from '../../src/ts/cli/store_tool.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode, TransportResult } from '../../src/ts/protocol/ret_code.js';
 import { answerUpgrade } from '../../src/ts/replica/upgrade_method.js';
 import { upgrade } from '../../src/ts/store_client/operator/upgrade.js';
-import { StoreCluster } from '../store/store_fixture.js';
-import { fullTest } from '../support/tiers.js';
+import { like } from '../support/like.js';
 
 const CLUSTER = { topic_id: 1000, id: 1 };
 
@@ -48,9 +45,9 @@ test('an upgrade goes to the highest common level, and repeating it changes noth
   const { run, levels } = fakeCluster({ 1: 3, 2: 2, 3: 3 });
   t.deepEqual(await run({ dry_run: true }), { outcome: 'possible', level: 0, target_level: 2, reasons: [] });
   t.deepEqual(levels, [0, 0]);
-  t.like(await run({ level: 1 }), { outcome: 'raised', level: 1 });
-  t.like(await run(), { outcome: 'raised', level: 2 });
-  t.like(await run(), { outcome: 'unchanged', level: 2 });
+  like(t, await run({ level: 1 }), { outcome: 'raised', level: 1 });
+  like(t, await run(), { outcome: 'raised', level: 2 });
+  like(t, await run(), { outcome: 'unchanged', level: 2 });
   t.regex((await run({ level: 1 })).reasons.join(), /cannot be lowered/);
   t.deepEqual((await run({ level: 3 })).reasons, ['replica 2 supports only feature level 2']);
   t.deepEqual(levels, [2, 2]);
@@ -85,26 +82,4 @@ test('a server refuses an Upgrade request that is malformed or meant for another
   t.is((await call('{"topic_id":7,"id":1,"level":1}')).result, RetCode.RANGE_TOPIC);
   t.is((await call('{"topic_id":1000,"id":2,"level":1}')).result, RetCode.ARG);
   t.is((await call('{"topic_id":1000,"id":1,"level":1}')).result, RetCode.NO_MASTER);
-});
-
-fullTest('store_tool_main upgrade reports the level of real stores, and rejects stray arguments', async (t) => {
-  const cluster = await StoreCluster.start(t, { replicas: 3, groups: 2, topic: { store_paxos_master_lease: 5_000 } });
-  const run = async (...args: string[]) => {
-    const lines: string[] = [];
-    const add = (line: string) => lines.push(line);
-    const status = await storeTool(['-f', join(cluster.folder, 'global.conf'), ...args], {
-      print: add,
-      printError: add,
-    });
-    return { status, text: lines.join('\n') };
-  };
-  t.like(JSON.parse((await run('upgrade', '--json')).text), { level: 5, target_level: 5, reasons: [] });
-  t.deepEqual(await run('upgrade'), { status: 0, text: 'the feature level is already 5' });
-  const [{ page }] = JSON.parse((await run('status', '--json')).text);
-  t.like(page, { feature_level: 5, feature_level_max: 5 });
-
-  const refused = await run('upgrade', '--level', '99');
-  t.is(refused.status, 1);
-  t.regex(refused.text, /replica 1 supports only feature level 5/);
-  t.is((await run('upgrade', 'status')).status, 2);
 });

@@ -6,6 +6,7 @@ import { formatLine, type Logger, lineLogger } from '../../src/ts/common/logger.
 import { printableLines } from '../../src/ts/common/printable.js';
 import { ThrottledLogger } from '../../src/ts/common/throttled_logger.js';
 import { consoleLogger, UNREAD_LOG_BYTES_MAX } from '../../src/ts/serve/console_logger.js';
+import { like } from '../support/like.js';
 
 function recordingLogger(): { logger: Logger; lines: string[] } {
   const lines: string[] = [];
@@ -81,7 +82,8 @@ test('the log of serve drops and counts the lines that its reader has no room fo
   logger.info('three');
   await once(output.end(), 'end');
   const lines = Buffer.concat(chunks).subarray(UNREAD_LOG_BYTES_MAX).toString().trim().split('\n');
-  t.like(
+  like(
+    t,
     lines.map((line) => JSON.parse(line)),
     [{ level: 'error', lines: 2 }, { msg: 'three' }],
   );

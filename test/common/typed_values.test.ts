@@ -2,7 +2,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import { cleanPath, cleanValue } from '../../src/ts/common/typed_values.js';
-import { scratchFolder } from '../cli/phxqueue/fixture.js';
+import { scratchFolder } from '../support/folders.js';
 
 test('a value loses what an environment file adds, and keeps its own characters', (t) => {
   for (const typed of [

@@ -2,7 +2,6 @@
 
 import test from 'ava';
 import { loadNative } from '../../src/ts/wal/native_binding.js';
-import { fullTest } from '../support/tiers.js';
 import { CURRENT, Deployment, startAll, untilAll } from './deployment.js';
 import {
   FENCES,
@@ -22,14 +21,12 @@ import { callMaster, succeed } from './wire.js';
 
 const ACQUIRE_LOCK_FAIL = 10302;
 const HAS_NATIVE_ENGINE = 'binding' in loadNative();
-const QUICK_TIER_ENGINE = HAS_NATIVE_ENGINE ? 'native' : 'portable';
 
 const store = fixture<StoreContents>('store_contents.json');
 const lock = fixture<LockContents>('lock_contents.json');
 
 for (const engine of ['native', 'portable'] as const) {
-  const tierTest = engine === QUICK_TIER_ENGINE ? test.serial : fullTest;
-  const serial = engine === 'native' && !HAS_NATIVE_ENGINE ? test.serial.skip : tierTest;
+  const serial = engine === 'native' && !HAS_NATIVE_ENGINE ? test.serial.skip : test.serial;
 
   serial(`a store written by release 0.1.0 opens with all its data (${engine} engine)`, async (t) => {
     const deployment = await Deployment.forTest(t, { ...LAYOUT, engine });

@@ -5,6 +5,7 @@ import type { NodeReport } from '../../src/ts/paxos/bootstrap/node_report.js';
 import { decodeMessages, encodeMessage } from '../../src/ts/paxos/transport/codec.js';
 import { FrameReader, frameHead } from '../../src/ts/paxos/transport/frames.js';
 import { decodeStatus, HelloReader, HelloReplyReader } from '../../src/ts/paxos/transport/handshake.js';
+import { like } from '../support/like.js';
 import { CURRENT } from './deployment.js';
 import { type PeerBytes, plain } from './generate_peer_bytes.js';
 import { FRAME_HEAD_BYTES, HELLO_HEAD_BYTES, shakeHands } from './handshake.js';
@@ -57,15 +58,15 @@ test('decodes the hello, hello reply and status of release 0.1.0', (t) => {
     ...report
   } = fieldsOf('hello', handshake.hello);
   const hello = new HelloReader().push(bytes(handshake.hello))?.hello;
-  t.like(hello, { cluster, from, to, groups, replicas });
-  t.like(wireFields(hello?.report), report);
-  t.like(wireFields(new HelloReplyReader().push(bytes(handshake.welcome))), fieldsOf('welcome', handshake.welcome));
-  t.like(wireFields(decodeStatus(payloadOf(handshake.status))), fieldsOf('status', handshake.status));
+  like(t, hello, { cluster, from, to, groups, replicas });
+  like(t, wireFields(hello?.report), report);
+  like(t, wireFields(new HelloReplyReader().push(bytes(handshake.welcome))), fieldsOf('welcome', handshake.welcome));
+  like(t, wireFields(decodeStatus(payloadOf(handshake.status))), fieldsOf('status', handshake.status));
 });
 
 test('decodes the handshake refusals of release 0.1.0', (t) => {
-  t.like(refusalIn(handshake.refusal), { type: 'refused', reason: bytes(handshake.refusal).toString('utf8', 1) });
-  t.like(refusalIn(old_folder_refusal), { type: 'stale', reason: 'an older copy' });
+  like(t, refusalIn(handshake.refusal), { type: 'refused', reason: bytes(handshake.refusal).toString('utf8', 1) });
+  like(t, refusalIn(old_folder_refusal), { type: 'stale', reason: 'an older copy' });
 });
 
 test('a running replica accepts a peer of release 0.1.0, and sends every field that the peer needs', async (t) => {

@@ -1,32 +1,15 @@
 /** Every public name of every release still exists. Adding a name needs no change to these tests. */
-import test, { type ExecutionContext } from 'ava';
-import { fullTest } from '../support/tiers.js';
+import test from 'ava';
 import { CURRENT, Deployment } from './deployment.js';
 import { type ConfigSamples, schemaKeys, UNKNOWN_KEY, unknownKeys } from './names/config_keys.js';
 import { commandNames, type Flags, flagError } from './names/flags.js';
-import { jsonOutput } from './names/json_output.js';
 import { nodeNames } from './names/node.js';
 import { hasInterpreter, pythonNames } from './names/python.js';
-import { RELEASES, type Release, released, since, WITH_SERVER_NAMES } from './names/releases.js';
+import { RELEASES, released, since, WITH_SERVER_NAMES } from './names/releases.js';
 import { protoNames, runtimeNames, withDeclarations } from './names/sdk.js';
 import { NAMES_LAYOUT, serverNames } from './names/servers.js';
 import { sqlNames } from './names/sql.js';
-
-/** The names of a category that these releases have and `current` lacks, each with its release. */
-function missing(
-  t: ExecutionContext,
-  versions: readonly Release[],
-  category: string,
-  current: readonly string[],
-): string[] {
-  const found = new Set(current);
-  return versions.flatMap((version) => {
-    // The list of 0.1.0 also has the source text of two functions, which is no part of their names.
-    const names = released(version, category).map((name) => name.replace(/ = \(buffer\) => buffer$/, ''));
-    t.true(names.length > 0, `${category} of ${version}`);
-    return names.filter((name) => !found.has(name)).map((name) => `${version} ${category}: ${name}`);
-  });
-}
+import { missing } from './public_names_setup.js';
 
 test('released exports, event channels and return codes exist', async (t) => {
   t.deepEqual(missing(t, RELEASES, 'exports', await runtimeNames(CURRENT)), []);
@@ -84,10 +67,6 @@ test.serial('released HTTP routes, their fields and the metrics of a node are se
     Object.entries(names).flatMap(([category, current]) => missing(t, since('0.2.0'), category, current)),
     [],
   );
-});
-
-fullTest('the subcommands of phxqueue print the released keys with --json', async (t) => {
-  t.deepEqual(missing(t, since('0.5.0'), 'json_output', await jsonOutput(CURRENT)), []);
 });
 
 test('released SQL functions accept the same calls, and tables keep their columns', async (t) => {

@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { DeliveryLedger } from '../../harness/delivery_ledger.js';
 import type * as Sdk from '../../src/ts/index.js';
+import { like } from '../support/like.js';
 import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { CURRENT, type Deployment } from './deployment.js';
 import { importEntry } from './names/sdk.js';
@@ -67,7 +68,7 @@ export class Traffic {
     await this.#ledger.settled(TEST_TIMEOUT_MS);
     t.log(this.#ledger.balance());
     t.deepEqual(this.#failures, []);
-    t.like(this.#ledger.balance(), { missing: 0, out_of_order: 0 });
+    like(t, this.#ledger.balance(), { missing: 0, out_of_order: 0 });
     for (const { held, client } of this.#locks) {
       t.true(held.held, `${held.key} is held`);
       t.is(await client.tryAcquire(held.key, { lease_ms: LOCK_LEASE_MS }), null, `the servers know ${held.key}`);

@@ -17,6 +17,7 @@ import {
   loadSchedulerConf,
   loadStoreConf,
 } from '../../src/ts/config/server/server_conf.js';
+import { like } from '../support/like.js';
 import { temporaryFolder, writeFiles } from './files.js';
 
 const STORE = 'etc/store_server.0.conf';
@@ -86,7 +87,7 @@ for (const [style, edit] of Object.entries({ ...ENCODINGS, ...INI_STYLES })) {
       [CLIENT, loadClientConf],
     ] as const) {
       const options = edited(t, file, edit);
-      t.like(load(file, options), load(file));
+      like(t, load(file, options), load(file));
       t.deepEqual(options.warnings, []);
     }
   });
@@ -114,7 +115,7 @@ for (const [from, to, expected] of [
 ] as const) {
   test(`${to} is accepted, and passes the check`, (t) => {
     const options = replaced(t, STORE, from, to);
-    t.like(loadStoreConf(STORE, options), expected);
+    like(t, loadStoreConf(STORE, options), expected);
     t.deepEqual(checkConfig(STORE, options.base).errors, []);
   });
 }
@@ -200,7 +201,7 @@ for (const [from, to, expected, warning] of [
 ] as const) {
   test(`${JSON.stringify(to)} works as in release 0.1.0, with a warning that fails the check`, (t) => {
     const options = replaced(t, STORE, from, to);
-    t.like(loadStoreConf(STORE, options), expected);
+    like(t, loadStoreConf(STORE, options), expected);
     t.regex(options.warnings.join(), warning);
     t.deepEqual(checkConfig(STORE, options.base).errors, options.warnings);
   });
@@ -229,7 +230,7 @@ test('JSON values may be booleans, have units, and give ranges with spaces or as
   );
   const topic = loadGlobalConfig(GLOBAL, options).topicById(1000)?.topic;
   t.deepEqual(topic?.queuesOf(1), [0, 2, 3]);
-  t.like(topic?.queueInfo(1), { delay: 120, sleep_us_per_get: 5_000 });
+  like(t, topic?.queueInfo(1), { delay: 120, sleep_us_per_get: 5_000 });
   t.deepEqual([topic?.consumerGroup(1)?.skip_lock, topic?.topic.store_hold_bytes], [1, 2 ** 30]);
   t.deepEqual(options.warnings, []);
 });

@@ -3,6 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../../src/ts/config/global_config.js';
 import { ownConsumer, ownStore } from '../../src/ts/config/server/own_address.js';
 import { PhxError } from '../../src/ts/errors.js';
+import { like } from '../support/like.js';
 import { temporaryFolder, topicFile, topicFiles, writeFiles } from './files.js';
 
 function load(t: ExecutionContext, files: Record<string, unknown>): { config: GlobalConfig; warnings: string[] } {
@@ -44,7 +45,7 @@ test('all three sample configurations load without a warning', (t) => {
 
 test('loads the values of the sample that matches the C++ original', (t) => {
   const files = loadGlobalConfig('etc/globalconfig.conf').topicById(1000);
-  t.like(files?.topic.topic, {
+  like(t, files?.topic.topic, {
     topic_id: 1000,
     handle_ids: [1, 2],
     store_paxos_batch_count: 80,
@@ -70,7 +71,7 @@ test('accepts quoted numbers, camelCase keys and trailing commas', (t) => {
   }`.replace('store_adjustMaster: 1,', '');
   const { config, warnings } = load(t, topicFiles({ 'topic.conf': topic }));
   t.deepEqual(warnings, []);
-  t.like(config.topicById(7)?.topic.topic, { batch_limit: 50, store_adjust_master_rate_time_interval_10s: 2 });
+  like(t, config.topicById(7)?.topic.topic, { batch_limit: 50, store_adjust_master_rate_time_interval_10s: 2 });
 });
 
 test('an unknown key is a warning that names the nearest known one', (t) => {

@@ -4,6 +4,7 @@ import { gzipSync } from 'node:zlib';
 import test, { type ExecutionContext } from 'ava';
 import { startGateway } from '../../src/ts/gateway/gateway.js';
 import { consoleFiles } from '../../src/ts/gateway/process/console_files.js';
+import { like } from '../support/like.js';
 
 const BUNDLE = 'dist/src/console';
 const COMPRESSED_BYTES_MAX = 200 * 1024;
@@ -47,10 +48,10 @@ test('a file is compressed for a client that accepts it, and is not sent to one 
 
 test('a gateway without the bundle starts, and says how to build it', async (t) => {
   const response = await fetch(await start(t, new URL('missing/', import.meta.url)));
-  t.like(await response.json(), { status: 404, detail: 'the console has not been built: run "npm run build"' });
+  like(t, await response.json(), { status: 404, detail: 'the console has not been built: run "npm run build"' });
 });
 
 test('a bundle that cannot be read is a failure of the server', async (t) => {
   const response = await fetch(await start(t, new URL('files.test.js/', import.meta.url)));
-  t.like(await response.json(), { status: 500, code: 'internal' });
+  like(t, await response.json(), { status: 500, code: 'internal' });
 });

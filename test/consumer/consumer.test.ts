@@ -9,6 +9,7 @@ import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { createConsumer, gate, textOf, WITH_RETRIES } from '../support/consumers.js';
 import { CONSUMER_PORT, deploy, fastPollingQueue } from '../support/deployment.js';
 import { queueItem } from '../support/items.js';
+import { like } from '../support/like.js';
 import { until } from '../support/waiting.js';
 
 test('delivers items in order with their fields, and acknowledges them afterwards', async (t) => {
@@ -23,19 +24,19 @@ test('delivers items in order with their fields, and acknowledges them afterward
   t.is(consumer.not_ready_reason, null);
   await store.until(() => store.acknowledged(0) === 2, 'both are acknowledged');
   t.deepEqual(seen.map(textOf), ['a', 'b']);
-  t.like(seen[0], { topic_id: 1000, handle_id: 1, pub_id: 1, uin: 7n, count: 0, cursor_id: 1n, buffer_type: 0 });
-  t.like(consumer.stats.counts, { handled: 2, errors: 0, retries: 0, dead_letters: 0 });
+  like(t, seen[0], { topic_id: 1000, handle_id: 1, pub_id: 1, uin: 7n, count: 0, cursor_id: 1n, buffer_type: 0 });
+  like(t, consumer.stats.counts, { handled: 2, errors: 0, retries: 0, dead_letters: 0 });
   t.is(
     lines.find((line) => line.startsWith('info: Dequeue ret 0')),
     'info: Dequeue ret 0 topic 1000 consumer_group_id 1 store_id 1 queue_id 0 size 2 prev_cursor_id 0 next_cursor_id 2',
   );
-  t.like(store.gets[0], {
+  like(t, store.gets[0], {
     limit: 100,
     prev_cursor_id: WIRE_CURSOR_NONE,
     next_cursor_id: WIRE_CURSOR_NONE,
     consumer_group_id: 1,
   });
-  t.like(store.gets.at(-1), { prev_cursor_id: 2n, next_cursor_id: 2n });
+  like(t, store.gets.at(-1), { prev_cursor_id: 2n, next_cursor_id: 2n });
 });
 
 test('keeps the deprecated names obstacle and figures', async (t) => {
@@ -138,13 +139,13 @@ test('enqueues a failed item in its retry queue, for its consumer group only, be
   t.is(acknowledged_then[0], 0);
   t.deepEqual(store.texts(1), ['a', 'a!']);
   const [first] = store.items(1);
-  t.like(first, { count: 1, consumer_group_ids: 1n, pub_id: 1 });
+  like(t, first, { count: 1, consumer_group_ids: 1n, pub_id: 1 });
   t.true(
     store.adds.every(({ request }) => request.producer_id !== 0n),
     'retries carry a producer id, so that the store can deduplicate them',
   );
-  t.like(first?.meta, { uin: 7n, consumer_group_ids: WIRE_CURSOR_NONE, handle_id: 1 });
-  t.like(consumer.stats.counts, { handled: 3, errors: 2, retries: 2, dead_letters: 0 });
+  like(t, first?.meta, { uin: 7n, consumer_group_ids: WIRE_CURSOR_NONE, handle_id: 1 });
+  like(t, consumer.stats.counts, { handled: 3, errors: 2, retries: 2, dead_letters: 0 });
 });
 
 test('dead-letters items with an exhausted retry chain, no handler or an unknown pub', async (t) => {
@@ -161,7 +162,7 @@ test('dead-letters items with an exhausted retry chain, no handler or an unknown
   t.is(dead_letters.length, 3);
   const where = { topic_id: 1000, consumer_group_id: 1, store_id: 1, queue_id: 0, count: 0, buffer_type: 0 };
   const base64 = (text: string): string => Buffer.from(text).toString('base64');
-  t.like(dead_letters[0], {
+  like(t, dead_letters[0], {
     ...where,
     ret: -10109,
     uin: '8',
@@ -169,8 +170,8 @@ test('dead-letters items with an exhausted retry chain, no handler or an unknown
     buffer_base64: base64('a'),
     handle_id: 1,
   });
-  t.like(dead_letters[1], { ret: -10109, uin: '9', handle_id: 77 });
-  t.like(dead_letters[2], { ret: -10110, pub_id: 99 });
+  like(t, dead_letters[1], { ret: -10109, uin: '9', handle_id: 77 });
+  like(t, dead_letters[2], { ret: -10110, pub_id: 99 });
   t.is(consumer.stats.counts.dead_letters, 3);
   t.true(lines.some((line) => line.includes('no handler for handle_id 77')));
   t.is(store.adds.length, 0);

@@ -5,6 +5,7 @@ import test from 'ava';
 import type { ConsumerOptions } from '../../src/ts/consumer/consumer.js';
 import { createConsumer, gate } from '../support/consumers.js';
 import { queueItem } from '../support/items.js';
+import { like } from '../support/like.js';
 import { until } from '../support/waiting.js';
 import { startWorkers } from '../support/workers.js';
 
@@ -85,7 +86,7 @@ test('workers accept Infinity and 0 as no limit', async (t) => {
   store.put(0, [queueItem('a')]);
   await store.until(() => store.acknowledged(0) === 1, 'the item is acknowledged');
   await consumer.stop();
-  t.like(consumer.stats.counts, { handled: 1, errors: 0 });
+  like(t, consumer.stats.counts, { handled: 1, errors: 0 });
 });
 
 test('a consumer keeps its topic when a second topic is added to the files', async (t) => {

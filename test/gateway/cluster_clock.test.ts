@@ -1,6 +1,6 @@
 import test from 'ava';
 import { ClusterClock } from '../../src/ts/gateway/cluster_clock.js';
-import { VirtualClock } from '../store/named/master/background/virtual_clock.js';
+import { VirtualClock } from '../support/virtual_clock.js';
 
 const WEEK_MS = 7 * 86_400_000;
 

@@ -3,9 +3,9 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../src/ts/common/logger.js';
 import { type GatewayOptions, startGateway } from '../../src/ts/gateway/gateway.js';
-import { LENIENT_PROPOSE_LIMITS } from '../cluster/fixture.js';
 import { STORE_ID, TOPIC_ID } from '../store/requests.js';
 import { StoreCluster, type StoreClusterOptions } from '../store/store_fixture.js';
+import { LENIENT_PROPOSE_LIMITS } from '../support/topic_settings.js';
 import { until } from '../support/waiting.js';
 
 /** A lease, delay or backoff that outlasts every test. */

@@ -6,6 +6,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { TurnBudget } from '../../src/ts/common/turn_budget.js';
 import { PacedInput } from '../../src/ts/gateway/http/paced_input.js';
+import { like } from '../support/like.js';
 
 /** Each step takes 1 ms of the returned budget. */
 function countSteps(t: ExecutionContext) {
@@ -63,7 +64,7 @@ test.serial('the requests of many sockets are spread over turns, with little of 
   t.teardown(() => server.close());
   const open = (): Socket => connect((server.address() as AddressInfo).port, '127.0.0.1');
   t.is(await text(open().end('GET / HTTP/1.0\r\n\r\n')), '');
-  t.like(bugs, [{ message: 'a planted bug' }]);
+  like(t, bugs, [{ message: 'a planted bug' }]);
   const clients = Array.from({ length: 400 }, open);
   while (sockets.length <= clients.length) await once(server, 'connection');
   const request = Buffer.from(`POST / HTTP/1.0\r\nContent-Length: 70000\r\n\r\n${'x'.repeat(70_000)}`);

@@ -3,11 +3,11 @@
  * bounded clock drift.
  */
 import test from 'ava';
-import { Random } from '../sim/random.js';
-import { IS_FULL } from '../support/tiers.js';
+import { Random } from '../support/random.js';
+import { IS_SOAK } from '../support/tiers.js';
 import { type LeasePlan, LeaseWorld } from './lease_world.js';
 
-const SEEDS = IS_FULL ? 40 : 6;
+const SEEDS = IS_SOAK ? 40 : 6;
 const plan: LeasePlan = { drift: 0, replica_rate: 1, margin: 0, changes: 0.01, steps: 3_000 };
 
 async function run(seeds: number, changes: Partial<LeasePlan>) {

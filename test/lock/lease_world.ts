@@ -8,7 +8,7 @@ import type { WriteResult } from '../../src/ts/lock/lock_table.js';
 import { decodeSnapshot, encodeSnapshot } from '../../src/ts/lock/snapshot.js';
 import { LockStateMachine } from '../../src/ts/lock/state_machine.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import type { Random } from '../sim/random.js';
+import type { Random } from '../support/random.js';
 
 export interface LeasePlan {
   /** Clocks run at rates between 1 - drift and 1 + drift. */

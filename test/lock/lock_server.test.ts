@@ -1,63 +1,12 @@
 /** Tests in-process lock servers: restarts, master changes, purging, reloads and the admin pages. */
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import test, { type ExecutionContext } from 'ava';
-import { PhxError } from '../../src/ts/errors.js';
+import test from 'ava';
 import { lock_events } from '../../src/ts/lock/events.js';
-import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
-import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { RpcClient } from '../../src/ts/rpc/client/client.js';
-import { fullTest } from '../support/tiers.js';
-import { LOCK_ID, LockCluster, TOPIC_ID } from './lock_fixture.js';
-
-const FORCE = UINT64_MAX;
-const DESTINATION = { topic_id: TOPIC_ID, lock_id: LOCK_ID };
-
-/** Tries each replica in turn until the master answers. */
-class Caller {
-  readonly #cluster: LockCluster;
-  readonly #client = new RpcClient();
-
-  constructor(t: ExecutionContext, cluster: LockCluster) {
-    this.#cluster = cluster;
-    t.teardown(() => this.#client.close());
-  }
-
-  async acquire(lock_key: string, client_id: string, lease_time_ms: bigint, version = 0n): Promise<[number, bigint]> {
-    const lock_info = { lock_key, client_id, version, lease_time_ms };
-    // With `exact`, a missing key counts as version 0. Without it, a missing key matches any expected version.
-    const body = encode('AcquireLockRequest', { ...DESTINATION, lock_info, exact: true });
-    const reply = await this.#call('AcquireLock', body);
-    return [reply.result, decode('AcquireLockResponse', reply.body).version];
-  }
-
-  async set(key: string, lease_time_ms: bigint): Promise<number> {
-    const string_info = { key, value: Buffer.from('v'), version: FORCE, lease_time_ms };
-    return (await this.#call('SetString', encode('SetStringRequest', { ...DESTINATION, string_info }))).result;
-  }
-
-  async holder(lock_key: string): Promise<string | undefined> {
-    const reply = await this.#call('GetLockInfo', encode('GetLockInfoRequest', { ...DESTINATION, lock_key }));
-    return decode('GetLockInfoResponse', reply.body).lock_info?.client_id;
-  }
-
-  async #call(method: string, body: Uint8Array): Promise<{ result: number; body: Uint8Array }> {
-    let answer: { result: number; body: Uint8Array } | null = null;
-    await this.#cluster.until(`${method} is answered`, async () => {
-      for (const address of this.#cluster.addresses) {
-        answer = await this.#client.call(address, 'lock', method, body).catch((error: unknown) => {
-          // These calls are safe to repeat.
-          if (error instanceof PhxError && error.retryable) return null;
-          throw error;
-        });
-        if (answer !== null && answer.result !== RetCode.NOT_MASTER && answer.result !== RetCode.NO_MASTER) return true;
-      }
-      return false;
-    });
-    return answer ?? { result: RetCode.SYS, body };
-  }
-}
+import { like } from '../support/like.js';
+import { LockCluster } from './lock_fixture.js';
+import { Caller } from './lock_server_setup.js';
 
 test('locks, versions and leases survive a crash of all replicas', async (t) => {
   const cluster = await LockCluster.start(t, { replicas: 3, groups: 4 });
@@ -96,23 +45,6 @@ test.serial('a lease survives the crash of the master, and expires on the next m
   );
 });
 
-fullTest('all replicas purge expired records', async (t) => {
-  const cluster = await LockCluster.start(t, { replicas: 3, groups: 2 });
-  const caller = new Caller(t, cluster);
-  for (let first = 0; first < 600; first += 50) {
-    const keys = Array.from({ length: 50 }, (_, i) => `key ${first + i}`);
-    t.true((await Promise.all(keys.map((key) => caller.set(key, 200n)))).every((result) => result === RetCode.OK));
-  }
-  const keysOf = async (replica: number): Promise<number> =>
-    (await cluster.metric(replica, 'phxqueue_lock_keys{group="0"}')) +
-    (await cluster.metric(replica, 'phxqueue_lock_keys{group="1"}'));
-  for (const replica of [0, 1, 2]) {
-    await cluster.until(`replica ${replica} has purged its keys`, async () => (await keysOf(replica)) === 0);
-  }
-  t.is(await cluster.metric(0, 'phxqueue_lock_purged_total'), 600);
-  t.is(await cluster.metric(0, 'phxqueue_lock_state_bytes{group="0"}'), 0);
-});
-
 test('a second server on the same data folder fails with LOG_LOCKED, and the first stays healthy', async (t) => {
   const cluster = await LockCluster.prepare(t, { replicas: 1 });
   const { ip, port } = cluster.addresses[0] ?? { ip: '', port: 0 };
@@ -133,25 +65,11 @@ test('serves the standard metric and status names beside the deprecated ones', a
     t.is(await cluster.metric(0, `phxqueue_${name}`), 0, name);
   }
   const page = await fetch(`http://${cluster.addresses[0]?.ip}:${cluster.server(0).admin_port}/status`);
-  t.like(await page.json(), {
+  like(t, await page.json(), {
     log_quarantined: null,
     log_set_aside: null,
     groups: [{ suspended: false, stands_still: false, members: [{ replica: 1, place: 1 }] }],
   });
-});
-
-fullTest('Paxos groups move to their preferred leaders, and return there after a failure', async (t) => {
-  const cluster = await LockCluster.start(t, { replicas: 3, groups: 3 });
-  const allPreferred = async (): Promise<boolean> => {
-    for (const group of [0, 1, 2]) if ((await cluster.master(group)) !== group) return false;
-    return true;
-  };
-  await cluster.until('each replica leads its group', allPreferred);
-  await cluster.halt(1);
-  await cluster.until('another replica leads Paxos group 1', async () => (await cluster.master(1)) !== 1);
-  await cluster.startOne(1);
-  await cluster.until('each replica leads its group again', allPreferred);
-  t.deepEqual(cluster.fatal, []);
 });
 
 test('applies a changed configuration while running, and logs the settings that need a restart', async (t) => {

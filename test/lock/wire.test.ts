@@ -7,6 +7,7 @@ import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { decode, encode, type Init, type LockInfo, type StringInfo } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { capturedExchanges } from '../fixtures/wire.js';
+import { like } from '../support/like.js';
 import { RawConnection, type RawReply, request } from '../support/raw_connection.js';
 import { LOCK_ID, LockCluster, TOPIC_ID } from './lock_fixture.js';
 
@@ -196,7 +197,7 @@ test('strings and locks share one key space, and each can be read as the other',
   t.is(await client.set({ key: 'k', version: FORCE, value: Buffer.from('x'), lease_time_ms: FOREVER }), 10302);
   t.is(await client.delete('k', FORCE), RetCode.OK, 'this is how an operator breaks a lock');
   t.is(await client.set({ key: 'k', version: 0n, value: Buffer.from('x'), lease_time_ms: FOREVER }), RetCode.OK);
-  t.like((await client.info('k'))[1], { client_id: 'x', version: 3n });
+  like(t, (await client.info('k'))[1], { client_id: 'x', version: 3n });
 });
 
 test('each write gets its own version, even within one Paxos instance', async (t) => {

@@ -1,30 +1,15 @@
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
-import test, { type ExecutionContext } from 'ava';
-import { PhxError } from '../../src/ts/errors.js';
+import test from 'ava';
 import { HeldLock } from '../../src/ts/lock_client/held_lock.js';
-import { LockCalls } from '../../src/ts/lock_client/lock_calls.js';
+import type { LockCalls } from '../../src/ts/lock_client/lock_calls.js';
 import { LockClient, type StoredValue } from '../../src/ts/lock_client/lock_client.js';
 import { LockError } from '../../src/ts/lock_client/lock_error.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { RpcClient } from '../../src/ts/rpc/client/client.js';
-import { type MasterCall, MasterClient, type MasterResponse } from '../../src/ts/rpc/client/master_client.js';
-import { LOCK_ID, LockCluster, TOPIC_ID } from '../lock/lock_fixture.js';
-import { fullTest } from '../support/tiers.js';
+import { LockCluster } from '../lock/lock_fixture.js';
+import { like } from '../support/like.js';
+import { openClient, singleReplica, startWithReplyDropper } from './lock_client_setup.js';
 
 const LONG_MS = 60_000;
-/** A long master lease, so that a busy machine does not cause a failover. */
-const LONG_MASTER_LEASE = { lock_paxos_master_lease: 5_000 };
-
-async function openClient(t: ExecutionContext, cluster: LockCluster): Promise<LockClient> {
-  const { global_config_path } = cluster;
-  const locks = await LockClient.open({ global_config_path, client_id: 'test', timeout_ms: 30_000 });
-  t.teardown(() => locks.close());
-  return locks;
-}
-
-function singleReplica(t: ExecutionContext): Promise<LockCluster> {
-  return LockCluster.start(t, { replicas: 1, topic: LONG_MASTER_LEASE });
-}
 
 function whenAborted(signal: AbortSignal): Promise<unknown> {
   return new Promise((resolve) => {
@@ -62,19 +47,7 @@ test('aborts a waiting acquisition', async (t) => {
   const waiting = locks.acquire('k', { lease_ms: LONG_MS, signal: stop.signal });
   stop.abort(new Error('enough'));
   const error = await t.throwsAsync(waiting, { instanceOf: LockError, code: 'ABORTED' });
-  t.like(error?.cause, { message: 'enough' });
-});
-
-fullTest('a lock is renewed for as long as it is held', async (t) => {
-  const cluster = await singleReplica(t);
-  const locks = await openClient(t, cluster);
-  const lock = await locks.acquire('k', { lease_ms: 6_000 });
-  await cluster.until(
-    'the lock was renewed four times',
-    async () => ((await locks.get('k'))?.version ?? 0n) >= lock.token + 4n,
-  );
-  t.true(lock.held);
-  t.is(await locks.tryAcquire('k', { lease_ms: 5_000 }), null);
+  like(t, error?.cause, { message: 'enough' });
 });
 
 test('a lock that was taken away is lost', async (t) => {
@@ -82,7 +55,7 @@ test('a lock that was taken away is lost', async (t) => {
   const locks = await openClient(t, cluster);
   const lock = await locks.acquire('k', { lease_ms: 6_000 });
   t.true(await locks.delete('k'));
-  t.like(await whenAborted(lock.lost), { ret: RetCode.ACQUIRE_LOCK_FAIL });
+  like(t, await whenAborted(lock.lost), { ret: RetCode.ACQUIRE_LOCK_FAIL });
   t.false(lock.held);
   await t.notThrowsAsync(lock.release());
 });
@@ -176,47 +149,6 @@ test('watch yields each change of a key', async (t) => {
   t.deepEqual(seen, [null, 'a', 'a', null]);
 });
 
-/** Forwards calls to the real servers and drops selected replies. */
-class ReplyDropper {
-  readonly lost: string[] = [];
-  /** The methods whose next replies are dropped. */
-  readonly next: string[] = [];
-  /** Called before the client receives each reply. */
-  onAnswer: () => void = () => undefined;
-  /** Replies are held back until this resolves. */
-  reply_gate: Promise<unknown> = Promise.resolve();
-  readonly answered: string[] = [];
-  /** When each call began. */
-  readonly called_ms: number[] = [];
-  readonly #masters: MasterClient;
-
-  constructor(masters: MasterClient) {
-    this.#masters = masters;
-  }
-
-  async call(call: MasterCall): Promise<MasterResponse> {
-    this.called_ms.push(performance.now());
-    const response = await this.#masters.call(call);
-    await this.reply_gate;
-    this.answered.push(call.method);
-    this.onAnswer();
-    const at = this.next.indexOf(call.method);
-    if (at < 0) return response;
-    this.next.splice(at, 1);
-    this.lost.push(call.method);
-    throw new PhxError('RPC_TIMEOUT', 'the answer was lost', { retryable: true });
-  }
-}
-
-async function startWithReplyDropper(t: ExecutionContext) {
-  const cluster = await singleReplica(t);
-  const client = new RpcClient();
-  t.teardown(() => client.close());
-  const masters = new ReplyDropper(new MasterClient(client));
-  const calls = new LockCalls(masters, { topic_id: TOPIC_ID, lock_id: LOCK_ID, addrs: cluster.addresses });
-  return { cluster, masters, calls, locks: new LockClient(calls, {}) };
-}
-
 test('recovers an acquisition whose reply was lost', async (t) => {
   const { masters, locks } = await startWithReplyDropper(t);
   masters.next.push('AcquireLock', 'AcquireLock');
@@ -248,21 +180,6 @@ test('gives up after wait_ms without a reply, and releases a late grant', async 
   await locks.close();
   t.deepEqual(masters.answered, ['AcquireLock', 'AcquireLock'], 'one call acquired the lock and one released it');
   t.is(await calls.getString('k', { timeout_ms: LONG_MS }), null);
-});
-
-fullTest('survives lost replies to a renewal and a release', async (t) => {
-  const { cluster, masters, locks } = await startWithReplyDropper(t);
-  const lock: HeldLock = await locks.acquire('k', { lease_ms: 12_000 });
-  // Drop only one reply: a second would leave too little of the lease on a busy machine.
-  masters.next.push('AcquireLock');
-  await cluster.until('the reply to one renewal was lost, and a later renewal arrived', async () => {
-    return masters.next.length === 0 && ((await locks.get('k'))?.version ?? 0n) >= lock.token + 2n;
-  });
-  t.true(lock.held);
-  masters.next.push('AcquireLock');
-  await lock.release();
-  t.is(await locks.get('k'), null);
-  t.false(lock.lost.aborted);
 });
 
 // Serial, because starting the servers of other tests in this thread could use up the whole lease.

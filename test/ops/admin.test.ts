@@ -3,6 +3,7 @@ import { Counter, Registry } from 'prom-client';
 import { AdminServer } from '../../src/ts/ops/admin.js';
 import { processMetrics } from '../../src/ts/ops/metrics.js';
 import { StreamedMetric } from '../../src/ts/ops/streamed_metric.js';
+import { like } from '../support/like.js';
 
 interface Page {
   readonly status: number;
@@ -54,7 +55,7 @@ test('/status has the common and the server-specific fields', async (t) => {
   const get = await start(t, state);
   const { status, text } = await get('/status');
   t.is(status, 200);
-  t.like(JSON.parse(text), {
+  like(t, JSON.parse(text), {
     pid: process.pid,
     health: { ok: true },
     ready: { ok: false, reason: 'group 0 without a master' },

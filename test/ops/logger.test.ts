@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type LogOptions, openLogger } from '../../src/ts/ops/logger.js';
+import { like } from '../support/like.js';
 
 function options(t: ExecutionContext, change: Partial<LogOptions> = {}): LogOptions {
   const dir = mkdtempSync(join(tmpdir(), 'phxqueue-log-'));
@@ -45,7 +46,7 @@ test('writes JSON lines if configured', async (t) => {
   logger.info({ queue_id: 7 }, 'text');
   await close();
   const line: unknown = JSON.parse(readFileSync(path, 'utf8'));
-  t.like(line, { level: 30, pid: process.pid, queue_id: 7, msg: 'text' });
+  like(t, line, { level: 30, pid: process.pid, queue_id: 7, msg: 'text' });
 });
 
 test('files are rotated by size, and their number is bounded', async (t) => {

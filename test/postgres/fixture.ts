@@ -9,7 +9,6 @@ import type { Client, Message, Queue } from '../../src/ts/index.js';
 import { outbox, type Relay, type RelayOptions } from '../../src/ts/postgres.js';
 import { readyBodies } from '../sdk/client/fixture.js';
 import { lanes } from '../support/lanes.js';
-import { fullTest } from '../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 type Run = (t: ExecutionContext) => Promise<void>;
@@ -35,13 +34,13 @@ export function postgresTest(title: string, run: Run): void {
 }
 
 /** Declares a serial test that needs PostgreSQL, and runs only under `npm run test:full`. `missing` skips it. */
-export function fullPostgresTest(title: string, run: Run, missing?: string): void {
-  declareTest(title, run, fullTest, missing);
+export function serialPostgresTest(title: string, run: Run, missing?: string): void {
+  declareTest(title, run, test.serial, missing);
 }
 
 /** Declares a test of the full tier that needs PgBouncer. */
 export function poolerTest(title: string, run: Run): void {
-  fullPostgresTest(title, run, PGBOUNCER === undefined ? 'PgBouncer' : undefined);
+  serialPostgresTest(title, run, PGBOUNCER === undefined ? 'PgBouncer' : undefined);
 }
 
 /** Starts PgBouncer as a transaction pooler, and resolves to its URL. It ends with the server. */

@@ -13,6 +13,7 @@ import { attach } from '../../src/ts/postgres/message_ids.js';
 import { RelayConnection } from '../../src/ts/postgres/relay_connection.js';
 import { PhxQueueError } from '../../src/ts/sdk/errors.js';
 import type { Session } from '../../src/ts/sdk/session.js';
+import { like } from '../support/like.js';
 import { countWarnings } from './fixture.js';
 
 /** A session whose every request ends with `outcome`. */
@@ -26,7 +27,7 @@ const refusal = (code: string, details: object) => new PhxQueueError(code, code,
 test('a batch does not count as stored unless the reply has a result for each message', async (t) => {
   const batch = { id: 'source', previous: 0, first: 1, messages: [{}, {}] };
   for (const reply of [undefined, {}, { results: [{ id: 'a' }] }]) {
-    t.like(await postBatch(sessionWith(reply), 'orders', batch), { error: { code: 'bad_reply' } });
+    like(t, await postBatch(sessionWith(reply), 'orders', batch), { error: { code: 'bad_reply' } });
   }
 });
 
@@ -75,7 +76,7 @@ test('a follow-up fails its handler if its queue refuses it, but not during an o
   await t.throwsAsync(followUpsWith(refusal('forbidden', {}), found).sender.send(['next']), { code: 'forbidden' });
   const { sender, reported } = followUpsWith(refusal('unavailable', {}), found);
   await sender.send(['next']);
-  t.like(reported, [{ code: 'unavailable' }]);
+  like(t, reported, [{ code: 'unavailable' }]);
 });
 
 test('the first follow-ups are not sent through a client that reaches another cluster by then', async (t) => {

@@ -8,6 +8,7 @@ import { json } from '../../src/ts/protocol/content_codec.js';
 import { itemHash } from '../../src/ts/protocol/hash.js';
 import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { deploy } from '../support/deployment.js';
+import { like } from '../support/like.js';
 
 const ITEM_FIELDS = { pub_id: 1, handle_id: 2, uin: 5n };
 
@@ -41,7 +42,7 @@ test('rejects an object that the codec cannot encode', async (t) => {
   const { producer, store } = await startProducer(t);
   for (const object of [undefined, () => 1, 1n]) {
     const error = await t.throwsAsync(producer.enqueue({ ...ITEM_FIELDS, object }), { instanceOf: EnqueueError });
-    t.like(error, { ret: -2, outcome_unknown: false });
+    like(t, error, { ret: -2, outcome_unknown: false });
     t.regex(error?.message ?? '', /cannot encode the content of an item: ./);
   }
   t.is(store.adds.length, 0);

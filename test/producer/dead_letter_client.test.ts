@@ -4,6 +4,7 @@ import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { deploy } from '../support/deployment.js';
+import { like } from '../support/like.js';
 import { originalServer } from '../support/original_server.js';
 import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 
@@ -35,7 +36,7 @@ async function setUp(t: ExecutionContext, count: number, led: number[][], failov
 
 test('shows a dead letter once its Paxos group has a leader again', async (t) => {
   const { letters } = await setUp(t, 4, [[0], [], [], [0], [1]]);
-  t.like(await letters.show(1, 3n), { letter_id: 3n });
+  like(t, await letters.show(1, 3n), { letter_id: 3n });
 });
 
 test('counts a Paxos group once if two replicas claim to lead it', async (t) => {

@@ -4,6 +4,7 @@ import { WIRE_CURSOR_NONE } from '../../src/ts/protocol/limits.js';
 import { decode } from '../../src/ts/protocol/messages.js';
 import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { deploy } from '../support/deployment.js';
+import { like } from '../support/like.js';
 
 async function startProducer(t: ExecutionContext, options: Partial<ProducerOptions> = {}) {
   const deployed = await deploy(t);
@@ -34,8 +35,8 @@ test('sends delayed items in a separate Add, with their sequence numbers', async
   t.deepEqual(store.texts(0), ['now', 'now too']);
   const request = store.adds.find((add) => add.request.delayed_items.length > 0)?.request;
   t.deepEqual(request?.items, []);
-  t.like(request?.delayed_items[0], { delay_ms: 50n, deliver_at_ms: 0n, sequence: 2n });
-  t.like(request?.delayed_items[1], { delay_ms: 0n, deliver_at_ms: 77n, sequence: 3n });
+  like(t, request?.delayed_items[0], { delay_ms: 50n, deliver_at_ms: 0n, sequence: 2n });
+  like(t, request?.delayed_items[1], { delay_ms: 0n, deliver_at_ms: 77n, sequence: 3n });
   t.is(request?.producer_id, store.adds[0]?.request.producer_id);
   const texts = request?.delayed_items.map((each) => Buffer.from(decode('QItem', each.item).buffer).toString());
   t.deepEqual(texts, ['later', 'at a time']);
@@ -45,7 +46,7 @@ test('fails with UNSUPPORTED if the store lacks delayed delivery', async (t) => 
   const { producer, store } = await startProducer(t);
   store.delaying = false;
   const error = await t.throwsAsync(producer.enqueue(item('later', { delay_ms: 50 })), { instanceOf: EnqueueError });
-  t.like(error, { code: 'UNSUPPORTED', outcome_unknown: false, retryable: false });
+  like(t, error, { code: 'UNSUPPORTED', outcome_unknown: false, retryable: false });
   t.deepEqual(store.texts(0), []);
   await producer.enqueue(item('now'));
   t.deepEqual(store.texts(0), ['now']);
@@ -85,6 +86,6 @@ test('rejects an invalid delay_ms or deliver_at', async (t) => {
 test('rejects a deliver_at too far ahead before it joins a batch', async (t) => {
   const { producer, store } = await startProducer(t);
   const error = await t.throwsAsync(producer.enqueue(item('never', { deliver_at: new Date('2999-01-01') })));
-  t.like(error, { ret: -2, outcome_unknown: false });
+  like(t, error, { ret: -2, outcome_unknown: false });
   t.deepEqual(store.adds, []);
 });

@@ -6,6 +6,7 @@ import { Producer } from '../../src/ts/producer/producer.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { deploy, fastPollingQueue } from '../support/deployment.js';
+import { like } from '../support/like.js';
 
 function item(pub_id: number, buffer = 'abc') {
   return { pub_id, handle_id: 1, uin: 7n, buffer };
@@ -31,11 +32,11 @@ test.serial('publishes events for stored, failed, dropped and rejected items', a
     events.map(([name]) => name),
     ['enqueue', 'add', 'add_succ', 'enqueue_end'],
   );
-  t.like(events[0]?.[1], { topic_id: 1000, items: 1, given: [item(1)] });
+  like(t, events[0]?.[1], { topic_id: 1000, items: 1, given: [item(1)] });
   const where = { topic_id: 1000, store_id: 1, queue_id: 0, items: 1 };
-  t.like(events[1]?.[1], where);
-  t.like(events[2]?.[1], { ...where, cursor_id: 1n });
-  t.like(events[3]?.[1], { topic_id: 1000, items: 1, failed: 0 });
+  like(t, events[1]?.[1], where);
+  like(t, events[2]?.[1], { ...where, cursor_id: 1n });
+  like(t, events[3]?.[1], { topic_id: 1000, items: 1, failed: 0 });
 
   events.length = 0;
   store.addFault = () => ({ result: RetCode.PROPOSE_FAST_REJECT });
@@ -44,9 +45,9 @@ test.serial('publishes events for stored, failed, dropped and rejected items', a
     events.map(([name]) => name),
     ['enqueue', 'add', 'add_fail', 'retry', 'add', 'add_fail', 'enqueue_end'],
   );
-  t.like(events[2]?.[1], { ...where, ret: RetCode.PROPOSE_FAST_REJECT, outcome_unknown: false });
-  t.like(events[3]?.[1], { items: 1, attempt: 1 });
-  t.like(events[6]?.[1], { items: 1, failed: 1 });
+  like(t, events[2]?.[1], { ...where, ret: RetCode.PROPOSE_FAST_REJECT, outcome_unknown: false });
+  like(t, events[3]?.[1], { items: 1, attempt: 1 });
+  like(t, events[6]?.[1], { items: 1, failed: 1 });
 
   events.length = 0;
   await producer.enqueue(item(2));

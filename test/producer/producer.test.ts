@@ -12,6 +12,7 @@ import { itemHash, murmurHash64A } from '../../src/ts/protocol/hash.js';
 import { WIRE_CURSOR_NONE } from '../../src/ts/protocol/limits.js';
 import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { type Deployment, type DeploymentOptions, deploy, fastPollingQueue } from '../support/deployment.js';
+import { like } from '../support/like.js';
 
 interface Fixture extends Deployment {
   readonly producer: Producer;
@@ -50,7 +51,7 @@ test('an item arrives with all the fields that the C++ producer writes', async (
   const now_ms = Number(added?.atime) * 1000 + (added?.atime_ms ?? 0);
   t.true(now_ms >= before_ms && now_ms <= Date.now());
   const same = { consumer_group_ids: WIRE_CURSOR_NONE, pub_id: 1, atime: added?.atime, atime_ms: added?.atime_ms };
-  t.like(added, {
+  like(t, added, {
     ...same,
     buffer_type: 0,
     count: 0,
@@ -67,7 +68,7 @@ test('an item arrives with all the fields that the C++ producer writes', async (
     },
   });
   t.deepEqual(store.texts(0), ['hello']);
-  t.like(request, { topic_id: 1000, store_id: 1, queue_id: 0, master_addr: store.addrs[0] });
+  like(t, request, { topic_id: 1000, store_id: 1, queue_id: 0, master_addr: store.addrs[0] });
 });
 
 test('encodes the consumer groups of an item as a bit mask', async (t) => {
@@ -114,7 +115,7 @@ test('fails at once without a master if failover_wait_ms is 0', async (t) => {
   const { producer, store } = await startProducer(t, { failover_wait_ms: 0 });
   store.master = null;
   const error = await rejectionOf(t, producer.enqueue(item('a')));
-  t.like(error, { code: 'NO_MASTER', ret: 10105, outcome_unknown: false, retryable: true });
+  like(t, error, { code: 'NO_MASTER', ret: 10105, outcome_unknown: false, retryable: true });
   t.is(store.adds.length, 3);
 });
 
@@ -123,7 +124,7 @@ test('reports an unknown outcome for an Add without a reply, and does not resend
   const { producer, store } = await startProducer(t, { socket_timeout_ms: 4_000 });
   store.addFault = () => 'taken in silence';
   const error = await rejectionOf(t, producer.enqueue(item('a')));
-  t.like(error, { code: 'RPC_TIMEOUT', ret: -202, outcome_unknown: true, retryable: true });
+  like(t, error, { code: 'RPC_TIMEOUT', ret: -202, outcome_unknown: true, retryable: true });
   await store.until(() => store.texts(0).length > 0, 'the Add has arrived');
   t.deepEqual(store.texts(0), ['a']);
 });
@@ -134,7 +135,7 @@ test('reports an unknown outcome if the connection breaks', async (t) => {
   const enqueued = rejectionOf(t, producer.enqueue(item('a')));
   await store.until(() => store.adds.some(({ replica }) => replica === 0), 'the Add arrives at the master');
   await store.stopReplica(0);
-  t.like(await enqueued, { code: 'RPC_IO', outcome_unknown: true, retryable: true });
+  like(t, await enqueued, { code: 'RPC_IO', outcome_unknown: true, retryable: true });
   t.is(store.adds.filter(({ replica }) => replica !== store.master).length, store.adds.length - 1);
 });
 
@@ -151,7 +152,7 @@ for (const [ret, outcome_unknown] of [
   test(`after return code ${ret} the outcome is ${outcome_unknown ? 'unknown' : 'known'}`, async (t) => {
     const { producer, store } = await startProducer(t);
     store.addFault = () => ({ result: ret });
-    t.like(await rejectionOf(t, producer.enqueue(item('a'))), { ret, outcome_unknown });
+    like(t, await rejectionOf(t, producer.enqueue(item('a'))), { ret, outcome_unknown });
   });
 }
 
@@ -176,7 +177,7 @@ test('an unknown outcome stays unknown when a later attempt is rejected', async 
     first = false;
     return reply;
   };
-  t.like(await rejectionOf(t, producer.enqueue(item('a'))), { ret: -10319, outcome_unknown: true });
+  like(t, await rejectionOf(t, producer.enqueue(item('a'))), { ret: -10319, outcome_unknown: true });
 });
 
 test('configured retries go to other queues and stores', async (t) => {
@@ -206,10 +207,10 @@ test('an abort ends the call, with an unknown outcome if the Add was sent', asyn
   const first = rejectionOf(t, producer.enqueue(item('a'), { signal: waiting.signal }));
   await store.until(() => store.adds.length >= 3, 'every replica has refused the Add');
   waiting.abort(new Error('enough'));
-  t.like(await first, { code: 'ABORTED' });
+  like(t, await first, { code: 'ABORTED' });
 
   const before = AbortSignal.abort();
-  t.like(await rejectionOf(t, producer.enqueue(item('b'), { signal: before })), {
+  like(t, await rejectionOf(t, producer.enqueue(item('b'), { signal: before })), {
     code: 'ABORTED',
     outcome_unknown: false,
   });
@@ -219,7 +220,7 @@ test('an abort ends the call, with an unknown outcome if the Add was sent', asyn
   const second = rejectionOf(t, producer.enqueue(item('c'), { signal: running.signal }));
   await store.until(() => store.adds.length > count, 'the Add has arrived');
   running.abort();
-  t.like(await second, { code: 'ABORTED', outcome_unknown: true });
+  like(t, await second, { code: 'ABORTED', outcome_unknown: true });
 });
 
 test('an enqueue fails after timeout_ms', async (t) => {
@@ -228,7 +229,7 @@ test('an enqueue fails after timeout_ms', async (t) => {
   await producer.enqueue(item('first'));
   store.addFault = () => 'silence';
   const error = await rejectionOf(t, producer.enqueue(item('a'), { timeout_ms: 50 }));
-  t.like(error, { code: 'RPC_TIMEOUT', ret: -202, outcome_unknown: true });
+  like(t, error, { code: 'RPC_TIMEOUT', ret: -202, outcome_unknown: true });
 });
 
 test('an enqueue ends at its deadline, and sends nothing after it', async (t) => {
@@ -237,10 +238,10 @@ test('an enqueue ends at its deadline, and sends nothing after it', async (t) =>
   await producer.enqueue(item('first'));
   store.addFault = () => 'silence';
   const at = (left_ms: number) => ({ deadline: new Date(Date.now() + left_ms) });
-  t.like(await rejectionOf(t, producer.enqueue(item('a'), at(50))), { code: 'RPC_TIMEOUT', outcome_unknown: true });
+  like(t, await rejectionOf(t, producer.enqueue(item('a'), at(50))), { code: 'RPC_TIMEOUT', outcome_unknown: true });
   const sent = store.adds.length;
-  t.like(await rejectionOf(t, producer.enqueue(item('b'), at(-1))), { code: 'RPC_TIMEOUT', outcome_unknown: false });
-  t.like(await rejectionOf(t, producer.enqueue(item('c'), at(Number.NaN))), { ret: -2, outcome_unknown: false });
+  like(t, await rejectionOf(t, producer.enqueue(item('b'), at(-1))), { code: 'RPC_TIMEOUT', outcome_unknown: false });
+  like(t, await rejectionOf(t, producer.enqueue(item('c'), at(Number.NaN))), { ret: -2, outcome_unknown: false });
   t.is(store.adds.length, sent);
   t.is(producer.pending_items, 0);
 });
@@ -251,7 +252,10 @@ test('an item may name its topic', async (t) => {
   await producer.enqueue({ ...item('b'), topic: 'test', topic_id: 1000 });
   t.deepEqual(store.texts(0), ['a', 'b']);
   for (const wrong of [{ topic: 'tset' }, { topic: 'test', topic_id: 5 }]) {
-    t.like(await rejectionOf(t, producer.enqueue({ ...item('c'), ...wrong })), { ret: -10102, outcome_unknown: false });
+    like(t, await rejectionOf(t, producer.enqueue({ ...item('c'), ...wrong })), {
+      ret: -10102,
+      outcome_unknown: false,
+    });
   }
 });
 
@@ -267,13 +271,13 @@ test('rejects an item without a topic, or a call with mixed topics, if several t
   const producer = new Producer({ global_config_path });
   t.teardown(() => producer.close());
   const named = { ...item('a'), topic: 'test' };
-  t.like(await rejectionOf(t, producer.enqueue(item('a'))), { ret: -10102 });
+  like(t, await rejectionOf(t, producer.enqueue(item('a'))), { ret: -10102 });
   for (const mixed of [
     [named, item('b')],
     [item('b'), named],
     [named, { ...item('b'), topic: 'other' }],
   ]) {
-    t.like(await rejectionOf(t, producer.enqueueAll(mixed)), { ret: -2, outcome_unknown: false });
+    like(t, await rejectionOf(t, producer.enqueueAll(mixed)), { ret: -2, outcome_unknown: false });
   }
 });
 
@@ -283,7 +287,7 @@ test('close waits for calls in flight and rejects new ones', async (t) => {
   const closed = producer.close();
   t.is((await enqueued).cursor, 1n);
   await closed;
-  t.like(await rejectionOf(t, producer.enqueue(item('b'))), { code: 'CLOSED', outcome_unknown: false });
+  like(t, await rejectionOf(t, producer.enqueue(item('b'))), { code: 'CLOSED', outcome_unknown: false });
   t.deepEqual(store.texts(0), ['a']);
 });
 
@@ -292,8 +296,8 @@ test('rejects calls beyond pending_items_max or pending_bytes_max', async (t) =>
   store.addFault = () => 'silence';
   const end = new AbortController();
   const first = rejectionOf(t, producer.enqueue(item('a'), { signal: end.signal }));
-  t.like(await rejectionOf(t, producer.enqueueAll([item('b'), item('c')])), { code: 'PROPOSE_FAST_REJECT' });
-  t.like(await rejectionOf(t, producer.enqueue(item('x'.repeat(10_000)))), { code: 'PROPOSE_FAST_REJECT' });
+  like(t, await rejectionOf(t, producer.enqueueAll([item('b'), item('c')])), { code: 'PROPOSE_FAST_REJECT' });
+  like(t, await rejectionOf(t, producer.enqueue(item('x'.repeat(10_000)))), { code: 'PROPOSE_FAST_REJECT' });
   t.is(producer.pending_items, 1);
   end.abort();
   await first;
@@ -363,9 +367,9 @@ test('rejects invalid items before sending anything', async (t) => {
     [{ ...good, client_id: 'x'.repeat(2_000) }, -2],
     [{ ...good, buffer: 'x'.repeat(1_000) }, 10108],
   ] as const) {
-    t.like(await rejectionOf(t, producer.enqueueAll([good, bad])), { ret, outcome_unknown: false });
+    like(t, await rejectionOf(t, producer.enqueueAll([good, bad])), { ret, outcome_unknown: false });
   }
-  t.like(await rejectionOf(t, producer.enqueue({ ...good, topic_id: 5 })), { ret: -10102, outcome_unknown: false });
+  like(t, await rejectionOf(t, producer.enqueue({ ...good, topic_id: 5 })), { ret: -10102, outcome_unknown: false });
   t.is(store.adds.length, 0);
   t.deepEqual(await producer.enqueueAll([]), []);
   await t.throwsAsync(producer.enqueueAll([JSON.parse('null'), good]), { instanceOf: TypeError });

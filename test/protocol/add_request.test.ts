@@ -14,6 +14,7 @@ import {
 import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { capturedExchanges } from '../fixtures/wire.js';
+import { like } from '../support/like.js';
 import { fc } from '../support/seeded.js';
 import { damaged, item_bytes, request_bytes } from './arbitrary_adds.js';
 
@@ -49,7 +50,7 @@ function decodedFields(bytes: Uint8Array) {
 test('scans an Add captured from the C++ original', (t) => {
   const body = capturedExchanges().find(({ uri, result }) => uri.endsWith('/Add') && result === 0)?.request_body;
   const scan = scanAddRequest(body ?? Buffer.alloc(0));
-  t.like(scan, { topic_id: 1000, store_id: 1, queue_id: 0 });
+  like(t, scan, { topic_id: 1000, store_id: 1, queue_id: 0 });
   t.deepEqual(rangesOf(scan), [{ start: 10, end: 112 }]);
   t.deepEqual(scannedFields(body?.subarray(10, 112) ?? Buffer.alloc(0)), {
     topic_id: 1000,
@@ -71,7 +72,7 @@ test('a scan reads the same values as the decoder', (t) => {
       const decoded = decode('AddRequest', body);
       const scan = scanAddRequest(body);
       const { topic_id, store_id, queue_id } = decoded;
-      t.like(scan, { topic_id, store_id, queue_id });
+      like(t, scan, { topic_id, store_id, queue_id });
       t.is(scan.items.length, decoded.items.length);
       for (const { start, end } of rangesOf(scan)) {
         const { cursor_start, cursor_end, ...fields } = scannedFields(body.subarray(start, end));
@@ -120,8 +121,8 @@ test('finds the byte range of the last cursor_id field', (t) => {
   const between = encode('QItem', { buffer: Buffer.from('x') });
   const scan = scanItem(Buffer.concat([first, between, second, between]));
   const start = first.length + between.length;
-  t.like(scan, { cursor_start: start, cursor_end: start + second.length });
-  t.like(scanItem(between), { cursor_start: between.length, cursor_end: between.length });
+  like(t, scan, { cursor_start: start, cursor_end: start + second.length });
+  like(t, scanItem(between), { cursor_start: between.length, cursor_end: between.length });
 });
 
 test('merges two occurrences of the meta field', (t) => {
@@ -129,7 +130,7 @@ test('merges two occurrences of the meta field', (t) => {
     encode('QItem', { meta: { topic_id: 1, uin: 5n } }),
     encode('QItem', { meta: { topic_id: 2 } }),
   ]);
-  t.like(scanItem(bytes), { topic_id: 2, uin: 5n });
+  like(t, scanItem(bytes), { topic_id: 2, uin: 5n });
 });
 
 test('skips a known field number that has the wrong wire type', (t) => {
@@ -177,7 +178,7 @@ test('deeply nested protobuf groups do not overflow the stack', (t) => {
 test('reads negative ids, which take ten bytes each', (t) => {
   const body = encode('AddRequest', { topic_id: -1, store_id: -(2 ** 31) });
   t.is(body.length, 22);
-  t.like(scanAddRequest(body), { topic_id: -1, store_id: -(2 ** 31), queue_id: 0 });
+  like(t, scanAddRequest(body), { topic_id: -1, store_id: -(2 ** 31), queue_id: 0 });
 });
 
 test('a reused scanner keeps no fields from the previous item', (t) => {

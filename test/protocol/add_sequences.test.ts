@@ -6,6 +6,7 @@
 import test from 'ava';
 import { scanAddSequences } from '../../src/ts/protocol/add_sequences.js';
 import { type AddRequest, encode, type Init } from '../../src/ts/protocol/messages.js';
+import { like } from '../support/like.js';
 import { fc } from '../support/seeded.js';
 
 const items = (count: number): Init<AddRequest>['items'] => Array.from({ length: count }, () => ({ pub_id: 1 }));
@@ -72,7 +73,7 @@ test('corrupted input gives valid sequence numbers, null or PROTOBUF_PARSE', (t)
         const found = scanAddSequences(bytes);
         t.true(found === null || found.runs.every(({ first, items }) => Number.isSafeInteger(first + items)));
       } catch (error) {
-        t.like(error, { code: 'PROTOBUF_PARSE' });
+        like(t, error, { code: 'PROTOBUF_PARSE' });
         refused += 1;
       }
     }),

@@ -5,9 +5,9 @@ import { complete } from '../../src/ts/protocol/complete.js';
 import { BATCH_CODECS } from '../../src/ts/protocol/generated/batch_codecs.js';
 import { decode, encode, type MessageName } from '../../src/ts/protocol/messages.js';
 import { fc } from '../support/seeded.js';
-import { IS_FULL } from '../support/tiers.js';
+import { IS_SOAK } from '../support/tiers.js';
 
-const RUNS = IS_FULL ? 30 : 15;
+const RUNS = IS_SOAK ? 30 : 15;
 
 const ROOT = new protobuf.Root()
   .loadSync(['proto/queue_commands.proto', 'proto/workflows.proto'], { keepCase: true })

@@ -12,8 +12,9 @@ import { CheckedSends } from '../../src/ts/sdk/transport/calls.js';
 import { Handles } from '../../src/ts/sdk/transport/handles.js';
 import { type ReceivedRecord, readRecords } from '../../src/ts/sdk/transport/received_record.js';
 import { encodeRecords } from '../../src/ts/sdk/transport/record_writer.js';
+import { like } from '../support/like.js';
 import { fc } from '../support/seeded.js';
-import { IS_FULL } from '../support/tiers.js';
+import { IS_SOAK } from '../support/tiers.js';
 
 const SENT_AT_MS = 1_800_000_000_000;
 const bytesOf = (message: Init<QueueMessage>) => Buffer.from(encode('QueueMessage', message));
@@ -75,7 +76,7 @@ test('whatever bytes the check accepts are stored like a message that a client c
     counts[record === undefined ? 'refused' : 'accepted'] += 1;
     if (record === undefined) return;
     const decoded = decode('QueueMessage', bytes);
-    t.like(decoded, { origin: undefined, parent: undefined, sent_at_ms: 0, buffer_type: 0, former_dedup_id: '' });
+    like(t, decoded, { origin: undefined, parent: undefined, sent_at_ms: 0, buffer_type: 0, former_dedup_id: '' });
     t.deepEqual(
       decoded.headers.filter(({ type }) => type !== ''),
       [],
@@ -89,7 +90,7 @@ test('whatever bytes the check accepts are stored like a message that a client c
     t.deepEqual(decode('QueueMessage', stored), decode('QueueMessage', bytesOf(storedCopy(decoded, SENT_AT_MS))));
     t.true(hasOnlyClientFields(stored));
   });
-  fc.assert(property, { numRuns: IS_FULL ? 200_000 : 1_500 });
+  fc.assert(property, { numRuns: IS_SOAK ? 200_000 : 1_500 });
   t.true(Math.min(counts.accepted, counts.refused) > 100, JSON.stringify(counts));
 });
 
@@ -174,10 +175,13 @@ test('a message that the SDK encodes arrives with the same fields, and its recor
     const message = newRecord(new CheckedRecord(bytes), SENT_AT_MS);
     const reply = Buffer.from(encode('LeaseResponse', { lease_ms: 5, messages: [{ message, ...leased }] }));
     const LeasedRecords = schema.lookupType('LeasedRecords');
-    t.like(LeasedRecords.toObject(LeasedRecords.decode(reply), { longs: Number }), { lease_ms: 5, messages: [leased] });
+    like(t, LeasedRecords.toObject(LeasedRecords.decode(reply), { longs: Number }), {
+      lease_ms: 5,
+      messages: [leased],
+    });
     const { headers: _compared_below, ...texts } = fields;
     const [received] = (readRecords(reply, handle, { partition: 1 }) as { messages: ReceivedRecord[] }).messages;
-    t.like(received, {
+    like(t, received, {
       attempt: 2,
       isolate: true,
       last_attempt: true,
@@ -191,7 +195,7 @@ test('a message that the SDK encodes arrives with the same fields, and its recor
     t.is(received?.id, '00000000-0001-8001-8000-000000000024');
     t.is(received?.sent_at, new Date(SENT_AT_MS).toISOString());
   });
-  fc.assert(property, { numRuns: IS_FULL ? 5_000 : 150 });
+  fc.assert(property, { numRuns: IS_SOAK ? 5_000 : 150 });
 });
 
 test('the SDK encodes the options of a send, and nothing that exceeds a frame', (t) => {
@@ -201,7 +205,7 @@ test('the SDK encodes the options of a send, and nothing that exceeds a frame', 
   const { records } = Object(
     SEND_RECORDS.decode(encodeRecords(new CheckedSends(messages, {}), 1_000) ?? Buffer.of(), 'node'),
   ).value;
-  t.like(new CheckedRecord(records[0]), { delay_ms: 0, ...options });
+  like(t, new CheckedRecord(records[0]), { delay_ms: 0, ...options });
   t.is(new CheckedRecord(records[1]).deliver_at_ms, 1);
   for (const body of ['€'.repeat(100_000), 'x'.repeat(1024 * 1024)]) {
     t.is(encodeRecords(new CheckedSends([{ body, key: 'k' }], {}), 256 * 1024), null);

@@ -3,6 +3,7 @@ import { PhxError } from '../../src/ts/errors.js';
 import { encodeFetchedItem } from '../../src/ts/protocol/item_rewrite.js';
 import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { decode, encode, type QItem } from '../../src/ts/protocol/messages.js';
+import { like } from '../support/like.js';
 import { fc } from '../support/seeded.js';
 import { damaged, item_bytes } from './arbitrary_adds.js';
 
@@ -43,7 +44,7 @@ test('reads items, cursors and the redirect address, and merges repeated sub-mes
     response.items.map(({ pub_id }) => pub_id),
     [1, 2],
   );
-  t.like(response, { prev_cursor_id: 5n, next_cursor_id: UINT64_MAX });
+  like(t, response, { prev_cursor_id: 5n, next_cursor_id: UINT64_MAX });
   t.deepEqual(response.redirect_addr, { ip: 'ä', port: 2, paxos_port: 0 });
 });
 
@@ -70,7 +71,7 @@ test('an item keeps unknown fields and text that is not UTF-8 when it is encoded
     if (item === undefined) throw new Error('the reply has no item');
     const again = Buffer.from(encodeFetchedItem({ ...item, count: 2, buffer: Buffer.from('b') }));
     t.true(again.includes(Buffer.from(hex, 'hex')), name);
-    t.like(decode('QItem', again), { count: 2, buffer: Buffer.from('b'), meta: { uin: 7n } }, name);
+    like(t, decode('QItem', again), { count: 2, buffer: Buffer.from('b'), meta: { uin: 7n } }, name);
   }
   // The decoder keeps an item's encoded bytes in `original` only if encoding its fields again would lose something.
   // This item has no unknown fields and no invalid text, so it needs no such copy.

@@ -3,7 +3,7 @@ import { writeItem } from '../../src/ts/protocol/item_writer.js';
 import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { encode } from '../../src/ts/protocol/messages.js';
 import { fc } from '../support/seeded.js';
-import { IS_FULL } from '../support/tiers.js';
+import { IS_SOAK } from '../support/tiers.js';
 
 const u64 = fc.bigInt({ min: 0n, max: UINT64_MAX });
 const i32 = fc.integer({ min: -(2 ** 31), max: 2 ** 31 - 1 });
@@ -50,7 +50,7 @@ test('writes the same bytes as the generated encoder', (t) => {
       const written = writeItem({ ...item, now_ms, user_cookies: encode('Cookies', user_cookies) });
       return Buffer.compare(written, expected) === 0;
     }),
-    { numRuns: IS_FULL ? 2_000 : 200 },
+    { numRuns: IS_SOAK ? 2_000 : 200 },
   );
   t.pass();
 });

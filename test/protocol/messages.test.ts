@@ -2,6 +2,7 @@ import test from 'ava';
 import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { decode, encode, type MessageName } from '../../src/ts/protocol/messages.js';
 import { capturedExchanges, type Exchange } from '../fixtures/wire.js';
+import { like } from '../support/like.js';
 import { fc } from '../support/seeded.js';
 
 function exchange(uri_end: string, matches: (exchange: Exchange) => boolean = () => true): Exchange {
@@ -50,9 +51,9 @@ test('encodes an Add to the same bytes as the C++ original', (t) => {
   const { request_body } = exchange('/Add', ({ result }) => result === 0);
   const { items, master_addr } = decode('AddRequest', request_body);
   const [item] = items;
-  t.like(item, { buffer_type: 0, pub_id: 1, atime: 1795478953n, atime_ms: 461, count: 0, cursor_id: UINT64_MAX });
+  like(t, item, { buffer_type: 0, pub_id: 1, atime: 1795478953n, atime_ms: 461, count: 0, cursor_id: UINT64_MAX });
   t.deepEqual(item?.buffer, Buffer.from('j4rVvemKLW'));
-  t.like(item?.meta, {
+  like(t, item?.meta, {
     topic_id: 1000,
     handle_id: 2,
     uin: 0n,
@@ -133,7 +134,7 @@ test('decoding gives missing scalars their defaults and leaves missing sub-messa
   });
   t.deepEqual(decode('GetResponse', new Uint8Array()).items, []);
   const context = decode('ConsumerContext', new Uint8Array());
-  t.like(context, { store_id: -1, queue_id: -1, consumer_group_id: -1, prev_cursor_id: UINT64_MAX });
+  like(t, context, { store_id: -1, queue_id: -1, consumer_group_id: -1, prev_cursor_id: UINT64_MAX });
 });
 
 test('encodes exactly the given fields, including zeros', (t) => {
@@ -168,7 +169,7 @@ test('for a repeated occurrence of a field, the last scalar wins and sub-message
     encode('AddRequest', { topic_id: 1, master_addr: { ip: '10.0.0.1', port: 1 } }),
     encode('AddRequest', { topic_id: 2, master_addr: { port: 2 } }),
   ]);
-  t.like(decode('AddRequest', bytes), { topic_id: 2, master_addr: { ip: '10.0.0.1', port: 2, paxos_port: 0 } });
+  like(t, decode('AddRequest', bytes), { topic_id: 2, master_addr: { ip: '10.0.0.1', port: 2, paxos_port: 0 } });
 });
 
 test('unknown fields are skipped', (t) => {

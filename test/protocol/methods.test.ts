@@ -5,6 +5,7 @@ import { FrameKind, STREAM_ROUTES } from '../../src/ts/common/stream_frames.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { METHOD_ENTRIES } from '../../src/ts/protocol/queues/methods.js';
 import { LINK_METHODS } from '../../src/ts/rpc/link_frames.js';
+import { like } from '../support/like.js';
 
 const MANUAL = readFileSync('docs/from-files/wire-protocol.md', 'utf8');
 
@@ -36,12 +37,12 @@ test('links and streams keep the codes of release 0.3.0', (t) => {
   for (const [index, name] of methods.entries()) t.is(LINK_METHODS.get(index + 1), name);
   const routes = 'messages receive ack nack extend release receive'.split(' ');
   for (const [index, name] of routes.entries()) t.is(STREAM_ROUTES[index + 1], name);
-  t.like(FrameKind, { REPLY: 0, SUBSCRIBE: 7, CANCEL: 8, CONFIRM: 9 });
+  like(t, FrameKind, { REPLY: 0, SUBSCRIBE: 7, CANCEL: 8, CONFIRM: 9 });
 });
 
 test('the request of every change carries its stamp', (t) => {
   const change = { id: 'one', sent_ms: 1, timeout_ms: 2, age_ms: 3 };
   for (const [name, { kind, request }] of METHOD_ENTRIES) {
-    if (kind === 'change') t.like(decode(request, encode(request, { change } as object)), { change }, name);
+    if (kind === 'change') like(t, decode(request, encode(request, { change } as object)), { change }, name);
   }
 });

@@ -6,6 +6,7 @@ import { isKnownReason, QueueError } from '../../src/ts/protocol/queues/errors.j
 import { formatMessageId, formatReceipt, parseMessageId, parseReceipt } from '../../src/ts/protocol/queues/ids.js';
 import { checkSettings, fromPatch, toPatch } from '../../src/ts/protocol/queues/settings.js';
 import { blankEntry } from '../../src/ts/store/named/master/catalog/directory.js';
+import { like } from '../support/like.js';
 import { fc } from '../support/seeded.js';
 
 const partitions = Array(4_096).fill({ store_id: 1, queue_id: 0 });
@@ -18,13 +19,13 @@ const roundTrip = (ids: number[]) => decode('Settlement', encode('Settlement', {
 
 test('an int64 field keeps every safe integer, alone and in a packed list', (t) => {
   const property = fc.property(fc.maxSafeInteger(), (number) => {
-    t.like(roundTrip([...EDGES, number]), { ids: [...EDGES, number], duration_ms: number });
+    like(t, roundTrip([...EDGES, number]), { ids: [...EDGES, number], duration_ms: number });
   });
   fc.assert(property, { examples: EDGES.map((edge): [number] => [edge]) });
 });
 
 test('a missing int64 field decodes to its default', (t) => {
-  t.like(decode('QueueMessage', new Uint8Array(0)), { delay_ms: -1, deliver_at_ms: 0 });
+  like(t, decode('QueueMessage', new Uint8Array(0)), { delay_ms: -1, deliver_at_ms: 0 });
 });
 
 test('an int64 beyond 2^53 decodes to a number that is not a safe integer', (t) => {
@@ -43,7 +44,7 @@ test.serial('int64 fields work if the application has turned off Long support in
   };
   t.teardown(() => configure(Long));
   configure(null);
-  t.like(roundTrip(EDGES), { ids: EDGES, duration_ms: Number.MIN_SAFE_INTEGER });
+  like(t, roundTrip(EDGES), { ids: EDGES, duration_ms: Number.MIN_SAFE_INTEGER });
 });
 
 test('message ids and receipts keep their textual forms', (t) => {
@@ -110,7 +111,7 @@ for (const [field, [min = 0, max = 0]] of Object.entries(RANGES)) {
     for (const value of [min, max]) t.notThrows(() => checkSettings({ [field]: value }));
     for (const value of [min - 1, max + 1, 0.0005, Number.NaN, Number.POSITIVE_INFINITY, null]) {
       const error = t.throws(() => checkSettings({ [field]: value }), { message: new RegExp(`^${field} must`) });
-      t.like(error, { reason: 'invalid_argument' });
+      like(t, error, { reason: 'invalid_argument' });
     }
   });
 }

@@ -10,7 +10,8 @@ import { WalFolder } from '../../src/ts/replica/wal/wal_folder.js';
 import { NewestState } from '../../src/ts/restore/newest_state.js';
 import { OldLog } from '../../src/ts/restore/old_log.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
-import { scratchFolder } from '../cli/phxqueue/fixture.js';
+import { scratchFolder } from '../support/folders.js';
+import { like } from '../support/like.js';
 import { damage, withLog } from './old_logs.js';
 
 const IDENTITY = { cluster: 'test/store/1', replica: 1, groups: 1 };
@@ -65,29 +66,29 @@ const THREE: Write = [3, 'three', 1, 2];
 
 test('takes the accepted values of one leader in full', async (t) => {
   const found = await combine(t, [[ONE], [ONE, TWO, [3, 'three', 1, 1]]]);
-  t.like(found, { base: null, texts: 'one,two,three', unconfirmed: 2, additions_after: null });
+  like(t, found, { base: null, texts: 'one,two,three', unconfirmed: 2, additions_after: null });
   t.deepEqual(found.gaps, []);
 });
 
 test('takes the highest ballot, unless another value is known to be chosen', async (t) => {
   const other: Write[] = [ONE, [2, 'other', 5, 1]];
   for (const order of [(logs: Write[][]) => logs, (logs: Write[][]) => logs.reverse()]) {
-    t.like(await combine(t, order([[ONE, TWO], other])), { texts: 'one,other' });
-    t.like(await combine(t, order([[ONE, TWO, [3, 'three', 9, 2]], other])), { texts: 'one,two,three' });
+    like(t, await combine(t, order([[ONE, TWO], other])), { texts: 'one,other' });
+    like(t, await combine(t, order([[ONE, TWO, [3, 'three', 9, 2]], other])), { texts: 'one,two,three' });
   }
 });
 
 test('values after a gap, or after an unconfirmed value of another ballot, only add', async (t) => {
   const gap = { texts: 'one,far', gaps: [{ from: 2, through: 899 }], additions_after: 1 };
-  t.like(await combine(t, [[ONE, [900, 'far', 1, 1]]]), gap);
-  t.like(await combine(t, [[ONE, TWO, [3, 'three', 5, 1]]]), { texts: 'one,two,three', additions_after: 2 });
+  like(t, await combine(t, [[ONE, [900, 'far', 1, 1]]]), gap);
+  like(t, await combine(t, [[ONE, TWO, [3, 'three', 5, 1]]]), { texts: 'one,two,three', additions_after: 2 });
 });
 
 test('fills a damaged entry from another log, and otherwise reports it', async (t) => {
   const harm = (folder: string): void => damage(folder, 'two');
   const all = [ONE, TWO, THREE];
-  t.like(await combine(t, [all, [ONE, TWO]], harm), { texts: 'one,two,three', additions_after: null });
-  t.like(await combine(t, [all], harm), { texts: 'one,three', gaps: [{ from: 2, through: 2 }] });
+  like(t, await combine(t, [all, [ONE, TWO]], harm), { texts: 'one,two,three', additions_after: null });
+  like(t, await combine(t, [all], harm), { texts: 'one,three', gaps: [{ from: 2, through: 2 }] });
 });
 
 for (const [what, bytes_before] of [
@@ -104,18 +105,18 @@ for (const [what, bytes_before] of [
 test('combines the newest checkpoint with the entries of other logs', async (t) => {
   const checkpointed = [ONE, TWO, THREE, { instance: 3, first_needed: 2 }];
   const logs: Write[][] = [checkpointed, [ONE, TWO, THREE, [4, 'four', 1, 3]]];
-  t.like(await combine(t, logs, (folder) => damage(folder, 'two')), { base: 'state 3', texts: 'two,three,four' });
+  like(t, await combine(t, logs, (folder) => damage(folder, 'two')), { base: 'state 3', texts: 'two,three,four' });
 });
 
 test('falls back to an older checkpoint if the newest one is damaged', async (t) => {
   const writes = [ONE, TWO, { instance: 2, first_needed: 2 }, THREE, { instance: 3, first_needed: 4 }];
-  t.like(await combine(t, [writes], (folder) => damage(folder, 'state 3')), { base: 'state 2', texts: 'two,three' });
+  like(t, await combine(t, [writes], (folder) => damage(folder, 'state 3')), { base: 'state 2', texts: 'two,three' });
 });
 
 test("does not use an unchosen entry for a peer's checkpoint", async (t) => {
   const installed = { instance: 3, first_needed: 2, own_through: 0 };
   const found = await combine(t, [[[2, 'stale', 1, 0], [3, 'three', 5, 4], installed]]);
-  t.like(found, { is_unusable: true, texts: '', gaps: [{ from: 1, through: 3 }] });
+  like(t, found, { is_unusable: true, texts: '', gaps: [{ from: 1, through: 3 }] });
 });
 
 test('refuses logs that have chosen different values', async (t) => {

@@ -9,6 +9,7 @@ import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { Links } from '../../src/ts/rpc/client/links.js';
 import { FrameReader, frameHeader, LINK_REQUEST_BYTES_MAX } from '../../src/ts/rpc/link_frames.js';
 import { type RpcMethod, RpcServer, type RpcServerOptions } from '../../src/ts/rpc/server/server.js';
+import { like } from '../support/like.js';
 import { fc } from '../support/seeded.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
@@ -61,7 +62,7 @@ test('concurrent calls share one connection, and a long poll delays none of them
   const bodies = Array.from({ length: 200 }, (_, at) => Buffer.alloc(at * at, at));
   const replies = await Promise.all(bodies.map((body) => call('Send', body)));
   t.true(replies.every(({ body }, at) => bodies[at]?.equals(body)));
-  t.like(server.stats(), { connections: 1, requests_in_work: 1 });
+  like(t, server.stats(), { connections: 1, requests_in_work: 1 });
   t.deepEqual(over_http, []);
   abort.abort();
   await watching;
@@ -79,7 +80,7 @@ test('a large request and a rare method use HTTP', async (t) => {
 
 test('calls to a server without links use HTTP, except that a subscription is refused', async (t) => {
   const { over_http, call } = await start(t, { methods: { Settle: echo, Subscribe: echo } });
-  t.like(await Promise.all([call('Settle'), call('Subscribe')]), [
+  like(t, await Promise.all([call('Settle'), call('Subscribe')]), [
     { result: RetCode.OK },
     { result: TransportResult.BROKEN },
   ]);

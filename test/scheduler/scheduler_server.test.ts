@@ -14,6 +14,7 @@ import { type Scheduler, startScheduler } from '../../src/ts/scheduler/scheduler
 import { capturedExchanges } from '../fixtures/wire.js';
 import { LockCluster, TOPIC_ID } from '../lock/lock_fixture.js';
 import { HOST } from '../paxos/transport/sockets.js';
+import { like } from '../support/like.js';
 import { RawConnection, type RawReply, request } from '../support/raw_connection.js';
 
 /** A lease that outlasts every test. */
@@ -152,7 +153,7 @@ test('one of two schedulers on a machine leads, and the other takes over as soon
 
   const page = await fetch(`http://${HOST}:${first.admin_port}/status`);
   const status: unknown = await page.json();
-  t.like(status, { leads: true, leader: 'elected', topics: { test: { ready: true } } });
+  like(t, status, { leads: true, leader: 'elected', topics: { test: { ready: true } } });
 
   await first.close();
   // The lease lasts ten minutes, so this succeeds only if the first scheduler released the lock.

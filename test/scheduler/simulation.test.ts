@@ -1,12 +1,12 @@
 /** Simulates load balancing with 100 consumers and 2,000 queues. */
 import test from 'ava';
-import { IS_FULL } from '../support/tiers.js';
+import { IS_SOAK } from '../support/tiers.js';
 import { SimulatedConsumers } from './simulated_consumers.js';
 
 const STRENGTHS = [0.5, 0.75, 1, 1.25, 1.5];
 const uneven = { consumers: 100, queues: 2_000, strengths: STRENGTHS, noise: 4 };
 
-for (const seed of IS_FULL ? [1, 2, 3] : [1]) {
+for (const seed of IS_SOAK ? [1, 2, 3] : [1]) {
   test(`balances uneven machines within a minute, then stays stable (seed ${seed})`, (t) => {
     const cluster = new SimulatedConsumers({
       ...uneven,

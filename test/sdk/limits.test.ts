@@ -8,6 +8,7 @@ import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { attemptTimeoutMs, type MasterCall } from '../../src/ts/rpc/client/master_client.js';
 import { deploy } from '../support/deployment.js';
+import { like } from '../support/like.js';
 import { OriginalLocks, originalServer } from '../support/original_server.js';
 import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
@@ -40,7 +41,7 @@ test('the timeout of a lock call covers all its attempts', async (t) => {
   for (const call of [(locks: LockClient) => locks.get('k'), (locks: LockClient) => locks.tryAcquire('k', LEASE)]) {
     const { servers, locks } = await lockSetUp(t, { timeout_ms: 500 });
     servers.freezes = () => true;
-    t.like(await t.throwsAsync(call(locks)), { retryable: true });
+    like(t, await t.throwsAsync(call(locks)), { retryable: true });
     t.true(servers.unanswered <= 1, `${servers.unanswered} attempts each waited for the whole timeout`);
   }
 });
@@ -86,7 +87,7 @@ test('closing a lock client ends waits and watches, and leaves no lock held', as
   );
   await Promise.all([released.release(), locks.close(), locks.close(), ...ended]);
   t.deepEqual([...table.records.keys()], []);
-  t.like(await t.throwsAsync(locks.set('k', 'v')), { code: 'CLOSED', outcome_unknown: false });
+  like(t, await t.throwsAsync(locks.set('k', 'v')), { code: 'CLOSED', outcome_unknown: false });
 });
 
 test('the timeout of a dead letter call covers its attempts at all replicas', async (t) => {
@@ -101,7 +102,7 @@ test('the timeout of a dead letter call covers its attempts at all replicas', as
   const letters = new DeadLetters({ global_config_path, timeout_ms: 500 });
   t.teardown(() => letters.close());
   for (const call of [() => letters.list(1), () => letters.redrive(1, 1n), () => letters.drop(1, 1n)]) {
-    t.like(await t.throwsAsync(call()), { retryable: true });
+    like(t, await t.throwsAsync(call()), { retryable: true });
   }
   t.true(unanswered <= 3, `${unanswered} attempts were made in three calls`);
 });
@@ -157,7 +158,7 @@ test('an enqueue whose own timeout is 0 has no time left, and sends nothing', as
   const { store, global_config_path } = await deploy(t);
   const producer = new Producer({ global_config_path });
   t.teardown(() => producer.close());
-  t.like(await t.throwsAsync(producer.enqueue(ITEM, { timeout_ms: 0 })), {
+  like(t, await t.throwsAsync(producer.enqueue(ITEM, { timeout_ms: 0 })), {
     code: 'RPC_TIMEOUT',
     outcome_unknown: false,
   });

@@ -10,6 +10,7 @@ import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { MasterClient } from '../../src/ts/rpc/client/master_client.js';
 import { StoreClient } from '../../src/ts/store_client/store_client.js';
 import { deploy, TOPIC_ID } from '../support/deployment.js';
+import { like } from '../support/like.js';
 import { type Answer, OriginalLocks, originalServer } from '../support/original_server.js';
 import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 
@@ -52,7 +53,7 @@ test('a write whose version was overwritten before it could be read is UNSUPPORT
     if (method === 'GetString') table.write(other);
     return table.answer(method, body);
   });
-  t.like(await t.throwsAsync(locks.set('k', 'a')), { code: 'UNSUPPORTED', outcome_unknown: true });
+  like(t, await t.throwsAsync(locks.set('k', 'a')), { code: 'UNSUPPORTED', outcome_unknown: true });
   table.records.clear();
   t.is(await locks.tryAcquire('k', LEASE), null);
 });

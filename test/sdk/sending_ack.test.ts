@@ -6,6 +6,7 @@ import { Lease } from '../../src/ts/sdk/working/lease.js';
 import { type Held, LeaseKeeper } from '../../src/ts/sdk/working/lease_keeper.js';
 import { ackWithSends } from '../../src/ts/sdk/working/sending_ack.js';
 import type { OnEnd } from '../../src/ts/sdk/working/settler.js';
+import { like } from '../support/like.js';
 
 const LEASE_MS = 600_000;
 
@@ -93,5 +94,5 @@ test('an ack that has failed while a later one of its batch was waiting is repea
     run.continue();
   });
   t.deepEqual(requests, [ACK, ACK]);
-  t.like(errors, [{ code: 'forbidden' }]);
+  like(t, errors, [{ code: 'forbidden' }]);
 });

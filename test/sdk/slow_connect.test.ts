@@ -7,6 +7,7 @@ import { encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { deploy } from '../support/deployment.js';
+import { like } from '../support/like.js';
 
 const ROUND_TRIP_MS = 350;
 const WAIT_MS = 20_000;
@@ -27,7 +28,7 @@ test.serial('clients with default settings reach distant servers', async (t) => 
   const producer = new Producer({ global_config_path, failover_wait_ms: WAIT_MS, timeout_ms: WAIT_MS });
   const letters = new DeadLetters({ global_config_path, failover_wait_ms: WAIT_MS });
   t.teardown(() => Promise.all([producer.close(), letters.close()]).then(() => undefined));
-  t.like(await producer.enqueue({ pub_id: 1, handle_id: 1, buffer: 'x' }), { cursor: 1n });
+  like(t, await producer.enqueue({ pub_id: 1, handle_id: 1, buffer: 'x' }), { cursor: 1n });
   t.deepEqual(await letters.list(1), []);
 });
 

@@ -16,7 +16,8 @@ import { DataFolder, RECORD_FILES } from '../../src/ts/serve/data_folder.js';
 import { startNode } from '../../src/ts/serve/node.js';
 import { applyStoreChange, nextStoreChange } from '../../src/ts/serve/store_changes.js';
 import { askMember } from '../../src/ts/store_client/operator/member_list.js';
-import { scratchFolder } from '../cli/phxqueue/fixture.js';
+import { scratchFolder } from '../support/folders.js';
+import { like } from '../support/like.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 const RECORD = { id: 1, list: initialList(['']) };
@@ -153,7 +154,8 @@ test.serial('a record that a full disk has no room for leaves both files sound',
   const folder = await usedFolder(t);
   await fillDisk(t, folder.path, { spare_bytes: 10 });
   await t.throwsAsync(folder.write(LONGER_RECORD), { code: 'LOG_IO', message: /no space left/ });
-  for (const name of RECORD_FILES) t.like(decodeChecked(readFileSync(join(folder.path, name), 'utf8'))?.fields, RECORD);
+  for (const name of RECORD_FILES)
+    like(t, decodeChecked(readFileSync(join(folder.path, name), 'utf8'))?.fields, RECORD);
   t.false(readdirSync(folder.path).includes('cluster.json.new'), 'the unfinished file still takes room');
 });
 

@@ -1,10 +1,10 @@
 /** Helpers for the tests that run `phxqueue serve` as real processes. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
-import { ServeCluster, type ServeClusterOptions, type ServeProcess } from '../../harness/serve_cluster.js';
+import type { ServeCluster, ServeProcess } from '../../harness/serve_cluster.js';
 import type { Members } from '../../src/ts/gateway/api/member_routes.js';
 import { type RequestOptions, Transport } from '../../src/ts/sdk/transport/transport.js';
-import { PHXQUEUE, Run } from '../cli/phxqueue/fixture.js';
+import { PHXQUEUE, Run } from '../support/processes.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 const KEYS = ['a', 'b', 'c', 'd'];
@@ -16,13 +16,6 @@ export interface Received {
   readonly receipt: string;
   readonly key: string;
   readonly body: string;
-}
-
-/** Starts nodes that are killed after the test. With `nodes: 0`, the test starts them itself. */
-export async function startCluster(t: ExecutionContext, options: ServeClusterOptions = {}): Promise<ServeCluster> {
-  const cluster = await ServeCluster.start(options);
-  t.teardown(() => cluster.close());
-  return cluster;
 }
 
 /** Makes one request, and repeats it until one of the nodes answers. */

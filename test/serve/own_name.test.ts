@@ -3,7 +3,7 @@ import test from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
 import { lineLogger } from '../../src/ts/common/logger.js';
 import { startNode } from '../../src/ts/serve/node.js';
-import { scratchFolder } from '../cli/phxqueue/fixture.js';
+import { scratchFolder } from '../support/folders.js';
 import { NAMES } from '../support/resolver.js';
 import { until } from '../support/waiting.js';
 

@@ -2,6 +2,7 @@ import test from 'ava';
 import type { MemberList } from '../../src/ts/protocol/member_list.js';
 import { applyChange, initialList } from '../../src/ts/serve/changes.js';
 import { applyOnce, MEMBER_CHANGES_MAX } from '../../src/ts/serve/repeated_change.js';
+import { like } from '../support/like.js';
 
 const THREE = initialList(['a:1', 'b:1', 'c:1']);
 
@@ -25,7 +26,7 @@ test('a late copy does not add a node that has been removed since', (t) => {
 });
 
 test('a change is refused after its time limit, with the time of the node', (t) => {
-  t.like(attempt(THREE, 'add', 'late', { now_ms: 15_001 }), { code: 'unavailable', now_ms: 15_001 });
+  like(t, attempt(THREE, 'add', 'late', { now_ms: 15_001 }), { code: 'unavailable', now_ms: 15_001 });
 });
 
 test('a repetition that is older than the remembered changes is refused', (t) => {
@@ -33,8 +34,8 @@ test('a repetition that is older than the remembered changes is refused', (t) =>
   for (let count = 0; count < MEMBER_CHANGES_MAX; count += 1) list = addAndRemove(list, String(count));
   t.is(list.changes?.length, MEMBER_CHANGES_MAX);
   const later = { sent_ms: 20_000, now_ms: 20_000 };
-  t.like(attempt(list, 'add', '0', { ...later, age_ms: 10_000 }), { code: 'conflict' });
-  t.like(attempt(list, 'add', 'new', later), { version: list.version + 1 });
+  like(t, attempt(list, 'add', '0', { ...later, age_ms: 10_000 }), { code: 'conflict' });
+  like(t, attempt(list, 'add', 'new', later), { version: list.version + 1 });
 });
 
 test('below feature level 3, the list gets no new fields', (t) => {

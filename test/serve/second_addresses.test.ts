@@ -15,6 +15,7 @@ import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { type RpcAddress, RpcClient } from '../../src/ts/rpc/client/client.js';
 import { Members } from '../../src/ts/serve/members.js';
 import { topologyOfMap } from '../../src/ts/store_client/operator/cluster_map.js';
+import { like } from '../support/like.js';
 
 /** Answers `MemberList` like ready nodes. `nodes` maps each address that answers to the member that it reaches. */
 function peersOf(list: MemberList, nodes: Record<string, string>) {
@@ -76,7 +77,7 @@ test('the list of members shows a second address as not ready', async (t) => {
   const call = mock.method(RpcClient.prototype, 'call', peersOf(list, { 'a:1': 'a:1', 'b:1': 'a:1' }));
   t.teardown(() => call.mock.restore());
   const context = { topology: () => topologyOfMap(mapOfList(list)) };
-  t.like(await ClusterLists.use(context as never, (lists) => lists.describe(list)), [
+  like(t, await ClusterLists.use(context as never, (lists) => lists.describe(list)), [
     { ready: true },
     { ready: false, reason: 'it is another address of the node a:1' },
   ]);

@@ -23,6 +23,7 @@ import { storesForQueue } from '../../src/ts/store/named/master/catalog/placemen
 import { encodeStoreListCommand } from '../../src/ts/store/named/replicated/catalog/store_list.js';
 import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
 import { topologyOfMap } from '../../src/ts/store_client/operator/cluster_map.js';
+import { like } from '../support/like.js';
 import { until } from '../support/waiting.js';
 
 const ALONE = mapOfList(listOfAddresses('c0', ['a:1']));
@@ -53,7 +54,7 @@ test('a new store gets the next id and a member list, and repeating the change h
     t.is(changed(map, { action: 'add', addresses: ['d:1', 'e:1', 'f:1'] }).store_list, map.store_list);
   }
   const again = changed(changed(ACTIVE, { action: 'remove', id: 2 }), { action: 'add', addresses: ['d:1'] });
-  t.like(again.member_lists, [{ cluster: 'c0' }, { cluster: 'c0-3' }]);
+  like(t, again.member_lists, [{ cluster: 'c0' }, { cluster: 'c0-3' }]);
 });
 
 test("a new store starts at the catalog's feature level, also if that rises before the store runs", (t) => {
@@ -122,8 +123,8 @@ test.serial('the list of members says why a store of an older release stays adde
   t.teardown(() => call.mock.restore());
   const context = { topology: () => topologyOfMap(map) };
   const [upgraded, old] = await ClusterLists.use(context as never, (lists) => lists.describe(SECOND));
-  t.like(upgraded, { ready: true });
-  t.like(old, { ready: false });
+  like(t, upgraded, { ready: true });
+  like(t, old, { ready: false });
   t.regex(String(old?.reason), /has not reached feature level 5/);
 });
 
@@ -172,7 +173,7 @@ test('maps converge in any order, and a restored store replaces its predecessor'
   ];
   const merged = mergeMaps(ALONE, ...maps);
   t.is(digestOfMap(mergeMaps(ALONE, ...maps.toReversed())), digestOfMap(merged));
-  t.like(merged.member_lists, [{ cluster: 'c0' }, { cluster: 'c0-2-0193' }]);
+  like(t, merged.member_lists, [{ cluster: 'c0' }, { cluster: 'c0-2-0193' }]);
   t.regex(whyStoreEnded(merged, SECOND) ?? '', /was replaced/);
   const next = nextStoreChange(merged, () => undefined);
   t.is(next?.restored_store, 2);

@@ -2,7 +2,7 @@
 import type { ServeProcess } from '../../harness/serve_cluster.js';
 import type { Stores } from '../../src/ts/gateway/api/store_routes.js';
 import { uinOfKey } from '../../src/ts/protocol/hash.js';
-import { PHXQUEUE, Run } from '../cli/phxqueue/fixture.js';
+import { PHXQUEUE, Run } from '../support/processes.js';
 import { until } from '../support/waiting.js';
 import { request } from './fixture.js';
 

@@ -7,7 +7,8 @@ import { rpc_events } from '../../src/ts/rpc/events.js';
 import { store_events } from '../../src/ts/store/events.js';
 import { EMPTY_DIGEST } from '../../src/ts/store/shared/digest.js';
 import { Findings } from '../../src/ts/store/shared/findings.js';
-import { NO_LEADER_BALANCING } from '../cluster/fixture.js';
+import { like } from '../support/like.js';
+import { NO_LEADER_BALANCING } from '../support/topic_settings.js';
 import { Caller, fillAndConsume } from './caller.js';
 import { NO_CURSOR } from './requests.js';
 import { StoreCluster } from './store_fixture.js';
@@ -47,14 +48,14 @@ test.serial(
     t.deepEqual(adds, [
       { queue_id: 0, cursor: Number(first), items: 1, bytes: adds[0]?.bytes ?? 0, repeated_items: 0 },
     ]);
-    t.like(answers.at(-1), { path: '/phxqueue_phxrpc/store/Add', ret: RetCode.OK });
+    like(t, answers.at(-1), { path: '/phxqueue_phxrpc/store/Add', ret: RetCode.OK });
     const other_group = { consumer_group_id: 40 };
     await caller.get(0, NO_CURSOR, NO_CURSOR, other_group);
     await caller.get(0, first, first, { ...other_group, limit: 0 });
     // `handed_out` is the deprecated name of `delivered`. The event must carry both.
     const expected = { queue_id: 0, consumer_group_id: 40, delivered: Number(first), handed_out: Number(first) };
-    t.like(gets[0], { ...expected, items: 1 });
-    t.like(gets[1], { ...expected, items: 0, acknowledged: Number(first) });
+    like(t, gets[0], { ...expected, items: 1 });
+    like(t, gets[1], { ...expected, items: 0, acknowledged: Number(first) });
     await t.throwsAsync(caller.get(0, NO_CURSOR, NO_CURSOR, { topic_id: 7 }));
     t.deepEqual(refusals.at(-1), { method: 'Get', ret: RetCode.RANGE_TOPIC });
 

@@ -1,5 +1,6 @@
 import test from 'ava';
-import { NO_LEADER_BALANCING } from '../cluster/fixture.js';
+import { like } from '../support/like.js';
+import { NO_LEADER_BALANCING } from '../support/topic_settings.js';
 import { Caller } from './caller.js';
 import { NO_CURSOR } from './requests.js';
 import { StoreCluster } from './store_fixture.js';
@@ -24,8 +25,8 @@ test('the status page shows the masters, the queue sizes and the progress of eac
   const master = status.groups[0].master;
   t.true([1, 2, 3].includes(master));
   status = await statusOf(master - 1);
-  t.like(status, { program: 'store_main', topic_name: 'test', store_id: 1, replica: master, votes: true });
-  t.like(status, { connected_peers: 2, health: { ok: true }, config: { reloads: 0, refused: null } });
+  like(t, status, { program: 'store_main', topic_name: 'test', store_id: 1, replica: master, votes: true });
+  like(t, status, { connected_peers: 2, health: { ok: true }, config: { reloads: 0, refused: null } });
   t.is(status.groups.length, 2);
   const [group] = status.groups;
   t.true(group.lease_left_ms > 0 && group.lease_left_ms <= 3_000, `${group.lease_left_ms} ms`);
@@ -53,7 +54,7 @@ test('the status page shows the masters, the queue sizes and the progress of eac
       },
     ],
   );
-  t.like(status.queues[0].consumer_groups[0], {
+  like(t, status.queues[0].consumer_groups[0], {
     consumer_group: 1,
     configured: true,
     acknowledged: cursor,

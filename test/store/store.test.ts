@@ -4,6 +4,7 @@ import test from 'ava';
 import { loadStoreConf } from '../../src/ts/config/server/server_conf.js';
 import { resolveReplica } from '../../src/ts/store/config/identity.js';
 import { openLog } from '../../src/ts/wal/open.js';
+import { like } from '../support/like.js';
 import { RawConnection } from '../support/raw_connection.js';
 import { Caller } from './caller.js';
 import { FailingLog } from './failing_log.js';
@@ -161,7 +162,7 @@ test('after a failed write, a replica logs the error, stops answering and calls 
   const head = `POST /phxqueue_phxrpc/store/Add HTTP/1.0\r\nContent-Length: ${body.length}\r\n\r\n`;
   await t.throwsAsync(connection.exchange(Buffer.from(head), body));
   await cluster.until('onFatal is called', () => cluster.fatal.length > 0);
-  t.like(cluster.fatal, [{ code: 'LOG_POISONED' }]);
+  like(t, cluster.fatal, [{ code: 'LOG_POISONED' }]);
   t.is(cluster.fatal.length, 1);
   t.deepEqual(store.health(), { ok: false, reason: 'LOG_POISONED: the disk is gone' });
   t.true(

@@ -4,9 +4,10 @@
 import test, { type ExecutionContext } from 'ava';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { NO_LEADER_BALANCING } from '../cluster/fixture.js';
 import { capturedExchanges } from '../fixtures/wire.js';
+import { like } from '../support/like.js';
 import { parseReply, RawConnection, type RawReply } from '../support/raw_connection.js';
+import { NO_LEADER_BALANCING } from '../support/topic_settings.js';
 import { ALL_GROUPS, addBody, NO_CURSOR, STORE_ID, TOPIC_ID, testItem } from './requests.js';
 import { StoreCluster } from './store_fixture.js';
 
@@ -139,7 +140,7 @@ test('a follower redirects the client to the master with the captured reply form
   t.is(redirected.length, 2);
   for (const reply of redirected) {
     assertReplies(t, reply, add.reply);
-    t.like(decode('AddResponse', reply.body), {
+    like(t, decode('AddResponse', reply.body), {
       cursor_id: 0n,
       redirect_addr: masters[0],
       cursor_runs: [],

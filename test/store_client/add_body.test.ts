@@ -2,6 +2,7 @@
 import test from 'ava';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { addBody, addManyBody, bytesOf, delayedAddBody } from '../../src/ts/store_client/add_body.js';
+import { like } from '../support/like.js';
 
 const SERVER = { ip: '127.0.0.1', port: 5100, paxos_port: 5200 };
 const route = (queue_id: number) => ({ topic_id: 1000, store_id: 2, queue_id });
@@ -12,7 +13,7 @@ const SEQUENCING = { producer_id: 5n, settled_below: 3, sequences: [3, 4, 5, 0] 
 
 test('an Add contains its route, its unchanged items and the master address', (t) => {
   const request = decode('AddRequest', bytesOf(addBody(route(3), ITEMS, SERVER, SEQUENCING)));
-  t.like(request, { ...route(3), master_addr: SERVER, producer_id: 5n });
+  like(t, request, { ...route(3), master_addr: SERVER, producer_id: 5n });
   t.deepEqual(
     request.items.map((item) => Buffer.from(encode('QItem', item))),
     ITEMS.map((item) => Buffer.from(encode('QItem', decode('QItem', item)))),

@@ -5,6 +5,7 @@ import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { QueueConnection, TIMEOUT_MS } from '../../src/ts/store_client/queues/connection.js';
 import { DirectCalls, type OwnStore } from '../../src/ts/store_client/queues/direct_calls.js';
+import { like } from '../support/like.js';
 
 const ADDRESS = { ip: '127.0.0.1', port: 1, paxos_port: 1 };
 const PARTITION = { queue: decode('QueueEntry', encode('QueueEntry', { partitions: [{ store_id: 1 }] })), index: 0 };
@@ -36,7 +37,7 @@ function newConnection(...codes: number[]) {
 
 test('a direct call is repeated after an overload, and goes to another replica after a change of master', async (t) => {
   const { connection, counts } = newConnection(RetCode.PROPOSE_FAST_REJECT, RetCode.NOT_MASTER);
-  t.like(await connection.callPartition('Confirm', PARTITION, {}), { count: 7 });
+  like(t, await connection.callPartition('Confirm', PARTITION, {}), { count: 7 });
   t.deepEqual(counts, { direct: 2, left: 0, remote: 1 });
 });
 
@@ -48,20 +49,20 @@ for (const [method, last_code, reason] of [
   test(`a ${method} call that reaches its deadline after an overload can fail with ${reason}`, async (t) => {
     const { connection, counts, environment } = newConnection(RetCode.PROPOSE_FAST_REJECT, last_code);
     environment.monotonic_ms = () => (counts.direct < 2 ? 0 : TIMEOUT_MS);
-    t.like(await t.throwsAsync(connection.callPartition(method, PARTITION, {})), { reason });
+    like(t, await t.throwsAsync(connection.callPartition(method, PARTITION, {})), { reason });
   });
 }
 
 test('an outage that follows an overload is reported if the deadline has not ended the attempt', async (t) => {
   const { connection, counts, environment } = newConnection(RetCode.PROPOSE_FAST_REJECT, RetCode.SYS);
   environment.monotonic_ms = () => (counts.direct < 2 ? 0 : TIMEOUT_MS - 2);
-  t.like(await t.throwsAsync(connection.callPartition('ListMessages', PARTITION, {})), { reason: 'unavailable' });
+  like(t, await t.throwsAsync(connection.callPartition('ListMessages', PARTITION, {})), { reason: 'unavailable' });
 });
 
 test('an outage that follows an overload and lasts until the deadline is reported as an outage', async (t) => {
   const { connection, counts, environment } = newConnection(RetCode.PROPOSE_FAST_REJECT, RetCode.SYS, RetCode.SYS);
   environment.monotonic_ms = () => (counts.direct < 3 ? 0 : TIMEOUT_MS);
-  t.like(await t.throwsAsync(connection.callPartition('ListMessages', PARTITION, {})), { reason: 'unavailable' });
+  like(t, await t.throwsAsync(connection.callPartition('ListMessages', PARTITION, {})), { reason: 'unavailable' });
 });
 
 test('a direct call ends at its deadline, its abort or the close, and tells the method', async (t) => {
@@ -72,7 +73,7 @@ test('a direct call ends at its deadline, its abort or the close, and tells the 
   const send = (options: object) => connection.callPartition('Send', PARTITION, {}, { is_long_poll: true, ...options });
   const [closed, aborted] = [send({}), send({ signal: aborting.signal })];
   const errors = await Promise.all([30, 1].map((timeout_ms) => t.throwsAsync(send({ timeout_ms }))));
-  for (const error of errors) t.like(error, { reason: 'unavailable', outcome_unknown: true });
+  for (const error of errors) like(t, error, { reason: 'unavailable', outcome_unknown: true });
   t.is(counts.left, 2);
   aborting.abort();
   await t.throwsAsync(aborted, { code: 'ABORTED' });

@@ -6,7 +6,8 @@ import { decode } from '../../src/ts/protocol/messages.js';
 import type { RpcReply } from '../../src/ts/rpc/client/call.js';
 import { partitionOfKey } from '../../src/ts/store_client/queues/partitioning.js';
 import type { ReceivedMessage, ReceiveOptions } from '../../src/ts/store_client/queues/receiver.js';
-import { MIB, startVirtual } from '../store/named/master/background/virtual_store.js';
+import { like } from '../support/like.js';
+import { MIB, startVirtual } from '../support/virtual_store.js';
 
 /** A queue with three partitions. Each letter of a text is a message, and a, b and c name its partition. */
 async function start(t: ExecutionContext, max_attempts = 9) {
@@ -122,7 +123,7 @@ test('a receive fails if the outcome at one partition stays unknown, and the oth
   const { send, receive, other, interceptLeases } = await start(t);
   await send('aac');
   interceptLeases(2, () => Promise.reject(new PhxError('RPC_IO', 'lost')));
-  t.like(await t.throwsAsync(receive({ timeout_ms: 300 })), { outcome_unknown: true });
+  like(t, await t.throwsAsync(receive({ timeout_ms: 300 })), { outcome_unknown: true });
   t.is(attemptsOf(await receive({}, other)), '11');
 });
 

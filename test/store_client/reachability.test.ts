@@ -1,4 +1,4 @@
-/** A node that is cut off from a majority. test/serve/cut_off.test.ts has the same on real nodes. */
+/** A node that is cut off from a majority. test/system/serve/long/cut_off.test.ts has the same on real nodes. */
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
@@ -11,9 +11,10 @@ import type { OwnStore } from '../../src/ts/store_client/queues/direct_calls.js'
 import { QueueClient } from '../../src/ts/store_client/queues/queue_client.js';
 import { Reachability } from '../../src/ts/store_client/queues/reachability.js';
 import { message, receiptsOf, sendAll } from '../store/named/fixture.js';
-import { VirtualClock } from '../store/named/master/background/virtual_clock.js';
-import { startVirtual } from '../store/named/master/background/virtual_store.js';
 import { TOPIC_ID } from '../store/requests.js';
+import { like } from '../support/like.js';
+import { VirtualClock } from '../support/virtual_clock.js';
+import { startVirtual } from '../support/virtual_store.js';
 
 const isRefusal = (error: unknown): boolean =>
   hasReason(error, 'unavailable') && error.message.includes('cannot reach a majority of store 1');
@@ -100,7 +101,7 @@ for (const partitions of [1, 2]) {
     cutOff();
     const send = await refusalOf(client.send('jobs', [message('b'), message('c')]));
     t.true(isRefusal(send));
-    t.like(send, { outcome_unknown: false });
+    like(t, send, { outcome_unknown: false });
     t.true(isRefusal(await refusalOf(client.leases.ack('jobs', receipts))));
     t.true(isRefusal(await refusalOf(client.catalog.getQueue('jobs'))));
   });

@@ -3,6 +3,7 @@ import test from 'ava';
 import { PROCESS_ENVIRONMENT } from '../../src/ts/common/environment.js';
 import { SEQUENCE_LIMITS } from '../../src/ts/store/shared/producer_sequences.js';
 import { SendWindow } from '../../src/ts/store_client/queues/send_window.js';
+import { like } from '../support/like.js';
 
 /** A window that is exactly as full as a store allows, until `finishOldest` is called. */
 function fullWindow() {
@@ -25,7 +26,7 @@ test('a request waits until the oldest unfinished one is within the numbers that
   t.deepEqual(sent, []);
   finishOldest();
   await Promise.all(waiting);
-  t.like(sent, [{ sequences: [16_385], settled_below: 16_385 }, { sequences: [16_386, 16_387] }]);
+  like(t, sent, [{ sequences: [16_385], settled_below: 16_385 }, { sequences: [16_386, 16_387] }]);
   t.true(window.is_idle);
 });
 
@@ -33,7 +34,10 @@ test('a waiting request fails without being sent when its time is up or its sign
   const { window, newer, finishOldest } = fullWindow();
   await newer;
   const send = async () => t.fail('the request was sent');
-  t.like(await t.throwsAsync(window.run(1, { timeout_ms: 1 }, send)), { reason: 'overloaded', outcome_unknown: false });
+  like(t, await t.throwsAsync(window.run(1, { timeout_ms: 1 }, send)), {
+    reason: 'overloaded',
+    outcome_unknown: false,
+  });
   const abort = new AbortController();
   const aborted = window.run(1, { signal: abort.signal }, send);
   abort.abort();

@@ -5,7 +5,7 @@ import type { LogFile } from '../../src/ts/wal/files.js';
 import { NodeFiles } from '../../src/ts/wal/node_files.js';
 import { openLog } from '../../src/ts/wal/open.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
-import { IS_FULL } from './tiers.js';
+import { IS_SOAK } from './tiers.js';
 
 const ZEROS = Buffer.alloc(2 ** 20);
 
@@ -14,7 +14,7 @@ const ZEROS = Buffer.alloc(2 ** 20);
  * same contents, and only a power cut would show the difference. A real log first writes and syncs 64 MiB of zeros.
  */
 export const openFastLog: typeof openLog = ({ engine, ...options }) =>
-  engine === 'portable' && !IS_FULL
+  engine === 'portable' && !IS_SOAK
     ? openPortable(options, { files: new FastFiles() })
     : openLog({ engine, ...options });
 

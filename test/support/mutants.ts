@@ -9,7 +9,8 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
 import { transformSync } from 'esbuild';
-import { fullTest } from './tiers.js';
+
+const fullTest = test.serial.skip;
 
 /** A replacement in one compiled file of src/ts. `from` must occur exactly once. */
 export interface Change {

@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type LogEngine, RecordKind, type RecoveryReport } from '../../src/ts/wal/engine.js';
 import { openLog } from '../../src/ts/wal/open.js';
-import { Random } from '../sim/random.js';
-import { fullTest, IS_FULL } from '../support/tiers.js';
+import { Random } from '../support/random.js';
+import { IS_SOAK } from '../support/tiers.js';
 import {
   append,
   type EngineName,
@@ -23,11 +23,11 @@ import {
 } from './fixture.js';
 
 /** Outside the sampled headers, one byte in this many is flipped. */
-const STEP = IS_FULL ? 53 : 2_309;
+const STEP = IS_SOAK ? 53 : 2_309;
 /** One record header in this many is sampled. */
-const HEADER_STEP = IS_FULL ? 8 : 1000;
+const HEADER_STEP = IS_SOAK ? 8 : 1000;
 /** Bits flipped in each byte of a sampled header. */
-const BITS = IS_FULL ? 2 : 1;
+const BITS = IS_SOAK ? 2 : 1;
 const TIMEOUT_MS = 30 * 60_000;
 const SEGMENT_BYTES = 64 * 1024;
 const HEADER_BYTES = 4096;
@@ -231,10 +231,9 @@ function describe(flips: readonly Flip[], { found, refused, harmless }: Outcomes
 }
 
 for (const engine of engines) {
-  const sweep = engine === 'portable' ? test.serial : fullTest;
   for (const name of [SEALED, ACTIVE]) {
     const kind = name === SEALED ? 'a full segment' : 'the newest segment of a closed log';
-    (name === ACTIVE ? test.serial : sweep)(`${engine}: reports a flipped bit in ${kind}`, async (t) => {
+    test.serial(`${engine}: reports a flipped bit in ${kind}`, async (t) => {
       t.timeout(TIMEOUT_MS);
       const started_ms = performance.now();
       const files = await closedLog(t, engine);
@@ -251,7 +250,7 @@ for (const engine of engines) {
     });
   }
 
-  sweep(`${engine}: reports a flipped bit in the used bytes of the marks file`, async (t) => {
+  test.serial(`${engine}: reports a flipped bit in the used bytes of the marks file`, async (t) => {
     t.timeout(TIMEOUT_MS);
     const started_ms = performance.now();
     const files = await closedLog(t, engine);

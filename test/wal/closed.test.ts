@@ -4,10 +4,10 @@ import test from 'ava';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { openLog } from '../../src/ts/wal/open.js';
 import { countSurvivors } from '../support/collector.js';
-import { IS_FULL } from '../support/tiers.js';
+import { IS_SOAK } from '../support/tiers.js';
 import { append, engines, entry, folderInMemory, identity } from './fixture.js';
 
-const LOGS = IS_FULL ? 20 : 6;
+const LOGS = IS_SOAK ? 20 : 6;
 
 for (const engine of engines) {
   test(`${engine}: closed logs are garbage-collected`, async (t) => {

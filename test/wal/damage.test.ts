@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import type { LogEngine, LogRecord, RecoveryReport } from '../../src/ts/wal/engine.js';
 import { fc } from '../support/seeded.js';
-import { IS_FULL } from '../support/tiers.js';
+import { IS_SOAK } from '../support/tiers.js';
 import { crc32cBitwise } from './checksum.js';
 import {
   append,
@@ -25,7 +25,7 @@ const FIRST = '0000000001.seg';
 const SECOND = '0000000002.seg';
 const HEADER_BYTES = 4096;
 /** Sweeps test one byte in this many. It is odd, so that the samples cover every alignment. */
-const STRIDE = IS_FULL ? 1 : 11;
+const STRIDE = IS_SOAK ? 1 : 11;
 
 /** Opens the log, passes it to `read`, and closes it. */
 async function inspect<T>(
@@ -316,7 +316,7 @@ test('both engines recover identically from random damage and invent no data', a
     }
     t.deepEqual(found[0], found[found.length - 1]);
   });
-  await t.notThrowsAsync(fc.assert(property, { numRuns: IS_FULL ? 200 : 12 }));
+  await t.notThrowsAsync(fc.assert(property, { numRuns: IS_SOAK ? 200 : 12 }));
 });
 
 interface Contents {

@@ -12,7 +12,7 @@ import { segmentOfName, segmentSeed } from '../../src/ts/wal/format/format.js';
 import { MARKS_NAME, readMarks } from '../../src/ts/wal/format/marks.js';
 import { scanSegment } from '../../src/ts/wal/format/segment_scan.js';
 import { fc } from '../support/seeded.js';
-import { IS_FULL } from '../support/tiers.js';
+import { IS_SOAK } from '../support/tiers.js';
 import {
   append,
   type EngineName,
@@ -214,7 +214,7 @@ both('both engines write the same bytes and return the same results', async (t) 
     await Promise.all([one.close(), two.close()]);
     if (!one.compacted && !two.compacted) t.deepEqual(one.written(), two.written());
   });
-  await t.notThrowsAsync(fc.assert(property, { numRuns: IS_FULL ? 60 : 10 }));
+  await t.notThrowsAsync(fc.assert(property, { numRuns: IS_SOAK ? 60 : 10 }));
 });
 
 both('both engines write the same bytes when compacting', async (t) => {

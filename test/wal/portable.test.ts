@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
+import { like } from '../support/like.js';
 import { type Call, FailingFiles } from './failing_files.js';
 import { append, entriesOf, entry, identity, state, temporaryFolder, text } from './fixture.js';
 import { VolatileFiles } from './volatile_files.js';
@@ -50,7 +51,7 @@ for (const [call, count] of kinds) {
         t.is(files.calls.length, calls, 'nothing is written after a failure');
       } else {
         // The failure may hit the close itself.
-        await log.close().catch((error: unknown) => t.like(error, { code: 'LOG_IO' }));
+        await log.close().catch((error: unknown) => like(t, error, { code: 'LOG_IO' }));
       }
       t.is(files.open_files, 0);
       await checkSurvivors(t, folder, durable);
@@ -83,7 +84,7 @@ for (const [step, after] of [
     };
     await append(log, entry(1, 1, 'a'.repeat(3000)));
     appended = append(log, entry(1, 2, 'b'.repeat(3000)));
-    t.like(await late, { code: 'LOG_POISONED' });
+    like(t, await late, { code: 'LOG_POISONED' });
     await log.close();
   });
 }

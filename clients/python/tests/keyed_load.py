@@ -1,4 +1,4 @@
-"""Sends and handles numbered messages until standard input ends. test/clients/python.test.ts kills nodes meanwhile."""
+"""Sends and handles numbered messages until standard input ends. test/system/clients/python.test.ts kills nodes meanwhile."""
 
 import sys
 import threading

@@ -1,4 +1,4 @@
-"""Sends from threads and tasks, and bad input. test/clients has the cases that all clients share."""
+"""Sends from threads and tasks, and bad input. test/system/clients has the cases that all clients share."""
 
 import asyncio
 import enum

@@ -1,47 +1,10 @@
 // Runs the subcommands of `store_tool_main` against a store whose replicas run in this process.
-import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
-import test, { type ExecutionContext } from 'ava';
-import { storeTool } from '../../../src/ts/cli/store_tool.js';
-import { NO_LEADER_BALANCING } from '../../cluster/fixture.js';
-import { Caller } from '../../store/caller.js';
+import test from 'ava';
 import { NO_CURSOR } from '../../store/requests.js';
 import { StoreCluster } from '../../store/store_fixture.js';
-import { fullTest } from '../../support/tiers.js';
-
-interface Outcome {
-  readonly status: number;
-  readonly lines: readonly string[];
-  readonly errors: readonly string[];
-}
-
-async function run(cluster: StoreCluster, ...args: string[]): Promise<Outcome> {
-  const lines: string[] = [];
-  const errors: string[] = [];
-  const output = { print: (line: string) => lines.push(line), printError: (line: string) => errors.push(line) };
-  const status = await storeTool(['-f', join(cluster.folder, 'global.conf'), ...args], output);
-  return { status, lines, errors };
-}
-
-/** Runs a program without blocking the event loop, because the stores run in this process. */
-function runProgram(
-  program: string,
-  args: readonly string[],
-): Promise<{ status: number; output: string; errors: string }> {
-  return new Promise((done) => {
-    const child = execFile(process.execPath, [program, ...args], (_, output, errors) => {
-      done({ status: child.exitCode ?? -1, output, errors });
-    });
-  });
-}
-
-async function startThreeReplicas(t: ExecutionContext): Promise<{ cluster: StoreCluster; caller: Caller }> {
-  // Masters must not change: the lease is long enough for a busy machine, and leader balancing is postponed.
-  const topic = { store_paxos_master_lease: 5_000, ...NO_LEADER_BALANCING };
-  const cluster = await StoreCluster.start(t, { replicas: 3, groups: 2, topic });
-  return { cluster, caller: new Caller(t, cluster) };
-}
+import { like } from '../../support/like.js';
+import { run, startThreeReplicas } from './commands_setup.js';
 
 /** Resolves to the replica number of a Paxos group's master. */
 async function masterOf(cluster: StoreCluster, group: number): Promise<number> {
@@ -73,17 +36,6 @@ test('echo, status and masters query each replica', async (t) => {
   t.is(map[1].address, `127.0.0.1:${cluster.addresses[map[1].place - 1]?.port}`);
 });
 
-fullTest('an unreachable replica is named, and the exit code is 1', async (t) => {
-  const { cluster } = await startThreeReplicas(t);
-  await cluster.store(2).close();
-  const status = await run(cluster, 'status');
-  t.is(status.status, 1);
-  t.regex(status.lines[3] ?? '', /^3 .*no answer/);
-  t.is((await run(cluster, 'echo')).status, 1);
-  const masters = await run(cluster, 'masters');
-  t.regex(masters.errors[0] ?? '', /^replica 3 \(127\.0\.0\.1:\d+\): no answer: /);
-});
-
 test('queues shows depth and lag as the masters report them', async (t) => {
   const { cluster, caller } = await startThreeReplicas(t);
   const first = Number(await caller.add(4, ['a', 'b', 'c']));
@@ -93,11 +45,11 @@ test('queues shows depth and lag as the masters report them', async (t) => {
   const { status, lines } = await run(cluster, 'queues', '--json');
   t.is(status, 0);
   const [queue_4, queue_5] = JSON.parse(lines[0] ?? '');
-  t.like(queue_4, { queue: 4, group: 0, items: 3, first_cursor: first, last_cursor: first + 2 });
+  like(t, queue_4, { queue: 4, group: 0, items: 3, first_cursor: first, last_cursor: first + 2 });
   // `handed_out` is the cursor of the last item delivered to the consumer group.
   const lag = { consumer_group: 1, acknowledged: first, handed_out: first + 2, lag_items: 2 };
   t.deepEqual(queue_4.consumer_groups, [lag]);
-  t.like(queue_5, { queue: 5, group: 1, items: 1 });
+  like(t, queue_5, { queue: 5, group: 1, items: 1 });
   const table = await run(cluster, 'queues', '--queue', '4', '--lagging');
   t.is(table.lines.length, 2);
   t.regex(table.lines[1] ?? '', new RegExp(`^ +4 +3 +${first} +${first + 2} +1 +${first} +${first + 2} +2$`));
@@ -115,26 +67,12 @@ test('peek shows items and acknowledges nothing', async (t) => {
     items.map(({ cursor, buffer_base64 }) => [cursor, Buffer.from(buffer_base64, 'base64').toString()]),
     ['a', 'b', 'c'].map((text, index) => [Number(first) + index, text]),
   );
-  t.like(items[0], { pub_id: 1, handle_id: 2, uin: '7', enqueued_at: '2023-11-14T22:13:20.005Z' });
+  like(t, items[0], { pub_id: 1, handle_id: 2, uin: '7', enqueued_at: '2023-11-14T22:13:20.005Z' });
   const after = await run(cluster, 'peek', '--queue', '4', '--group', '1', '--after', String(first), '--count', '1');
   t.is(after.lines.length, 1);
   t.regex(after.lines[0] ?? '', /^\d+ 2023-11-14T22:13:20\.005Z pub 1 handle 2 uin 7 count 0: "b"$/);
   t.is((await caller.getAll(4)).items.length, 3, 'no item was acknowledged');
   t.is((await run(cluster, 'peek', '--queue', '77', '--group', '1')).status, 1, 'no such queue');
-});
-
-fullTest('reset-fences lets consumers without locks fetch again', async (t) => {
-  const { cluster, caller } = await startThreeReplicas(t);
-  await caller.add(4, ['a']);
-  await caller.get(4, NO_CURSOR, NO_CURSOR, { fence_token: 12n });
-  await t.throwsAsync(caller.get(4, NO_CURSOR, NO_CURSOR, { process_id: 1n }), { message: 'Get: 10302' });
-  t.is((await run(cluster, 'reset-fences', '5')).status, 2, 'a forgotten --queue must not clear every queue');
-  t.is((await run(cluster, 'reset-fences', '--queue', '5')).status, 0);
-  await t.throwsAsync(caller.get(4, NO_CURSOR, NO_CURSOR, { process_id: 1n }), { message: 'Get: 10302' });
-  const { status, lines } = await run(cluster, 'reset-fences', '--queue', '4', '--group', '1');
-  t.is(status, 0);
-  t.regex(lines.join('\n'), /queue 4, consumer group 1: cleared token 12/);
-  t.is((await caller.get(4, NO_CURSOR, NO_CURSOR, { process_id: 1n })).items.length, 1);
 });
 
 // This test runs alone. A transfer has a short deadline, which it could miss while other tests start their stores on
@@ -191,26 +129,3 @@ test("each subcommand has help, and appears in the program's help and in the ref
     t.regex(help.lines[0] ?? '', /Exit codes:\n {2}0 /);
   }
 });
-
-fullTest(
-  'test_get_main prints the items of a queue, and each Get acknowledges those of the previous one',
-  async (t) => {
-    const { cluster, caller } = await startThreeReplicas(t);
-    await caller.add(4, ['a', 'b']);
-    const get = (...more: string[]) => {
-      const args = ['-f', join(cluster.folder, 'global.conf'), '-t', '1000', '-s', '1', '-q', '4', '-c', '1', ...more];
-      return runProgram(resolve('bin/test_get_main'), args);
-    };
-    const random = await get('-r', '--count', '2');
-    t.regex(random.output, /^ret 0 OK items 2 .*\n {2}cursor_id \d+ handle_id 2 uin 7 pub_id 1 count 0 "a"$/m);
-    t.is((await caller.getAll(4)).items.length, 2, 'with -r nothing is acknowledged');
-    const taken = await get('--count', '2');
-    t.is(taken.status, 0, taken.errors);
-    t.regex(taken.output, /"b"\nret 0 OK items 0 /);
-    t.is((await caller.getAll(4)).items.length, 0);
-    const wrong = await get('-q', '77', '--count', '5');
-    t.is(wrong.status, 1);
-    t.is(wrong.output.trim().split('\n').length, 1, 'it stops at the first negative code');
-    t.regex((await runProgram(resolve('bin/test_get_main'), ['--help'])).output, /It ACKNOWLEDGES/);
-  },
-);

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { storeTool } from '../../../src/ts/cli/store_tool.js';
 import { StoreCluster } from '../../store/store_fixture.js';
+import { like } from '../../support/like.js';
 
 interface Outcome {
   readonly status: number;
@@ -44,7 +45,7 @@ for (const [command, status, message] of [
 ] as const) {
   test(`${command} calls frozen replicas in parallel and gives up at its limit`, async (t) => {
     const outcome = await runAgainstFrozen(t, command.split(' '));
-    t.like(outcome, { status, concurrent: 3 });
+    like(t, outcome, { status, concurrent: 3 });
     t.regex(outcome.text, message);
   });
 }

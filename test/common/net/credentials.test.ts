@@ -7,8 +7,8 @@ import { Credentials } from '../../../src/ts/common/net/credentials.js';
 import { type TlsChoices, type TlsFiles, tlsSettingsOf } from '../../../src/ts/common/net/tls_settings.js';
 import { tlsMetrics } from '../../../src/ts/ops/tls_metrics.js';
 import { settingsOf } from '../../../src/ts/serve/options.js';
-import { scratchFolder } from '../../cli/phxqueue/fixture.js';
 import { makeCertificates } from '../../support/certificates.js';
+import { scratchFolder } from '../../support/folders.js';
 import { until } from '../../support/waiting.js';
 
 const FLAGS = { tls_cert: 'a.crt', tls_key: 'a.key', tls_ca: 'ca.crt' };

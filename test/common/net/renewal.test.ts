@@ -9,8 +9,8 @@ import { lineLogger } from '../../../src/ts/common/logger.js';
 import { Credentials } from '../../../src/ts/common/net/credentials.js';
 import type { ApiTlsSettings } from '../../../src/ts/common/net/tls_settings.js';
 import { settingsOf } from '../../../src/ts/serve/options.js';
-import { scratchFolder } from '../../cli/phxqueue/fixture.js';
 import { makeCertificates } from '../../support/certificates.js';
+import { scratchFolder } from '../../support/folders.js';
 
 const DAY_MS = 86_400_000;
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };

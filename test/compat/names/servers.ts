@@ -1,10 +1,12 @@
 /**
  * The names that only running servers show: routes, `/status` keys, metrics, and the keys that the tools print as JSON.
  */
+
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Registry } from 'prom-client';
 import type * as Metrics from '../../../src/ts/metrics.js';
+import { IS_SOAK } from '../../support/tiers.js';
 import { until } from '../../support/waiting.js';
 import { CURRENT, type Deployment, type Layout, preload, type Server, startAll, TOPIC_ID } from '../deployment.js';
 import { fixture, LAYOUT, lead, restore } from '../released_data.js';
@@ -123,7 +125,7 @@ function outputKeys(output: string): string[] {
 async function toolOutput(deployment: Deployment, build: string): Promise<string[]> {
   const names: string[] = [];
   // The generator runs outside AVA, so it cannot import the module of the tiers.
-  const in_process = build === CURRENT && process.env['PHXQUEUE_TEST_FULL'] !== '1';
+  const in_process = build === CURRENT && !IS_SOAK;
   const config = in_process ? ['--config', deployment.global_config_path] : [];
   const run = async (program: string, call: string, more: readonly string[], label = call): Promise<void> => {
     const args = [...call.split(' '), ...more];

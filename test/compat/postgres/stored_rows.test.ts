@@ -1,111 +1,10 @@
 /** The outbox and the inbox continue from the schemas and the rows that releases wrote. */
-import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
-import type { ExecutionContext } from 'ava';
 import * as sdk from '../../../src/ts/client.js';
 import * as postgres from '../../../src/ts/postgres.js';
-import {
-  assertNumbers,
-  fullPostgresTest,
-  newDatabase,
-  openPool,
-  postgresTest,
-  untilRelayed,
-} from '../../postgres/fixture.js';
-import { newName, readyBodies, SETTINGS, sharedServer } from '../../sdk/client/fixture.js';
-import { assertEventually, TEST_TIMEOUT_MS } from '../../support/waiting.js';
-import { importEntry } from '../names/sdk.js';
-import { Api } from '../serve/released_cluster.js';
-import { loadRelease } from '../serve/released_programs.js';
-import { loadRows, PREFIX, postgresFiles, type RecordedRows } from './recorded_rows.js';
+import { postgresTest } from '../../postgres/fixture.js';
+import { assertInbox, assertOutbox, type Package } from './stored_rows_setup.js';
 
-const url = await sharedServer();
-
-/** The entry points of one release. */
-type Package = Pick<typeof sdk, 'connect'> & typeof postgres;
 const THIS_RELEASE: Package = { connect: sdk.connect, ...postgres };
-
-/** Loads the fixture into a new database, with new names for its queues. */
-async function load(t: ExecutionContext, version: string, is_migrated: boolean) {
-  const [pool, prefix] = [openPool(t, await newDatabase()), newName()];
-  const files = postgresFiles(version);
-  const schema = readFileSync(files.schema, 'utf8');
-  const recorded: RecordedRows = JSON.parse(readFileSync(files.rows, 'utf8').replaceAll(`"${PREFIX}-`, `"${prefix}-`));
-  await pool.query(schema);
-  await loadRows(pool, recorded);
-  if (is_migrated) {
-    await postgres.outbox.install(pool);
-    // A process of the old release may still start.
-    await pool.query(schema);
-  }
-  return { pool, prefix, recorded };
-}
-
-async function open(t: ExecutionContext, { connect }: Package): Promise<sdk.Client> {
-  const client = await connect(url, { timeoutMs: TEST_TIMEOUT_MS });
-  t.teardown(() => client.close({ timeoutMs: 1 }));
-  return client;
-}
-
-async function assertOutbox(
-  t: ExecutionContext,
-  release: Package,
-  version: string,
-  is_migrated: boolean,
-): Promise<void> {
-  const { outbox } = release;
-  const [{ pool, prefix, recorded }, client] = [await load(t, version, is_migrated), await open(t, release)];
-  const orders = await client.createQueue<number>(`${prefix}-orders`, SETTINGS);
-  const status = (await outbox.status(pool)).find(({ queue }) => queue === orders.name);
-  t.like(status, { waiting: 5, failed: 2 });
-  const [relayed] = recorded.tables['message_ids'] ?? [];
-  const firstOf = (column: string): string => /[\w-]+/.exec(relayed?.[column] ?? '')?.[0] ?? '';
-  t.is(await outbox.messageId(pool, firstOf('outbox_ids')), firstOf('message_ids'));
-
-  t.is(await outbox.retry(pool, orders.name), 2);
-  await outbox.send(pool, orders, 8, { key: '1' });
-  const relay = outbox.relay({ pool, client, onError: () => undefined });
-  t.teardown(() => relay.close());
-  await untilRelayed(pool);
-  await assertNumbers(t, orders, 8);
-  t.like(await orders.send(7, { key: '0', dedupId: '7', dedupMode: 'pending' }), { duplicate: true });
-}
-
-async function assertInbox(
-  t: ExecutionContext,
-  release: Package,
-  version: string,
-  is_migrated: boolean,
-): Promise<void> {
-  const [{ pool, prefix, recorded }, client] = [await load(t, version, is_migrated), await open(t, release)];
-  const payments = await client.createQueue<string>(`${prefix}-payments`, { keepResults: true, ...SETTINGS });
-  const shipments = await client.createQueue<number>(`${prefix}-shipments`, SETTINGS);
-  // The test's cluster takes the place of the recorded one, whose follow-ups no other cluster may send.
-  if (recorded.tables['clusters'] !== undefined) {
-    const { cluster_id } = await new Api([url]).call<{ cluster_id: string }>('GET', `queues/${payments.name}/cluster`);
-    await pool.query('update phxqueue.clusters set id = $1', [cluster_id]);
-    await pool.query("update phxqueue.follow_ups set source = split_part(source, '@', 1) || '@' || $1", [cluster_id]);
-  }
-  const book = release.inbox.once(pool, (message: sdk.Message<string>) => {
-    message.sendOnAck(shipments, 15, { key: '1' });
-    return 'booked now';
-  });
-  payments.work((message) =>
-    message.body === 'workflow' ? message.step.run('book', () => book(message)) : book(message),
-  );
-  const resultOf = async (body: string, headers = {}): Promise<unknown> =>
-    payments.result((await payments.send(body, { headers })).id, { timeoutMs: TEST_TIMEOUT_MS });
-
-  // The inbox recognises a relayed message by its header and its body.
-  const relayed = recorded.tables['sent']?.filter(({ queue }) => queue === payments.name) ?? [];
-  const [plain, workflow] = relayed.map(({ message }) => JSON.parse(message ?? '').headers);
-  assert.ok(plain && workflow, 'the fixture has both relayed messages');
-  t.is(await resultOf('plain', plain), 'booked');
-  t.is(await resultOf('workflow', workflow), 'booked in a step');
-  await assertEventually(t, () => readyBodies(shipments), [1, 8]);
-  t.is(await resultOf('new'), 'booked now');
-  await assertEventually(t, () => readyBodies(shipments), [1, 8, 15]);
-}
 
 for (const version of ['0.4.0', '0.5.0'] as const) {
   for (const is_migrated of [false, true]) {
@@ -117,12 +16,4 @@ for (const version of ['0.4.0', '0.5.0'] as const) {
       assertInbox(t, THIS_RELEASE, version, is_migrated),
     );
   }
-
-  fullPostgresTest(`the relay and the inbox of release ${version} work on the migrated schema`, async (t) => {
-    const { folder } = await loadRelease(t, version);
-    const { connect } = await importEntry<typeof sdk>(folder, 'phxqueue/client');
-    const release = { connect, ...(await importEntry<typeof postgres>(folder, 'phxqueue/postgres')) };
-    await assertOutbox(t, release, version, true);
-    await assertInbox(t, release, version, true);
-  });
 }

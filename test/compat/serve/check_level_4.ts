@@ -1,6 +1,7 @@
 /** Checks that the states of `level_4_states.ts` take effect. */
 import type { ExecutionContext } from 'ava';
 import { type Client, connect, type Message } from '../../../src/ts/client.js';
+import { like } from '../../support/like.js';
 import { assertEventually, TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { UNIQUE } from './level_4_states.js';
 import { ADMIN_SECRET, type Api, type Contents, type FixtureCluster, PLACES } from './released_cluster.js';
@@ -44,9 +45,9 @@ async function assertWorkflowsResume(t: ExecutionContext, client: Client, place:
 async function assertUniqueIdsHold(t: ExecutionContext, api: Api, queue: string, idOf: IdOf): Promise<void> {
   const send = (fields: object): Promise<{ results: { id: string }[] }> =>
     api.call('POST', `queues/${queue}/messages`, { messages: [{ body: '"again"', ...fields }] });
-  t.like(await send(UNIQUE.pending), { results: [{ id: idOf(queue, 'export'), duplicate: true }] });
+  like(t, await send(UNIQUE.pending), { results: [{ id: idOf(queue, 'export'), duplicate: true }] });
   const [third] = (await send(UNIQUE.replace)).results;
-  t.like(await api.call('GET', `queues/${queue}/messages/${idOf(queue, 'second draft')}`), {
+  like(t, await api.call('GET', `queues/${queue}/messages/${idOf(queue, 'second draft')}`), {
     groups: [{ outcome: 'replaced', replaced_by: third?.id }],
   });
 }
@@ -58,7 +59,7 @@ async function assertNoRetries(t: ExecutionContext, api: Api, queue: string, idO
   const statusOf = async (body: string): Promise<Record<string, unknown> | undefined> =>
     (await api.call<{ groups: Record<string, unknown>[] }>('GET', `queues/${queue}/messages/${idOf(queue, body)}`))
       .groups[0];
-  t.like(await statusOf('fragile'), { state: 'dead', attempts: 1 });
+  like(t, await statusOf('fragile'), { state: 'dead', attempts: 1 });
   await assertEventually(t, async () => (await statusOf('running'))?.['outcome'], 'aborted');
 }
 

@@ -1,6 +1,7 @@
 /** Checks that the states of `level_5_states.ts` take effect. */
 import type { ExecutionContext } from 'ava';
 import * as sdk from '../../../src/ts/client.js';
+import { like } from '../../support/like.js';
 import { type IdOf, PATIENT } from './check_level_4.js';
 import { consume } from './check_states.js';
 import { sagas } from './level_5_states.js';
@@ -35,7 +36,7 @@ async function assertIdsLast(t: ExecutionContext, queue: sdk.Queue<string>, idOf
   t.is(await queue.result({ dedupId: 'paid' }, PATIENT), 'charge 17');
   await queue.cancel(idOf(queue.name, 'later'));
   const sent = await queue.send('again', { dedupId: 'export', dedupMode: 'pending' });
-  t.like(sent, { id: idOf(queue.name, 'earlier'), duplicate: true });
+  like(t, sent, { id: idOf(queue.name, 'earlier'), duplicate: true });
 }
 
 async function assertRefund(t: ExecutionContext, api: Api, queue: sdk.Queue<string>, receipt = ''): Promise<void> {

@@ -1,5 +1,6 @@
 /** Checks the states that `write_states.ts` wrote. */
 import type { ExecutionContext } from 'ava';
+import { like } from '../../support/like.js';
 import { assertEventually } from '../../support/waiting.js';
 import { Api, type FixtureCluster, PLACES, type RecordedSend, secretOf, WRITTEN_AT_MS } from './released_cluster.js';
 
@@ -18,12 +19,12 @@ export async function assertRemembers(
 ): Promise<void> {
   const repetitions = sends.map(async ({ queue, request, ids }) => {
     const results = ids.map((id) => ({ id, duplicate: true }));
-    t.like(await api.call('POST', `queues/${queue}/messages`, request), { results });
+    like(t, await api.call('POST', `queues/${queue}/messages`, request), { results });
   });
   await Promise.all(repetitions);
   for (const queue of PLACES) {
     const worker = new Api(cluster.urls, secretOf(queue));
-    t.like(await worker.call('GET', `queues/${queue}/dead-letters`), { messages: [{ reason: 'card declined' }] });
+    like(t, await worker.call('GET', `queues/${queue}/dead-letters`), { messages: [{ reason: 'card declined' }] });
     await t.throwsAsync(worker.call('GET', 'keys'), { code: 'forbidden' });
     await t.throwsAsync(new Api(cluster.urls, secretOf(`${queue}-revoked`)).call('GET', 'whoami'), {
       code: 'unauthorized',
@@ -41,7 +42,7 @@ export async function consume(api: Api, queue: string, group: string): Promise<u
 /** Checks the rest of a queue once its message in flight is acknowledged. */
 export async function assertDelivers(t: ExecutionContext, api: Api, queue: string): Promise<void> {
   t.deepEqual(await consume(api, queue, 'billing'), ['blocked']);
-  t.like(await api.call('POST', `queues/${queue}/dead-letters/redrive`, { all: true }), { count: 1 });
+  like(t, await api.call('POST', `queues/${queue}/dead-letters/redrive`, { all: true }), { count: 1 });
   t.deepEqual(await consume(api, queue, 'billing'), ['dead']);
   const due = ['backoff', 'dead', 'history', 'in flight', 'ready', 'redriven'];
   await api.call('POST', `queues/${queue}/groups/audit/resume`);

@@ -4,7 +4,8 @@ import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
 import { decodeFrame, encodeFrame } from '../../../src/ts/common/stream_frames.js';
 import { versionOf } from '../../../src/ts/common/stream_versions.js';
-import { startCluster } from '../../serve/fixture.js';
+import { like } from '../../support/like.js';
+import { startCluster } from '../../support/processes.js';
 import { withoutAdditions } from '../shape.js';
 import { FRAMES_FILE, openByteStream, type RecordedFrame } from './recorded_frames.js';
 import {
@@ -42,7 +43,7 @@ function receiptOf(json: string): string | undefined {
 test('each kind of frame of release 0.3.0 is decoded, and encoded to the same bytes', (t) => {
   t.deepEqual([...new Set(frames.map(({ fields }) => fields.kind))].sort(), [0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
   for (const { hex, fields } of frames) {
-    t.like(decode(Buffer.from(hex, 'hex')), fields);
+    like(t, decode(Buffer.from(hex, 'hex')), fields);
     t.is(encodeFrame(fields).toString('hex'), hex);
   }
 });

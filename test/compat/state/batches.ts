@@ -1,7 +1,7 @@
 /** Produces logs with large sends, leases and acks, which the pair simulator lacks. */
 import type { QueueSettings } from '../../../src/ts/protocol/messages.js';
-import { Random } from '../../sim/random.js';
 import type * as Fixture from '../../store/named/replicated/leases/fixture.js';
+import { Random } from '../../support/random.js';
 import { valueOfCommands } from './recorded_logs.js';
 
 const RANDOM_COMMANDS = 120;

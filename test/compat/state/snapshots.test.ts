@@ -6,11 +6,11 @@ import { readFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
 import test from 'ava';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
-import { IS_FULL } from '../../support/tiers.js';
+import { IS_SOAK } from '../../support/tiers.js';
 import { applyValue, digestOf, digestOfResults, logsFile, operationsIn, type RecordedLog } from './recorded_logs.js';
 
 /** Only the full tier finds the exact instance of a difference. */
-const INSTANCES_PER_SNAPSHOT = IS_FULL ? 1 : 8;
+const INSTANCES_PER_SNAPSHOT = IS_SOAK ? 1 : 8;
 
 function readLogs(file: string): RecordedLog[] {
   return JSON.parse(gunzipSync(readFileSync(file)).toString());
@@ -53,7 +53,7 @@ for (const [version, kind] of [
 
   test(`a replica that restores snapshots amid the ${kind} logs of release ${version} reaches the same states`, (t) => {
     t.deepEqual(
-      (IS_FULL ? logs : logs.slice(0, 2)).flatMap((log) => firstDifference(log, true)),
+      (IS_SOAK ? logs : logs.slice(0, 2)).flatMap((log) => firstDifference(log, true)),
       [],
     );
   });

@@ -8,6 +8,7 @@ import {
   loadStoreConf,
   type StoreConf,
 } from '../../../src/ts/config/server/server_conf.js';
+import { like } from '../../support/like.js';
 import { temporaryFolder, writeFiles } from '../files.js';
 
 const minimal = `[Server]
@@ -32,21 +33,21 @@ test('every sample loads without a warning', (t) => {
   const onWarning = (line: string): void => t.fail(line);
   for (const n of [0, 1, 2]) {
     const store = loadStoreConf(`etc/store_server.${n}.conf`, { onWarning });
-    t.like(store, { topic: 'test', groups: 1, data_dir: `./data/store.${n}`, engine: 'auto', unsafe_no_sync: false });
-    t.like(store, { paxos_port: 5101 + 100 * n, admin: { ip: '127.0.0.1', port: 5190 + 100 * n } });
-    t.like(store.server, {
+    like(t, store, { topic: 'test', groups: 1, data_dir: `./data/store.${n}`, engine: 'auto', unsafe_no_sync: false });
+    like(t, store, { paxos_port: 5101 + 100 * n, admin: { ip: '127.0.0.1', port: 5190 + 100 * n } });
+    like(t, store.server, {
       bind_ip: '127.0.0.1',
       listen_ip: '127.0.0.1',
       port: 5100 + 100 * n,
       socket_timeout_ms: 120000,
     });
-    t.like(store.log, { dir: `./log/store.${n}`, level: 0, json: false });
+    like(t, store.log, { dir: `./log/store.${n}`, level: 0, json: false });
     t.is(loadStoreConf(`etc/rich/store_server.${n}.conf`, { onWarning }).topic, 'orders');
     const consumer = loadConsumerConf(`etc/consumer_server.${n}.conf`, { onWarning });
-    t.like(consumer, { ip: '127.0.0.1', port: 8001 + n, topic: 'test', nproc: 2, shm_key_base: 53460 + n });
-    t.like(consumer, { log: { dir: `./log/consumer.${n}`, level: 0 }, admin: { port: 8091 + n } });
+    like(t, consumer, { ip: '127.0.0.1', port: 8001 + n, topic: 'test', nproc: 2, shm_key_base: 53460 + n });
+    like(t, consumer, { log: { dir: `./log/consumer.${n}`, level: 0 }, admin: { port: 8091 + n } });
     t.is(loadConsumerConf(`etc/rich/consumer_server.${n}.conf`, { onWarning }).topic, 'orders');
-    t.like(loadLockConf(`etc/lock_server.${n}.conf`, { onWarning }), { groups: 1, paxos_port: 7101 + 100 * n });
+    like(t, loadLockConf(`etc/lock_server.${n}.conf`, { onWarning }), { groups: 1, paxos_port: 7101 + 100 * n });
     t.is(loadSchedulerConf(`etc/scheduler_server.${n}.conf`, { onWarning }).server.port, 6100 + 100 * n);
   }
 });
@@ -54,7 +55,7 @@ test('every sample loads without a warning', (t) => {
 test('absent keys take their defaults', (t) => {
   const { conf, warnings } = load(t, minimal);
   t.deepEqual(warnings, []);
-  t.like(conf, { groups: 100, engine: 'auto', unsafe_no_sync: false, admin: null, file: 'store.conf' });
+  like(t, conf, { groups: 100, engine: 'auto', unsafe_no_sync: false, admin: null, file: 'store.conf' });
   t.deepEqual(conf.log, { dir: 'log', level: 0, json: false, file_bytes_max: 64 * 1024 * 1024, files_max: 10 });
   t.is(conf.server.listen_ip, '10.0.0.1');
 });
@@ -87,7 +88,7 @@ test('reads the keys that the C++ original lacks', (t) => {
   const log = '[Log]\nLogDir = ~/l\nJson = 1\nMaxFileBytes = 5000\nMaxFiles = 2\n';
   const more = `NGroup = 1\nEngine = portable\nUnsafeNoSync = 1\n[Admin]\nPort = 0\n${log}`;
   const { conf } = load(t, minimal + more);
-  t.like(conf, { engine: 'portable', unsafe_no_sync: true, admin: { ip: '127.0.0.1', port: 0 } });
+  like(t, conf, { engine: 'portable', unsafe_no_sync: true, admin: { ip: '127.0.0.1', port: 0 } });
   t.deepEqual(conf.log, { dir: join(homedir(), 'l'), level: 0, json: true, file_bytes_max: 5000, files_max: 2 });
 });
 
@@ -148,7 +149,7 @@ test('a consumer has one worker by default', (t) => {
   const base = temporaryFolder(t);
   const consumer = { ip: '127.0.0.1', port: 8001, topic: 'test', phxqueueGlobalConfigPath: 'g.conf' };
   writeFiles(base, { 'c.conf': { consumer } });
-  t.like(loadConsumerConf('c.conf', { base }), { nproc: 1, admin: null, global_config_path: 'g.conf' });
+  like(t, loadConsumerConf('c.conf', { base }), { nproc: 1, admin: null, global_config_path: 'g.conf' });
 });
 
 test('maps handler modules by handle_id, and uses the first entry of a repeated id', (t) => {
@@ -163,7 +164,7 @@ test('maps handler modules by handle_id, and uses the first entry of a repeated 
   const warnings: string[] = [];
   const conf = loadConsumerConf('c.conf', { base, onWarning: (line) => warnings.push(line) });
   t.deepEqual(conf.handler_modules, { 7: 'seven.js', 8: 'eight.js' });
-  t.like(conf, { on_error: 'hold', handlers_concurrent_max: 5 });
+  like(t, conf, { on_error: 'hold', handlers_concurrent_max: 5 });
   t.deepEqual(warnings, ['c.conf: consumer.handlers[2]: id 7 is given twice; remove one of the two']);
   writeFiles(base, { 'd.conf': { consumer: { ...consumer, handlers: [{ handle_id: 7 }] } } });
   t.throws(() => loadConsumerConf('d.conf', { base }), {

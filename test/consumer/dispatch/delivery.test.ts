@@ -10,6 +10,7 @@ import { PhxError } from '../../../src/ts/errors.js';
 import { createConsumer, gate, textOf, WITH_RETRIES } from '../../support/consumers.js';
 import { fastPollingQueue } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
+import { like } from '../../support/like.js';
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
@@ -194,7 +195,7 @@ test('with on_error hold, dead-letters an item at the end of its retry chain and
   await store.until(() => store.acknowledged(0) === 2, 'both are acknowledged');
   t.deepEqual(seen, ['a 1', 'a 2', 'a 3', 'b 1']);
   const letter: unknown = JSON.parse(readFileSync(dead_letter_path, 'utf8'));
-  t.like(letter, { cursor_id: '1', count: 2 });
+  like(t, letter, { cursor_id: '1', count: 2 });
 });
 
 test('passes a fetch to a batch handler, applies its per-item results, and keeps the order of keys', async (t) => {
@@ -285,7 +286,7 @@ test('keeps the signal when a context is copied', async (t) => {
   consumer.start();
   await store.until(() => store.acknowledged(0) === 1, 'the item is acknowledged');
   const location = { topic_id: 1000, consumer_group_id: 1, store_id: 1, queue_id: 0, fence_token: 0n };
-  t.like(copies[0], { ...location, cursor_id: 1n, attempt: 1 });
+  like(t, copies[0], { ...location, cursor_id: 1n, attempt: 1 });
   t.false(copies[0]?.signal.aborted);
 });
 

@@ -10,6 +10,7 @@ import { QueueSession } from '../../../src/ts/consumer/fetch/session.js';
 import { gate } from '../../support/consumers.js';
 import { deploy, fastPollingQueue } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
+import { like } from '../../support/like.js';
 
 const LONG_MS = 2_000_000;
 
@@ -111,7 +112,7 @@ test.serial('fetches again as soon as an item is finished if items are rare', as
 test.serial('shortens the pause after a small result by the time that the Get waited', async (t) => {
   const paused = new Promise((resolve) => t.teardown(consumer_events.pause.subscribe(resolve)));
   const { loop, seen } = await serve(t, { wait_ms: LONG_MS / 4, items: 20, pause_ms: LONG_MS });
-  t.like(await paused, { wait_ms: (3 * LONG_MS) / 4 });
+  like(t, await paused, { wait_ms: (3 * LONG_MS) / 4 });
   await loop.stop(0);
   t.is(seen.gets, 1);
 });

@@ -2,6 +2,7 @@ import test from 'ava';
 import { createConsumer, gate } from '../../support/consumers.js';
 import { fastPollingQueue } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
+import { like } from '../../support/like.js';
 
 const LIMITED = {
   queue_infos: [fastPollingQueue(1, '0'), fastPollingQueue(2, '5-6')],
@@ -20,7 +21,7 @@ test('takes one token per limited item from the master of the first queue, and n
   store.put(5, [queueItem('d')]);
   consumer.start();
   await store.until(() => store.acknowledged(0) === 4 && store.acknowledged(5) === 1, 'all are acknowledged');
-  t.like(store.tokens_asked[0], { queue_id: 0, consumer_group_id: 1, pub_id: 1, queue_info_id: 1, handle_id: 1 });
+  like(t, store.tokens_asked[0], { queue_id: 0, consumer_group_id: 1, pub_id: 1, queue_info_id: 1, handle_id: 1 });
   t.is(store.tokens_granted, 3);
 });
 

@@ -4,6 +4,7 @@ import test from 'ava';
 import { parseInstant } from '../../../src/ts/gateway/api/fields.js';
 import { ROUTES } from '../../../src/ts/gateway/api/routes.js';
 import { OPENAPI_ROUTE } from '../../../src/ts/gateway/http/openapi.js';
+import { like } from '../../support/like.js';
 import { shareGateway } from '../fixture.js';
 import { openQueue } from './requests.js';
 
@@ -121,16 +122,16 @@ test('a field takes a number or a boolean as text, a choice in any letter case, 
   const settings = { lease_ms: '5000', keep_results: 'TRUE', max_attempts: null, rate_per_s: null };
   await queue.call('PATCH', '', { rate_per_s: 5 });
   const { body } = await queue.call('PATCH', '', settings);
-  t.like(body, { lease_ms: 5_000, keep_results: true, max_attempts: 5, rate_per_s: null });
+  like(t, body, { lease_ms: 5_000, keep_results: true, max_attempts: 5, rate_per_s: null });
   await queue.call('POST', '/messages', { messages: [{ body: 'a', headers: { a: null } }], producer: null });
-  t.like((await queue.call('GET', '/messages?state=READY')).body.messages, [{ body: 'a' }]);
-  t.like((await queue.call('POST', '/receive', { max: '2', group: null })).body.messages, [{ body: 'a' }]);
+  like(t, (await queue.call('GET', '/messages?state=READY')).body.messages, [{ body: 'a' }]);
+  like(t, (await queue.call('POST', '/receive', { max: '2', group: null })).body.messages, [{ body: 'a' }]);
 });
 
 test('the reply to a purge can be passed back as a group', async (t) => {
   const queue = await openQueue(api);
   const { body } = await queue.call('POST', '/groups/default/purge', {});
-  t.like(await queue.call('PUT', '/groups/default', body), { status: 200 });
+  like(t, await queue.call('PUT', '/groups/default', body), { status: 200 });
 });
 
 test('a value of the wrong type gets a problem that names both types', async (t) => {
@@ -152,14 +153,14 @@ test('every route refuses an unknown field or query parameter, and suggests the 
     for (const known of [...Object.keys(query?.properties ?? {}), undefined]) {
       const field = `${known ?? 'unheard_of'}x`;
       const problem = (await api.call(method, `${path}?${field}=1`)).body;
-      t.like(problem, { code: INVALID, field }, name);
+      like(t, problem, { code: INVALID, field }, name);
       if (known !== undefined) t.is(problem.detail, `${field} is not a known query parameter: did you mean ${known}?`);
     }
     if (method === 'GET' || has_raw_body === true) continue;
     for (const known of [...Object.keys(body?.properties ?? {}), undefined]) {
       const field = `${known ?? 'unheard_of'}x`;
       const problem = (await api.call(method, path, { [field]: 1 })).body;
-      t.like(problem, { code: INVALID, field }, name);
+      like(t, problem, { code: INVALID, field }, name);
       if (known !== undefined) t.is(problem.detail, `${field} is not a known field: did you mean ${known}?`);
     }
   }
@@ -188,8 +189,8 @@ test('a body that is not a reasonable JSON object is refused before it is parsed
 });
 
 test('an unknown path, method or encoding gets a problem document', async (t) => {
-  t.like(await api.call('GET', '/v1/queue'), { status: 404, body: { code: 'route_not_found' } });
-  t.like(await api.call('GET', '/v1/queues/%E0'), { status: 400, body: { code: 'invalid_request' } });
+  like(t, await api.call('GET', '/v1/queue'), { status: 404, body: { code: 'route_not_found' } });
+  like(t, await api.call('GET', '/v1/queues/%E0'), { status: 400, body: { code: 'invalid_request' } });
   const { status, headers, body } = await api.call('GET', '/v1/queues/q/receive');
   t.deepEqual([status, headers.get('allow'), body.code], [405, 'POST', 'method_not_allowed']);
 });

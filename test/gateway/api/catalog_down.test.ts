@@ -1,11 +1,12 @@
-/** What a node confirms without the catalog. test/serve/stores_faults.test.ts stops the catalog's store for real. */
+/** What a node confirms without the catalog. test/system/serve/long/stores_faults.test.ts stops the catalog's store for real. */
 import test, { type ExecutionContext } from 'ava';
 import { problemOf } from '../../../src/ts/gateway/api/problem.js';
 import type { Call } from '../../../src/ts/gateway/api/route.js';
 import { ROUTES } from '../../../src/ts/gateway/api/routes.js';
 import { QueueError } from '../../../src/ts/protocol/queues/errors.js';
 import { StoreDownError } from '../../../src/ts/store_client/queues/store_outages.js';
-import { startVirtual } from '../../store/named/master/background/virtual_store.js';
+import { like } from '../../support/like.js';
+import { startVirtual } from '../../support/virtual_store.js';
 
 const UNAVAILABLE = { reason: 'unavailable' };
 
@@ -33,8 +34,8 @@ async function setUp(t: ExecutionContext) {
 
 test('a queue is confirmed only if it has the given settings', async (t) => {
   const call = await setUp(t);
-  t.like(await call('createQueue', { body: { max_attempts: 3 } }), { name: 'orders' });
-  t.like(await t.throwsAsync(call('createQueue', { body: { max_attempts: 4 } })), UNAVAILABLE);
+  like(t, await call('createQueue', { body: { max_attempts: 3 } }), { name: 'orders' });
+  like(t, await t.throwsAsync(call('createQueue', { body: { max_attempts: 4 } })), UNAVAILABLE);
 });
 
 test('tags that the node cannot read are not reported as different', async (t) => {
@@ -44,10 +45,10 @@ test('tags that the node cannot read are not reported as different', async (t) =
 
 test('a group is confirmed only if the request would change nothing', async (t) => {
   const call = await setUp(t);
-  t.like(await call('putGroup', { body: { paused: false } }), { name: 'default' });
+  like(t, await call('putGroup', { body: { paused: false } }), { name: 'default' });
   const changes = [{ body: { paused: true } }, { body: { max_attempts: 4 } }];
   for (const request of [...changes, { body: {}, params: { queue: 'orders', group: 'new' } }]) {
-    t.like(await t.throwsAsync(call('putGroup', request)), UNAVAILABLE);
+    like(t, await t.throwsAsync(call('putGroup', request)), UNAVAILABLE);
   }
 });
 
@@ -58,9 +59,9 @@ test("a client's test of its connection succeeds, and any other listing fails", 
     next: null,
     partial: true,
   });
-  t.like(await t.throwsAsync(call('listQueues', { query: { limit: 2, counts: false } })), UNAVAILABLE);
+  like(t, await t.throwsAsync(call('listQueues', { query: { limit: 2, counts: false } })), UNAVAILABLE);
 });
 
 test('the problem of a store that is down names the store, so that a client does not wait for it', (t) => {
-  t.like(problemOf(new StoreDownError(2, false)), { code: 'unavailable', down_store: 2 });
+  like(t, problemOf(new StoreDownError(2, false)), { code: 'unavailable', down_store: 2 });
 });

@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import test from 'ava';
 import { REQUESTS_MS_MAX } from '../../../src/ts/common/turn_budget.js';
+import { like } from '../../support/like.js';
 import { shareGateway } from '../fixture.js';
 
 const api = shareGateway();
@@ -18,9 +19,9 @@ const pathOfNewQueue = async () => `/v1/queues/${await api.newQueue()}`;
 
 test('a repeated update does not reverse a later one', async (t) => {
   const [path, id] = [await pathOfNewQueue(), randomUUID()];
-  t.like((await stamped('PATCH', path, { max_attempts: 7 }, { id, age_ms: 5 })).body, { max_attempts: 7 });
+  like(t, (await stamped('PATCH', path, { max_attempts: 7 }, { id, age_ms: 5 })).body, { max_attempts: 7 });
   await api.call('PATCH', path, { max_attempts: 8 });
-  t.like(await stamped('PATCH', path, { max_attempts: 7 }, { id }), { status: 200, body: { max_attempts: 8 } });
+  like(t, await stamped('PATCH', path, { max_attempts: 7 }, { id }), { status: 200, body: { max_attempts: 8 } });
 });
 
 test('a repeated purge returns its first count, and spares later messages', async (t) => {
@@ -28,7 +29,7 @@ test('a repeated purge returns its first count, and spares later messages', asyn
   await api.call('POST', `${path}/messages`, { messages: [{ body: 'a' }, { body: 'b' }] });
   await stamped('POST', `${path}/groups/default/purge`, {}, { id });
   await api.call('POST', `${path}/messages`, { messages: [{ body: 'c' }] });
-  t.like((await stamped('POST', `${path}/groups/default/purge`, {}, { id, age_ms: 5 })).body, { count: 2, ready: 1 });
+  like(t, (await stamped('POST', `${path}/groups/default/purge`, {}, { id, age_ms: 5 })).body, { count: 2, ready: 1 });
 });
 
 test('a repeated deletion succeeds, and spares a newer queue of the same name', async (t) => {
@@ -44,7 +45,7 @@ for (const ago_ms of [3_600_000, -3_600_000]) {
   test(`a request that was sent ${ago_ms} ms ago changes nothing, and its reply has the server's time`, async (t) => {
     const [path, before_ms] = [await pathOfNewQueue(), Date.now()];
     const { status, body, headers } = await stamped('DELETE', path, {}, { ago_ms });
-    t.like({ status, ...body }, { status: 503, retryable: true, outcome_unknown: false });
+    like(t, { status, ...body }, { status: 503, retryable: true, outcome_unknown: false });
     t.true(Number(headers.get('phxqueue-time')) >= before_ms);
     t.is((await api.call('GET', path)).status, 200);
   });
@@ -64,7 +65,7 @@ test('a request without a stamp has no effect if its caller has already closed t
   const socket = connect(api.gateway.port, '127.0.0.1');
   socket.end(`POST ${path}/groups/default/pause HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n`).resume();
   await once(socket, 'close');
-  t.like((await api.call('PATCH', path, { max_attempts: 2 })).body, { groups: [{ paused: false }] });
+  like(t, (await api.call('PATCH', path, { max_attempts: 2 })).body, { groups: [{ paused: false }] });
 });
 
 test.serial(
@@ -79,6 +80,6 @@ test.serial(
     subscribe('http.server.request.start', useUpTurn);
     t.teardown(() => unsubscribe('http.server.request.start', useUpTurn));
     await Promise.all(sockets.map((socket) => once(socket.end(head(`POST ${path}/groups/default/pause`)), 'close')));
-    t.like((await api.call('PATCH', path, { max_attempts: 2 })).body, { groups: [{ paused: false }] });
+    like(t, (await api.call('PATCH', path, { max_attempts: 2 })).body, { groups: [{ paused: false }] });
   },
 );

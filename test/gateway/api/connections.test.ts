@@ -2,6 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import type { GatewayContext } from '../../../src/ts/gateway/api/route.js';
 import type { GatewayOptions } from '../../../src/ts/gateway/gateway.js';
+import { like } from '../../support/like.js';
 import { RawConnection } from '../../support/raw_connection.js';
 import { until } from '../../support/waiting.js';
 import { addGateway, shareGateway } from '../fixture.js';
@@ -35,7 +36,7 @@ test.serial('a silent connection, slow headers and a slow body get 408 and are c
   const { connect, idle, queue } = await setUp(t, { headers_timeout_ms: 200, request_timeout_ms: 400 });
   const texts = ['', 'POST /v1/queues HTTP/1.1\r\nHost: loc', postText(`${queue.path}/send`, 'half', 8)];
   for (const connection of await Promise.all(texts.map(connect))) {
-    t.like(await replyOf(connection), { status: 408, code: 'request_timeout', outcome_unknown: false });
+    like(t, await replyOf(connection), { status: 408, code: 'request_timeout', outcome_unknown: false });
     t.is(await connection.end(), '');
   }
   await idle();
@@ -45,7 +46,7 @@ test.serial('a silent connection, slow headers and a slow body get 408 and are c
 test.serial('a long poll outlasts the time limit for a request, and an idle connection is then closed', async (t) => {
   const { connect, queue } = await setUp(t, { headers_timeout_ms: 2_000, request_timeout_ms: 2_000, keep_alive_ms: 1 });
   const connection = await connect(postText(`${queue.path}/receive`, '{"wait_ms":3000}'));
-  t.like(await replyOf(connection), { messages: [] });
+  like(t, await replyOf(connection), { messages: [] });
   t.is(await connection.end(), '');
 });
 
@@ -54,7 +55,7 @@ test('connections beyond the limit are closed at once', async (t) => {
   const first = await connect();
   t.is(await (await connect()).end(), '');
   first.send(postText(`${queue.path}/send`, 'm'));
-  t.like(await replyOf(first), { duplicate: false });
+  like(t, await replyOf(first), { duplicate: false });
 });
 
 test('an oversized request is refused before it has arrived', async (t) => {
@@ -67,9 +68,9 @@ test('an oversized request is refused before it has arrived', async (t) => {
     postText(`${queue.path}/nack`, '', MIB),
     `${chunked}${(2 * MIB).toString(16)}\r\n${'x'.repeat(MIB + 1)}`,
   ];
-  for (const text of texts) t.like(await replyOf(await connect(text)), { status: 413, code: 'request_too_large' });
-  t.like(await replyOf(await connect(postText(`/${'x'.repeat(20_000)}`, ''))), { code: 'headers_too_large' });
-  t.like(await replyOf(await connect('hello\r\n\r\n')), { status: 400, code: 'invalid_request' });
+  for (const text of texts) like(t, await replyOf(await connect(text)), { status: 413, code: 'request_too_large' });
+  like(t, await replyOf(await connect(postText(`/${'x'.repeat(20_000)}`, ''))), { code: 'headers_too_large' });
+  like(t, await replyOf(await connect('hello\r\n\r\n')), { status: 400, code: 'invalid_request' });
   await idle();
   t.is((await queue.get()).sent, 0);
 });
@@ -78,7 +79,7 @@ test('a body that is longer than its Content-Length is not stored in part', asyn
   const { connect, idle, queue } = await setUp(t);
   const body = 'äöü {"amount":100}';
   const connection = await connect(postText(`${queue.path}/send`, body, body.length));
-  t.like(await replyOf(connection), { code: 'invalid_request' });
+  like(t, await replyOf(connection), { code: 'invalid_request' });
   await idle();
   t.is((await queue.get()).sent, 0);
 });
@@ -88,7 +89,7 @@ test('the reply to malformed bytes does not deny the effect of a request before 
   const connection = await connect(postText(`${queue.path}/receive`, LONG_POLL));
   await until('the worker waits', async () => (await queue.get()).groups[0].workers > 0);
   connection.send('}\r\n\r\n');
-  t.like(await replyOf(connection), { code: 'invalid_request', outcome_unknown: true });
+  like(t, await replyOf(connection), { code: 'invalid_request', outcome_unknown: true });
 });
 
 test('an overloaded gateway answers 429 with Retry-After, and recovers', async (t) => {
@@ -96,11 +97,11 @@ test('an overloaded gateway answers 429 with Retry-After, and recovers', async (
   const upload = await connect(postText(`${queue.path}/send`, 'x'.repeat(90_000), 90_001));
   await until('the upload is counted', () => context.traffic.bytes > 90_000);
   const refused = await replyOf(await connect(postText(`${queue.path}/send`, 'm')));
-  t.like(refused, { status: 429, code: 'overloaded', retryable: true, outcome_unknown: false, retry_after: '1' });
+  like(t, refused, { status: 429, code: 'overloaded', retryable: true, outcome_unknown: false, retry_after: '1' });
   upload.send('x');
-  t.like(await replyOf(upload), { duplicate: false });
+  like(t, await replyOf(upload), { duplicate: false });
   await idle();
-  t.like((await own.call('GET', queue.path)).body, { sent: 1 });
+  like(t, (await own.call('GET', queue.path)).body, { sent: 1 });
 });
 
 test("uploads that fill a queue's share hold up neither its workers nor another queue", async (t) => {
@@ -130,13 +131,13 @@ test.serial('a receive that finds no room for its reply gets 429, and costs no a
     await until('the listing is counted', () => context.traffic.bytes > 20 * MIB);
     return lease(name, options);
   };
-  t.like((await own.call('POST', `${queue.path}/receive`, {})).body, { code: 'overloaded', outcome_unknown: false });
+  like(t, (await own.call('POST', `${queue.path}/receive`, {})).body, { code: 'overloaded', outcome_unknown: false });
   t.is((await own.call('GET', `${queue.path}/messages`)).status, 429);
   t.is((await own.call('GET', queue.path)).status, 200);
   unread?.close();
   await idle();
-  t.like((await queue.get()).groups[0], { received: 1, in_flight: 0 });
-  t.like(await queue.receive({ max: 1 }), [{ attempt: 1 }]);
+  like(t, (await queue.get()).groups[0], { received: 1, in_flight: 0 });
+  like(t, await queue.receive({ max: 1 }), [{ attempt: 1 }]);
 });
 
 test('a full queue answers 429 with Retry-After, or an error for each message of a batch', async (t) => {
@@ -146,7 +147,7 @@ test('a full queue answers 429 with Retry-After, or an error for each message of
   const raw = await queue.call('POST', '/send', body);
   t.deepEqual([raw.status, raw.body.code, raw.headers.get('retry-after')], [429, 'queue_full', '1']);
   const error = { code: 'queue_full', retryable: true, outcome_unknown: false };
-  t.like(await queue.post('/messages', { messages: [{ body }] }), { results: [{ error }] });
+  like(t, await queue.post('/messages', { messages: [{ body }] }), { results: [{ error }] });
 });
 
 test('a closing gateway ends long polls, finishes uploads, and answers new requests with 503', async (t) => {
@@ -161,11 +162,11 @@ test('a closing gateway ends long polls, finishes uploads, and answers new reque
   const closed = own.gateway.close();
   t.deepEqual((await replyOf(poll)).messages, []);
   late.send(late_text.slice(10));
-  t.like(await replyOf(late), { status: 503, code: 'unavailable', outcome_unknown: false, retry_after: '1' });
+  like(t, await replyOf(late), { status: 503, code: 'unavailable', outcome_unknown: false, retry_after: '1' });
   upload.send('b');
-  t.like(await replyOf(upload), { duplicate: false });
+  like(t, await replyOf(upload), { duplicate: false });
   await closed;
-  t.like(await queue.receive(), [{ body: 'ab', attempt: 1 }, undefined]);
+  like(t, await queue.receive(), [{ body: 'ab', attempt: 1 }, undefined]);
 });
 
 test('a client that hangs up during a long poll costs no attempt, also with pipelined requests', async (t) => {
@@ -175,7 +176,7 @@ test('a client that hangs up during a long poll costs no attempt, also with pipe
   connection.close();
   await idle();
   await queue.send('m');
-  t.like(await queue.receive(), [{ attempt: 1 }]);
+  like(t, await queue.receive(), [{ attempt: 1 }]);
   t.is((await queue.get()).groups[0].received, 1);
 });
 
@@ -193,7 +194,7 @@ test('a client that hangs up just as its message is leased costs no attempt', as
   connection.send(postText(`${queue.path}/receive`, LONG_POLL));
   await connection.end();
   await idle();
-  t.like(await queue.receive(), [{ attempt: 1 }]);
+  like(t, await queue.receive(), [{ attempt: 1 }]);
 });
 
 for (const late of ['release', 'lease']) {
@@ -236,7 +237,7 @@ test.serial('a client that stops reading a large reply is disconnected, and cost
     const [{ received, ready }] = (await queue.get()).groups;
     return received === 4 && ready === 4;
   });
-  t.like(await queue.receive({ max: 1 }), [{ attempt: 1 }]);
+  like(t, await queue.receive({ max: 1 }), [{ attempt: 1 }]);
 });
 
 test('a closing gateway refuses a new SQS request', async (t) => {
@@ -261,5 +262,5 @@ test('an upgrade behind an unanswered request closes the connection, which is no
 test('a malformed Content-Type gets 415', async (t) => {
   const { path } = await openQueue(api);
   const { body } = await api.call('POST', `${path}/send`, 'm', { headers: { 'content-type': 'no type' } });
-  t.like(body, { status: 415, code: 'unsupported_media_type' });
+  like(t, body, { status: 415, code: 'unsupported_media_type' });
 });

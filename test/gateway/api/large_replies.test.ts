@@ -6,6 +6,7 @@ import { ROUTES } from '../../../src/ts/gateway/api/routes.js';
 import { gzip } from '../../../src/ts/protocol/compression.js';
 import { BATCH_BYTES_MAX } from '../../../src/ts/protocol/queues/limits.js';
 import type { Message } from '../../../src/ts/store_client/queues/receiver.js';
+import { like } from '../../support/like.js';
 
 const MIB = 1024 * 1024;
 const EMPTY = { id: 'm', key: '', headers: [], sent_at_ms: 0, buffer_type: 0 } as unknown as Message;
@@ -24,5 +25,5 @@ test('a page of the dead letters of all groups ends before the group that would 
   };
   const call = { client, caller: { may: () => true }, params: { queue: 'orders' }, query: {} };
   const route = ROUTES.find(({ name }) => name === 'listDeadLetters');
-  t.like(await route?.handle(call as unknown as Call), { next: 'b~' });
+  like(t, await route?.handle(call as unknown as Call), { next: 'b~' });
 });

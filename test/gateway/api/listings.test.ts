@@ -1,4 +1,4 @@
-/** The limits on the replies that grow with the cluster. test/serve/many_queues.test.ts has them on a real node. */
+/** The limits on the replies that grow with the cluster. test/system/serve/long/many_queues.test.ts has them on a real node. */
 
 import { once } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -11,8 +11,8 @@ import { probeRoutes, SCRAPES_MAX } from '../../../src/ts/gateway/process/probe_
 import { MetricsPage } from '../../../src/ts/ops/metrics_page.js';
 import { PAGE_ITEMS_MAX } from '../../../src/ts/protocol/queues/queue_pages.js';
 import type { NewQueueSettings } from '../../../src/ts/store_client/queues/catalog_client.js';
-import { startVirtual } from '../../store/named/master/background/virtual_store.js';
 import { TOPIC_ID } from '../../store/requests.js';
+import { startVirtual } from '../../support/virtual_store.js';
 import { addKeyedGateway, startStore } from '../auth/fixture.js';
 
 /** The other routes with a list in their reply, and what limits them. */

@@ -26,6 +26,7 @@ import { QueueError } from '../../../src/ts/protocol/queues/errors.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import type { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
+import { like } from '../../support/like.js';
 
 const OPEN = new AbortController().signal;
 const QUEUE = decode('QueueEntry', Buffer.alloc(0));
@@ -83,7 +84,7 @@ for (const [state, signal, left_ms] of [
     const methods = answerCalls(t, { list: LIST });
     const options = { change: { id: 'change', until_ms: performance.now() + left_ms }, signal } as ChangeOptions;
     const changing = ClusterLists.use(CONTEXT, (lists) => lists.change(1, 'ChangeMembers', {}, options));
-    t.like(await t.throwsAsync(changing), { reason: 'unavailable' });
+    like(t, await t.throwsAsync(changing), { reason: 'unavailable' });
     t.deepEqual(methods, ['MemberList']);
   });
 }
@@ -95,7 +96,7 @@ test.serial('a member without a valid reply is listed as not ready', async (t) =
     Reflect.deleteProperty(reply, 'list');
     return lists.describe(LIST);
   });
-  t.like(members, [{ ready: false, reason: 'it does not answer' }]);
+  like(t, members, [{ ready: false, reason: 'it does not answer' }]);
 });
 
 test.serial('a cluster with only its first store announces no map', async (t) => {
@@ -134,12 +135,12 @@ test('a scrape that fails by itself reports its error', async (t) => {
 });
 
 test('stores from configuration files move no partition', async (t) => {
-  t.like(await t.throwsAsync(handle('rebalance')), { reason: 'defined_in_files' });
+  like(t, await t.throwsAsync(handle('rebalance')), { reason: 'defined_in_files' });
 });
 
 test('a gateway without the configuration files refuses a send to a pub', async (t) => {
   const sending = new PubSender(undefined, SILENT_LOGGER).send(QUEUE, []);
-  t.like(await t.throwsAsync(sending), { reason: 'defined_in_files' });
+  like(t, await t.throwsAsync(sending), { reason: 'defined_in_files' });
 });
 
 test('the failure of a store replaces the counts of a queue, and any other error fails the request', async (t) => {
@@ -161,5 +162,5 @@ test('a repeated creation of a key shows no secret if the first attempt had anot
   const route = keyRoutes(keys).find(({ name }) => name === 'createKey');
   const caller = Object.assign(Object.create(KeyCaller.prototype), { key: { id: 'admin' } });
   const creating = Promise.resolve(route?.handle({ ...CONTEXT, caller, body: { name: 'shop', grants: [] } }));
-  t.like(await t.throwsAsync(creating), { reason: 'key_exists', outcome_unknown: true });
+  like(t, await t.throwsAsync(creating), { reason: 'key_exists', outcome_unknown: true });
 });

@@ -5,15 +5,15 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { addStore, startFirstNode } from '../../../harness/serve_stores.js';
 import { LATE_ATTEMPT } from '../../../src/ts/protocol/queues/change_stamp.js';
-import { LENIENT_PROPOSE_LIMITS } from '../../cluster/fixture.js';
-import { startCluster } from '../../serve/fixture.js';
-import { fullTest, IS_FULL } from '../../support/tiers.js';
+import { like } from '../../support/like.js';
+import { IS_SOAK } from '../../support/tiers.js';
+import { LENIENT_PROPOSE_LIMITS } from '../../support/topic_settings.js';
 import { until } from '../../support/waiting.js';
 import { ADMIN, addKeyedGateway, KEYS_ON, type KeyedApi, type Reply, send, startStore } from '../auth/fixture.js';
 import { HOUR_MS } from '../fixture.js';
 import { CASE_OF_METHOD, CASES, type Case, CLUSTER_CASES, type Request, type Subject } from './repetition_cases.js';
+import { refusalOf, stampOf, whenAvailable } from './repetitions_setup.js';
 
 /** The refusals that may answer a repetition once its queue has been replaced. */
 const NEW_QUEUE_REFUSALS = ['queue_in_use', 'group_not_found', 'message_not_found', 'lease_lost', 'invalid_receipt'];
@@ -83,11 +83,11 @@ class Trial implements Subject {
       const reply = await this.#send(is_retry);
       if (is_new_queue && this.#case.is_timed) {
         const refusal = is_retry ? { code: 'queue_not_found', outcome_unknown: true } : { detail: LATE_ATTEMPT };
-        this.#t.like(reply.body, refusal, what);
+        like(this.#t, reply.body, refusal, what);
       } else if (!refusals.includes(refusalOf(reply) ?? ''))
         this.#t.deepEqual(this.#answerOf(reply), this.#first_answer, what);
       // Reading the state takes most of the time, so the quick tier checks the copy and the retry together.
-      if (is_retry || IS_FULL) this.#t.deepEqual(await this.#readState(), before, what);
+      if (is_retry || IS_SOAK) this.#t.deepEqual(await this.#readState(), before, what);
     }
   }
 
@@ -135,26 +135,6 @@ class Trial implements Subject {
   }
 }
 
-/** The header of a client's retry, or else that of the first attempt and its copies. */
-function stampOf(id: string, first_ms: number, is_retry: boolean): Record<string, string> {
-  const sent_ms = is_retry ? Date.now() : first_ms;
-  const age_ms = is_retry ? Math.max(1, sent_ms - first_ms) : 0;
-  return { 'phxqueue-change': `id=${id}, sent=${sent_ms}, timeout=${HOUR_MS}, age=${age_ms}` };
-}
-
-/** Repeats a request while a master is missing, as a client would. */
-async function whenAvailable(request: () => Promise<Reply>): Promise<Reply> {
-  for (let left = 100; ; left -= 1) {
-    const reply = await request();
-    if (reply.status !== 503 || reply.body.detail === LATE_ATTEMPT || left === 0) return reply;
-    await sleep(200);
-  }
-}
-
-function refusalOf({ status, body }: Reply): string | undefined {
-  return status >= 400 ? body.code : body.results?.[0]?.error?.code;
-}
-
 test('every administrative RPC method has a case', (t) => {
   const titles = new Set([...Object.keys(CASES), ...Object.keys(CLUSTER_CASES)]);
   t.deepEqual(
@@ -164,7 +144,7 @@ test('every administrative RPC method has a case', (t) => {
 });
 
 test('every changing request, when it is repeated, changes nothing and gets its first answer or a refusal', async (t) => {
-  const store = await startStore(t, { replicas: IS_FULL ? 3 : 1, topic: LENIENT_PROPOSE_LIMITS });
+  const store = await startStore(t, { replicas: IS_SOAK ? 3 : 1, topic: LENIENT_PROPOSE_LIMITS });
   const api = await addKeyedGateway(t, store, KEYS_ON, { allow: ['127.0.0.1'] });
   const receiver = createServer((_request, response) => response.end()).listen(0, '127.0.0.1');
   t.teardown(() => receiver.close());
@@ -193,7 +173,7 @@ test('every changing request, when it is repeated, changes nothing and gets its 
   await inEach(async (trial) => {
     await trial.createQueue();
     await trial.sendFirst();
-    if (IS_FULL) await trial.repeat('at once');
+    if (IS_SOAK) await trial.repeat('at once');
     await trial.arrange();
     await trial.repeat('after later changes');
   });
@@ -214,67 +194,4 @@ test('every changing request, when it is repeated, changes nothing and gets its 
     await trial.arrange();
     await trial.repeat('on a new queue of the same name', true);
   });
-});
-
-fullTest(
-  'a repeated change of a group that has been deleted since does not claim to have changed nothing',
-  async (t) => {
-    const { url } = await startFirstNode(await startCluster(t, { nodes: 0 }));
-    const call = (line: string, headers = {}): Promise<Reply> => whenAvailable(() => send(url, line, headers));
-    const [id, first_ms] = [randomUUID(), Date.now()];
-    await call('PUT /v1/queues/jobs');
-    await call('PUT /v1/queues/jobs/groups/audit', stampOf(id, first_ms, false));
-    await call('DELETE /v1/queues/jobs/groups/audit');
-    const { body } = await call('PUT /v1/queues/jobs/groups/audit', stampOf(id, first_ms, true));
-    t.like(body, { code: 'group_not_found', outcome_unknown: true });
-  },
-);
-
-fullTest('a repeated request for the whole cluster changes nothing, and succeeds or gets a refusal', async (t) => {
-  const cluster = await startCluster(t, { nodes: 0 });
-  const node = await startFirstNode(cluster);
-  await addStore(cluster);
-  let move = '';
-  const [a, b] = [(await cluster.newNode()).address, (await cluster.newNode()).address];
-  const call = (request: Request, headers = {}): Promise<Reply> => {
-    const [line, json]: Request = JSON.parse(JSON.stringify(request).replaceAll(':a', a).replaceAll(':b', b));
-    return whenAvailable(() => send(node.url, line.replace(':move', move), headers, json));
-  };
-  await call(['PUT /v1/queues/moved', { stores: [1] }]);
-  await call(['POST /v1/queues/moved/messages', { messages: Array(2).fill({ body: 'x'.repeat(200_000) }) }]);
-  const readState = async (): Promise<unknown> => {
-    await until('the moves have ended', async () => (await call(['GET /v1/cluster/moves'])).body.moves.length === 0);
-    const [members, stores] = await Promise.all([call(['GET /v1/cluster/members']), call(['GET /v1/cluster/stores'])]);
-    return [members.body.version, stores.body.version, (await call(['GET /v1/queues/moved'])).body.placement];
-  };
-  const repetitions: ((when: string) => Promise<void>)[] = [];
-  for (const [name, { before, request, reversal, refusal }] of Object.entries(CLUSTER_CASES)) {
-    if (before !== undefined) {
-      const { status, body } = await call(before);
-      t.true(status < 300, name);
-      move = String(body.moves?.[0].id);
-    }
-    const [id, first_ms] = [randomUUID(), Date.now()];
-    const first = await call(request, stampOf(id, first_ms, false));
-    t.true(first.status < 300, `${name}: ${first.text}`);
-    const repeat = async (when: string): Promise<void> => {
-      const state = await readState();
-      for (const is_retry of [false, true]) {
-        const reply = await call(request, stampOf(id, first_ms, is_retry));
-        t.true(
-          reply.status === first.status || (refusal !== undefined && refusalOf(reply) === refusal),
-          `${name} ${when}: ${reply.status}`,
-        );
-        t.deepEqual(await readState(), state, `${name} ${when}`);
-      }
-    };
-    await repeat('at once');
-    if (reversal === undefined) continue;
-    t.true((await call(reversal)).status < 300, name);
-    await repeat('after its reversal');
-    repetitions.push(repeat);
-  }
-  await node.kill();
-  await node.start().ready();
-  for (const repeat of repetitions) await repeat('after a crash');
 });

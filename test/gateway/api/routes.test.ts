@@ -1,6 +1,7 @@
 // The tests with large bodies are serial, because they block the event loop that the store and the gateway share.
 import { randomBytes } from 'node:crypto';
 import test from 'ava';
+import { like } from '../../support/like.js';
 import { HOUR_MS, shareGateway } from '../fixture.js';
 import { checkReplies, openQueue, pluck } from './requests.js';
 
@@ -12,13 +13,13 @@ test('a message is sent, received and acknowledged', async (t) => {
   const path = `/v1/queues/${await api.newQueue()}`;
   const headers = { traceparent: '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01' };
   const sent = await api.call('POST', `${path}/messages`, { messages: [{ body: 'hello', key: 'k', headers }] });
-  t.like(sent, { status: 200, body: { results: [{ duplicate: false }] } });
+  like(t, sent, { status: 200, body: { results: [{ duplicate: false }] } });
   const [message] = (await api.call('POST', `${path}/receive`)).body.messages;
-  t.like(message, { id: sent.body.results[0].id, body: 'hello', key: 'k', headers, attempt: 1, isolate: false });
+  like(t, message, { id: sent.body.results[0].id, body: 'hello', key: 'k', headers, attempt: 1, isolate: false });
   t.deepEqual((await api.call('POST', `${path}/ack`, { receipts: [message.receipt] })).body, {
     results: [{ ok: true }],
   });
-  t.like((await api.call('GET', path)).body, { sent: 1, groups: [{ name: 'default', ready: 0, acknowledged: 1 }] });
+  like(t, (await api.call('GET', path)).body, { sent: 1, groups: [{ name: 'default', ready: 0, acknowledged: 1 }] });
 });
 
 test('the OpenAPI document describes the routes with shared schemas', async (t) => {
@@ -45,29 +46,29 @@ test('PUT creates a queue with the defaults, confirms it, and refuses other sett
   const created = await api.call('PUT', '/v1/queues/defaults');
   t.is(created.status, 201);
   // biome-ignore format: a table
-  t.like(created.body, {
+  like(t, created.body, {
     partitions: 1, lease_ms: 30_000, max_attempts: 5, backoff_min_ms: 1_000, backoff_max_ms: 300_000, rate_per_s: null,
     dedup_window_ms: 300_000, history_ms: 24 * HOUR_MS, max_bytes: null, delay_ms: 0, retention_ms: null,
     dead_letter_queue: null,
     groups: [{ name: 'default', ready: 0, in_flight: 0, delayed: 0, dead: 0, oldest_ready_age_ms: 0, paused: false, workers: 0 }],
   });
-  t.like(await api.call('PUT', '/v1/queues/defaults', { max_attempts: 5, max_bytes: null }), { status: 200 });
+  like(t, await api.call('PUT', '/v1/queues/defaults', { max_attempts: 5, max_bytes: null }), { status: 200 });
   const other = await api.call('PUT', '/v1/queues/defaults', { max_attempts: 6 });
-  t.like(other, { status: 409, body: { code: 'queue_exists', field: 'max_attempts', retryable: false } });
+  like(t, other, { status: 409, body: { code: 'queue_exists', field: 'max_attempts', retryable: false } });
 });
 
 test('PATCH changes only the given settings, and DELETE removes a queue with its messages', async (t) => {
   const target = await openQueue(api);
   const queue = await openQueue(api, { rate_per_s: 50, max_attempts: 2 });
   const changes = { rate_per_s: null, dead_letter_queue: target.name, tags: { team: 'payments' } };
-  t.like((await queue.call('PATCH', '', changes)).body, { max_attempts: 2, ...changes });
-  t.like(await target.call('DELETE', ''), { status: 409, body: { code: 'queue_in_use' } });
+  like(t, (await queue.call('PATCH', '', changes)).body, { max_attempts: 2, ...changes });
+  like(t, await target.call('DELETE', ''), { status: 409, body: { code: 'queue_in_use' } });
   await queue.send('old');
-  t.like(await queue.call('DELETE', ''), { status: 204, body: '' });
+  like(t, await queue.call('DELETE', ''), { status: 204, body: '' });
   for (const method of ['GET', 'PATCH', 'DELETE']) {
-    t.like(await queue.call(method, ''), { status: 404, body: { code: 'queue_not_found' } });
+    like(t, await queue.call(method, ''), { status: 404, body: { code: 'queue_not_found' } });
   }
-  t.like(await queue.call('POST', '/send'), { status: 404, body: { code: 'queue_not_found' } });
+  like(t, await queue.call('POST', '/send'), { status: 404, body: { code: 'queue_not_found' } });
   await queue.call('PUT', '');
   t.deepEqual(await queue.receive(), []);
 });
@@ -75,9 +76,9 @@ test('PATCH changes only the given settings, and DELETE removes a queue with its
 test('queues are listed by name in pages', async (t) => {
   for (const name of ['z2', 'z3', 'z1']) await api.call('PUT', `/v1/queues/${name}`);
   const first = (await api.call('GET', '/v1/queues?after=z&limit=2')).body;
-  t.like(first, { queues: [{ name: 'z1', sent: 0 }, { name: 'z2' }], next: 'z2' });
+  like(t, first, { queues: [{ name: 'z1', sent: 0 }, { name: 'z2' }], next: 'z2' });
   const last = (await api.call('GET', `/v1/queues?after=${first.next}&limit=1&counts=false`)).body;
-  t.like(last, { queues: [{ name: 'z3', sent: undefined }], next: null });
+  like(t, last, { queues: [{ name: 'z3', sent: undefined }], next: null });
 });
 
 test.serial('bodies come back byte for byte from both routes that send', async (t) => {
@@ -100,9 +101,9 @@ test('keys and headers come back as they were sent', async (t) => {
   await queue.send({ body: '', key: '007', headers, headers_base64: { raw: '/w==' } });
   await queue.call('POST', '/send?key=a%2Bb+%F0%9F%98%80%3D', undefined, { headers: { traceparent: 'trace' } });
   const [first, second] = await queue.receive();
-  t.like(first, { key: '007', headers_base64: { raw: '/w==' } });
+  like(t, first, { key: '007', headers_base64: { raw: '/w==' } });
   t.deepEqual(Object.entries(first.headers), Object.entries(headers));
-  t.like(second, { key: 'a+b 😀=', headers: { traceparent: 'trace' } });
+  like(t, second, { key: 'a+b 😀=', headers: { traceparent: 'trace' } });
 });
 
 test('a dedup_id or a producer sequence stores a repeated send once', async (t) => {
@@ -164,11 +165,11 @@ test('nack counts an attempt, release does not, and extend moves the deadline', 
     t.deepEqual(await queue.post(route, { receipts: [receipt], ...fields }), { results: [OK] });
     const [message] = await queue.receive({ wait_ms: 60_000 });
     t.is(message.attempt, attempt);
-    t.like(await queue.post('/ack', { receipts: [receipt] }), { results: [{ error: { code: 'lease_lost' } }] });
+    like(t, await queue.post('/ack', { receipts: [receipt] }), { results: [{ error: { code: 'lease_lost' } }] });
     receipt = message.receipt;
   }
   await queue.post('/nack', { receipts: [receipt] });
-  t.like(await queue.get(), { groups: [{ ready: 0, in_flight: 0, delayed: 1 }] });
+  like(t, await queue.get(), { groups: [{ ready: 0, in_flight: 0, delayed: 1 }] });
 });
 
 test('each receipt has its own result, and is valid only on its own queue', async (t) => {
@@ -177,11 +178,11 @@ test('each receipt has its own result, and is valid only on its own queue', asyn
   const [[own], [foreign]] = [await queue.receive(), await other.receive()];
   const invalid = { error: { code: 'invalid_receipt', status: 400 } };
   for (const route of ['/extend', '/ack']) {
-    t.like(await queue.post(route, { receipts: ['?', own.receipt, foreign.receipt] }), {
+    like(t, await queue.post(route, { receipts: ['?', own.receipt, foreign.receipt] }), {
       results: [invalid, OK, invalid],
     });
   }
-  t.like(await other.get(), { groups: [{ in_flight: 1 }] });
+  like(t, await other.get(), { groups: [{ in_flight: 1 }] });
 });
 
 test('messages are listed by state, shown and cancelled without being leased', async (t) => {
@@ -195,35 +196,35 @@ test('messages are listed by state, shown and cancelled without being leased', a
   t.deepEqual(await bodies('state=delayed&group=default'), ['c', 'd']);
   t.deepEqual(await bodies('key=k'), ['b']);
   const page = await queue.get('/messages?limit=1');
-  t.like(page.messages, [{ body: 'a', state: 'ready', attempts: 0 }]);
+  like(t, page.messages, [{ body: 'a', state: 'ready', attempts: 0 }]);
   t.deepEqual(await bodies(`after=${page.next}`), ['b']);
 
   const delayed = `/messages/${ids[3]}`;
-  t.like(await queue.get(delayed), { id: ids[3], body: 'c', groups: [{ group: 'default', state: 'delayed' }] });
+  like(t, await queue.get(delayed), { id: ids[3], body: 'c', groups: [{ group: 'default', state: 'delayed' }] });
   t.is((await queue.call('DELETE', delayed)).status, 204);
   for (const path of [delayed, '/messages/unknown']) {
     for (const method of ['GET', 'DELETE'])
-      t.like(await queue.call(method, path), { status: 404, body: { code: 'message_not_found' } });
+      like(t, await queue.call(method, path), { status: 404, body: { code: 'message_not_found' } });
   }
-  t.like(await queue.get(), { groups: [{ ready: 2, in_flight: 1, delayed: 1 }] });
+  like(t, await queue.get(), { groups: [{ ready: 2, in_flight: 1, delayed: 1 }] });
 });
 
 test('a group is created, changed, paused, purged, replayed and deleted', async (t) => {
   const queue = await openQueue(api, { groups: [] });
   await queue.send('a', 'b');
-  t.like(await queue.call('PUT', '/groups/g', { max_attempts: 9 }), {
+  like(t, await queue.call('PUT', '/groups/g', { max_attempts: 9 }), {
     status: 201,
     body: { ready: 2, max_attempts: 9 },
   });
-  t.like(await queue.call('PUT', '/groups/g'), { status: 200, body: { ready: 2, max_attempts: 5 } });
-  t.like((await queue.call('PUT', '/groups/late', { start: 'latest' })).body, { name: 'late', ready: 0 });
-  t.like(await queue.post('/groups/g/pause'), { paused: true });
+  like(t, await queue.call('PUT', '/groups/g'), { status: 200, body: { ready: 2, max_attempts: 5 } });
+  like(t, (await queue.call('PUT', '/groups/late', { start: 'latest' })).body, { name: 'late', ready: 0 });
+  like(t, await queue.post('/groups/g/pause'), { paused: true });
   t.deepEqual(await queue.receive({ group: 'g' }), []);
-  t.like(await queue.post('/groups/g/resume'), { paused: false });
-  t.like(await queue.post('/groups/g/purge'), { count: 2, ready: 0 });
-  t.like(await queue.post('/groups/g/replay', { since: '2020-01-01T00:00:00Z' }), { count: 2, ready: 2 });
+  like(t, await queue.post('/groups/g/resume'), { paused: false });
+  like(t, await queue.post('/groups/g/purge'), { count: 2, ready: 0 });
+  like(t, await queue.post('/groups/g/replay', { since: '2020-01-01T00:00:00Z' }), { count: 2, ready: 2 });
   t.deepEqual(pluck(await queue.receive({ group: 'g' }), 'body'), ['a', 'b']);
-  t.like(await queue.get('/groups/g'), { in_flight: 2 });
+  like(t, await queue.get('/groups/g'), { in_flight: 2 });
   t.is((await queue.call('DELETE', '/groups/g')).status, 204);
   for (const request of [
     'GET /groups/g',
@@ -233,7 +234,7 @@ test('a group is created, changed, paused, purged, replayed and deleted', async 
     'POST /receive',
   ]) {
     const [method = '', path = ''] = request.split(' ');
-    t.like(await queue.call(method, path), { status: 404, body: { code: 'group_not_found' } }, request);
+    like(t, await queue.call(method, path), { status: 404, body: { code: 'group_not_found' } }, request);
   }
 });
 
@@ -253,9 +254,9 @@ test('dead letters are listed across groups in pages, redriven and dropped', asy
     }
     t.deepEqual(listed, ['a1', 'a2', 'b1', 'b2']);
   }
-  t.like((await queue.get('/dead-letters?group=b')).messages, [{ id: ids[0], reason: 'failed in b', attempts: 1 }]);
+  like(t, (await queue.get('/dead-letters?group=b')).messages, [{ id: ids[0], reason: 'failed in b', attempts: 1 }]);
   t.deepEqual(await queue.post('/dead-letters/redrive', { ids: [ids[1]], group: 'a' }), { count: 1 });
-  t.like(await queue.receive({ group: 'a' }), [{ id: ids[1], attempt: 1 }]);
+  like(t, await queue.receive({ group: 'a' }), [{ id: ids[1], attempt: 1 }]);
   t.deepEqual(await queue.post('/dead-letters/drop', { all: true }), { count: 3 });
   t.deepEqual(await queue.get('/dead-letters'), { messages: [], next: null });
 });
@@ -266,7 +267,7 @@ test('a message in a dead-letter queue tells where it failed', async (t) => {
   const [id] = await queue.send('m');
   await queue.post('/nack', { receipts: pluck(await queue.receive(), 'receipt'), reason: 'declined' });
   const origin = { queue: queue.name, group: 'default', id, reason: 'declined', attempts: 1 };
-  t.like(await target.receive({ wait_ms: 60_000 }), [{ body: 'm', origin }]);
+  like(t, await target.receive({ wait_ms: 60_000 }), [{ body: 'm', origin }]);
 });
 
 test('a pub takes sends and lease groups, and refuses what its files define', async (t) => {
@@ -275,14 +276,14 @@ test('a pub takes sends and lease groups, and refuses what its files define', as
   const message = { body: 'item', key: '18446744073709551615', headers: { a: 'b' } };
   const [{ id }] = (await api.call('POST', `${pub}/messages`, { messages: [message] })).body.results;
   const received = await api.call('POST', `${pub}/receive`, { group: 'audit', wait_ms: 60_000 });
-  t.like(received.body.messages, [{ id, ...message }]);
-  t.like((await api.call('GET', `${pub}/groups/group-1`)).body, { consumes_by: 'cursor' });
+  like(t, received.body.messages, [{ id, ...message }]);
+  like(t, (await api.call('GET', `${pub}/groups/group-1`)).body, { consumes_by: 'cursor' });
   const refused = { status: 409, body: { code: 'defined_in_files' } };
-  t.like(await api.call('POST', `${pub}/receive`, { group: 'group-1' }), refused);
-  t.like(await api.call('PATCH', pub, { max_attempts: 1 }), refused);
-  t.like(await api.call('DELETE', pub), refused);
+  like(t, await api.call('POST', `${pub}/receive`, { group: 'group-1' }), refused);
+  like(t, await api.call('PATCH', pub, { max_attempts: 1 }), refused);
+  like(t, await api.call('DELETE', pub), refused);
   const deduplicated = await api.call('POST', `${pub}/messages`, {
     messages: [message, { dedup_id: 'd', ...message }],
   });
-  t.like(deduplicated.body, { code: 'invalid_argument', field: 'messages[1].dedup_id' });
+  like(t, deduplicated.body, { code: 'invalid_argument', field: 'messages[1].dedup_id' });
 });

@@ -1,5 +1,6 @@
 /** The preview of a schedule's runs. */
 import test from 'ava';
+import { like } from '../../support/like.js';
 import { HOUR_MS, shareGateway } from '../fixture.js';
 
 const api = shareGateway();
@@ -20,7 +21,7 @@ test('a preview has five runs, names an invalid field, and stores nothing', asyn
     ['cron', { cron: '0 3 31 2 *' }],
     ['timezone', { cron: '0 3 * * *', timezone: 'Europe/Atlantis' }],
   ] as const) {
-    t.like(await preview(query), { status: 400, body: { field } });
+    like(t, await preview(query), { status: 400, body: { field } });
   }
   t.deepEqual((await api.call('GET', `${queue}/schedules`)).body.schedules, []);
 });

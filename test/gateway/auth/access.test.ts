@@ -9,7 +9,7 @@ import { checkRouteRule } from '../../../src/ts/gateway/http/route_rules.js';
 import { complete } from '../../../src/ts/protocol/complete.js';
 import { newSecret, RIGHTS, type Right } from '../../../src/ts/protocol/queues/keys.js';
 import { MoveClient } from '../../../src/ts/store_client/queues/move_client.js';
-import { IS_FULL } from '../../support/tiers.js';
+import { IS_SOAK } from '../../support/tiers.js';
 import { assertEventually } from '../../support/waiting.js';
 import { HOUR_MS } from '../fixture.js';
 import { advanceClusterTime } from './cluster_time.js';
@@ -134,7 +134,7 @@ test.serial('every route refuses every key without its right, and nothing change
       for (const [who, secret] of Object.entries(invalid)) await expect(who, secret, [401]);
       for (const { right, pattern, secret } of keys) {
         // For a right that cannot suffice, the quick tier tries only the two patterns that match most directly.
-        if (!IS_FULL && !shouldAllow(endpoint, right, '*') && pattern !== '*' && pattern !== QUEUE) continue;
+        if (!IS_SOAK && !shouldAllow(endpoint, right, '*') && pattern !== '*' && pattern !== QUEUE) continue;
         // The unknown parameter stops a permitted request after the access check.
         if (shouldAllow(endpoint, right, pattern)) await expect(`a ${right}:${pattern}`, secret, [400], '?unknown=1');
         else await expect(`a ${right}:${pattern}`, secret, [403]);

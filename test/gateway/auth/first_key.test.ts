@@ -24,6 +24,7 @@ import { newSecret } from '../../../src/ts/protocol/queues/keys.js';
 import { REQUEST_FILE, requestAdminKey, serveKeyRequests } from '../../../src/ts/store/keys/key_recovery.js';
 import { temporaryFolder } from '../../config/files.js';
 import { STORE_ID, TOPIC_ID } from '../../store/requests.js';
+import { like } from '../../support/like.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { addGateway } from '../fixture.js';
 import { ADMIN, addKeyedGateway, startStore } from './fixture.js';
@@ -98,7 +99,7 @@ test.serial('access to a data folder gives a new admin key, but only by a privat
   await store.until('the refusal', () => store.lines.some((line) => line.includes('is not private to this user')));
 
   const { id, secret } = await requestAdminKey(folder, TEST_TIMEOUT_MS);
-  t.like((await api.call(secret, 'GET /v1/keys')).body.keys, [{ state: 'revoked' }, { id, state: 'active' }]);
+  like(t, (await api.call(secret, 'GET /v1/keys')).body.keys, [{ state: 'revoked' }, { id, state: 'active' }]);
   t.true(store.lines.some((line) => line.includes(`audit action=recoverKey subject=${id}`)));
 
   const file = await open(folder);
@@ -166,5 +167,5 @@ test.serial('until the first key exists, a client is told to retry instead of to
   });
   await until('the gateway knows that there is no key', () => gateway.keys.cache.is_fresh);
   const { body } = await call('GET', '/v1/queues', undefined, { headers: { authorization: `Bearer ${ADMIN}` } });
-  t.like(body, { status: 503, retryable: true });
+  like(t, body, { status: 503, retryable: true });
 });

@@ -1,5 +1,6 @@
 import test from 'ava';
 import { grantTerms, storedGrant } from '../../../src/ts/protocol/queues/keys.js';
+import { like } from '../../support/like.js';
 import { HOUR_MS } from '../fixture.js';
 import { untilWaiting } from '../status/fixture.js';
 import { ADMIN, addKeyedGateway, startStore } from './fixture.js';
@@ -25,7 +26,7 @@ test('a grant for one group gives no access to the other groups', async (t) => {
   const [foreign_dead, foreign] = await receive(ADMIN, 'default');
   await api.admin(`POST ${Q}/nack`, { receipts: [foreign_dead], dead: true, reason: 'private' });
   const nacked = await api.call(worker, `POST ${Q}/nack`, { receipts: [own_dead, 'no receipt'], dead: true });
-  t.like(nacked.body.results, [{ ok: true }, { error: { code: 'invalid_receipt' } }]);
+  like(t, nacked.body.results, [{ ok: true }, { error: { code: 'invalid_receipt' } }]);
 
   const before = await api.readState();
   const refused: [secret: string, line: string, body?: object][] = [
@@ -58,7 +59,7 @@ test('a grant for one group gives no access to the other groups', async (t) => {
   ];
   for (const grant of invalid) {
     const { body } = await api.call(ADMIN, 'POST /v1/keys', { name: 'invalid', grants: [grant] });
-    t.like(body, { code: 'invalid_argument', field: 'grants' }, JSON.stringify(grant));
+    like(t, body, { code: 'invalid_argument', field: 'grants' }, JSON.stringify(grant));
   }
 });
 
@@ -93,7 +94,7 @@ test('a grant for one group opens only the routes that show or settle messages, 
     );
     t.is((await api.call(key.secret, 'PUT /v1/queues/new', {})).status, 403);
     for (const path of [`${id}?`, 'by-dedup-id?dedup_id=pay-1&']) {
-      t.like((await api.call(key.secret, `GET ${Q}/messages/${path}`)).body.groups, [{ group: 'billing' }, undefined]);
+      like(t, (await api.call(key.secret, `GET ${Q}/messages/${path}`)).body.groups, [{ group: 'billing' }, undefined]);
       for (const query of ['wait_ms=1', 'group=default']) {
         t.is((await api.call(key.secret, `GET ${Q}/messages/${path}${query}`)).status, 403);
       }
@@ -101,7 +102,7 @@ test('a grant for one group opens only the routes that show or settle messages, 
     const waiting = api.call(key.secret, `GET ${Q}/messages/${id}?group=billing&wait_ms=60000`);
     await untilWaiting({ cluster: api.store }, 1);
     await api.admin(`DELETE /v1/keys/${key.id}`);
-    t.like(await waiting, { status: 401 });
+    like(t, await waiting, { status: 401 });
     await untilWaiting({ cluster: api.store }, 0);
   }
 });

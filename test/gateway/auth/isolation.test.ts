@@ -1,5 +1,6 @@
 /** A key for some queues neither sees nor reaches the others. */
 import test from 'ava';
+import { like } from '../../support/like.js';
 import { addKeyedGateway, startStore } from './fixture.js';
 
 test.serial('listings, statistics and metrics show only the permitted queues, and no bodies', async (t) => {
@@ -7,16 +8,16 @@ test.serial('listings, statistics and metrics show only the permitted queues, an
   for (const name of ['a-hidden', 'mine-1', 'mine-1-hidden', 'mine-2', 'z-hidden']) await api.fillQueue(name);
   const { secret } = await api.newKey({ monitor: 'mine-1', send: 'mine-2' });
   const first = await api.call(secret, 'GET /v1/queues?limit=1');
-  t.like(first.body, { queues: [{ name: 'mine-1' }], next: 'mine-1' });
+  like(t, first.body, { queues: [{ name: 'mine-1' }], next: 'mine-1' });
   const second = await api.call(secret, 'GET /v1/queues?limit=1&after=mine-1');
-  t.like(second.body, { queues: [{ name: 'mine-2' }], next: null });
+  like(t, second.body, { queues: [{ name: 'mine-2' }], next: null });
 
   await api.store.until(
     'the statistics have all queues',
     async () => (await api.admin('GET /v1/stats')).totals.dead === 5,
   );
   const stats = await api.call(secret, 'GET /v1/stats');
-  t.like(stats.body, { totals: { queues: 1, ready: 1, dead: 1 }, matches: 1, queues: [{ name: 'mine-1' }] });
+  like(t, stats.body, { totals: { queues: 1, ready: 1, dead: 1 }, matches: 1, queues: [{ name: 'mine-1' }] });
   t.is((await api.call(secret, 'GET /v1/stats?search=hidden')).body.matches, 0);
 
   await api.store.until('the metrics have all queues', async () => /z-hidden/.test(await api.admin('GET /metrics')));
@@ -36,11 +37,11 @@ test.serial('an ack needs the right to send on each of its targets, and changes 
       acks: [{ receipt, send: queues.map((queue) => ({ queue, body: 'a' })) }],
     });
   for (const queue of ['closed', 'missing']) {
-    t.like(await ack('open', queue), { status: 403, body: { field: 'acks[0].send[1].queue' } });
+    like(t, await ack('open', queue), { status: 403, body: { field: 'acks[0].send[1].queue' } });
   }
-  t.like(await api.admin('GET /v1/queues/mine'), { waiting_sends: 0, groups: [{ in_flight: 1 }] });
+  like(t, await api.admin('GET /v1/queues/mine'), { waiting_sends: 0, groups: [{ in_flight: 1 }] });
   t.deepEqual((await ack('open')).body, { results: [{ ok: true }] });
-  t.like((await api.admin('POST /v1/queues/open/receive', { wait_ms: 60_000 })).messages, [{ body: 'a' }]);
+  like(t, (await api.admin('POST /v1/queues/open/receive', { wait_ms: 60_000 })).messages, [{ body: 'a' }]);
 });
 
 test.serial('a key cannot reach another queue through its own', async (t) => {
@@ -65,7 +66,7 @@ test.serial('a key cannot reach another queue through its own', async (t) => {
   }
   for (const action of ['redrive', 'drop']) {
     const reply = await api.call(secret, `POST /v1/queues/mine/dead-letters/${action}`, { ids: [theirs.dead_id] });
-    t.like(reply, { status: 200, body: { count: 0 } });
+    like(t, reply, { status: 200, body: { count: 0 } });
   }
   for (const name of [
     'mine%2F..%2Ftheirs',

@@ -5,7 +5,7 @@ import { PROCESS_ENVIRONMENT, sleep } from '../../../src/ts/common/environment.j
 import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { KEYS_STALE_MS, KeyCache } from '../../../src/ts/gateway/auth/key_cache.js';
 import type { QueueConnection } from '../../../src/ts/store_client/queues/connection.js';
-import { VirtualClock } from '../../store/named/master/background/virtual_clock.js';
+import { VirtualClock } from '../../support/virtual_clock.js';
 
 interface PendingCall {
   readonly resolve: (reply: object) => void;

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { request } from 'node:http';
 import test from 'ava';
 import { KEYS_STALE_MS } from '../../../src/ts/gateway/auth/key_cache.js';
+import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { HOUR_MS } from '../fixture.js';
 import { advanceClusterTime } from './cluster_time.js';
@@ -23,10 +24,10 @@ test.serial('a revocation ends the long polls of that key on another gateway, an
   const [revoked, kept] = [await one.newKey({ receive: '*' }), await one.newKey({ receive: '*' })];
   const [ended, waiting] = [await startPoll(other, revoked.secret, 'a'), await startPoll(other, kept.secret, 'b')];
   await one.admin(`DELETE /v1/keys/${revoked.id}`);
-  t.like(await ended.reply, { status: 401, body: { detail: 'the API key is revoked: use another one' } });
+  like(t, await ended.reply, { status: 401, body: { detail: 'the API key is revoked: use another one' } });
   for (const queue of ['a', 'b']) await one.admin(`POST /v1/queues/${queue}/send`, 'later');
-  t.like((await waiting.reply).body, { messages: [{ body: '"later"' }] });
-  t.like(await one.admin('POST /v1/queues/a/receive'), { messages: [{ attempt: 1 }] });
+  like(t, (await waiting.reply).body, { messages: [{ body: '"later"' }] });
+  like(t, await one.admin('POST /v1/queues/a/receive'), { messages: [{ attempt: 1 }] });
 });
 
 test.serial("a gateway's wrong clock does not end a key", async (t) => {
@@ -34,7 +35,7 @@ test.serial("a gateway's wrong clock does not end a key", async (t) => {
   const { secret } = await api.newKey({ receive: '*' }, { expires_at: new Date(Date.now() + HOUR_MS) });
   api.clock.wall_ahead_ms = 2 * HOUR_MS;
   await api.gateway.keys.cache.refresh();
-  t.like(await api.call(secret, 'GET /v1/whoami'), { status: 200, body: { key: { state: 'active' } } });
+  like(t, await api.call(secret, 'GET /v1/whoami'), { status: 200, body: { key: { state: 'active' } } });
 });
 
 test.serial('an expiry ends a long poll', async (t) => {
@@ -42,20 +43,20 @@ test.serial('an expiry ends a long poll', async (t) => {
   const { secret } = await api.newKey({ receive: '*' }, { expires_at: new Date(Date.now() + HOUR_MS) });
   const { reply } = await startPoll(api, secret, 'a');
   await advanceClusterTime(api.gateway, HOUR_MS);
-  t.like(await reply, { status: 401, body: { detail: 'the API key is expired: use another one' } });
+  like(t, await reply, { status: 401, body: { detail: 'the API key is expired: use another one' } });
 });
 
 test.serial('turning keys on ends the long polls of a gateway that did not ask for keys', async (t) => {
   const store = await startStore(t);
   const open = await addKeyedGateway(t, store, {});
-  t.like(await open.call(null, 'GET /v1/whoami'), { body: { keys_enabled: false, grants: [{ right: 'admin' }] } });
+  like(t, await open.call(null, 'GET /v1/whoami'), { body: { keys_enabled: false, grants: [{ right: 'admin' }] } });
   const grants = [{ right: 'admin', queues: '*' }];
   t.is((await open.call(null, 'POST /v1/keys', { name: 'early', grants })).body.code, 'keys_disabled');
   const { reply } = await startPoll(open, null, 'a');
   await addKeyedGateway(t, store);
   t.is((await reply).status, 401);
-  t.like(await open.call(null, 'GET /v1/queues'), { status: 401, headers: { 'www-authenticate': 'Bearer' } });
-  t.like(await open.admin('GET /v1/whoami'), { keys_enabled: true, key: { name: 'admin' } });
+  like(t, await open.call(null, 'GET /v1/queues'), { status: 401, headers: { 'www-authenticate': 'Bearer' } });
+  like(t, await open.admin('GET /v1/whoami'), { keys_enabled: true, key: { name: 'admin' } });
 });
 
 test.serial('refuses a request whose key is revoked while its body arrives', async (t) => {
@@ -78,7 +79,7 @@ test.serial("a key's request rate limits only that key", async (t) => {
   const [first, second] = [await limited(), await limited()];
   t.is((await api.call(first.secret, 'POST /v1/queues/a/send', 1)).status, 200);
   const refused = await api.call(first.secret, 'POST /v1/queues/a/send', 2);
-  t.like(refused, { status: 429, body: { code: 'rate_limited', retryable: true, outcome_unknown: false } });
+  like(t, refused, { status: 429, body: { code: 'rate_limited', retryable: true, outcome_unknown: false } });
   t.true(Number(refused.headers['retry-after']) > 1);
   t.is((await api.call(second.secret, 'POST /v1/queues/a/send', 3)).status, 200);
   t.is((await api.admin('GET /v1/queues/a')).sent, 2);
@@ -95,7 +96,7 @@ test.serial(
     const replies = await Promise.all([reply, ...paths.map((path) => api.call(ADMIN, `GET ${path}`))]);
     t.deepEqual(new Set(replies.map(({ status }) => status)), new Set([503]));
     t.is((await api.call(null, 'GET /healthz')).status, 200);
-    t.like(await api.call(ADMIN, 'GET /v1/cluster'), { status: 200, body: { health: { status: 'unavailable' } } });
+    like(t, await api.call(ADMIN, 'GET /v1/cluster'), { status: 200, body: { health: { status: 'unavailable' } } });
     t.regex((await api.call(ADMIN, 'GET /metrics')).text, /^phxqueue_api_requests_total/m);
     await until('the log line', () => api.lines.some((line) => line.includes('cannot refresh the API keys')));
 
@@ -110,7 +111,7 @@ test.serial('without a master, only the monitoring routes answer, and only if ke
   await api.admin('PUT /v1/queues/a');
   await api.store.haltAll();
   api.clock.ahead_ms = KEYS_STALE_MS;
-  t.like(await api.call(null, 'GET /v1/cluster'), { status: 200, body: { health: { status: 'unavailable' } } });
+  like(t, await api.call(null, 'GET /v1/cluster'), { status: 200, body: { health: { status: 'unavailable' } } });
   for (const path of ['/v1/whoami', '/v1/stats', '/metrics']) t.is((await api.call(null, `GET ${path}`)).status, 200);
 
   const newcomer = await addKeyedGateway(t, api.store, {});

@@ -10,6 +10,7 @@ import { startHostedGateway } from '../../../src/ts/gateway/process/hosted_gatew
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { message, receiptsOf, receiveAll, sendAll, startQueues } from '../../store/named/fixture.js';
 import { STORE_ID, TOPIC_ID } from '../../store/requests.js';
+import { like } from '../../support/like.js';
 import { assertEventually, until } from '../../support/waiting.js';
 
 async function start(t: ExecutionContext, replicas: number) {
@@ -44,26 +45,26 @@ test.serial('reports a healthy cluster, a stopped node, and the loss of the majo
     '/v1/cluster',
     ({ health, stores }) => health.status === 'healthy' && stores[0]?.feature_level === FEATURE_LEVEL_MAX,
   );
-  t.like(healthy.nodes[1], { replica: 2, address: second, state: 'ready', role: 'voter', version: packageVersion() });
+  like(t, healthy.nodes[1], { replica: 2, address: second, state: 'ready', role: 'voter', version: packageVersion() });
   t.true((healthy.nodes[1]?.disk?.log_bytes ?? 0) > 0 && (healthy.nodes[1]?.disk?.free_bytes ?? 0) > 0);
   t.is(
     healthy.nodes.reduce((sum, { leads }) => sum + leads, 0),
     2,
   );
   await assertEventually(t, async () => (await call('/v1/cluster/reconcile')).verdict, 'clean');
-  t.like(await call('/v1/cluster/upgrade', {}), { stores: [{ outcome: 'unchanged', level: FEATURE_LEVEL_MAX }] });
-  t.like(await call('/v1/cluster/upgrade', { level: 1 }), { stores: [{ outcome: 'refused' }] });
-  t.like(await call('/v1/cluster/upgrade', { dryrun: true }), { status: 400, code: 'invalid_argument' });
+  like(t, await call('/v1/cluster/upgrade', {}), { stores: [{ outcome: 'unchanged', level: FEATURE_LEVEL_MAX }] });
+  like(t, await call('/v1/cluster/upgrade', { level: 1 }), { stores: [{ outcome: 'refused' }] });
+  like(t, await call('/v1/cluster/upgrade', { dryrun: true }), { status: 400, code: 'invalid_argument' });
 
   await cluster.store(2).halt();
   const degraded = await poll<ClusterJson>(
     '/v1/cluster',
     ({ health }) => health.reason === `Node ${third} cannot be reached.`,
   );
-  t.like(degraded, { health: { status: 'degraded' }, stores: [{ feature_level_max: null }] });
-  t.like(degraded.nodes[2], { replica: 3, state: 'unreachable', role: 'voter', leads: 0, lag: null });
-  t.like(await call('/v1/cluster/reconcile'), { verdict: 'unknown' });
-  t.like(await call('/v1/cluster/upgrade', { dry_run: true }), { stores: [{ outcome: 'refused' }] });
+  like(t, degraded, { health: { status: 'degraded' }, stores: [{ feature_level_max: null }] });
+  like(t, degraded.nodes[2], { replica: 3, state: 'unreachable', role: 'voter', leads: 0, lag: null });
+  like(t, await call('/v1/cluster/reconcile'), { verdict: 'unknown' });
+  like(t, await call('/v1/cluster/upgrade', { dry_run: true }), { stores: [{ outcome: 'refused' }] });
 
   await cluster.store(1).halt();
   const frozen = createServer((socket) =>
@@ -93,17 +94,17 @@ test.serial('counts, sorts, searches and pages the queues, including pubs', asyn
     '/v1/stats',
     ({ complete, queues }) => complete && queues[0]?.paused_groups.length === 1,
   );
-  t.like(all, { totals: { queues: 3, ready: 7, in_flight: 1, delayed: 1, dead: 0 } });
-  t.like(all.queues[0], { name: 'Orders', ready: 7, paused_groups: ['audit'], unattended_groups: [] });
+  like(t, all, { totals: { queues: 3, ready: 7, in_flight: 1, delayed: 1, dead: 0 } });
+  like(t, all.queues[0], { name: 'Orders', ready: 7, paused_groups: ['audit'], unattended_groups: [] });
   const names = async (query: string) =>
     (await call(`/v1/stats?${query}`)).queues.map(({ name }: { name: string }) => name);
   t.deepEqual(await names('sort=delayed&order=desc'), ['refunds', 'Orders', 'pub-1']);
   t.deepEqual(await names('offset=1&limit=1'), ['pub-1']);
   t.deepEqual(await names('search=oRD'), ['Orders']);
-  t.like(await call('/v1/stats?unattended=true'), { matches: 0, totals: { queues: 3, unattended_queues: 0 } });
-  t.like(await call('/v1/stats?sort=size'), { status: 400, field: 'sort' });
-  t.like(await call('/v1/queues/refunds/stats'), { queue: { name: 'refunds', delayed: 1 } });
-  t.like(await call('/v1/queues/absent/stats'), { status: 404, code: 'queue_not_found' });
+  like(t, await call('/v1/stats?unattended=true'), { matches: 0, totals: { queues: 3, unattended_queues: 0 } });
+  like(t, await call('/v1/stats?sort=size'), { status: 400, field: 'sort' });
+  like(t, await call('/v1/queues/refunds/stats'), { queue: { name: 'refunds', delayed: 1 } });
+  like(t, await call('/v1/queues/absent/stats'), { status: 404, code: 'queue_not_found' });
 });
 
 test.serial('a sample has the traffic and the backlog of each queue, and costs one call per replica', async (t) => {

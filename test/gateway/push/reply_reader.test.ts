@@ -8,6 +8,7 @@ import { AddressFilter } from '../../../src/ts/gateway/push/address_filter.js';
 import { WebhookClient } from '../../../src/ts/gateway/push/webhook_client.js';
 import { ReplyReader, type WebhookReply } from '../../../src/ts/gateway/push/webhook_reply.js';
 import { decode, encode } from '../../../src/ts/protocol/messages.js';
+import { like } from '../../support/like.js';
 
 function startReader() {
   const [replies, aborts] = [[] as WebhookReply[], [] as string[]];
@@ -24,7 +25,7 @@ test('a long reply is cut off after 64 KiB, and only its start is kept', async (
   t.deepEqual(aborts, [], 'the parser may still complete the reply');
   await setImmediate();
   t.deepEqual(aborts, ['the reply is too long']);
-  t.like(replies, [{ status: 500 }]);
+  like(t, replies, [{ status: 500 }]);
   t.true((replies[0]?.body.length ?? 0) < 64 * 1024);
 });
 
@@ -41,7 +42,7 @@ test('an interim status is no outcome', (t) => {
   const { reader, controller, replies } = startReader();
   reader.onResponseStart(controller, 103, {});
   reader.onResponseError(controller, new Error('connection reset'));
-  t.like(replies, [{ status: 0, summary: 'connection reset' }]);
+  like(t, replies, [{ status: 0, summary: 'connection reset' }]);
 });
 
 /** Returns a function that pushes a message to a receiver on loopback, which answers with the given bytes. */

@@ -23,6 +23,7 @@ import { checkRequestSize } from '../../../src/ts/store/named/master/methods/req
 import { PushClaims } from '../../../src/ts/store/named/master/push/claims.js';
 import { setPush } from '../../../src/ts/store/named/master/push/settings_change.js';
 import { backoffMs } from '../../../src/ts/store/named/replicated/leases/settle.js';
+import { like } from '../../support/like.js';
 
 const words = (text: string): string[] => text.trim().split(/\s+/);
 const PUBLIC = words('8.8.8.8 172.32.0.1 100.128.0.1 2606:4700::1111 ::ffff:8.8.8.8 64:ff9b::808:808');
@@ -177,7 +178,7 @@ test('a group that pushes retries for about three days, unless it overrides that
   );
   t.is(Math.round(waits.reduce((sum, wait_ms) => sum + wait_ms) / 86_400_000), 3);
   const overrides = { values: { max_attempts: 2 }, fields: ['max_attempts'] };
-  t.like(settingsOf(blankEntry('q'), groupWith({ overrides })), { max_attempts: 2 });
+  like(t, settingsOf(blankEntry('q'), groupWith({ overrides })), { max_attempts: 2 });
 });
 
 test('the reports on all groups fit into one request', (t) => {
@@ -221,7 +222,7 @@ test('a stored secret without padding can be declared again, and its status has 
   for (const credentials of [{ secret }, {}]) {
     const wanted = { group: 'g', push: { ...push, concurrency: 2, credentials } };
     const after = setPush(entry, decode('SetPushRequest', encode('SetPushRequest', wanted)), 1, PROCESS_ENVIRONMENT);
-    t.like(after.groups[0]?.push, { concurrency: 2, credentials: { secret } });
+    like(t, after.groups[0]?.push, { concurrency: 2, credentials: { secret } });
   }
   const health = new ReceiverHealth(secret);
   t.is(health.report().last_error, 'warning: bad secret padding');

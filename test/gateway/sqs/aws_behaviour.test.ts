@@ -1,6 +1,7 @@
 /** Behaviour of Amazon SQS that its reference does not promise, but on which applications rely. */
 import type { SQS } from '@aws-sdk/client-sqs';
 import test from 'ava';
+import { like } from '../../support/like.js';
 import { shareGateway } from '../fixture.js';
 import { bodiesOf, codeOf, FIFO, newQueue, refuses, sqsClient } from './fixture.js';
 
@@ -81,7 +82,7 @@ test('the reply to a batch without failures has no Failed', async (t) => {
   const sent = await sqs.sendMessageBatch({ QueueUrl, Entries: [{ Id: 'a', MessageBody: 'a' }] });
   const Entries = [{ Id: 'a', ReceiptHandle: (await next()).ReceiptHandle }];
   for (const reply of [sent, await sqs.deleteMessageBatch({ QueueUrl, Entries })]) {
-    t.like(reply, { Successful: [{ Id: 'a' }], Failed: undefined });
+    like(t, reply, { Successful: [{ Id: 'a' }], Failed: undefined });
   }
 });
 
@@ -131,8 +132,8 @@ test('a member that is null counts as absent', async (t) => {
   const { QueueUrl } = await newQueue(sqs);
   const MessageAttributes = { a: { DataType: 'String', StringValue: 'x', BinaryValue: null } };
   const Entries = [{ Id: '1', MessageBody: 'a', DelaySeconds: null, MessageAttributes }];
-  t.like(await callSqs('SendMessageBatch', { QueueUrl, Entries }), { body: { Successful: [{ Id: '1' }] } });
-  t.like(await callSqs('SendMessageBatch', { QueueUrl, Entries: [null] }), { status: 400 });
+  like(t, await callSqs('SendMessageBatch', { QueueUrl, Entries }), { body: { Successful: [{ Id: '1' }] } });
+  like(t, await callSqs('SendMessageBatch', { QueueUrl, Entries: [null] }), { status: 400 });
 });
 
 test("a queue's URL has the scheme that the first of several proxies has seen", async (t) => {

@@ -6,8 +6,8 @@ import { Agent, createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
 import { digestOf, keyIdOf, newSecret } from '../../../src/ts/protocol/queues/keys.js';
-import { scratchFolder } from '../../cli/phxqueue/fixture.js';
 import { makeCertificates } from '../../support/certificates.js';
+import { scratchFolder } from '../../support/folders.js';
 import { startApi } from '../fixture.js';
 import { codeOf, FIFO, newQueue, sqsClient } from './fixture.js';
 

@@ -2,6 +2,7 @@ import type { MessageAttributeValue, SendMessageCommandInput, SQS } from '@aws-s
 import test from 'ava';
 import { Consumer } from 'sqs-consumer';
 import { connect } from '../../../src/ts/index.js';
+import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { shareGateway } from '../fixture.js';
 import { bodiesOf, codeOf, FIFO, newQueue, refuses, sqsClient } from './fixture.js';
@@ -28,7 +29,7 @@ test('a message keeps its body and attributes, and has the system attributes', a
   const sent = await sqs.sendMessage(input);
   t.regex(sent.MessageId ?? '', /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/);
   const first = await next({ MessageAttributeNames: ['All'] });
-  t.like(first, { MessageId: sent.MessageId, Body: MessageBody, MD5OfMessageAttributes: sent.MD5OfMessageAttributes });
+  like(t, first, { MessageId: sent.MessageId, Body: MessageBody, MD5OfMessageAttributes: sent.MD5OfMessageAttributes });
   t.deepEqual(first.MessageAttributes, MessageAttributes);
   const { SentTimestamp, ApproximateFirstReceiveTimestamp, ...rest } = first.Attributes ?? {};
   t.regex(`${SentTimestamp} ${ApproximateFirstReceiveTimestamp}`, /^\d{13} \d{13}$/);
@@ -106,8 +107,8 @@ test('the entries of a batch fail one by one, and a malformed batch fails as a w
     send(['a', 'b'], () => 'x'.repeat(MIB / 2 + 1)),
   );
   const sent = await send(['a', 'bad', 'c'], (id) => (id === 'bad' ? '\0' : id));
-  t.like(sent, { Successful: [{ Id: 'a' }, { Id: 'c' }] });
-  t.like(sent, { Failed: [{ Id: 'bad', Code: 'InvalidMessageContents', SenderFault: true }] });
+  like(t, sent, { Successful: [{ Id: 'a' }, { Id: 'c' }] });
+  like(t, sent, { Failed: [{ Id: 'bad', Code: 'InvalidMessageContents', SenderFault: true }] });
   const [a, c] = (await receive()).map(({ Body, ReceiptHandle }) => ({ Id: Body, ReceiptHandle }));
   if (a === undefined || c === undefined) return t.fail('both messages arrive');
   const changes = [
@@ -115,9 +116,9 @@ test('the entries of a batch fail one by one, and a malformed batch fails as a w
     { ...c, VisibilityTimeout: 43_201 },
   ];
   const changed = await sqs.changeMessageVisibilityBatch({ QueueUrl, Entries: changes });
-  t.like(changed, { Successful: [{ Id: 'a' }], Failed: [{ Id: 'c', Code: 'InvalidParameterValue' }] });
+  like(t, changed, { Successful: [{ Id: 'a' }], Failed: [{ Id: 'c', Code: 'InvalidParameterValue' }] });
   const deleted = await sqs.deleteMessageBatch({ QueueUrl, Entries: [{ Id: 'x', ReceiptHandle: 'x' }, c] });
-  t.like(deleted, { Successful: [{ Id: 'c' }], Failed: [{ Id: 'x', Code: 'ReceiptHandleIsInvalid' }] });
+  like(t, deleted, { Successful: [{ Id: 'c' }], Failed: [{ Id: 'x', Code: 'ReceiptHandleIsInvalid' }] });
   t.deepEqual(await counts(), [1, 0, 0]);
 });
 
@@ -199,7 +200,7 @@ test('a FIFO group gives nothing more while one of its messages is in flight', a
   for (const body of ['a1', 'a2', 'a3', 'b1']) numbers.push((await send(body, body[0])).SequenceNumber);
   t.deepEqual([...new Set(numbers)].sort(), numbers);
   const [a1, a2] = await receive({ MaxNumberOfMessages: 2 });
-  t.like(a2, { Body: 'a2', Attributes: { MessageGroupId: 'a', SequenceNumber: numbers[1] } });
+  like(t, a2, { Body: 'a2', Attributes: { MessageGroupId: 'a', SequenceNumber: numbers[1] } });
   t.deepEqual(bodiesOf(await receive()), ['b1']);
   await remove(a1);
   t.deepEqual(await receive(), []);
@@ -248,7 +249,7 @@ test('deduplicates by id and by content, past a delete and until a purge', async
   const digest = 'ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb';
   t.is(message.Attributes?.MessageDeduplicationId, digest);
   await remove(message);
-  t.like(await send('a', 'other'), { MessageId: first.MessageId, SequenceNumber: first.SequenceNumber });
+  like(t, await send('a', 'other'), { MessageId: first.MessageId, SequenceNumber: first.SequenceNumber });
   for (const MessageBody of 'ab') {
     await sqs.sendMessage({ QueueUrl, MessageBody, MessageGroupId: 'g', MessageDeduplicationId: 'id' });
   }
@@ -291,11 +292,11 @@ test('SQS and the HTTP API share their messages', async (t) => {
   const input = { QueueUrl, MessageBody: '{"a":1}', MessageGroupId: 'g', MessageAttributes: { h: text('v') } };
   const { MessageId } = await sqs.sendMessage(input);
   const { messages } = (await api.call('POST', `${path}/receive`, {})).body;
-  t.like(messages, [{ id: MessageId, body: '{"a":1}', key: 'g', headers: { h: 'v' } }]);
+  like(t, messages, [{ id: MessageId, body: '{"a":1}', key: 'g', headers: { h: 'v' } }]);
   const binary = { body_base64: '/w==', key: 'k', headers: { h: 'v' }, headers_base64: { b: '/g==' } };
   const { results } = (await api.call('POST', `${path}/messages`, { messages: [binary] })).body;
   const message = await next({ MessageAttributeNames: ['.*'] });
-  t.like(message, { MessageId: results[0].id, Body: '/w==', Attributes: { MessageGroupId: 'k' } });
+  like(t, message, { MessageId: results[0].id, Body: '/w==', Attributes: { MessageGroupId: 'k' } });
   t.deepEqual(message.MessageAttributes, {
     h: text('v'),
     b: { DataType: 'Binary', BinaryValue: Uint8Array.of(254) },
@@ -311,7 +312,7 @@ test('SQS and the SDK share their messages', async (t) => {
   await queue.send({ from: 'sdk' });
   t.is((await next()).Body, '{"from":"sdk"}');
   await send('{"from":"sqs"}');
-  t.like(await queue.receive(), [{ body: { from: 'sqs' } }]);
+  like(t, await queue.receive(), [{ body: { from: 'sqs' } }]);
 });
 
 test('sends to a pub, and receives from its lease group', async (t) => {

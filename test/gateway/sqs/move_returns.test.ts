@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import { MoveReturns } from '../../../src/ts/gateway/sqs/move_returns.js';
 import { formatMessageId } from '../../../src/ts/protocol/queues/ids.js';
 import type { ReceivedMessage } from '../../../src/ts/store_client/queues/receiver.js';
-import { startVirtual } from '../../store/named/master/background/virtual_store.js';
+import { startVirtual } from '../../support/virtual_store.js';
 
 /** Offers a workflow that has failed in the queue `failed_in` for a return to "orders". */
 async function isReturned(t: ExecutionContext, failed_in: 'orders' | 'earlier', level?: number): Promise<boolean> {

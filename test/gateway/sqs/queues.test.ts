@@ -1,5 +1,6 @@
 import { QueueDoesNotExist, type SQS } from '@aws-sdk/client-sqs';
 import test from 'ava';
+import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { addGateway, shareGateway } from '../fixture.js';
 import { type Attributes, arnOf, codeOf, FIFO, nameOf, newQueue, redriveTo, refuses, sqsClient } from './fixture.js';
@@ -33,7 +34,7 @@ test('a new queue has the defaults of SQS, and is a named queue', async (t) => {
     ApproximateNumberOfMessagesDelayed: '0',
   });
   const { body } = await api.call('GET', '/v1/queues/plain');
-  t.like(body, { partitions: 1, max_attempts: 0, retention_ms: 345_600_000, groups: [{ name: 'default' }] });
+  like(t, body, { partitions: 1, max_attempts: 0, retention_ms: 345_600_000, groups: [{ name: 'default' }] });
 });
 
 test('every attribute reads back as it was set, at creation or later', async (t) => {
@@ -50,12 +51,12 @@ test('every attribute reads back as it was set, at creation or later', async (t)
     RedrivePolicy: redriveTo(dead.QueueUrl, 7),
     RedriveAllowPolicy: '{"redrivePermission":"denyAll"}',
   };
-  t.like(await attributesOf((await newQueue(sqs, Attributes)).QueueUrl), Attributes);
+  like(t, await attributesOf((await newQueue(sqs, Attributes)).QueueUrl), Attributes);
   const { QueueUrl } = await newQueue(sqs, { FifoQueue: 'true' });
   await sqs.setQueueAttributes({ QueueUrl, Attributes });
-  t.like(await attributesOf(QueueUrl), Attributes);
+  like(t, await attributesOf(QueueUrl), Attributes);
   await sqs.setQueueAttributes({ QueueUrl, Attributes: { RedrivePolicy: '', RedriveAllowPolicy: '' } });
-  t.like(await attributesOf(QueueUrl), {
+  like(t, await attributesOf(QueueUrl), {
     RedrivePolicy: undefined,
     RedriveAllowPolicy: undefined,
     DelaySeconds: '900',
@@ -105,7 +106,7 @@ test('refuses invalid names and attributes, and creates nothing', async (t) => {
     await refuses(t, code, sqs.createQueue({ QueueName: 'bad', Attributes }), Attributes);
   }
   const error = await t.throwsAsync(sqs.getQueueUrl({ QueueName: 'bad' }), { instanceOf: QueueDoesNotExist });
-  t.like(error, { Code: 'AWS.SimpleQueueService.NonExistentQueue', $metadata: { httpStatusCode: 400 } });
+  like(t, error, { Code: 'AWS.SimpleQueueService.NonExistentQueue', $metadata: { httpStatusCode: 400 } });
   for (const Attributes of [{ FifoQueue: 'false' }, { FifoThroughputLimit: 'perMessageGroupId' }]) {
     await refuses(t, 'InvalidAttributeValue', sqs.setQueueAttributes({ QueueUrl: fifo_target.QueueUrl, Attributes }));
   }
@@ -117,7 +118,7 @@ test('a queue from the HTTP API never gets a retention period through SQS', asyn
   const set = (Attributes: Attributes) => sqs.setQueueAttributes({ QueueUrl, Attributes });
   await refuses(t, 'InvalidAttributeValue', set({ MessageRetentionPeriod: '60' }));
   await set({ VisibilityTimeout: '7' });
-  t.like((await api.call('GET', `/v1/queues/${QueueName}`)).body, { retention_ms: null, lease_ms: 7_000 });
+  like(t, (await api.call('GET', `/v1/queues/${QueueName}`)).body, { retention_ms: null, lease_ms: 7_000 });
   t.is((await attributesOf(QueueUrl)).MessageRetentionPeriod, undefined);
 });
 
@@ -162,7 +163,7 @@ test('replacing the tags through the HTTP API keeps the attributes', async (t) =
   for (const tags of [{ team: 'a' }, {}]) {
     t.is((await api.call('PATCH', `/v1/queues/${name}`, { tags })).status, 200);
     t.deepEqual((await sqs.listQueueTags({ QueueUrl })).Tags ?? {}, tags);
-    t.like(await attributesOf(QueueUrl), attributes);
+    like(t, await attributesOf(QueueUrl), attributes);
   }
 });
 

@@ -4,6 +4,7 @@ import test, { type ExecutionContext } from 'ava';
 import type { GatewayContext } from '../../../src/ts/gateway/api/route.js';
 import { QueueError } from '../../../src/ts/protocol/queues/errors.js';
 import type { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
+import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { addGateway, shareGateway } from '../fixture.js';
 import { arnOf, bodiesOf, codeOf, FIFO, newQueue, redriveTo, refuses, sqsClient } from './fixture.js';
@@ -57,7 +58,7 @@ test.serial(
       throw new QueueError('unavailable', 'the store has no master');
     };
     await sqs.startMessageMoveTask(task);
-    t.like(await ended(), { Status: 'FAILED' });
+    like(t, await ended(), { Status: 'FAILED' });
     t.deepEqual(
       [await source.counts(), await dead.counts()],
       [
@@ -66,7 +67,7 @@ test.serial(
       ],
     );
     await sqsClient(api.url).startMessageMoveTask(task);
-    t.like(await ended(), { Status: 'COMPLETED' });
+    like(t, await ended(), { Status: 'COMPLETED' });
     t.deepEqual(
       [await source.counts(), await dead.counts()],
       [
@@ -99,7 +100,7 @@ test.serial('a cancellation that arrives after the end of its task leaves the ta
     return run();
   });
   await sqs.cancelMessageMoveTask({ TaskHandle });
-  t.like(await tasks(), [{ Status: 'COMPLETED' }]);
+  like(t, await tasks(), [{ Status: 'COMPLETED' }]);
   t.is(await codeOf(other.startMessageMoveTask(task)), 'ok');
 });
 
@@ -146,7 +147,7 @@ test.serial('a task that was taken for lost does not overwrite its failure', asy
   await marked;
   await until('the message has moved', async () => String(await dead.counts()) === '0,0,0');
   await own.gateway.close();
-  t.like(await tasks(), [{ Status: 'FAILED' }]);
+  like(t, await tasks(), [{ Status: 'FAILED' }]);
 });
 
 test.serial('a start whose change of the catalog is repeated does not mistake its own task for another', async (t) => {
@@ -157,7 +158,7 @@ test.serial('a start whose change of the catalog is repeated does not mistake it
   });
   await sqs.startMessageMoveTask(task);
   await ended();
-  t.like(await tasks(), [{ Status: 'COMPLETED' }, undefined]);
+  like(t, await tasks(), [{ Status: 'COMPLETED' }, undefined]);
 });
 
 test.serial('a change of a queue keeps one that another gateway makes between its read and its write', async (t) => {
@@ -189,7 +190,7 @@ test.serial('a send to a queue that was created again has the sequence number of
   });
   const { SequenceNumber } = await sqs.sendMessage({ QueueUrl, MessageBody: 'a', MessageGroupId: 'g' });
   t.regex(SequenceNumber ?? '', /^\d{20}$/);
-  t.like(await next(), { Body: 'a', Attributes: { SequenceNumber } });
+  like(t, await next(), { Body: 'a', Attributes: { SequenceNumber } });
 });
 
 test.serial('a known queue stays usable while the catalog does not answer', async (t) => {
@@ -198,5 +199,5 @@ test.serial('a known queue stays usable while the catalog does not answer', asyn
   await client.catalog.getQueue(name);
   client.catalog.getQueue = () => Promise.reject(new QueueError('unavailable', 'the catalog has no master'));
   await sqs.sendMessage({ QueueUrl, MessageBody: 'a' });
-  t.like(await next(), { Body: 'a' });
+  like(t, await next(), { Body: 'a' });
 });

@@ -1,5 +1,6 @@
 import type { ListMessageMoveTasksResultEntry, SQS } from '@aws-sdk/client-sqs';
 import test from 'ava';
+import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { addGateway, shareGateway } from '../fixture.js';
 import { type Attributes, arnOf, bodiesOf, FIFO, newQueue, redriveTo, refuses, sqsClient } from './fixture.js';
@@ -47,7 +48,7 @@ test('a message moves to the dead-letter queue after maxReceiveCount deliveries,
   await source.next({ VisibilityTimeout: 0 });
   const { SentTimestamp } = first.Attributes ?? {};
   const Attributes = { DeadLetterQueueSourceArn: arnOf(source.name), ApproximateReceiveCount: '3', SentTimestamp };
-  t.like(await dead.next(), { MessageId, Body: 'poison', Attributes });
+  like(t, await dead.next(), { MessageId, Body: 'poison', Attributes });
   t.deepEqual(await source.counts(), [0, 0, 0]);
   t.deepEqual((await sqs.listDeadLetterSourceQueues({ QueueUrl: dead.QueueUrl })).queueUrls, [source.QueueUrl]);
   await refuses(t, 'UnsupportedOperation', sqs.deleteQueue({ QueueUrl: dead.QueueUrl }));
@@ -76,10 +77,10 @@ test('a task moves dead letters back to their queues, in order', async (t) => {
   await dead.untilVisible(3);
   await sqs.startMessageMoveTask({ SourceArn });
   const counts = { ApproximateNumberOfMessagesMoved: 3, ApproximateNumberOfMessagesToMove: 3 };
-  t.like(await endOfTask(SourceArn), { Status: 'COMPLETED', SourceArn, TaskHandle: undefined, ...counts });
+  like(t, await endOfTask(SourceArn), { Status: 'COMPLETED', SourceArn, TaskHandle: undefined, ...counts });
   const messages = await source.receive();
   t.deepEqual([bodiesOf(messages), bodiesOf(await second.receive())], [['a', 'b'], ['x']]);
-  t.like(messages[0]?.Attributes, { MessageGroupId: 'g', ApproximateReceiveCount: '1' });
+  like(t, messages[0]?.Attributes, { MessageGroupId: 'g', ApproximateReceiveCount: '1' });
   t.deepEqual(await dead.counts(), [0, 0, 0]);
 });
 
@@ -92,9 +93,9 @@ test('a message group becomes the tenant, which a task keeps together with the p
   for (const message of await source.receive()) await source.change(message, 0);
   await dead.untilVisible(2);
   await sqs.startMessageMoveTask({ SourceArn });
-  t.like(await endOfTask(SourceArn), { Status: 'COMPLETED', ApproximateNumberOfMessagesMoved: 2 });
+  like(t, await endOfTask(SourceArn), { Status: 'COMPLETED', ApproximateNumberOfMessagesMoved: 2 });
   const { body } = await api.call('GET', url);
-  t.like(body, {
+  like(t, body, {
     messages: [
       { body: 'urgent', tenant: 'globex', priority: 9 },
       { body: 'grouped', tenant: 'acme' },
@@ -112,9 +113,9 @@ test('tasks return a message through two dead-letter queues, under its own id', 
   await parked.untilVisible(1);
   for (const arn of [SourceArn, arnOf(review.name)]) {
     await sqs.startMessageMoveTask({ SourceArn: arn });
-    t.like(await endOfTask(arn), { Status: 'COMPLETED', ApproximateNumberOfMessagesMoved: 1 });
+    like(t, await endOfTask(arn), { Status: 'COMPLETED', ApproximateNumberOfMessagesMoved: 1 });
   }
-  t.like((await api.call('GET', `/v1/queues/${orders.name}/messages`)).body, { messages: [{ id, ...message }] });
+  like(t, (await api.call('GET', `/v1/queues/${orders.name}/messages`)).body, { messages: [{ id, ...message }] });
 });
 
 test('a task copies a message that cannot return, because another group has acknowledged it', async (t) => {
@@ -126,7 +127,7 @@ test('a task copies a message that cannot return, because another group has ackn
   const { body } = await api.call('POST', `${url}/receive`, { group: 'alerts', wait_ms: 30_000 });
   await api.call('POST', `${url}/ack`, { receipts: [body.messages[0].receipt] });
   await sqs.startMessageMoveTask({ SourceArn });
-  t.like(await endOfTask(SourceArn), { Status: 'COMPLETED', ApproximateNumberOfMessagesMoved: 1 });
+  like(t, await endOfTask(SourceArn), { Status: 'COMPLETED', ApproximateNumberOfMessagesMoved: 1 });
   t.deepEqual(bodiesOf(await source.receive()), ['order']);
 });
 
@@ -135,7 +136,7 @@ test('another gateway lists and cancels a task, which loses and repeats no messa
   const other = sqsClient((await addGateway(t, api.cluster)).url);
   const { TaskHandle } = await sqs.startMessageMoveTask(task);
   await refuses(t, 'InvalidParameterValue', other.startMessageMoveTask(task));
-  t.like((await other.listMessageMoveTasks({ SourceArn })).Results, [{ TaskHandle, Status: 'RUNNING', ...task }]);
+  like(t, (await other.listMessageMoveTasks({ SourceArn })).Results, [{ TaskHandle, Status: 'RUNNING', ...task }]);
   await other.cancelMessageMoveTask({ TaskHandle });
   const { Status, ApproximateNumberOfMessagesMoved: moved = 0 } = await endOfTask(SourceArn);
   t.is(Status, 'CANCELLED');
@@ -165,7 +166,7 @@ test('a task fails when its gateway closes or falls silent, and another can star
   t.regex((await endOfTask(SourceArn)).FailureReason ?? '', /has stopped/);
   const moves = [{ id: 'lost', status: 'RUNNING', moved: 0, to_move: 1, started_at_ms: 1, reported_at_ms: 1 }];
   await api.call('PATCH', `/v1/queues/${dead.name}`, { tags: { 'aws:sqs': JSON.stringify({ moves }) } });
-  t.like(await endOfTask(SourceArn), { Status: 'FAILED', StartedTimestamp: 1 });
+  like(t, await endOfTask(SourceArn), { Status: 'FAILED', StartedTimestamp: 1 });
   await sqs.startMessageMoveTask({ ...task, MaxNumberOfMessagesPerSecond: 500 });
   t.is((await endOfTask(SourceArn)).Status, 'COMPLETED');
 });
@@ -174,9 +175,9 @@ test('a task that cannot store a message fails, and leaves the message', async (
   const { dead, SourceArn } = await newPair();
   await dead.send('a message without a source');
   await sqs.startMessageMoveTask({ SourceArn });
-  t.like(await endOfTask(SourceArn), { Status: 'FAILED', FailureReason: 'CouldNotDetermineMessageSource' });
+  like(t, await endOfTask(SourceArn), { Status: 'FAILED', FailureReason: 'CouldNotDetermineMessageSource' });
   await sqs.startMessageMoveTask({ SourceArn, DestinationArn: arnOf(await api.newQueue({ max_bytes: 1 })) });
-  t.like(await endOfTask(SourceArn), { Status: 'FAILED', ApproximateNumberOfMessagesMoved: 0 });
+  like(t, await endOfTask(SourceArn), { Status: 'FAILED', ApproximateNumberOfMessagesMoved: 0 });
   t.is((await dead.next()).Attributes?.ApproximateReceiveCount, '1');
 });
 

@@ -1,6 +1,7 @@
 /** Repeats administrative actions with the headers that the AWS SDKs put on a retry. */
 import { randomUUID } from 'node:crypto';
 import test from 'ava';
+import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { shareGateway } from '../fixture.js';
 import { arnOf, newQueue, redriveTo, sqsClient } from './fixture.js';
@@ -27,7 +28,7 @@ test('a late first attempt of PurgeQueue spares later messages', async (t) => {
   await repeating.purgeQueue({ QueueUrl });
   await sqs.sendMessage({ QueueUrl, MessageBody: 'later' });
   await repeating.purgeQueue({ QueueUrl });
-  t.like(await receive(), [{ Body: 'later' }]);
+  like(t, await receive(), [{ Body: 'later' }]);
 });
 
 test('a late first attempt of SetQueueAttributes does not reverse a later call', async (t) => {
@@ -61,7 +62,7 @@ test('the start and the cancellation of a move task get their first answers afte
   const hasEnded = async () => (await sqs.listMessageMoveTasks({ SourceArn })).Results?.[0]?.Status === 'CANCELLED';
   await until('the task has ended', hasEnded, 100);
   const later = await sqs.startMessageMoveTask(task);
-  t.like(await starting.startMessageMoveTask(task), { TaskHandle });
-  t.like(await cancelling.cancelMessageMoveTask({ TaskHandle }), { ApproximateNumberOfMessagesMoved });
+  like(t, await starting.startMessageMoveTask(task), { TaskHandle });
+  like(t, await cancelling.cancelMessageMoveTask({ TaskHandle }), { ApproximateNumberOfMessagesMoved });
   await sqs.cancelMessageMoveTask({ TaskHandle: later.TaskHandle });
 });

@@ -3,6 +3,7 @@ import test from 'ava';
 import { Registry } from 'prom-client';
 import type { GatewayContext } from '../../../src/ts/gateway/api/route.js';
 import { requestMetrics } from '../../../src/ts/gateway/process/request_metrics.js';
+import { like } from '../../support/like.js';
 import { RawConnection } from '../../support/raw_connection.js';
 import { until } from '../../support/waiting.js';
 import { addGateway, shareGateway } from '../fixture.js';
@@ -120,7 +121,7 @@ test('a full queue fails a whole batch with an error that the SDK retries', asyn
   const sqs = sqsClient(api.url, { maxAttempts: 2 });
   const Entries = [{ Id: 'a', MessageBody: 'x'.repeat(600) }];
   await sqs.sendMessageBatch({ QueueUrl, Entries });
-  t.like(await t.throwsAsync(sqs.sendMessageBatch({ QueueUrl, Entries })), {
+  like(t, await t.throwsAsync(sqs.sendMessageBatch({ QueueUrl, Entries })), {
     name: 'RequestThrottled',
     $metadata: { attempts: 2 },
   });

@@ -1,5 +1,6 @@
 /** The controls over jobs, through the HTTP API. The rules of the replicated state have their own tests. */
 import test from 'ava';
+import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { checkReplies } from '../api/requests.js';
 import { HOUR_MS, shareGateway } from '../fixture.js';
@@ -25,17 +26,17 @@ test.serial('an abort or a replacement ends the waits for a message, even withou
   const waits = Promise.all(ids.map((id) => queue.ok('GET', `messages/${id}?wait_ms=60000`)));
   await untilWaiting(api, 2);
   const aborted = { id: ids[0], groups: [{ state: 'settled', outcome: 'aborted', reason: 'why' }] };
-  t.like(await queue.ok('POST', `messages/${ids[0]}/abort`, { reason: 'why' }), aborted);
+  like(t, await queue.ok('POST', `messages/${ids[0]}/abort`, { reason: 'why' }), aborted);
   const [last] = await queue.send(update);
-  t.like(await waits, [aborted, { groups: [{ outcome: 'replaced', replaced_by: last }] }]);
-  t.like(await queue.ok('GET', 'messages/by-dedup-id?dedup_id=d'), { id: last });
+  like(t, await waits, [aborted, { groups: [{ outcome: 'replaced', replaced_by: last }] }]);
+  like(t, await queue.ok('GET', 'messages/by-dedup-id?dedup_id=d'), { id: last });
   // The series continues, and leaves the history, before the caller asks again.
   await queue.send(update);
   const [newest] = await queue.send(update);
   await queue.ok('POST', `messages/${newest}/abort`, {});
   await until('the history is empty', async () => (await listAll(queue, 'state=settled')).length === 0);
-  t.like(await queue.ok('GET', `messages/${last}?wait_ms=1`), { groups: [{ replaced_by: newest }] });
-  t.like(await queue.ok('GET', `messages/${newest}?wait_ms=1`), { groups: [{ outcome: 'aborted' }] });
+  like(t, await queue.ok('GET', `messages/${last}?wait_ms=1`), { groups: [{ replaced_by: newest }] });
+  like(t, await queue.ok('GET', `messages/${newest}?wait_ms=1`), { groups: [{ outcome: 'aborted' }] });
 });
 
 test('an extension reports the abort of a running message, whose nack then gives no retry', async (t) => {
@@ -43,16 +44,16 @@ test('an extension reports the abort of a running message, whose nack then gives
   const [, id] = await queue.send('kept', 'aborted');
   const running = await queue.receive(2);
   const { groups } = await queue.ok('POST', `messages/${id}/abort`, { group: 'default' });
-  t.like(groups, [
+  like(t, groups, [
     { state: 'in_flight', abort_requested: true },
     { state: 'ready', abort_requested: undefined },
   ]);
   t.deepEqual((await queue.settle('extend', running)).results, [{ ok: true }, { ok: true, abort_requested: true }]);
   await queue.settle('nack', running);
   t.deepEqual(await queue.status(id), { group: 'default', state: 'settled', attempts: 1, outcome: 'aborted' });
-  t.like(await queue.call('POST', `messages/${id}/abort`, { group: 'none' }), { body: { code: 'group_not_found' } });
+  like(t, await queue.call('POST', `messages/${id}/abort`, { group: 'none' }), { body: { code: 'group_not_found' } });
   await queue.ok('DELETE', `messages/${id}`);
-  t.like(await queue.call('POST', `messages/${id}/abort`), { body: { code: 'message_not_found' } });
+  like(t, await queue.call('POST', `messages/${id}/abort`), { body: { code: 'message_not_found' } });
 });
 
 test('the reply to a nack and to its repetition names the aborted message, even without a history', async (t) => {
@@ -85,30 +86,30 @@ test('a late ack of an aborted message stores its result and its sends, which ma
   const [id] = await queue.send('a');
   const [{ receipt }] = await queue.receive(1, { lease_ms: 1 });
   await queue.ok('POST', `messages/${id}/abort`);
-  t.like(await queue.ok('GET', `messages/${id}?wait_ms=60000`), { groups: [{ outcome: 'aborted' }] });
+  like(t, await queue.ok('GET', `messages/${id}?wait_ms=60000`), { groups: [{ outcome: 'aborted' }] });
   const fields = { queue: next.name, dedup_id: 'd', dedup_mode: 'replace', retry: { max_attempts: 1 } };
   await queue.ok('POST', 'ack', {
     acks: [{ receipt, result: 'paid', send: ['v1', 'v2'].map((body) => ({ body, ...fields })) }],
   });
-  t.like(await queue.status(id), { outcome: 'acknowledged', result: 'paid' });
-  t.like(await next.receive(), [{ body: 'v2', last_attempt: true }]);
+  like(t, await queue.status(id), { outcome: 'acknowledged', result: 'paid' });
+  like(t, await next.receive(), [{ body: 'v2', last_attempt: true }]);
 });
 
 test('the modes apply to a durable source and to a raw send, within a tenant', async (t) => {
   const queue = await newQueue(api, { partitions: 4 });
   const messages = ['a', 'a', 'b'].map((tenant) => ({ body: '', tenant, dedup_id: 'd', dedup_mode: 'pending' }));
   const { results } = await queue.ok('POST', 'messages', { messages, source: { id: 's', first_sequence: 1 } });
-  t.like(results, [{ duplicate: false }, { duplicate: true }, { duplicate: false }]);
-  t.like(await queue.ok('POST', 'send?tenant=b&dedup_id=d&dedup_mode=pending', {}), { id: results[2].id });
+  like(t, results, [{ duplicate: false }, { duplicate: true }, { duplicate: false }]);
+  like(t, await queue.ok('POST', 'send?tenant=b&dedup_id=d&dedup_mode=pending', {}), { id: results[2].id });
 });
 
 test('last_attempt follows the settings of the message, and otherwise those of the group', async (t) => {
   const queue = await newQueue(api, { max_attempts: 1 });
   await queue.send('plain', { retry: { max_attempts: 2, backoff_max_ms: 0 } });
   const first = await queue.receive(2);
-  t.like(first, [{ last_attempt: true }, { last_attempt: false }]);
+  like(t, first, [{ last_attempt: true }, { last_attempt: false }]);
   await queue.settle('nack', first);
-  t.like(await queue.receive(), [{ attempt: 2, last_attempt: true }]);
+  like(t, await queue.receive(), [{ attempt: 2, last_attempt: true }]);
 });
 
 test('invalid uses of the controls are refused with the name of their field', async (t) => {
@@ -123,7 +124,7 @@ test('invalid uses of the controls are refused with the name of their field', as
     ['state', await queue.call('GET', 'messages?state=ready&order=desc')],
     ['after', await queue.call('GET', 'messages?order=desc&after=0-1')],
   ] as const) {
-    t.like(reply, { status: 400, body: { field } });
+    like(t, reply, { status: 400, body: { field } });
   }
 });
 
@@ -172,7 +173,7 @@ test('the newest finished message is on the first page, however long the backlog
   await queue.send('done');
   await queue.settle('ack', await queue.receive());
   for (let sent = 0; sent < 5; sent += 1) await queue.send(...Array<string>(1_000).fill(''));
-  t.like(await queue.ok('GET', 'messages?order=desc'), { messages: [{ body: 'done' }], next: null });
+  like(t, await queue.ok('GET', 'messages?order=desc'), { messages: [{ body: 'done' }], next: null });
 });
 
 test('a schedule shows the outcome of its last run, in whichever partition that is', async (t) => {

@@ -1,5 +1,6 @@
 import test from 'ava';
 import { STACK_HEADING } from '../../../src/ts/common/error_text.js';
+import { like } from '../../support/like.js';
 import { assertEventually } from '../../support/waiting.js';
 import { shareGateway } from '../fixture.js';
 import { newQueue, type TestQueue } from './fixture.js';
@@ -39,9 +40,9 @@ test('dead letters are listed, redriven and dropped by the text of their error',
     ['bank timeout', 'another timeout'],
   );
   t.deepEqual(await queue.ok('POST', 'dead-letters/drop', { all: true, reason: 'declined' }), { count: 1_000 });
-  t.like((await queue.ok('GET', 'dead-letters')).messages, [{ reason: 'bug', errors: [{ reason: errors.at(-1) }] }]);
+  like(t, (await queue.ok('GET', 'dead-letters')).messages, [{ reason: 'bug', errors: [{ reason: errors.at(-1) }] }]);
   t.is((await queue.call('POST', 'dead-letters/drop', { reason: '' })).status, 400);
-  t.like(await queue.status(ids[0]), {
+  like(t, await queue.status(ids[0]), {
     state: 'settled',
     outcome: 'dead_lettered',
     errors: [{ reason: 'card declined' }],
@@ -64,9 +65,9 @@ test('a redrive takes each message back from the dead_letter_queue once, to the 
   await assertEventually(t, () => count(target, 'ready'), 1);
   const returned = await queue.receive(600, { group: 'billing' });
   t.deepEqual(returned.map(({ id }) => id).sort(), ids.sort());
-  t.like(returned[0], { attempt: 1, body: 'timeout', origin: undefined });
+  like(t, returned[0], { attempt: 1, body: 'timeout', origin: undefined });
   await queue.ok('POST', 'ack', { acks: returned.map(({ receipt }) => ({ receipt, result: 'paid' })) });
-  t.like(await queue.status(ids[0], 'billing'), {
+  like(t, await queue.status(ids[0], 'billing'), {
     outcome: 'acknowledged',
     result: 'paid',
     errors: [{ reason: 'timeout' }],
@@ -87,7 +88,7 @@ test('a redrive leaves the copies that a group holds or has acknowledged, and th
   t.deepEqual(await queue.ok('POST', 'dead-letters/redrive', { ids: [ids[0], ids[1], ids[4]] }), { count: 1 });
   t.deepEqual(await queue.ok('POST', 'dead-letters/redrive', { reason: 'wait' }), { count: 1 });
   t.deepEqual(await queue.ok('POST', 'dead-letters/redrive', { all: true }), { count: 1 });
-  t.like(await queue.receive(3), [{ id: ids[4], body: 'chosen' }, { id: ids[3] }, { id: ids[2] }]);
+  like(t, await queue.receive(3), [{ id: ids[4], body: 'chosen' }, { id: ids[3] }, { id: ids[2] }]);
   t.is(await count(target, 'ready', 'audit'), 2);
   t.is((await queue.call('POST', 'dead-letters/redrive', { all: true, group: 'missing' })).status, 404);
 });
@@ -99,11 +100,11 @@ test('a returned message keeps its key, priority, tenant and dedup_id, and can f
   const [id] = await queue.send(fields);
   for (const reason of ['first', 'second']) {
     const received = await queue.receive();
-    t.like(received, [{ id, attempt: 1, ...fields }]);
+    like(t, received, [{ id, attempt: 1, ...fields }]);
     await queue.settle('nack', received, { dead: true, reason });
     t.deepEqual(await queue.ok('POST', 'dead-letters/redrive', { reason }), { count: 1 });
   }
-  t.like(await queue.status(id), { state: 'ready', errors: [{ reason: 'first' }, { reason: 'second' }] });
+  like(t, await queue.status(id), { state: 'ready', errors: [{ reason: 'first' }, { reason: 'second' }] });
 });
 
 test('the copy of a dead letter names its dedup_id, which comes back after the history has dropped the message', async (t) => {
@@ -112,7 +113,7 @@ test('the copy of a dead letter names its dedup_id, which comes back after the h
   const [id] = await queue.send({ dedup_id: 'pay-1' });
   await queue.settle('nack', await queue.receive(), { dead: true });
   await assertEventually(t, async () => (await queue.call('GET', `messages/${id}`)).status, 404);
-  t.like((await target.ok('GET', 'messages')).messages, [{ dedup_id: undefined, origin: { id, dedup_id: 'pay-1' } }]);
+  like(t, (await target.ok('GET', 'messages')).messages, [{ dedup_id: undefined, origin: { id, dedup_id: 'pay-1' } }]);
   t.deepEqual(await queue.ok('POST', 'dead-letters/redrive', { all: true }), { count: 1 });
-  t.like(await queue.receive(), [{ id, dedup_id: 'pay-1' }]);
+  like(t, await queue.receive(), [{ id, dedup_id: 'pay-1' }]);
 });

@@ -1,4 +1,5 @@
 import test from 'ava';
+import { like } from '../../support/like.js';
 import { assertEventually } from '../../support/waiting.js';
 import { HOUR_MS, shareGateway } from '../fixture.js';
 import { newQueue, untilWaiting } from './fixture.js';
@@ -19,7 +20,7 @@ test('a status follows a message through a delay, a lease, a retry and its ack',
   });
   t.deepEqual(await queue.ok('POST', `messages/${id}/reschedule`, { delay_ms: 0 }), { count: 1 });
   t.deepEqual(await queue.status(id), { ...DEFAULT, state: 'ready', attempts: 0, waiting_for: 'worker' });
-  t.like(await queue.call('POST', `messages/${id}/reschedule`, { delay_ms: 0 }), {
+  like(t, await queue.call('POST', `messages/${id}/reschedule`, { delay_ms: 0 }), {
     status: 409,
     body: { code: 'conflict' },
   });
@@ -27,27 +28,27 @@ test('a status follows a message through a delay, a lease, a retry and its ack',
   const first = await queue.receive(1, { worker: 'web-1' });
   await queue.settle('extend', first, { progress: 'half' });
   const held = await queue.status(id);
-  t.like(held, { state: 'in_flight', attempts: 1, worker: 'web-1', progress: 'half', waiting_for: undefined });
+  like(t, held, { state: 'in_flight', attempts: 1, worker: 'web-1', progress: 'half', waiting_for: undefined });
   t.true(Date.parse(held.due_at) > Date.now() + HOUR_MS / 2);
-  t.like((await queue.ok('GET', 'messages?state=in_flight')).messages, [{ id, worker: 'web-1', progress: 'half' }]);
+  like(t, (await queue.ok('GET', 'messages?state=in_flight')).messages, [{ id, worker: 'web-1', progress: 'half' }]);
   await assertEventually(t, () => queue.ok('GET', 'groups/default/workers'), { workers: [{ name: 'web-1' }] });
 
   await queue.settle('nack', first, { reason: 'bank API 503' });
   const errors = [{ attempt: 1, reason: 'bank API 503' }];
-  t.like(await queue.status(id), { state: 'delayed', waiting_for: 'retry', errors, worker: undefined });
-  t.like((await queue.ok('GET', 'messages?state=delayed')).messages, [{ id, waiting_for: 'retry', errors }]);
+  like(t, await queue.status(id), { state: 'delayed', waiting_for: 'retry', errors, worker: undefined });
+  like(t, (await queue.ok('GET', 'messages?state=delayed')).messages, [{ id, waiting_for: 'retry', errors }]);
   const later = Date.now() + 5 * HOUR_MS;
   await queue.ok('POST', `messages/${id}/reschedule`, { deliver_at: new Date(later), ...DEFAULT });
   t.true(Math.abs(Date.parse((await queue.status(id)).due_at) - later) < HOUR_MS);
   await queue.ok('POST', `messages/${id}/reschedule`, { delay_ms: 0 });
 
   const [{ receipt }] = await queue.receive(1, { worker: 'web-2' });
-  t.like(await queue.status(id), { worker: 'web-2', progress: undefined });
+  like(t, await queue.status(id), { worker: 'web-2', progress: undefined });
   await queue.ok('POST', 'ack', { acks: [{ receipt, result: 'paid' }] });
   await queue.ok('POST', 'ack', { acks: [{ receipt, result: 'a repetition changes nothing' }] });
-  t.like(await queue.status(id), { state: 'settled', outcome: 'acknowledged', attempts: 2, result: 'paid', errors });
+  like(t, await queue.status(id), { state: 'settled', outcome: 'acknowledged', attempts: 2, result: 'paid', errors });
   const info = await queue.ok('GET', '');
-  t.like(info, { groups: [{ failed: 1, acknowledged: 1 }] });
+  like(t, info, { groups: [{ failed: 1, acknowledged: 1 }] });
   t.true(info.history_bytes > 0 && Date.parse(info.history_since) < Date.parse(deliver_at));
 });
 
@@ -58,7 +59,7 @@ test('a status tells a key, a tenant, a rate and a pause apart', async (t) => {
   await queue.receive(2);
   t.is((await queue.status(behind)).waiting_for, 'key');
   t.is((await queue.status(limited)).waiting_for, 'tenant');
-  t.like((await queue.ok('GET', 'messages?tenant=t')).messages, [{ id: limited, waiting_for: 'tenant' }]);
+  like(t, (await queue.ok('GET', 'messages?tenant=t')).messages, [{ id: limited, waiting_for: 'tenant' }]);
   await queue.ok('POST', 'groups/default/pause');
   t.is((await queue.status(behind)).waiting_for, 'pause');
   const [throttled] = await queue.send('throttled');
@@ -74,7 +75,7 @@ test('each group has its own outcome, and a replay clears it', async (t) => {
   await queue.settle('nack', await queue.receive(1, { group: 'failing' }), { dead: true, reason: 'declined' });
   await queue.receive(1, { group: 'purged' });
   await queue.ok('POST', 'groups/purged/purge');
-  t.like((await queue.ok('GET', `messages/${id}`)).groups, [
+  like(t, (await queue.ok('GET', `messages/${id}`)).groups, [
     { group: 'default', outcome: 'acknowledged', attempts: 1, result_base64: '/w==' },
     { group: 'failing', state: 'dead', outcome: 'dead_lettered', attempts: 1, reason: 'declined' },
     { group: 'purged', outcome: 'purged', attempts: 1 },
@@ -82,9 +83,9 @@ test('each group has its own outcome, and a replay clears it', async (t) => {
   ]);
   for (const group of ['default', 'failing']) {
     await queue.ok('POST', `groups/${group}/replay`, { since: new Date(0) });
-    t.like(await queue.status(id, group), { state: 'ready', outcome: undefined, result_base64: undefined });
+    like(t, await queue.status(id, group), { state: 'ready', outcome: undefined, result_base64: undefined });
     await queue.settle('ack', await queue.receive(1, { group }));
-    t.like(await queue.status(id, group), { outcome: 'acknowledged', result_base64: undefined });
+    like(t, await queue.status(id, group), { outcome: 'acknowledged', result_base64: undefined });
   }
 });
 
@@ -96,7 +97,7 @@ test('a dead letter that was replayed, purged and then redriven shows its result
   await queue.ok('POST', 'groups/default/purge');
   await queue.ok('POST', 'dead-letters/redrive', { all: true });
   await queue.ok('POST', 'ack', { acks: [{ receipt: (await queue.receive())[0].receipt, result: 'at last' }] });
-  t.like(await queue.status(id), { outcome: 'acknowledged', result: 'at last' });
+  like(t, await queue.status(id), { outcome: 'acknowledged', result: 'at last' });
 });
 
 test('the result of a redriven message lasts while another group holds the message', async (t) => {
@@ -106,7 +107,7 @@ test('the result of a redriven message lasts while another group holds the messa
   await queue.ok('POST', 'dead-letters/redrive', { all: true });
   await queue.ok('POST', 'ack', { acks: [{ receipt: (await queue.receive())[0].receipt, result: 'kept' }] });
   await assertEventually(t, async () => (await queue.ok('GET', '')).history_bytes, 0);
-  t.like(await queue.status(id), { outcome: 'acknowledged', result: 'kept' });
+  like(t, await queue.status(id), { outcome: 'acknowledged', result: 'kept' });
 });
 
 test('a status keeps the last five errors, of up to 8 KiB each', async (t) => {
@@ -116,7 +117,8 @@ test('a status keeps the last five errors, of up to 8 KiB each', async (t) => {
     await queue.settle('nack', await queue.receive(), { delay_ms: 0, reason: `${attempt}${'é'.repeat(5_000)}` });
   }
   const { errors, reason } = await queue.status(id);
-  t.like(
+  like(
+    t,
     errors,
     [3, 4, 5, 6, 7].map((attempt) => ({ attempt, reason: `${attempt}${'é'.repeat(4_095)}` })),
   );
@@ -133,8 +135,8 @@ test('a result that is too large does not repeat the job', async (t) => {
   const invalid = [{}, { acks, receipts: [] }, { acks: [{ receipt: 'r', result: '', result_base64: '' }] }];
   for (const body of invalid) t.is((await queue.call('POST', 'ack', body)).status, 400);
   await queue.ok('POST', 'ack', { acks });
-  t.like(await queue.status(messages[0].id), { outcome: 'acknowledged', result: '' });
-  t.like(await queue.status(messages[1]?.id), {
+  like(t, await queue.status(messages[0].id), { outcome: 'acknowledged', result: '' });
+  like(t, await queue.status(messages[1]?.id), {
     outcome: 'acknowledged',
     result: undefined,
     result_omitted: 'too_large',
@@ -146,10 +148,10 @@ test('postponing a message holds up its key, and counts no attempt', async (t) =
   const queue = await newQueue(api, { max_attempts: 1 });
   const [id, next] = await queue.send({ key: 'k' }, { key: 'k' });
   await queue.settle('release', await queue.receive(), { delay_ms: 48 * HOUR_MS });
-  t.like(await queue.status(id), { state: 'delayed', waiting_for: 'delay', attempts: 0, errors: undefined });
+  like(t, await queue.status(id), { state: 'delayed', waiting_for: 'delay', attempts: 0, errors: undefined });
   t.is((await queue.status(next)).waiting_for, 'key');
   await queue.ok('POST', `messages/${id}/reschedule`, { delay_ms: 0 });
-  t.like(await queue.receive(), [{ id, attempt: 1 }]);
+  like(t, await queue.receive(), [{ id, attempt: 1 }]);
 });
 
 test('a late ack counts the attempt that was taken back when an earlier message of its key expired', async (t) => {
@@ -159,7 +161,7 @@ test('a late ack counts the attempt that was taken back when an earlier message 
   await queue.settle('extend', [messages[0]], { lease_ms: 100 });
   await assertEventually(t, async () => (await queue.status(second)).attempts, 0);
   await queue.ok('POST', 'ack', { acks: messages.map(({ receipt }) => ({ receipt, result: 'late' })) });
-  for (const id of [first, second]) t.like(await queue.status(id), { outcome: 'acknowledged', attempts: 1 });
+  for (const id of [first, second]) like(t, await queue.status(id), { outcome: 'acknowledged', attempts: 1 });
 });
 
 test('a message can be found by its dedup_id, with its key and tenant', async (t) => {
@@ -168,9 +170,9 @@ test('a message can be found by its dedup_id, with its key and tenant', async (t
   const ids = await queue.send(...scopes.map((scope) => ({ dedup_id: 'pay/1 ü', ...scope })));
   for (const [at, scope] of scopes.entries()) {
     const query = new URLSearchParams({ dedup_id: 'pay/1 ü', ...scope } as Record<string, string>);
-    t.like(await queue.ok('GET', `messages/by-dedup-id?${query}`), { id: ids[at], groups: [{ state: 'ready' }] });
+    like(t, await queue.ok('GET', `messages/by-dedup-id?${query}`), { id: ids[at], groups: [{ state: 'ready' }] });
   }
-  t.like(await queue.call('GET', 'messages/by-dedup-id?dedup_id=other'), {
+  like(t, await queue.call('GET', 'messages/by-dedup-id?dedup_id=other'), {
     status: 404,
     body: { code: 'message_not_found' },
   });
@@ -203,11 +205,16 @@ test.serial('a wait ends with the result, the failure, or the news that the mess
   const ids = await Promise.all(
     queues.map(async (queue, at) => (await queue.send({ delay_ms: at === 5 ? HOUR_MS : 0 }))[0] ?? ''),
   );
-  t.like(await queues[0]?.call('GET', `messages/${ids[0]}?wait_ms=1`), outcome({ state: 'ready', outcome: undefined }));
+  like(
+    t,
+    await queues[0]?.call('GET', `messages/${ids[0]}?wait_ms=1`),
+    outcome({ state: 'ready', outcome: undefined }),
+  );
   const waits = queues.map((queue, at) => queue.call('GET', `messages/${ids[at]}?group=default&wait_ms=60000`));
   await untilWaiting(api, queues.length);
   for (const [at, queue] of queues.entries()) await cases[at]?.[1](queue, ids[at] ?? '');
-  t.like(
+  like(
+    t,
     await Promise.all(waits),
     cases.map(([expected]) => expected),
   );
@@ -231,7 +238,7 @@ test('a delivery says that results are kept, and the status names a first step t
   const queue = await newQueue(api, { keep_results: true });
   const [id] = await queue.send('a');
   const [delivery] = await queue.receive();
-  t.like(delivery, { keep_results: true });
+  like(t, delivery, { keep_results: true });
   await queue.ok('POST', 'suspend', { receipt: delivery.receipt, name: 'go', for: 'signal' });
-  t.like((await queue.ok('GET', `messages/${id}`)).groups, [{ waiting_step: 'go' }]);
+  like(t, (await queue.ok('GET', `messages/${id}`)).groups, [{ waiting_step: 'go' }]);
 });

@@ -7,6 +7,7 @@ import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { RpcServer } from '../../../src/ts/rpc/server/server.js';
 import { QueueContext } from '../../../src/ts/store/named/context.js';
+import { like } from '../../support/like.js';
 import { checkReplies } from '../api/requests.js';
 import { addKeyedGateway, startStore } from '../auth/fixture.js';
 import { HOUR_MS, shareGateway } from '../fixture.js';
@@ -25,7 +26,7 @@ test.serial('a store moves children and their outcomes between its own partition
   await queue.ok('POST', 'spawn', { receipt, name: 'a', queue: queue.name, messages: [{ body: 'b' }] });
   await queue.ok('POST', 'suspend', { receipt, name: 'all', for: 'children' });
   await queue.settle('ack', await queue.receive());
-  t.like(await queue.receive(), [{ body: 'a' }]);
+  like(t, await queue.receive(), [{ body: 'a' }]);
   const methods = calls.mock.calls.map((call) => call.arguments[2]);
   t.false(methods.includes('Send') || methods.includes('ReportChildren'));
 });
@@ -38,7 +39,7 @@ test.serial('a gateway repeats a direct call whose handler was interrupted becau
     throw new PhxError('CLOSED', 'the queue client is closed');
   });
   const answers = mock.method(RpcServer.prototype, 'endDirect');
-  t.like(await queue.call('GET', `messages/${id}/children`), { status: 200 });
+  like(t, await queue.call('GET', `messages/${id}/children`), { status: 200 });
   const listings = answers.mock.calls.filter((call) => call.arguments[0] === 'ListChildren');
   t.deepEqual(
     listings.map((call) => call.arguments[2]),
@@ -72,14 +73,14 @@ test('a workflow records a step, waits for a signal and joins its children', asy
     { kind: 'spawn', value: '2' },
   ];
   const waiting = { state: 'delayed', waiting_for: 'children', waiting_step: 'all', due_at: undefined };
-  t.like(await orders.status(id), { ...waiting, steps, signals: [{ name: 'a/b' }], children: { total: 2 } });
+  like(t, await orders.status(id), { ...waiting, steps, signals: [{ name: 'a/b' }], children: { total: 2 } });
 
   const [good, ...bad] = await parts.receive(2);
-  t.like(await parts.status(good.id), { parent: { queue: orders.name, group: 'default', id } });
+  like(t, await parts.status(good.id), { parent: { queue: orders.name, group: 'default', id } });
   await parts.ok('POST', 'ack', { acks: [{ receipt: good.receipt, result: '7' }] });
   await parts.settle('nack', bad, { dead: true, reason: 'broken' });
   const [woken] = await orders.receive();
-  t.like(woken, { steps });
+  like(t, woken, { steps });
   receipt = woken.receipt;
   t.deepEqual(await orders.ok('POST', 'suspend', { receipt, name: 'a/b', for: 'signal' }), {
     suspended: false,
@@ -89,7 +90,7 @@ test('a workflow records a step, waits for a signal and joins its children', asy
   const page = await orders.ok('GET', `messages/${id}/children?limit=1`);
   t.deepEqual(page.children, [{ index: 0, queue: parts.name, id: good.id, outcome: 'acknowledged', result: '7' }]);
   const rest = { children: [{ index: 1, outcome: 'dead_lettered', reason: 'broken' }], next: null };
-  t.like(await orders.ok('GET', `messages/${id}/children?after=${page.next}`), rest);
+  like(t, await orders.ok('GET', `messages/${id}/children?after=${page.next}`), rest);
 });
 
 test('a value that is no string gets an error that says how to encode it', async (t) => {
@@ -114,17 +115,17 @@ test('a workflow retries a step, invokes a child and records a failure', async (
   });
   const pending = [{ name: 'hotel', attempt: 1 }, { name: 'label' }];
   t.deepEqual(await orders.ok('POST', 'suspend', { receipt, pending }), { suspended: true });
-  t.like(await orders.status(id), { waiting_for: 'retry', waiting_step: 'hotel', retries: [{ attempts: 1 }] });
+  like(t, await orders.status(id), { waiting_for: 'retry', waiting_step: 'hotel', retries: [{ attempts: 1 }] });
 
   const [child] = await parts.receive();
   await parts.ok('POST', 'ack', { acks: [{ receipt: child.receipt, result: '7' }] });
   const [woken] = await orders.receive();
-  t.like(woken, { steps: [{ kind: 'retry', attempts: 1 }, { kind: 'open_invoke' }] });
+  like(t, woken, { steps: [{ kind: 'retry', attempts: 1 }, { kind: 'open_invoke' }] });
   receipt = woken.receipt;
   const value = JSON.stringify({ outcome: 'acknowledged', id: child.id, result: '7' });
-  t.like(await orders.ok('POST', 'suspend', { receipt, pending }), { steps: [{ kind: 'invoke', value, index: 0 }] });
+  like(t, await orders.ok('POST', 'suspend', { receipt, pending }), { steps: [{ kind: 'invoke', value, index: 0 }] });
   const failure = { name: 'hotel', error: { ...ERROR, code: 7 }, last_attempt: true, ...after('continue') };
-  t.like(await orders.ok('POST', 'step-failures', { receipt, ...failure }), {
+  like(t, await orders.ok('POST', 'step-failures', { receipt, ...failure }), {
     step: { kind: 'failure', index: 1, value: JSON.stringify({ ...failure.error, last_attempt: true }) },
   });
 });
@@ -135,19 +136,19 @@ test('a workflow continues as new with a value of 1 MiB, and is redriven from a 
   let [{ receipt }] = await orders.receive();
   const value = JSON.stringify('x'.repeat(2 ** 20 - 2));
   await orders.ok('POST', 'continue', { receipt, value, send: [{ queue: mails.name, body: 'm' }] });
-  t.like(await mails.receive(), [{ body: 'm' }]);
+  like(t, await mails.receive(), [{ body: 'm' }]);
   const [second] = await orders.receive();
-  t.like(second, { steps: [{ name: '', kind: 'start', generation: 1, value }] });
+  like(t, second, { steps: [{ name: '', kind: 'start', generation: 1, value }] });
   receipt = second.receipt;
   await orders.ok('POST', `messages/${id}/signals/turn`, { id: 'one', value: '1' });
   const wait = { name: 'next', for: 'any_signal', signals: ['stop', 'turn'] };
   const read = { steps: [{ kind: 'any_signal', value: '{"name":"turn","value":1}' }] };
-  t.like(await orders.ok('POST', 'suspend', { receipt, generation: 1, ...wait }), read);
+  like(t, await orders.ok('POST', 'suspend', { receipt, generation: 1, ...wait }), read);
   await orders.ok('POST', 'step-failures', { receipt, generation: 1, name: 'answer', ...after('end') });
   await orders.settle('nack', [second], { dead: true });
-  t.like(await orders.status(id), { failed_step: 'answer', generation: 1, carried: value });
+  like(t, await orders.status(id), { failed_step: 'answer', generation: 1, carried: value });
   await orders.ok('POST', 'dead-letters/redrive', { ids: [id], from_step: 'next' });
-  t.like(await orders.status(id), {
+  like(t, await orders.status(id), {
     failed_step: undefined,
     steps: undefined,
     generation: 2,
@@ -186,10 +187,10 @@ test('an invalid step names its field, and records nothing', async (t) => {
     ['spawn', { ...step, queue: queue.name, messages: [{ body: '', parent: {} }] }, 'messages[0].parent'],
     [`messages/${id}/signals/a`, { value: '' }, 'value'],
   ] as const) {
-    t.like(await queue.call('POST', path, json), { status: 400, body: { field } });
+    like(t, await queue.call('POST', path, json), { status: 400, body: { field } });
   }
-  t.like(await queue.call('GET', `messages/${id}/children?after=x`), { status: 400, body: { field: 'after' } });
-  t.like(await queue.status(id), { state: 'in_flight', steps: undefined, signals: undefined });
+  like(t, await queue.call('GET', `messages/${id}/children?after=x`), { status: 400, body: { field: 'after' } });
+  like(t, await queue.status(id), { state: 'in_flight', steps: undefined, signals: undefined });
 });
 
 test('a key steps only in its group, spawns only where it may send, and gets only results that it may read', async (t) => {
@@ -231,7 +232,7 @@ test('a key steps only in its group, spawns only where it may send, and gets onl
     await admin(`POST ${PARTS}/nack`, { receipts: [(await receive(PARTS, group)).receipt], dead: true, reason: group });
   }
   await receive(Q, 'default');
-  t.like((await call(secret, `GET ${Q}/messages/${id}/children`)).body.children, [
+  like(t, (await call(secret, `GET ${Q}/messages/${id}/children`)).body.children, [
     { outcome: 'dead_lettered', reason: undefined },
     { reason: 'audit' },
   ]);

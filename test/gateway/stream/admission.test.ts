@@ -17,6 +17,7 @@ import { encode } from '../../../src/ts/protocol/messages.js';
 import { QueueError, type QueueErrorReason } from '../../../src/ts/protocol/queues/errors.js';
 import { AT_ONCE_HEADERS_MAX } from '../../../src/ts/protocol/queues/many_headers.js';
 import type { SubscriptionOptions } from '../../../src/ts/store_client/queues/subscription.js';
+import { like } from '../../support/like.js';
 
 const BYTES_MAX = 2 ** 30;
 const QUEUE = {
@@ -267,7 +268,7 @@ test('a subscription counts as a waiting call until it ends, and is refused if t
 });
 
 test('a subscription that is cancelled before its admission ends at once', async (t) => {
-  t.like(await (await deliverOnce(startGateway(), { is_cancelled: true })).running, { messages: [] });
+  like(t, await (await deliverOnce(startGateway(), { is_cancelled: true })).running, { messages: [] });
 });
 
 test('a waiting subscription that a revocation ends reports that', async (t) => {
@@ -292,7 +293,7 @@ test('a cancelled subscription ends without an error, although its key would be 
   gateway.key.refusal = new RateLimitError(1, 1);
   exchange.interrupt();
   written();
-  t.like(await running, { messages: [] });
+  like(t, await running, { messages: [] });
 });
 
 for (const [cause, disturb, code] of [

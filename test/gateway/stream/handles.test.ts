@@ -14,6 +14,7 @@ import { CatalogClient } from '../../../src/ts/store_client/queues/catalog_clien
 import { open, readyBodies } from '../../sdk/client/fixture.js';
 import { message, sendAll } from '../../store/named/fixture.js';
 import { startMoves } from '../../store/named/moves/fixture.js';
+import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { addKeyedGateway, KEYS_ON, startStore } from '../auth/fixture.js';
 import { addGateway, shareGateway } from '../fixture.js';
@@ -67,7 +68,7 @@ test('a send opens a handle, and a later send on it needs no name', async (t) =>
   const first = await stream.send({ queue });
   t.deepEqual(Object.keys(first.opened), ['nonce']);
   const second = await stream.send({ handle: first.handle }, [message('b'), message('c')]);
-  t.like(second, { status: 200, opened: undefined, body: { ids: [2, 3], duplicates: [], failures: [] } });
+  like(t, second, { status: 200, opened: undefined, body: { ids: [2, 3], duplicates: [], failures: [] } });
   t.is((await stream.send({ queue })).handle, first.handle);
 });
 
@@ -75,7 +76,7 @@ test('a send that arrives twice on a handle is stored once, and gets the same id
   const [queue, stream] = [await api.newQueue(), await connectPlainly(t, api.url)];
   const producer = { id: 'p', first_sequence: 1 };
   const { handle, body } = await stream.send({ queue }, [message('a')], producer);
-  t.like((await stream.send({ handle }, [message('a')], { repeated: true, ...producer })).body, {
+  like(t, (await stream.send({ handle }, [message('a')], { repeated: true, ...producer })).body, {
     ids: body.ids,
     duplicates: [0],
   });
@@ -85,11 +86,14 @@ test('a worker gets the stored record, and acknowledges it by its numbers, also 
   const [queue, stream] = [await api.newQueue(), await connectPlainly(t, api.url)];
   await stream.send({ queue }, [message('a', { key: 'k' })]);
   const received = await stream.receive(queue);
-  t.like(decode('QueueMessage', received.body.messages[0].record), { key: 'k', body: Buffer.from('a') });
+  like(t, decode('QueueMessage', received.body.messages[0].record), { key: 'k', body: Buffer.from('a') });
   for (const _ of 'twice')
-    t.like(await stream.ack({ handle: received.handle }, numbersOf(received)), { status: 200, body: { failures: [] } });
+    like(t, await stream.ack({ handle: received.handle }, numbersOf(received)), {
+      status: 200,
+      body: { failures: [] },
+    });
   const lost = await stream.ack({ handle: received.handle }, { ids: [1, 1], leases: [1, 99] });
-  t.like(lost.body.failures, [{ position: 1, error: { code: 'lease_lost' } }]);
+  like(t, lost.body.failures, [{ position: 1, error: { code: 'lease_lost' } }]);
 });
 
 test('one ack settles messages of several partitions, each with its own outcome', async (t) => {
@@ -103,8 +107,8 @@ test('one ack settles messages of several partitions, each with its own outcome'
   const [first, second] = [one.body.messages[0], other.body.messages[0]];
   const partitions = [one, other, one].map(({ partition = 0 }) => partition);
   const fields = { ids: [first.id, second.id, first.id], leases: [first.lease, second.lease, 99], partitions };
-  t.like((await stream.ack({ handle: one.handle }, fields)).body, { failures: [{ position: 2 }] });
-  t.like((await api.call('GET', `/v1/queues/${queue}`)).body.groups, [{ in_flight: 14 }]);
+  like(t, (await stream.ack({ handle: one.handle }, fields)).body, { failures: [{ position: 2 }] });
+  like(t, (await api.call('GET', `/v1/queues/${queue}`)).body.groups, [{ in_flight: 14 }]);
 });
 
 test('an ack on a handle does not overtake a nack or an extension that the SDK has sent before it', async (t) => {
@@ -116,7 +120,7 @@ test('an ack on a handle does not overtake a nack or an extension that the SDK h
   await t.notThrowsAsync(Promise.all([c?.extend(), c?.ack()]));
   // The nack withdraws the later message of its key, which must be handled again after the retry.
   const [, acked] = await Promise.allSettled([a?.nack(), b?.ack()]);
-  t.like(acked, { reason: { code: 'lease_lost' } });
+  like(t, acked, { reason: { code: 'lease_lost' } });
 });
 
 for (const [name, result] of Object.entries({ 'on a handle': undefined, 'with a result': 1 })) {
@@ -135,7 +139,7 @@ for (const [name, result] of Object.entries({ 'on a handle': undefined, 'with a 
     mock.method(CatalogClient.prototype, 'withQueue', slow);
     t.teardown(() => mock.restoreAll());
     const [, acked] = await Promise.allSettled([a?.nack(), b?.ack({ result })]);
-    t.like(acked, { reason: { code: 'lease_lost' } });
+    like(t, acked, { reason: { code: 'lease_lost' } });
   });
 }
 
@@ -157,7 +161,7 @@ test('a reply on a handle names the leader, also after the gateway has forgotten
   t.truthy(leader);
   // The deletion of a group drops the entry from the cache.
   await other.call('DELETE', `/v1/queues/${queue}/groups/default`);
-  t.like(await stream.send({ handle }), { status: 200, leader });
+  like(t, await stream.send({ handle }), { status: 200, leader });
 });
 
 for (const reads_partitions of [true, false]) {
@@ -201,7 +205,7 @@ test('a bad call on a handle is refused, and stores nothing', async (t) => {
       '400 invalid_request',
     );
   }
-  t.like((await api.call('GET', `/v1/queues/${queue}`)).body.groups, [{ ready: 0, in_flight: 1 }]);
+  like(t, (await api.call('GET', `/v1/queues/${queue}`)).body.groups, [{ ready: 0, in_flight: 1 }]);
 });
 
 test('a deleted queue ends its handles, which never reach a new queue of its name', async (t) => {
@@ -210,9 +214,9 @@ test('a deleted queue ends its handles, which never reach a new queue of its nam
   const received = await stream.receive(queue);
   await api.call('DELETE', `/v1/queues/${queue}`);
   await api.call('PUT', `/v1/queues/${queue}`, {});
-  t.like(await stream.send({ handle }), { status: 410, body: { code: 'handle_closed', outcome_unknown: false } });
+  like(t, await stream.send({ handle }), { status: 410, body: { code: 'handle_closed', outcome_unknown: false } });
   const ack = () => stream.ack({ handle: received.handle }, numbersOf(received));
-  t.like((await ack()).body.failures, [{ error: { code: 'queue_not_found' } }]);
+  like(t, (await ack()).body.failures, [{ error: { code: 'queue_not_found' } }]);
   t.is((await ack()).status, 410);
   const reopened = await stream.send({ queue });
   t.not(reopened.handle, handle);
@@ -228,7 +232,7 @@ test('the SDK opens a new handle when its queue has been replaced', async (t) =>
   await api.call('PUT', `/v1/queues/${queue.name}`, {});
   const { id } = await queue.send('d');
   t.not(id, old[0]?.id);
-  t.like(await queue.get(id), { body: 'd' });
+  like(t, await queue.get(id), { body: 'd' });
   t.deepEqual(await readyBodies(queue), ['d']);
 });
 
@@ -261,7 +265,7 @@ test("a handle has its key's rights and rate, and ends with the key", async (t) 
   void stream.send({ handle });
   stream.socket.resume();
   await once(stream.socket, 'close');
-  t.like((await admin('GET /v1/queues/mine')).groups[0], { ready: 1 });
+  like(t, (await admin('GET /v1/queues/mine')).groups[0], { ready: 1 });
 });
 
 /** The handles of a stream whose caller is refused with `refusal.error`, if that is set. */

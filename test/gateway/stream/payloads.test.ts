@@ -10,6 +10,7 @@ import { PAYLOADS, PROBLEM } from '../../../src/ts/common/stream_payloads.js';
 import { nextRequestId, PARTS, versionOf } from '../../../src/ts/common/stream_versions.js';
 import type { FieldType, Table } from '../../../src/ts/common/table_codec.js';
 import { ROUTES } from '../../../src/ts/gateway/api/routes.js';
+import { like } from '../../support/like.js';
 import { fc } from '../../support/seeded.js';
 
 const schema = new protobuf.Root().loadSync('proto/stream.proto', { keepCase: true }).resolveAll();
@@ -219,7 +220,7 @@ test('a node skips unknown fields of every wire type around a payload', (t) => {
   const part = Buffer.concat([unknown, hex('0807')]);
   const parts = Buffer.concat([unknown, Buffer.of(10, part.length), part]);
   t.deepEqual(versionOf('phxqueue.v2').decode(parts, 'node'), [{ id: 7 }]);
-  t.like(versionOf('phxqueue.v1').decode(part, 'node'), [{ id: 7 }]);
+  like(t, versionOf('phxqueue.v1').decode(part, 'node'), [{ id: 7 }]);
 });
 
 test('a group that is not closed, closed by another number or nested too deeply is malformed', (t) => {

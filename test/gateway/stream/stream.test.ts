@@ -2,13 +2,8 @@
 import { once } from 'node:events';
 import { type IncomingMessage, request } from 'node:http';
 import test from 'ava';
-import {
-  encodeFrame,
-  FrameKind,
-  STREAM_CALLS_MAX,
-  STREAM_JSON_BYTES_MAX,
-} from '../../../src/ts/common/stream_frames.js';
-import { fullTest } from '../../support/tiers.js';
+import { encodeFrame, FrameKind, STREAM_JSON_BYTES_MAX } from '../../../src/ts/common/stream_frames.js';
+import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { ADMIN, addKeyedGateway, send, startStore } from '../auth/fixture.js';
 import { addGateway, shareGateway } from '../fixture.js';
@@ -27,7 +22,7 @@ test.serial('a subscription gets a message that the same stream sends, and settl
   await untilWaiting(1);
   const sent = await stream.call('SEND', queue, ONE);
   const { status, body } = await subscribed;
-  t.like({ status, ...body }, { status: 200, messages: [{ id: sent.body.results[0].id, body: 'a', attempt: 1 }] });
+  like(t, { status, ...body }, { status: 200, messages: [{ id: sent.body.results[0].id, body: 'a', attempt: 1 }] });
   const receipts = [body.messages[0].receipt];
   for (const kind of ['EXTEND', 'ACK'] as const) {
     t.deepEqual((await stream.call(kind, queue, { receipts })).body, { results: [{ ok: true }] });
@@ -36,16 +31,16 @@ test.serial('a subscription gets a message that the same stream sends, and settl
 
 test.serial('a bad call gets the problem document of its route, and the stream stays open', async (t) => {
   const [queue, stream] = [await api.newQueue(), await openStream(t, api.url)];
-  t.like(await stream.call('SEND', 'missing', ONE), { status: 404, body: { code: 'queue_not_found' } });
-  t.like(await stream.call('SEND', '../keys', ONE), { status: 400, body: { field: 'queue' } });
-  t.like(await stream.call('SEND', queue, '{'), { status: 400, body: { code: 'invalid_json' } });
-  t.like(await stream.call('SUBSCRIBE', queue, { maxx: 1 }), { status: 400, body: { field: 'maxx' } });
+  like(t, await stream.call('SEND', 'missing', ONE), { status: 404, body: { code: 'queue_not_found' } });
+  like(t, await stream.call('SEND', '../keys', ONE), { status: 400, body: { field: 'queue' } });
+  like(t, await stream.call('SEND', queue, '{'), { status: 400, body: { code: 'invalid_json' } });
+  like(t, await stream.call('SUBSCRIBE', queue, { maxx: 1 }), { status: 400, body: { field: 'maxx' } });
   const cancel = { request_id: 'r', cancel: true };
   await stream.call('SEND', queue, ONE);
-  t.like(await stream.call('SUBSCRIBE', queue, cancel), { status: 400, body: { field: 'cancel' } });
+  like(t, await stream.call('SUBSCRIBE', queue, cancel), { status: 400, body: { field: 'cancel' } });
   for (const kind of [0, 99])
-    t.like(await stream.call(kind, queue), { status: 404, body: { code: 'route_not_found' } });
-  t.like(await stream.call('SEND', queue, ONE), { status: 200 });
+    like(t, await stream.call(kind, queue), { status: 404, body: { code: 'route_not_found' } });
+  like(t, await stream.call('SEND', queue, ONE), { status: 200 });
 });
 
 test.serial(
@@ -56,7 +51,7 @@ test.serial(
     void stream.call('SUBSCRIBE', queue);
     await untilWaiting(2);
     stream.tell('CANCEL', 1);
-    t.like(await cancelled, { status: 200, body: { messages: [] } });
+    like(t, await cancelled, { status: 200, body: { messages: [] } });
     stream.socket.terminate();
     await untilWaiting(0);
   },
@@ -67,11 +62,11 @@ test.serial('a lease that expires unconfirmed counts no attempt, and a confirmed
   const subscribed = stream.call('SUBSCRIBE', queue, { lease_ms: 500 });
   await untilWaiting(1);
   await stream.call('SEND', queue, ONE);
-  t.like(await subscribed, { needs_confirmation: true });
+  like(t, await subscribed, { needs_confirmation: true });
   const again = await stream.call('SUBSCRIBE', queue, { lease_ms: 3_000 });
-  t.like(again.body, { messages: [{ attempt: 1 }] });
+  like(t, again.body, { messages: [{ attempt: 1 }] });
   stream.tell('CONFIRM', again.id);
-  t.like((await stream.call('SUBSCRIBE', queue)).body, { messages: [{ attempt: 2 }] });
+  like(t, (await stream.call('SUBSCRIBE', queue)).body, { messages: [{ attempt: 2 }] });
 });
 
 test.serial('a client that answers no ping loses its credit, and one that answers keeps it', async (t) => {
@@ -81,9 +76,9 @@ test.serial('a client that answers no ping loses its credit, and one that answer
     await openStream(t, api.url, { autoPong: false }, '?silence_ms=300'),
   ];
   const subscribed = live.call('SUBSCRIBE', queue);
-  t.like((await deaf.call('SUBSCRIBE', queue)).body, { messages: [] });
+  like(t, (await deaf.call('SUBSCRIBE', queue)).body, { messages: [] });
   await deaf.call('SEND', queue, ONE);
-  t.like((await subscribed).body, { messages: [{ attempt: 1 }] });
+  like(t, (await subscribed).body, { messages: [{ attempt: 1 }] });
 });
 
 test.serial('the last ping of a burst gets its pong', async (t) => {
@@ -135,14 +130,7 @@ test.serial('the server selects the newest subprotocol that it speaks, and no ot
 });
 
 test.serial('the refusal of another WebSocket version names the version of the server', async (t) => {
-  t.like(await handshake(25, 'phxqueue.v1'), { statusCode: 400, headers: { 'sec-websocket-version': '13' } });
-});
-
-fullTest('a stream with too many calls in progress is closed', async (t) => {
-  const [queue, stream] = [await api.newQueue(), await openStream(t, api.url)];
-  for (let count = 0; count <= STREAM_CALLS_MAX; count += 1) void stream.call('SUBSCRIBE', queue);
-  t.is(await stream.closed, 1008);
-  await api.call('DELETE', `/v1/queues/${queue}`);
+  like(t, await handshake(25, 'phxqueue.v1'), { statusCode: 400, headers: { 'sec-websocket-version': '13' } });
 });
 
 test.serial(
@@ -157,7 +145,7 @@ test.serial(
     stream.socket.pause();
     for (let round = 0; round < 64; round += 1) {
       for (const _ of messages) void stream.call('RECEIVE', queue);
-      t.like(await call('POST', `/v1/queues/${other}/messages`, ONE), { status: 200 });
+      like(t, await call('POST', `/v1/queues/${other}/messages`, ONE), { status: 200 });
     }
     t.true((await countsOf(queue)).ready > 64, 'the kernel and the gateway hold less than half of the 32 MiB');
     const held = (await countsOf(queue)).in_flight;
@@ -243,31 +231,14 @@ test.serial('a subscription fails when its gateway finds no master, so that the 
   t.regex(body.detail, /has found no master/);
 });
 
-fullTest('a revoked key ends a stream whose client does not read its last reply', async (t) => {
-  const { gateway, admin, newKey, call } = await addKeyedGateway(t, await startStore(t));
-  await admin('PUT /v1/queues/large', { lease_ms: 3_600_000 });
-  const messages = Array.from({ length: 7 }, () => ({ body: '\n'.repeat(1024 * 1024) }));
-  await admin('POST /v1/queues/large/messages', { messages });
-  const key = await newKey({ receive: 'large' });
-  // The first check for a stalled client would come after 20 s, and drop it only after 80 s.
-  const stream = await openStream(t, gateway.url, bearer(key.secret), '?silence_ms=60000');
-  stream.socket.pause();
-  void stream.call('RECEIVE', 'large', { max: 10 });
-  const inFlight = async () => (await admin('GET /v1/queues/large/groups/default')).in_flight;
-  await until('the messages are leased', async () => (await inFlight()) > 0);
-  await admin(`DELETE /v1/keys/${key.id}`);
-  await until('the reply is released', async () => (await inFlight()) === 0);
-  t.regex((await call(ADMIN, 'GET /metrics')).text, /^phxqueue_api_streams 0$/m);
-});
-
 test.serial('only a WebSocket from the same origin is upgraded, and other upgrades are ignored', async (t) => {
   await t.throwsAsync(openStream(t, api.url, { origin: 'https://elsewhere.test' }), { message: /403/ });
   await t.throwsAsync(openStream(t, api.url, {}, '?silence_ms=1'), { message: /400/ });
   await t.notThrowsAsync(openStream(t, api.url, { origin: api.url }));
   const h2c = { connection: 'upgrade', upgrade: 'h2c' };
   for (const headers of [{}, h2c])
-    t.like(await send(api.url, 'GET /v1/stream', headers), { body: { code: 'invalid_request' } });
-  t.like(await send(api.url, `POST /v1/queues/${await api.newQueue()}/messages`, h2c, ONE), { status: 200 });
+    like(t, await send(api.url, 'GET /v1/stream', headers), { body: { code: 'invalid_request' } });
+  like(t, await send(api.url, `POST /v1/queues/${await api.newQueue()}/messages`, h2c, ONE), { status: 200 });
 });
 
 test.serial('a gateway that closes answers its subscriptions, and then closes its streams', async (t) => {
@@ -277,7 +248,7 @@ test.serial('a gateway that closes answers its subscriptions, and then closes it
   const subscribed = stream.call('SUBSCRIBE', queue);
   await untilWaiting(1);
   await gateway.close();
-  t.like((await subscribed).body, { messages: [] });
+  like(t, (await subscribed).body, { messages: [] });
   t.deepEqual([await stream.closed, await idle.closed], [1001, 1001]);
 });
 
@@ -291,18 +262,18 @@ test.serial("a stream has its key's rights and rate limit, and ends when the key
     await openStream(t, gateway.url, bearer(key.secret)),
   ];
   const subscribed = stream.call('SUBSCRIBE', 'mine');
-  t.like(await stream.call('SEND', 'mine', ONE), { status: 403 });
-  t.like(await stream.call('RECEIVE', 'other'), { status: 403 });
+  like(t, await stream.call('SEND', 'mine', ONE), { status: 403 });
+  like(t, await stream.call('RECEIVE', 'other'), { status: 403 });
   const metrics = (await call(ADMIN, 'GET /metrics')).text;
   t.regex(metrics, /^phxqueue_api_streams 2$/m);
   t.regex(metrics, /^phxqueue_api_requests_total\{route="sendMessages",status="403"\} 1$/m);
   await admin(`DELETE /v1/keys/${key.id}`);
-  t.like(await subscribed, { status: 401 });
+  like(t, await subscribed, { status: 401 });
   t.deepEqual([await stream.closed, await idle.closed], [1008, 1008]);
 
   const slow = await openStream(t, gateway.url, bearer((await newKey({ send: '*' }, { rate_per_s: 1 })).secret));
   const replies = await Promise.all(Array.from({ length: 200 }, () => slow.call('SEND', 'mine', ONE)));
-  t.like(replies.at(-1), { status: 429, body: { code: 'rate_limited' }, retry_after_ms: 1_000 });
+  like(t, replies.at(-1), { status: 429, body: { code: 'rate_limited' }, retry_after_ms: 1_000 });
 });
 
 test.serial('a grant for one group reaches no other group through a stream', async (t) => {
@@ -311,15 +282,15 @@ test.serial('a grant for one group reaches no other group through a stream', asy
   await admin('POST /v1/queues/orders/messages', ONE);
   const { secret } = await newKey({}, { grants: [{ right: 'receive', queues: 'orders', group: 'billing' }] });
   const stream = await openStream(t, gateway.url, bearer(secret));
-  for (const kind of ['SUBSCRIBE', 'RECEIVE'] as const) t.like(await stream.call(kind, 'orders'), { status: 403 });
+  for (const kind of ['SUBSCRIBE', 'RECEIVE'] as const) like(t, await stream.call(kind, 'orders'), { status: 403 });
   const foreign = { receipts: [(await admin('POST /v1/queues/orders/receive', {})).messages[0].receipt] };
   for (const kind of ['ACK', 'NACK', 'EXTEND', 'RELEASE'] as const) {
-    t.like(await stream.call(kind, 'orders', foreign), { status: 403 });
+    like(t, await stream.call(kind, 'orders', foreign), { status: 403 });
   }
-  t.like(await (await openStream2(t, gateway.url, bearer(secret))).call('WATCH', 'orders', foreign), { status: 403 });
+  like(t, await (await openStream2(t, gateway.url, bearer(secret))).call('WATCH', 'orders', foreign), { status: 403 });
   const [{ receipt }] = (await stream.call('SUBSCRIBE', 'orders', { group: 'billing' })).body.messages;
   const sending = { acks: [{ receipt, send: [{ queue: 'orders', body: 'b' }] }] };
-  t.like(await stream.call('ACK', 'orders', sending), { status: 403 });
+  like(t, await stream.call('ACK', 'orders', sending), { status: 403 });
   t.deepEqual((await stream.call('ACK', 'orders', { receipts: [receipt] })).body, { results: [{ ok: true }] });
 });
 
@@ -335,14 +306,14 @@ test.serial(
     await fill(queue, 'abcdef');
     const subscription = stream.start('SUBSCRIBE', queue, { max: 2 });
     const first = await subscription.next();
-    t.like({ ...first, bodies: bodiesOf(first) }, { continues: true, limit: 2, bodies: 'ab' });
+    like(t, { ...first, bodies: bodiesOf(first) }, { continues: true, limit: 2, bodies: 'ab' });
     for (const limit of [3, 3, 1]) subscription.credit(limit);
     t.is(bodiesOf(await subscription.next()), 'c');
     subscription.credit(4);
     t.is(bodiesOf(await subscription.next()), 'd');
     subscription.cancel();
-    t.like(await subscription.next(), { status: 200, continues: false, body: { messages: [] } });
-    t.like(await countsOf(queue), { ready: 2, in_flight: 4 });
+    like(t, await subscription.next(), { status: 200, continues: false, body: { messages: [] } });
+    like(t, await countsOf(queue), { ready: 2, in_flight: 4 });
   },
 );
 
@@ -365,7 +336,7 @@ test.serial('version 2: a repeated subscription finds each lost delivery, and en
       [true, false],
     ],
   );
-  t.like(await countsOf(queue), { ready: 1, in_flight: 4 });
+  like(t, await countsOf(queue), { ready: 1, in_flight: 4 });
 });
 
 test.serial('version 2: a repeated subscription stays within its limit if a lost delivery is larger', async (t) => {
@@ -395,10 +366,10 @@ test.serial('version 2: an unconfirmed lease counts no attempt, and a message to
   await subscription.next();
   for (const attempt of [1, 2]) {
     const { confirm_id, body, continues } = await subscription.next();
-    t.like({ continues, ...body }, { continues: true, messages: [{ attempt }] });
+    like(t, { continues, ...body }, { continues: true, messages: [{ attempt }] });
     stream.write({ id: confirm_id, kind: FrameKind.CONFIRM });
   }
-  t.like(await subscription.next(), { continues: false, body: { messages: [{ attempt: 3, isolate: true }] } });
+  like(t, await subscription.next(), { continues: false, body: { messages: [{ attempt: 3, isolate: true }] } });
 });
 
 test.serial(
@@ -418,7 +389,7 @@ test.serial(
     // These bytes are a message with the field `origin` of a received one.
     t.is(await refusalOf('SEND', queue, Buffer.of(10, 3, 0xd2, 2, 0)), '400 invalid_request');
     t.is(await refusalOf('SUBSCRIBE', queue, Buffer.of(0xff)), '400 invalid_request');
-    t.like(await countsOf(queue), { ready: 0 });
+    like(t, await countsOf(queue), { ready: 0 });
     stream.socket.send(Buffer.of(0xff));
     t.is(await stream.closed, 1007);
   },
@@ -437,14 +408,14 @@ test.serial(
       return { ...stream, ...subscription };
     };
     const LAST = { status: 200, continues: false, body: { messages: [] } };
-    t.like(await (await exhaust(ADMIN, { autoPong: false }, '?silence_ms=3000')).next(), LAST);
+    like(t, await (await exhaust(ADMIN, { autoPong: false }, '?silence_ms=3000')).next(), LAST);
     const key = await newKey({ receive: 'mine' });
     const [revoked, closing] = [await exhaust(key.secret), await exhaust(ADMIN)];
-    t.like(await revoked.call('SUBSCRIBE', 'other'), { status: 403 });
+    like(t, await revoked.call('SUBSCRIBE', 'other'), { status: 403 });
     await admin(`DELETE /v1/keys/${key.id}`);
-    t.like([await revoked.next(), await revoked.closed], [LAST, 1008]);
+    like(t, [await revoked.next(), await revoked.closed], [LAST, 1008]);
     await gateway.close();
-    t.like([await closing.next(), await closing.closed], [LAST, 1001]);
+    like(t, [await closing.next(), await closing.closed], [LAST, 1001]);
   },
 );
 
@@ -454,9 +425,9 @@ test.serial('version 2: the node survives a number or a text that it could not w
   // The error quotes the first 80 code units of this name, which end within a character.
   const name = `${'a'.repeat(79)}😀`;
   const twice = { messages: [{ body: '', headers: { [name]: '' }, headers_base64: { [name]: '' } }] };
-  t.like(await stream.call('SEND', queue, twice), { status: 400 });
+  like(t, await stream.call('SEND', queue, twice), { status: 400 });
   const huge = [...Array(8).fill(0xff), 0x7f];
-  t.like(await stream.call('SUBSCRIBE', queue, Buffer.of(16, ...huge)), { status: 400 });
+  like(t, await stream.call('SUBSCRIBE', queue, Buffer.of(16, ...huge)), { status: 400 });
   for (const message of [Buffer.of(10, 10, 8, ...huge), Buffer.alloc(2 * 257, Buffer.of(10, 0))]) {
     const { socket, closed } = await openStream2(t, api.url);
     socket.send(message);

@@ -7,6 +7,7 @@ import { BootstrapMachine } from '../../../src/ts/paxos/bootstrap/machine.js';
 import { PeerMemory } from '../../../src/ts/paxos/bootstrap/peer_memory.js';
 import type { BootstrapOutput, OwnRecord } from '../../../src/ts/paxos/bootstrap/types.js';
 import { IF_MAJORITY_IS_LOST } from '../../../src/ts/paxos/lost_majority.js';
+import { like } from '../../support/like.js';
 import { reportOf } from '../transport/sockets.js';
 import { Model } from './model.js';
 
@@ -303,7 +304,7 @@ test('batches peer progress updates while a write is in flight', (t) => {
   t.deepEqual(kinds(status(1)), ['write']);
   for (const durable_progress of [2, 3, 4]) t.deepEqual(status(durable_progress), []);
   const [write] = machine.step({ type: 'durable', record: 2 });
-  t.like(write, { type: 'write', record: 3 });
+  like(t, write, { type: 'write', record: 3 });
   t.is(write?.type === 'write' ? write.peers[0]?.durable_progress : null, 4);
   t.deepEqual(status(4), []);
   t.deepEqual(machine.step({ type: 'durable', record: 3 }), []);
@@ -317,7 +318,7 @@ test('treats the first voting incarnation as the initial member where the list h
     'write',
   ]);
   const [reply] = machine.step({ type: 'hello', hello_id: 2, replica: 2, report: reportOf(5, as_voter) });
-  t.like(reply, { hello_id: 2, decision: { type: 'stale' } });
+  like(t, reply, { hello_id: 2, decision: { type: 'stale' } });
   machine.step({ type: 'status', replica: 2, report: reportOf(6, { ...as_voter, member_id: null }) });
   t.false(machine.isVoter(2), 'a joining incarnation is accepted, but is not a voter');
 });

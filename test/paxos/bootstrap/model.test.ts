@@ -4,10 +4,10 @@
  */
 import test from 'ava';
 import { fc } from '../../support/seeded.js';
-import { IS_FULL } from '../../support/tiers.js';
+import { IS_SOAK } from '../../support/tiers.js';
 import { type Fault, Model } from './model.js';
 
-const RUNS = IS_FULL ? 2_000 : 25;
+const RUNS = IS_SOAK ? 2_000 : 25;
 
 function faults(replicas: number, kinds: readonly Fault['type'][]): fc.Arbitrary<Fault[]> {
   const replica = fc.integer({ min: 1, max: replicas });

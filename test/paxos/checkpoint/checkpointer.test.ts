@@ -14,6 +14,7 @@ import {
 import { CheckpointStore } from '../../../src/ts/paxos/checkpoint/store.js';
 import type { StateMachine } from '../../../src/ts/paxos/replicated_log.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
+import { like } from '../../support/like.js';
 import { append, entry, folderInMemory, open } from '../../wal/fixture.js';
 
 const OPTIONS: CheckpointOptions = {
@@ -105,13 +106,13 @@ test('writes a checkpoint once enough instances are applied and first_needed has
   await rig.apply(0, 12);
   t.is(await rig.checkpointer.run(), 1);
   // `own_through` is the last instance that the replica applied itself, rather than received in a checkpoint.
-  t.like(rig.store.record(0), { instance: 12, first_needed: 5, first_retained: 5, own_through: 12, chain: 9 });
+  like(t, rig.store.record(0), { instance: 12, first_needed: 5, first_retained: 5, own_through: 12, chain: 9 });
   t.deepEqual(rig.log.bounds(0), { first: 5, last: 12 });
   await rig.apply(0, 40);
   t.is(await rig.checkpointer.run(), 0, 'first_needed has not advanced');
   rig.at(0).first_needed = Number.POSITIVE_INFINITY;
   t.is(await rig.checkpointer.run(), 1);
-  t.like(rig.store.record(0), { instance: 40, first_needed: 41 });
+  like(t, rig.store.record(0), { instance: 40, first_needed: 41 });
   t.is(rig.log.bounds(0), null);
   t.is(await rig.checkpointer.run(), 0, 'nothing was applied since');
 });
@@ -143,7 +144,7 @@ test('retains up to held_instances_max entries for lagging replicas', async (t) 
   rig.at(0).first_needed = Number.POSITIVE_INFINITY;
   await rig.apply(0, 20);
   await rig.checkpointer.run();
-  t.like(rig.store.record(0), { first_needed: 21, first_retained: 13 });
+  like(t, rig.store.record(0), { first_needed: 21, first_retained: 13 });
   t.deepEqual(rig.log.bounds(0), { first: 13, last: 20 });
 });
 
@@ -152,7 +153,7 @@ test('retains about held_bytes_max bytes for lagging replicas', async (t) => {
   rig.at(0).first_needed = Number.POSITIVE_INFINITY;
   await rig.apply(0, 12, MIB);
   await rig.checkpointer.run();
-  t.like(rig.store.record(0), { first_needed: 13, first_retained: 1 });
+  like(t, rig.store.record(0), { first_needed: 13, first_retained: 1 });
   await rig.apply(0, 60, MIB);
   await rig.checkpointer.run();
   const held = 61 - (rig.store.record(0)?.first_retained ?? 0);
@@ -201,7 +202,7 @@ test('a growing backlog gets checkpoints that free nothing, and they do not dela
   t.is(await rig.checkpointer.run(), 0);
   await rig.apply(0, 4, REPLAY_BYTES_MIN / 4);
   t.is(await rig.checkpointer.run(), 1);
-  t.like(rig.store.record(0), { instance: 4, first_needed: 1 });
+  like(t, rig.store.record(0), { instance: 4, first_needed: 1 });
   await rig.apply(0, 5);
   t.is(await rig.checkpointer.run(), 0);
   rig.at(0).first_needed = 6;
@@ -223,7 +224,7 @@ test('compact makes one checkpoint of an idle group that retains nothing for lag
   await rig.apply(0, 30);
   rig.at(0).first_needed = 25;
   t.is(await rig.checkpointer.run(), 1);
-  t.like(rig.store.record(0), { first_needed: 25, first_retained: 4 });
+  like(t, rig.store.record(0), { first_needed: 25, first_retained: 4 });
 });
 
 test('a call of compact while a checkpoint is being written makes another one due', async (t) => {

@@ -7,6 +7,7 @@ import { type Ballot, NO_BALLOT, nextBallot, replicaOf } from '../../../src/ts/p
 import { Group } from '../../../src/ts/paxos/core/group.js';
 import type { CoreOptions, Effect, Message, Proposal } from '../../../src/ts/paxos/core/types.js';
 import { batchValue, commandsOf, noopValue, originOf } from '../../../src/ts/paxos/core/value.js';
+import { like } from '../../support/like.js';
 import { acceptAt, configOf, EMPTY, emptyOf, heartbeatAt, NO_JITTER, Probe, prepareAt, replyTo } from './probe.js';
 
 /**
@@ -143,9 +144,9 @@ test('a follower refuses proposals, and a leader refuses too many or too large o
   const leader = singleLeader({ waiting_max: 1, command_bytes_max: 10 });
   t.deepEqual(leader.step(1_000, { type: 'propose', proposal }), []);
   const second = leader.step(1_000, { type: 'propose', proposal: { ...proposal, id: 2 } });
-  t.like(second[0], { type: 'refuse', proposal: 2, reason: 'PROPOSE_FAST_REJECT' });
+  like(t, second[0], { type: 'refuse', proposal: 2, reason: 'PROPOSE_FAST_REJECT' });
   const large = leader.step(1_000, { type: 'propose', proposal: { ...proposal, id: 3, bytes: 11 } });
-  t.like(large[0], { type: 'refuse', proposal: 3, reason: 'SIZE_TOO_LARGE' });
+  like(t, large[0], { type: 'refuse', proposal: 3, reason: 'SIZE_TOO_LARGE' });
 });
 
 test('a proposal times out only once', (t) => {
@@ -175,7 +176,7 @@ function singleLeader(options: Partial<CoreOptions>): Group {
 test('answers a repeated prepare with its promise again', (t) => {
   const group = follower();
   const first = repliesTo(group, 3, prepareAt(high));
-  t.like(first, [{ type: 'promise', ballot: high }]);
+  like(t, first, [{ type: 'promise', ballot: high }]);
   t.deepEqual(repliesTo(group, 3, prepareAt(high)), first);
 });
 
@@ -206,7 +207,7 @@ test('answers a repeated accept again, because its first answer may be lost', (t
 test('answers an accept for an applied instance without writing it', (t) => {
   const probe = new Probe({}, { ...EMPTY, promised: low, chosen_through: 2 });
   for (const instance of [1, 2]) probe.receive(2, acceptAt(low, instance, 'late'));
-  t.like(probe.take('accepted'), [{ instances: [1] }, { instances: [2] }]);
+  like(t, probe.take('accepted'), [{ instances: [1] }, { instances: [2] }]);
   t.deepEqual(probe.written, []);
 });
 

@@ -2,9 +2,9 @@
 import test from 'ava';
 import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
 import type { MembersChange } from '../../../src/ts/paxos/core/types.js';
-import { Random } from '../../sim/random.js';
+import { Random } from '../../support/random.js';
 import { SEED } from '../../support/seeded.js';
-import { IS_FULL } from '../../support/tiers.js';
+import { IS_SOAK } from '../../support/tiers.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { memberOf } from './probe.js';
 import { Script } from './script.js';
@@ -200,10 +200,10 @@ function stepsOf(types: readonly string[]): number[] {
 
 for (const [name, operation] of Object.entries(OPERATIONS)) {
   test(`after ${name}, each voter can win an election, whatever has happened between two messages`, (t) => {
-    t.timeout(TEST_TIMEOUT_MS * (IS_FULL ? 10 : 1));
+    t.timeout(TEST_TIMEOUT_MS * (IS_SOAK ? 10 : 1));
     const [types, random] = [run(operation), new Random(SEED + name.length)];
     for (const [what, disturb] of Object.entries(DISTURBANCES)) {
-      for (const step of IS_FULL ? stepsOf(types) : [random.pick(stepsOf(types))])
+      for (const step of IS_SOAK ? stepsOf(types) : [random.pick(stepsOf(types))])
         t.notThrows(() => run(operation, step, disturb), `${what} at message ${step}, ${types[step]}`);
     }
   });

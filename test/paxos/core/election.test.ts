@@ -8,6 +8,7 @@ import { ballotFrom, NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import { MEMBERS_DELAY } from '../../../src/ts/paxos/core/members.js';
 import type { Message } from '../../../src/ts/paxos/core/types.js';
 import { countSurvivors } from '../../support/collector.js';
+import { like } from '../../support/like.js';
 import {
   acceptAt,
   ballotOf,
@@ -29,7 +30,7 @@ test('a candidate sends no prepare before its own promise is durable', (t) => {
   const [pre_vote] = probe.take('pre_vote');
   probe.receive(2, { type: 'pre_vote_reply', round: pre_vote?.round ?? 0, granted: true, promised: NO_BALLOT });
   t.deepEqual(probe.take('prepare'), []);
-  t.like(probe.written.at(-1), { type: 'promise' });
+  like(t, probe.written.at(-1), { type: 'promise' });
   probe.sync();
   t.is(probe.take('prepare').length, 2);
 });
@@ -269,7 +270,7 @@ test('a replica that grants a lease during its pre-vote does not start phase 1',
   probe.receive(3, heartbeatAt(ballotOf(1, 3), 0));
   const granted = probe.awaitPreVote();
   probe.sync();
-  t.like(probe.take('heartbeat_reply'), [{ granted: true }]);
+  like(t, probe.take('heartbeat_reply'), [{ granted: true }]);
   probe.receive(2, granted);
   t.is(probe.group.ballot, NO_BALLOT);
 });
@@ -366,5 +367,5 @@ test('a leader lets go of the values of phase 1 once their instances are applied
   probe.take('accept');
   probe.written.length = 0;
   t.is(await countSurvivors(values, 0), 0);
-  t.like(probe.group, { role: 'leader', applied_through: 3 });
+  like(t, probe.group, { role: 'leader', applied_through: 3 });
 });

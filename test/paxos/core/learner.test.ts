@@ -4,6 +4,7 @@
  */
 import test from 'ava';
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
+import { like } from '../../support/like.js';
 import { acceptAt, ballotOf, EMPTY, entryAt, heartbeatAt, Probe } from './probe.js';
 
 const old = ballotOf(1, 2);
@@ -192,7 +193,7 @@ test('applied values do not count against the limit of bytes above a gap', (t) =
   probe.sync();
   probe.receive(3, acceptAt(next, 3, 'x'.repeat(60), 1));
   probe.sync();
-  t.like(probe.take('accepted'), [{ instances: [1] }, { instances: [3] }]);
+  like(t, probe.take('accepted'), [{ instances: [1] }, { instances: [3] }]);
 });
 
 test('a leader applies a value as soon as it is durable, also one that it has not proposed first', (t) => {

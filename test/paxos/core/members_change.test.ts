@@ -5,6 +5,7 @@ import { MEMBERS_DELAY } from '../../../src/ts/paxos/core/members.js';
 import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
 import type { CoreOptions, MembersChange, Message } from '../../../src/ts/paxos/core/types.js';
 import { membershipOf } from '../../../src/ts/paxos/core/value.js';
+import { like } from '../../support/like.js';
 import {
   acceptAt,
   ballotOf,
@@ -216,7 +217,7 @@ test('the leader notifies a removed member, denies it a vote, and serves its fet
   t.is(cluster.probe.group.role, 'leader');
   const fetch: Message = { type: 'fetch', from: 1, through: 1 };
   const served = cluster.probe.group.step(cluster.probe.now_ms, { type: 'message', from: 3, message: fetch });
-  t.like(served[0], { type: 'serve_fetch', to: 3 });
+  like(t, served[0], { type: 'serve_fetch', to: 3 });
 });
 
 test('ignores the second of two chosen changes that are based on the same configuration', (t) => {

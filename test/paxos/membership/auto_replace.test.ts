@@ -11,6 +11,7 @@ import type { Configuration } from '../../../src/ts/paxos/core/members.js';
 import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
 import type { MembersChange } from '../../../src/ts/paxos/core/types.js';
 import { AutoReplacer, type Joiner, replacementStep } from '../../../src/ts/paxos/membership/auto_replace.js';
+import { like } from '../../support/like.js';
 import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
 import { reportOf } from '../transport/sockets.js';
 
@@ -35,19 +36,19 @@ test('adds a joiner as a learner, then replaces its predecessor, then stops', (t
   t.is(role, 'learner');
   t.deepEqual(replacementStep(INITIAL_CONFIGURATION, joiner), { type: 'add_learner', member: newcomer });
   const with_learner = members([], { ...newcomer, role });
-  t.like(replacementStep(with_learner, joiner), { type: 'replace', id: 3, by: { id: ID } });
+  like(t, replacementStep(with_learner, joiner), { type: 'replace', id: 3, by: { id: ID } });
   t.is(replacementStep(members([3], { ...newcomer, role: 'voter' }), joiner), null);
 });
 
 test('handles a second disk loss while the replacement is a learner or a voter', (t) => {
   const with_learner = members([], member(ID, joiner.incarnation, 'learner'));
-  t.like(replacementStep(with_learner, next), {
+  like(t, replacementStep(with_learner, next), {
     type: 'replace',
     id: ID,
     by: { id: ID + REPLICAS_MAX, incarnation: next.incarnation },
   });
   const with_voter = members([3], member(ID, joiner.incarnation, 'voter'));
-  t.like(replacementStep(with_voter, next), {
+  like(t, replacementStep(with_voter, next), {
     type: 'add_learner',
     member: { id: ID + REPLICAS_MAX, incarnation: next.incarnation },
   });
@@ -56,7 +57,7 @@ test('handles a second disk loss while the replacement is a learner or a voter',
     member(ID, joiner.incarnation, 'voter'),
     member(ID + REPLICAS_MAX, next.incarnation, 'learner'),
   );
-  t.like(replacementStep(both, next), { type: 'replace', id: ID, by: { id: ID + REPLICAS_MAX } });
+  like(t, replacementStep(both, next), { type: 'replace', id: ID, by: { id: ID + REPLICAS_MAX } });
 });
 
 test('never makes a joiner a voter if its replica has no voter', (t) => {
@@ -67,7 +68,8 @@ test('never makes a joiner a voter if its replica has no voter', (t) => {
     'only an operator promotes this learner',
   );
   const lost = members([3], member(ID, next.incarnation, 'learner'));
-  t.like(
+  like(
+    t,
     replacementStep(lost, joiner),
     { type: 'replace', id: ID, by: { incarnation: joiner.incarnation } },
     'a learner is replaced by a learner',
@@ -123,7 +125,7 @@ test('a lagging learner does not block the promotion of another', (t) => {
     },
   });
   for (let now_ms = 0; now_ms < 2_000; now_ms += 20) replacer.tick(now_ms);
-  t.like(proposed, [
+  like(t, proposed, [
     { type: 'replace', id: 2, by: { id: SLOW_ID } },
     { type: 'replace', id: 3, by: { id: ID } },
   ]);

@@ -18,6 +18,7 @@ import {
   Reconfigurer,
   type ReconfigurerOptions,
 } from '../../../src/ts/paxos/membership/reconfigure.js';
+import { like } from '../../support/like.js';
 import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
 import { reportOf } from '../transport/sockets.js';
 
@@ -40,14 +41,14 @@ const learner = member(4, joiner.incarnation, 'learner');
 const voter = member(4, joiner.incarnation, 'voter');
 
 test('plans one change at a time towards a learner, a voter or removal', (t) => {
-  t.like(nextStep(INITIAL_CONFIGURATION, 4, 'voter', joiner), {
+  like(t, nextStep(INITIAL_CONFIGURATION, 4, 'voter', joiner), {
     type: 'change',
     change: { type: 'add_learner', member: { id: 4 } },
   });
   t.deepEqual(nextStep(members(learner), 4, 'voter', joiner), { type: 'change', change: { type: 'promote', id: 4 } });
   t.deepEqual(nextStep(members(voter), 4, 'voter', null), { type: 'done' });
   t.deepEqual(nextStep(members(learner), 4, 'learner', null), { type: 'done' });
-  t.like(nextStep(members(voter), 4, 'learner', null), { type: 'refused' });
+  like(t, nextStep(members(voter), 4, 'learner', null), { type: 'refused' });
   t.deepEqual(nextStep(INITIAL_CONFIGURATION, 4, 'none', joiner), { type: 'done' });
   t.deepEqual(nextStep(members(voter), 4, 'none', null), { type: 'change', change: { type: 'remove', id: 4 } });
 });
@@ -60,12 +61,12 @@ test('removes a voter before the learner that would replace it', (t) => {
 });
 
 test('adds only a connected joiner, and replaces a learner that lost its disk', (t) => {
-  t.like(nextStep(INITIAL_CONFIGURATION, 4, 'voter', null), { type: 'waits' });
-  t.like(nextStep(members(learner), 4, 'voter', null), { type: 'waits' });
+  like(t, nextStep(INITIAL_CONFIGURATION, 4, 'voter', null), { type: 'waits' });
+  like(t, nextStep(members(learner), 4, 'voter', null), { type: 'waits' });
   const change = { type: 'replace', id: 4, by: { id: 4 + REPLICAS_MAX, incarnation: other } };
-  t.like(nextStep(members(learner), 4, 'voter', { ...joiner, incarnation: other }), { type: 'change', change });
+  like(t, nextStep(members(learner), 4, 'voter', { ...joiner, incarnation: other }), { type: 'change', change });
   const full = { ...INITIAL_CONFIGURATION, next_id: 65_536 };
-  t.like(nextStep(full, 4, 'voter', joiner), { type: 'refused' });
+  like(t, nextStep(full, 4, 'voter', joiner), { type: 'refused' });
 });
 
 test('adds or removes a voter only if the other reachable voters are a majority before and after', (t) => {
@@ -117,13 +118,13 @@ function setUp(groups: Configuration[], overrides: Partial<ReconfigurerOptions> 
 test('finishes a promotion that another group has started, even while a voter is down', async (t) => {
   const waiting = setUp([members(learner), members(learner)]);
   const outcomes = await waiting.reconfigurer.reconfigure(4, 'voter');
-  t.like(outcomes.get(0), {
+  like(t, outcomes.get(0), {
     type: 'waits',
     reason: 'only 2 of 3 voters are reachable: the group could lose its quorum',
   });
   t.deepEqual(waiting.proposed, []);
   const begun = setUp([members(voter), members(learner)]);
-  t.like(await begun.reconfigurer.reconfigure(4, 'voter').then((all) => all.get(1)), { type: 'changed' });
+  like(t, await begun.reconfigurer.reconfigure(4, 'voter').then((all) => all.get(1)), { type: 'changed' });
   t.deepEqual(begun.proposed, [[1, { type: 'promote', id: 4 }]]);
 });
 
@@ -137,11 +138,11 @@ test('promotes a second voter only after it has caught up in all groups', async 
     type: 'waits',
     reason: 'replica 4 has not caught up in all groups',
   });
-  t.like(early.proposed, [[1, { type: 'add_learner' }]]);
+  like(t, early.proposed, [[1, { type: 'add_learner' }]]);
   const lost = setUp([alone(learner), alone(member(4, other, 'voter'))]);
-  t.like(await lost.reconfigurer.reconfigure(4, 'voter').then((all) => all.get(0)), { type: 'waits' });
+  like(t, await lost.reconfigurer.reconfigure(4, 'voter').then((all) => all.get(0)), { type: 'waits' });
   const ready = setUp([alone(learner), alone(voter)]);
-  t.like(await ready.reconfigurer.reconfigure(4, 'voter').then((all) => all.get(0)), { type: 'changed' });
+  like(t, await ready.reconfigurer.reconfigure(4, 'voter').then((all) => all.get(0)), { type: 'changed' });
 });
 
 test('counts a replica as a voter only when it votes in all groups', (t) => {
@@ -159,7 +160,7 @@ test('counts a replica as a voter only when it votes in all groups', (t) => {
 test('does not count a disconnected voter that acknowledged a recent heartbeat', async (t) => {
   const disconnected = setUp([members(learner)], { isConnected: (replica) => replica !== 2 });
   const outcomes = await disconnected.reconfigurer.reconfigure(4, 'voter');
-  t.like(outcomes.get(0), {
+  like(t, outcomes.get(0), {
     type: 'waits',
     reason: 'only 1 of 3 voters are reachable: the group could lose its quorum',
   });
@@ -168,7 +169,7 @@ test('does not count a disconnected voter that acknowledged a recent heartbeat',
 
 test('does not report a group as done without a valid lease', async (t) => {
   const deposed = setUp([members(voter)], NO_JOINERS, { isMaster: () => false });
-  t.like((await deposed.reconfigurer.reconfigure(4, 'voter')).get(0), { type: 'waits' });
+  like(t, (await deposed.reconfigurer.reconfigure(4, 'voter')).get(0), { type: 'waits' });
   const leading = setUp([members(voter)], NO_JOINERS);
   t.deepEqual((await leading.reconfigurer.reconfigure(4, 'voter')).get(0), { type: 'done' });
 });
@@ -228,7 +229,7 @@ test('reports failed changes, and rejects a concurrent request', async (t) => {
     reason: 'MEMBERS_INVALID: no',
   });
   const unknown = setUp([INITIAL_CONFIGURATION], { isConfigured: () => false });
-  t.like((await unknown.reconfigurer.reconfigure(4, 'voter')).get(0), { type: 'refused' });
+  like(t, (await unknown.reconfigurer.reconfigure(4, 'voter')).get(0), { type: 'refused' });
 });
 
 test('describes the differences between the configured replicas and the members', (t) => {

@@ -16,6 +16,7 @@ import { DamagedEntries } from '../../../src/ts/paxos/repair/entry_repair.js';
 import { type Gap, recordOf, restoreBelowGap } from '../../../src/ts/paxos/storage/records.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
+import { like } from '../../support/like.js';
 import { append, folderInMemory, open } from '../../wal/fixture.js';
 import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
 import { fakeLog } from '../storage/fake_log.js';
@@ -125,7 +126,7 @@ test('a suspended group keeps its promise and starts at its checkpoint', async (
   const checkpoints = new CheckpointStore(log);
   const gap = { from: 30, through: 30 };
   const before = await restoreBelowGap(log, checkpoints, GROUP, INITIAL_CONFIGURATION, gap);
-  t.like(before.core, { promised: 514, longest_grant_ms: 300, chosen_through: 0, entries: [], retained_from: 1 });
+  like(t, before.core, { promised: 514, longest_grant_ms: 300, chosen_through: 0, entries: [], retained_from: 1 });
   await checkpoints.write(GROUP, {
     instance: 25,
     // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
@@ -141,7 +142,7 @@ test('a suspended group keeps its promise and starts at its checkpoint', async (
   });
   const after = await restoreBelowGap(log, checkpoints, GROUP, INITIAL_CONFIGURATION, gap);
   t.deepEqual(after.gap, gap);
-  t.like(after.core, {
+  like(t, after.core, {
     promised: 514,
     chosen_through: 25,
     chain: 7,

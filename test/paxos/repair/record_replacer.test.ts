@@ -19,6 +19,7 @@ import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js'
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { LogRepair } from '../../../src/ts/wal/repair/log_repair.js';
 import type { Replacement } from '../../../src/ts/wal/repair/scrubber.js';
+import { like } from '../../support/like.js';
 import { append, type EngineName, engines, folderInMemory, identity, open } from '../../wal/fixture.js';
 import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
 
@@ -81,7 +82,7 @@ for (const engine of engines) {
     t.is(await replacer.replaceEntry(0, 3), 'postponed');
     t.is(await replacer.replaceEntry(0, 2), 'replaced');
     t.is(log.stats().appended_records, 5);
-    t.like(entryOf(2, (await log.read(0, 2)) ?? Buffer.alloc(0)), { ballot: PROMISED, chosen_through: 1 });
+    like(t, entryOf(2, (await log.read(0, 2)) ?? Buffer.alloc(0)), { ballot: PROMISED, chosen_through: 1 });
   });
 
   test(`${engine}: rewriting the state records does not overwrite a promise that is appended meanwhile`, async (t) => {
@@ -225,5 +226,5 @@ test('a damaged checkpoint is postponed if no new one is written', async (t) => 
 test('the copy of an entry that a checkpoint covers is marked as chosen, and is no vote', async (t) => {
   const { log, replacer } = await withCheckpoint(t);
   t.is(await replacer.replaceEntry(0, 2), 'replaced');
-  t.like(entryOf(2, (await log.read(0, 2)) ?? Buffer.alloc(0)), { ballot: OLD, chosen_through: 2 + MARK_LEARNED });
+  like(t, entryOf(2, (await log.read(0, 2)) ?? Buffer.alloc(0)), { ballot: OLD, chosen_through: 2 + MARK_LEARNED });
 });

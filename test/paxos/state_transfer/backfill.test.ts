@@ -12,6 +12,7 @@ import type { AcceptedEntry } from '../../../src/ts/paxos/core/types.js';
 import { BACKFILL_RETRY_MS, Backfill } from '../../../src/ts/paxos/state_transfer/backfill.js';
 import { type Gap, recordOf, restoreGroup } from '../../../src/ts/paxos/storage/records.js';
 import { type LogEngine, RecordKind } from '../../../src/ts/wal/engine.js';
+import { like } from '../../support/like.js';
 import { until, untilFound } from '../../support/waiting.js';
 import { append, folderInMemory, open } from '../../wal/fixture.js';
 import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/initial_state.js';
@@ -167,7 +168,7 @@ test('retries on a full disk, and reports a failed disk as fatal', async (t) => 
   t.deepEqual(replica.failures, []);
   replica.refusal = new PhxError('LOG_POISONED', 'the disk is gone');
   backfill.onLearn(chosenFrom(4, 7), BACKFILL_RETRY_MS);
-  t.like(await untilFound('the failure is reported', () => replica.failures[0]), { code: 'LOG_POISONED' });
+  like(t, await untilFound('the failure is reported', () => replica.failures[0]), { code: 'LOG_POISONED' });
   t.is(replica.done, 0);
 });
 

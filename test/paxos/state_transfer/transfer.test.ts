@@ -23,6 +23,7 @@ import {
   type SnapshotSenderOptions,
 } from '../../../src/ts/paxos/state_transfer/transfer.js';
 import { type LogEngine, RecordKind } from '../../../src/ts/wal/engine.js';
+import { like } from '../../support/like.js';
 import { SHORT_POLL_MS, until, untilFound } from '../../support/waiting.js';
 import { append, folderInMemory, open } from '../../wal/fixture.js';
 
@@ -188,7 +189,7 @@ test('transfers a checkpoint in parts and stores it on the receiver', async (t) 
   t.deepEqual(got?.payload, sent?.payload);
   // The receiver sets two fields itself: it retains only the needed entries (`first_retained`), and records the last
   // instance that it had applied (`own_through`).
-  t.like(got?.record, { instance: 100, chain: 7, first_needed: 95, first_retained: 95, own_through: 40 });
+  like(t, got?.record, { instance: 100, chain: 7, first_needed: 95, first_retained: 95, own_through: 40 });
   t.deepEqual(pair.installed, [got?.record]);
   t.is(pair.receiver.progress(GROUP), null);
   t.deepEqual([pair.failures, pair.warnings], [[], []]);
@@ -229,7 +230,7 @@ test('requests a lost part again at the same offset', async (t) => {
   t.is(pair.sent.length, 0);
   pair.now_ms += 1;
   pair.receiver.tick(pair.now_ms);
-  t.like(await (async () => pair.sent[0]?.message)(), { type: 'snapshot_fetch', offset: 2 * PART_BYTES });
+  like(t, await (async () => pair.sent[0]?.message)(), { type: 'snapshot_fetch', offset: 2 * PART_BYTES });
   await pair.finish();
   t.is(pair.installed.length, 1);
 });
@@ -311,7 +312,7 @@ test('a stalled transfer keeps its checkpoint although a newer one exists', asyn
   pair.now_ms += 5_000;
   pair.sent.length = 0;
   pair.sender.offer(RECEIVER, GROUP, pair.now_ms);
-  t.like(await pair.next(), { type: 'snapshot_offer', head: { instance: 100 } });
+  like(t, await pair.next(), { type: 'snapshot_offer', head: { instance: 100 } });
 });
 
 test("starts over with a newer checkpoint after the sender's stream timed out", async (t) => {
@@ -341,7 +342,7 @@ test('limits the bytes sent per second', async (t) => {
   t.is(pair.sent.length, 0, 'the second part waits for the rate limit');
   pair.now_ms = 1_000;
   pair.sender.tick(pair.now_ms);
-  t.like(await pair.next(), { type: 'snapshot_part', offset: PART_BYTES });
+  like(t, await pair.next(), { type: 'snapshot_part', offset: PART_BYTES });
 });
 
 test('abandons a download that times out or becomes obsolete', async (t) => {
@@ -410,9 +411,9 @@ test("replaces a stalled download with another peer's offer", async (t) => {
   if (record === undefined) throw new Error('the sender has no checkpoint');
   const head = { ...record, instance: 500 };
   pair.receiver.onOffer(2, GROUP, head, RECEIVING.stall_timeout_ms - 1);
-  t.like(pair.receiver.progress(GROUP), { instance: 100, from: SENDER });
+  like(t, pair.receiver.progress(GROUP), { instance: 100, from: SENDER });
   pair.receiver.onOffer(2, GROUP, head, RECEIVING.stall_timeout_ms);
-  t.like(pair.receiver.progress(GROUP), { instance: 500, from: 2, received_bytes: 0 });
+  like(t, pair.receiver.progress(GROUP), { instance: 500, from: 2, received_bytes: 0 });
 });
 
 test('limits the number of concurrent downloads', async (t) => {
@@ -482,7 +483,7 @@ test('retries the install on a full disk, and reports a failed disk as fatal', a
   other.refusal = new PhxError('LOG_POISONED', 'the disk is gone');
   other.sender.offer(RECEIVER, GROUP, 0);
   await other.run(() => other.failures.length > 0);
-  t.like(other.failures[0], { code: 'LOG_POISONED' });
+  like(t, other.failures[0], { code: 'LOG_POISONED' });
   t.is(other.installed.length, 0);
 });
 
@@ -492,7 +493,7 @@ test('a sender reports a damaged local checkpoint and sends no part of it', asyn
   pair.deliver(await pair.next());
   pair.logs[0].truncate(shadowGroupOf(GROUP), Number.MAX_SAFE_INTEGER);
   pair.deliver(await pair.next());
-  t.like(await untilFound('the failure is reported', () => pair.failures[0]), { code: 'LOG_CORRUPT' });
+  like(t, await untilFound('the failure is reported', () => pair.failures[0]), { code: 'LOG_CORRUPT' });
   t.is(pair.sender.streams, 0);
   t.is(pair.sent.length, 0);
 });

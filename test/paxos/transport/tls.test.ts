@@ -14,8 +14,9 @@ import { encodeMessage, type GroupMessage } from '../../../src/ts/paxos/transpor
 import { frameHead } from '../../../src/ts/paxos/transport/frames.js';
 import { encodeHello } from '../../../src/ts/paxos/transport/handshake.js';
 import { Transport } from '../../../src/ts/paxos/transport/transport.js';
-import { scratchFolder } from '../../cli/phxqueue/fixture.js';
 import { makeCertificates } from '../../support/certificates.js';
+import { scratchFolder } from '../../support/folders.js';
+import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { acceptAll, HOST, reportOf } from './sockets.js';
 
@@ -98,7 +99,7 @@ for (const shares of [false, true]) {
     ];
     for (const [files, reason] of refused) t.regex(await answerOf(greet(connectAs(port, own.ca_file, files))), reason);
     t.regex(await answerOf(greet(connect(port, HOST))), /requires TLS/);
-    t.like(seen, { hellos: 0, messages: { length: 0 } });
+    like(t, seen, { hellos: 0, messages: { length: 0 } });
 
     // The same bytes are accepted from a node, so only the certificates caused the refusals.
     const node = greet(connectAs(port, own.ca_file, own.node));

@@ -8,7 +8,7 @@ import { connect, createServer, Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { freePorts } from '../../../harness/free_ports.js';
-import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import type { NodeReport } from '../../../src/ts/paxos/bootstrap/node_report.js';
 import { NO_BALLOT, nextBallot } from '../../../src/ts/paxos/core/ballot.js';
@@ -17,52 +17,14 @@ import { batchValue, commandsOf } from '../../../src/ts/paxos/core/value.js';
 import type { Replica } from '../../../src/ts/paxos/replicated_log.js';
 import { encodeMessage, type GroupMessage } from '../../../src/ts/paxos/transport/codec.js';
 import { FRAME_BYTES_MAX, frameHead } from '../../../src/ts/paxos/transport/frames.js';
-import { encodeHello, type HelloReply, STATUS_ACK } from '../../../src/ts/paxos/transport/handshake.js';
+import { encodeHello, type HelloReply } from '../../../src/ts/paxos/transport/handshake.js';
 import { Incoming } from '../../../src/ts/paxos/transport/incoming.js';
 import { SEND_QUEUE_BYTES_MAX } from '../../../src/ts/paxos/transport/outgoing.js';
-import { type HandshakeHandler, Transport } from '../../../src/ts/paxos/transport/transport.js';
-import { fullTest } from '../../support/tiers.js';
 import { until, untilFound } from '../../support/waiting.js';
-import { acceptAll, HOST, reportOf, silentPeer } from './sockets.js';
+import { HOST, reportOf, silentPeer } from './sockets.js';
+import { CLUSTER, type Endpoint, replicasOf, start } from './transport_setup.js';
 
-const CLUSTER = 'test/store/1';
 const MEGABYTE = 1024 * 1024;
-
-interface Endpoint {
-  readonly transport: Transport;
-  readonly received: { readonly from: number; readonly received: GroupMessage }[];
-  readonly warnings: string[];
-}
-
-async function replicasOf(count: number): Promise<Replica[]> {
-  return (await freePorts(count)).map((paxos_port, index) => ({ id: index + 1, host: HOST, paxos_port }));
-}
-
-async function start(
-  t: ExecutionContext,
-  replicas: readonly Replica[],
-  replica: number,
-  groups = 4,
-  handshake_handler: Partial<HandshakeHandler> = {},
-): Promise<Endpoint> {
-  const received: { from: number; received: GroupMessage }[] = [];
-  const warnings: string[] = [];
-  const transport = await Transport.start({
-    identity: { cluster: CLUSTER, replica, groups },
-    replicas,
-    listen_host: HOST,
-    logger: lineLogger((level, line) => level === 'warn' && warnings.push(line)),
-    handshake_handler: { ...acceptAll(replica), ...handshake_handler },
-    receive: (from, message) => {
-      if (from.incarnation !== reportOf(from.replica).incarnation) {
-        throw new Error(`replica ${from.replica} sent an unexpected incarnation`);
-      }
-      received.push({ from: from.replica, received: message });
-    },
-  });
-  t.teardown(() => transport.close());
-  return { transport, received, warnings };
-}
 
 function connected(end: Endpoint, peers: number): Promise<void> {
   return until('the peers are connected', () => end.transport.stats().connected_peers >= peers);
@@ -253,21 +215,6 @@ test('redials both connections to an unresponsive peer', async (t) => {
   // The peer behaves like a network that drops packets: no data arrives, and no error occurs.
   await until('both connections were redialled', () => silent.sockets.length >= 4);
   t.regex(one.warnings.join('\n'), /peer is not responding; reconnecting replica=2/);
-});
-
-fullTest('redials only the data connection if only that one is unresponsive', async (t) => {
-  const replicas = await replicasOf(2);
-  const deaf = await silentPeer(replicas[1]?.paxos_port ?? 0);
-  t.teardown(() => deaf.close());
-  const one = await start(t, replicas, 1);
-  const [control] = await untilFound('both connections are open', () =>
-    deaf.sockets.length === 2 ? deaf.sockets : undefined,
-  );
-  control?.on('data', () => control.write(STATUS_ACK));
-  control?.resume();
-  await until('the data connection is redialled', () => deaf.sockets.length === 3);
-  t.false(control?.destroyed);
-  t.deepEqual(one.warnings, ['peer is not responding on the data connection; reconnecting replica=2']);
 });
 
 test('keeps the connections to a peer that acknowledges statuses', async (t) => {

@@ -8,6 +8,7 @@ import { Producer } from '../../../src/ts/producer/producer.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { EnqueueError } from '../../../src/ts/store_client/enqueue_error.js';
 import { type DeploymentOptions, deploy, fastPollingQueue } from '../../support/deployment.js';
+import { like } from '../../support/like.js';
 import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS } from '../../support/waiting.js';
 
 const limits = { ...LONG_PRODUCER_TIMEOUTS, socket_timeout_ms: TEST_TIMEOUT_MS };
@@ -231,7 +232,7 @@ test('an aborted call withdraws its unsent item and leaves the others in the bat
   const aborted = producer.enqueue(item('c'), { signal: abort_unsent.signal });
   in_flight.push(producer.enqueue(item('d')));
   abort_unsent.abort();
-  t.like(await t.throwsAsync(aborted, { instanceOf: EnqueueError }), { code: 'ABORTED', outcome_unknown: false });
+  like(t, await t.throwsAsync(aborted, { instanceOf: EnqueueError }), { code: 'ABORTED', outcome_unknown: false });
   release();
   await Promise.all(in_flight);
   const texts = storedTexts().filter((text) => text.length === 1);
@@ -241,7 +242,7 @@ test('an aborted call withdraws its unsent item and leaves the others in the bat
   const gone = producer.enqueue(item('e'), { signal: abort_sent.signal });
   await store.until(() => store.adds.length > seen, 'the item has been sent');
   abort_sent.abort();
-  t.like(await t.throwsAsync(gone, { instanceOf: EnqueueError }), { code: 'ABORTED', outcome_unknown: true });
+  like(t, await t.throwsAsync(gone, { instanceOf: EnqueueError }), { code: 'ABORTED', outcome_unknown: true });
   releaseAgain();
 });
 

@@ -7,6 +7,7 @@ import test, { type ExecutionContext } from 'ava';
 import { Producer, type ProducerOptions } from '../../../src/ts/producer/producer.js';
 import { EnqueueError } from '../../../src/ts/store_client/enqueue_error.js';
 import { deploy, fastPollingQueue } from '../../support/deployment.js';
+import { like } from '../../support/like.js';
 
 /** Starts two stores with ten queues. Retries may switch both store and queue. */
 async function startProducer(t: ExecutionContext, options: Partial<ProducerOptions> = {}) {
@@ -95,7 +96,7 @@ test('does not retry an unknown outcome on a store without deduplication', async
     store.addFault = () => ({ result: -10318, taken: true });
   }
   const error = await t.throwsAsync(producer.enqueue(item('a')), { instanceOf: EnqueueError });
-  t.like(error, { outcome_unknown: true, ret: -10318 });
+  like(t, error, { outcome_unknown: true, ret: -10318 });
   t.deepEqual(storedTexts(), ['a']);
 });
 
@@ -113,9 +114,9 @@ test('settled_below stays at the lowest sequence number whose call has not ended
   await store.until(() => requestOf('held') !== undefined, 'the held item arrives');
   store.addFault = () => null;
   await producer.enqueue(item('second'));
-  t.like(requestOf('second'), { settled_below: 2n, sequence_runs: [{ first: 3n, items: 1 }] });
+  like(t, requestOf('second'), { settled_below: 2n, sequence_runs: [{ first: 3n, items: 1 }] });
   aborted.abort();
   await t.throwsAsync(held, { instanceOf: EnqueueError });
   await producer.enqueue(item('third'));
-  t.like(requestOf('third'), { settled_below: 4n, sequence_runs: [{ first: 4n, items: 1 }] });
+  like(t, requestOf('third'), { settled_below: 4n, sequence_runs: [{ first: 4n, items: 1 }] });
 });

@@ -4,6 +4,7 @@ import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { LinkWatch } from '../../../src/ts/replica/leadership/link_watch.js';
+import { like } from '../../support/like.js';
 
 interface Faults {
   /** The cut links, such as "12". */
@@ -68,7 +69,7 @@ function network(
 
 test('both ends of a cut link transfer their groups to the replica that reaches both', async (t) => {
   const { watches, settle } = network(3, { cut: ['12'] });
-  t.like(await settle(), { leaders: [3, 3, 3], transfers: 2 });
+  like(t, await settle(), { leaders: [3, 3, 3], transfers: 2 });
   t.true(await watches[2]?.isUnfit(1));
   t.false(await watches[0]?.isUnfit(3));
 });
@@ -82,7 +83,7 @@ test('transfers nothing if a peer is too busy for any call, but still answers he
 });
 
 test('makes no call while all voters respond', async (t) => {
-  t.like(await network(3, { cut: [] }).settle(), { calls: 0 });
+  like(t, await network(3, { cut: [] }).settle(), { calls: 0 });
 });
 
 test('transfers nothing if no replica is a better leader', async (t) => {
@@ -100,5 +101,5 @@ test('gives no group to a replica with a slow disk', async (t) => {
 });
 
 test('skips a replica that is itself behind a cut link', async (t) => {
-  t.like(await network(5, { cut: ['12', '34'] }).settle(), { leaders: [5, 5, 5, 5, 5], transfers: 4 });
+  like(t, await network(5, { cut: ['12', '34'] }).settle(), { leaders: [5, 5, 5, 5, 5], transfers: 4 });
 });

@@ -4,6 +4,7 @@ import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { DiskReserve } from '../../../src/ts/replica/wal/disk_reserve.js';
 import { SEGMENT_BYTES_DEFAULT as SEGMENT } from '../../../src/ts/wal/format/format.js';
 import { fakeLog } from '../../paxos/storage/fake_log.js';
+import { like } from '../../support/like.js';
 
 const MIB = 1024 * 1024;
 
@@ -70,7 +71,7 @@ test('the reserve file holds what the spare does not, and follows the wanted siz
 test('a disk without space for the reserve is short until the reserve is smaller', async (t) => {
   const disk = new Disk(2);
   await disk.keep(4);
-  t.like(disk, { held_segments: 2, reserve: { is_short: true, room_bytes: 4 * SEGMENT } });
+  like(t, disk, { held_segments: 2, reserve: { is_short: true, room_bytes: 4 * SEGMENT } });
   await disk.keep(3);
   t.false(disk.reserve.is_short);
 });
@@ -80,10 +81,10 @@ test('releases one segment when another program has filled the disk and the log 
   await disk.keep(4);
   disk.free_bytes = 0;
   await disk.keep(4);
-  t.like(disk, { held_segments: 3, reserve: { is_short: false } });
+  like(t, disk, { held_segments: 3, reserve: { is_short: false } });
   disk.low_on_space = true;
   for (let checks = 0; checks < 3; checks += 1) await disk.keep(4);
-  t.like(disk, { held_segments: 2, reserve: { is_short: true } });
+  like(t, disk, { held_segments: 2, reserve: { is_short: true } });
   t.true(disk.free_bytes > SEGMENT);
 });
 
@@ -108,7 +109,7 @@ test('a reserve file that a quota stops makes the disk short', async (t) => {
   disk.now_ms += 5_000;
   await disk.keep(4);
   await disk.keep(4);
-  t.like(disk, { held_segments: 3, reserve: { is_short: false } });
+  like(t, disk, { held_segments: 3, reserve: { is_short: false } });
 });
 
 test('a checkpoint gets its space from the reserve file, but never the last of the room', async (t) => {

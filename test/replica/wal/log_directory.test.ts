@@ -16,6 +16,7 @@ import { type LogEngine, RecordKind } from '../../../src/ts/wal/engine.js';
 import { segmentName } from '../../../src/ts/wal/format/format.js';
 import { NodeFiles } from '../../../src/ts/wal/node_files.js';
 import { openPortable } from '../../../src/ts/wal/portable.js';
+import { like } from '../../support/like.js';
 import { append } from '../../wal/fixture.js';
 
 const IDENTITY = logIdentity({ cluster: 'test', replica: 1, groups: 1 });
@@ -122,9 +123,14 @@ for (const where of ['in a folder operation', 'while opening a log'] as const) {
         t.is(directory.quarantined, null);
         // The second quarantine must succeed despite any leftovers of the first.
         const other = await directory.quarantine(DAMAGE);
-        t.like(readNodeRecords(other).own, { origin: 'damage', boot_count: 0, initial_members: null, member_id: null });
+        like(t, readNodeRecords(other).own, {
+          origin: 'damage',
+          boot_count: 0,
+          initial_members: null,
+          member_id: null,
+        });
       } else {
-        t.like(own, { origin: 'damage', boot_count: 0, agreed_members: null, initial_members: null, member_id: null });
+        like(t, own, { origin: 'damage', boot_count: 0, agreed_members: null, initial_members: null, member_id: null });
       }
       await directory.close();
       const [quarantined = ''] = await quarantinedIn(data_dir);
@@ -160,7 +166,7 @@ test('records the damage again if the replacement log was deleted', async (t) =>
   await directory.quarantine(DAMAGE);
   await directory.close();
   rmSync(join(data_dir, 'log'), { recursive: true });
-  t.like(readNodeRecords(await directory.open()).own, { origin: 'damage' });
+  like(t, readNodeRecords(await directory.open()).own, { origin: 'damage' });
   await directory.close();
 });
 

@@ -15,6 +15,7 @@ import { isLockName } from '../../../src/ts/wal/folder_lock.js';
 import { segmentName } from '../../../src/ts/wal/format/format.js';
 import { nativeAvailable, openLog } from '../../../src/ts/wal/open.js';
 import { openFastLog } from '../../support/fast_log.js';
+import { like } from '../../support/like.js';
 import { append, folderInMemory } from '../../wal/fixture.js';
 
 const OPTIONS = { identity: new Uint8Array(16), segment_bytes: 16 * 1024 };
@@ -147,7 +148,7 @@ for (const trace of [INITIALIZED_FILE, RESERVE_FILE]) {
 
   test(`a replica with peers and without a log may only rejoin beside the file "${trace}"`, async (t) => {
     const directory = directoryIn(await withoutLog(t, trace), true);
-    t.like(readNodeRecords(await directory.open()).own, { origin: 'damage' });
+    like(t, readNodeRecords(await directory.open()).own, { origin: 'damage' });
     await directory.close();
   });
 }

@@ -10,8 +10,8 @@ import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { HANDSHAKES_MIN } from '../../../src/ts/rpc/client/paced_pool.js';
 import type { RpcCaller } from '../../../src/ts/rpc/server/connection.js';
 import { type RpcMethod, RpcServer } from '../../../src/ts/rpc/server/server.js';
-import { scratchFolder } from '../../cli/phxqueue/fixture.js';
 import { makeCertificates } from '../../support/certificates.js';
+import { scratchFolder } from '../../support/folders.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 
 const HOST = '127.0.0.1';

@@ -7,8 +7,8 @@ import { encode } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { type RpcMethod, RpcServer } from '../../../src/ts/rpc/server/server.js';
-import { scratchFolder } from '../../cli/phxqueue/fixture.js';
 import { makeCertificates } from '../../support/certificates.js';
+import { scratchFolder } from '../../support/folders.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 
 type Call = readonly [method: string, body: Uint8Array];

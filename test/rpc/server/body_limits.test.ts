@@ -2,6 +2,7 @@ import test from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { RpcServer } from '../../../src/ts/rpc/server/server.js';
+import { like } from '../../support/like.js';
 import { RawConnection, request } from '../../support/raw_connection.js';
 
 const chunked = (method: string, bytes: number) =>
@@ -31,5 +32,5 @@ test("a method's own body limit replaces the server's, for plain and chunked bod
       }
     }
   }
-  t.like(server.stats(), { oversized: 6, buffered_bytes: 0 });
+  like(t, server.stats(), { oversized: 6, buffered_bytes: 0 });
 });

@@ -1,6 +1,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { type RpcMethod, RpcServer } from '../../../src/ts/rpc/server/server.js';
+import { like } from '../../support/like.js';
 import { RawConnection, request } from '../../support/raw_connection.js';
 import { until } from '../../support/waiting.js';
 
@@ -36,7 +37,7 @@ test('a half-close within a request drops that request only', async (t) => {
   t.is((await connection.reply()).body.toString(), 'one');
   t.is(await connection.end(), '');
   await until('the server has dropped the connection', () => server.stats().connections === 0);
-  t.like(server.stats(), { buffered_bytes: 0, malformed: 1 });
+  like(t, server.stats(), { buffered_bytes: 0, malformed: 1 });
 });
 
 test('an idle connection ends when the client half-closes', async (t) => {

@@ -8,6 +8,7 @@ import { Connection } from '../../../src/ts/rpc/server/connection.js';
 import { OVERLOAD, TOO_SLOW } from '../../../src/ts/rpc/server/refusals.js';
 import { type ArrivedRequest, RequestReader } from '../../../src/ts/rpc/server/request_reader.js';
 import { SpareBuffers } from '../../../src/ts/rpc/spare_buffers.js';
+import { like } from '../../support/like.js';
 
 const LIMIT_MS = 60_000;
 
@@ -38,7 +39,7 @@ test('the first byte must arrive within the request timeout, and restarts that t
   silent.checkDeadline(deadline_ms);
   sending.checkDeadline(deadline_ms);
   t.is(arrived.length, 1);
-  t.like(arrived[0]?.refusal, { status: TOO_SLOW.status });
+  like(t, arrived[0]?.refusal, { status: TOO_SLOW.status });
   sending.checkDeadline(deadline_ms + LIMIT_MS);
   t.is(arrived.length, 2);
 });

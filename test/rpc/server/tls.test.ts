@@ -14,8 +14,9 @@ import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { warnOfPlainText } from '../../../src/ts/rpc/server/access.js';
 import { type RpcMethod, RpcServer, type RpcServerOptions } from '../../../src/ts/rpc/server/server.js';
-import { scratchFolder } from '../../cli/phxqueue/fixture.js';
 import { makeCertificates } from '../../support/certificates.js';
+import { scratchFolder } from '../../support/folders.js';
+import { like } from '../../support/like.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 
 const HOST = '127.0.0.1';
@@ -113,8 +114,8 @@ test('the plain port serves only the methods of C++ clients, and sends no redire
   t.deepEqual(called, []);
   for (const method of EXTENSIONS) t.is((await caller(t, port, client)(method)).result, RetCode.OK);
   t.is((await call('Add')).result, RetCode.OK);
-  t.like(await call('Get'), { result: RetCode.NOT_MASTER, body: { length: 0 } });
-  t.like(await caller(t, port, client)('Get'), { result: RetCode.NOT_MASTER, body: { length: BODY.length } });
+  like(t, await call('Get'), { result: RetCode.NOT_MASTER, body: { length: 0 } });
+  like(t, await caller(t, port, client)('Get'), { result: RetCode.NOT_MASTER, body: { length: BODY.length } });
   await server.close(0);
   await t.throwsAsync(caller(t, plain_port)('Add'), { message: /ECONNREFUSED/ });
 });

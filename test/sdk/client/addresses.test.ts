@@ -7,11 +7,13 @@ import test, { type ExecutionContext } from 'ava';
 import { connectOptions } from '../../../src/ts/cli/phxqueue/api.js';
 import { download } from '../../../src/ts/cli/phxqueue/download.js';
 import { Addresses } from '../../../src/ts/sdk/transport/addresses.js';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
 import { NAMES } from '../../support/resolver.js';
 import { fakeServer, proxy } from './fake_server.js';
-import { gate, newName, open, sharedServer } from './fixture.js';
+import { gate, newName, open } from './fixture.js';
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 const port = Number(new URL(url).port);
 const FAILOVER = { failoverMs: 500 };
 let hosts = 1;
@@ -78,7 +80,7 @@ test.serial('close releases the delivery of a receive that has just failed', asy
   const client = await open(t, server.url, { transport: 'http' });
   await t.throwsAsync(client.queue(queue.name).receive(), { code: 'bad_reply' });
   await client.close();
-  t.like(await queue.group().info(), { ready: 1, inFlight: 0 });
+  like(t, await queue.group().info(), { ready: 1, inFlight: 0 });
 });
 
 test.serial('the command line leaves a silent server early only if its name has another address', async (t) => {
@@ -111,5 +113,5 @@ async function patient(t: ExecutionContext, address: string, transport: 'http' |
 
 test('a socket gets the error of a name that does not resolve', async (t) => {
   const error = await new Promise((resolve) => new Addresses().lookup('missing.example', { all: true }, resolve));
-  t.like(error, { code: 'ENOTFOUND' });
+  like(t, error, { code: 'ENOTFOUND' });
 });

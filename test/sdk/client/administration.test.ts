@@ -1,10 +1,12 @@
 import test from 'ava';
 import type { Client } from '../../../src/ts/index.js';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
 import { until } from '../../support/waiting.js';
 import { fakeServer, problem, proxy } from './fake_server.js';
-import { all, newName, open, range, readyBodies, SETTINGS, sharedServer } from './fixture.js';
+import { all, newName, open, range, readyBodies, SETTINGS } from './fixture.js';
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 
 test('creates, lists, updates and deletes a queue', async (t) => {
   const client = await open(t, url);
@@ -12,9 +14,9 @@ test('creates, lists, updates and deletes a queue', async (t) => {
   const queue = await client.createQueue(newName(), settings);
   await client.createQueue(queue.name, settings);
   await t.throwsAsync(client.createQueue(queue.name, { maxAttempts: 4 }), { code: 'queue_exists' });
-  t.like(await queue.update({ ratePerS: null }), { ...settings, ratePerS: null });
+  like(t, await queue.update({ ratePerS: null }), { ...settings, ratePerS: null });
   const listed = (await client.listQueues()).find(({ name }) => name === queue.name);
-  t.like(listed, { sent: 0, groups: [{ name: 'default', inFlight: 0, maxAttempts: 3 }] });
+  like(t, listed, { sent: 0, groups: [{ name: 'default', inFlight: 0, maxAttempts: 3 }] });
   t.true(listed?.createdAt instanceof Date);
   await queue.delete();
   await t.throwsAsync(queue.send(1), { code: 'queue_not_found' });
@@ -33,11 +35,11 @@ test('creates, pauses, purges, replays and deletes a group', async (t) => {
   const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
   await queue.sendBatch(range(150).map((body) => ({ body })));
   const audit = queue.group('audit');
-  t.like(await audit.create({ maxAttempts: 9 }), { name: 'audit', maxAttempts: 9, ready: 150 });
+  like(t, await audit.create({ maxAttempts: 9 }), { name: 'audit', maxAttempts: 9, ready: 150 });
   await audit.pause();
   t.deepEqual(await queue.receive({ group: 'audit' }), []);
   await audit.resume();
-  t.like(await queue.receive({ group: 'audit' }), [{ body: 0 }]);
+  like(t, await queue.receive({ group: 'audit' }), [{ body: 0 }]);
   t.deepEqual([await audit.purge(), await audit.replay(0)], [150, 150]);
   await audit.delete();
   await t.throwsAsync(audit.info(), { code: 'group_not_found' });
@@ -49,7 +51,7 @@ test('lists, redrives and drops dead letters', async (t) => {
   await queue.sendBatch(range(3).map((body) => ({ body })));
   for (const message of await queue.receive({ max: 3 })) await message.nack({ dead: true, reason: 'broken' });
   const [first] = await all(queue.deadLetters());
-  t.like(first, { body: 0, group: 'default', state: 'dead', attempts: 1, reason: 'broken' });
+  like(t, first, { body: 0, group: 'default', state: 'dead', attempts: 1, reason: 'broken' });
   t.is(await queue.redriveDeadLetters({ ids: [first?.id ?? ''] }), 1);
   t.is(await queue.dropDeadLetters({ all: true }), 2);
   t.deepEqual(await readyBodies(queue), [0]);
@@ -62,7 +64,7 @@ test('a message in a dead-letter queue names its origin', async (t) => {
   const { id } = await queue.send(1);
   await (await queue.receive())[0]?.nack({ dead: true, reason: 'broken' });
   await until('the message has moved', async () => (await readyBodies(failed)).length === 1);
-  t.like((await failed.receive())[0]?.origin, { queue: queue.name, id, reason: 'broken', attempts: 1 });
+  like(t, (await failed.receive())[0]?.origin, { queue: queue.name, id, reason: 'broken', attempts: 1 });
 });
 
 test('ifExists decides what happens to a queue that an operator has changed', async (t) => {
@@ -77,10 +79,10 @@ test('ifExists decides what happens to a queue that an operator has changed', as
   await t.throwsAsync(create({ ifExists: 'keep', leaseMs: -1 }), { code: 'invalid_argument' });
   await t.throwsAsync(create({ ifExists: 'update', partitions: 2 }), { message: /partitions/ });
   await t.throwsAsync(create({ ifExists: 'replace' }), { code: 'invalid_argument', message: /ifExists.*"replace"/ });
-  t.like(await queue.info(), { maxAttempts: 9, groups: { length: 1 } });
+  like(t, await queue.info(), { maxAttempts: 9, groups: { length: 1 } });
   await create({ ifExists: 'update' });
-  t.like(await queue.info(), { maxAttempts: 3, ratePerS: 5, groups: { length: 2 } });
-  t.like(await queue.group().info(), { leaseMs: 1_234 });
+  like(t, await queue.info(), { maxAttempts: 3, ratePerS: 5, groups: { length: 2 } });
+  like(t, await queue.group().info(), { leaseMs: 1_234 });
 });
 
 for (const ifExists of ['keep', 'update'] as const) {
@@ -93,7 +95,7 @@ for (const ifExists of ['keep', 'update'] as const) {
     };
     await Promise.all(clients.map(start));
     const info = await clients[0]?.queue(name).info();
-    t.like(info, { sent: 12, leaseMs: 1_000 + Number(info?.maxAttempts) });
+    like(t, info, { sent: 12, leaseMs: 1_000 + Number(info?.maxAttempts) });
     t.is(info?.groups.length, ifExists === 'keep' ? 2 : 4);
   });
 }
@@ -105,7 +107,7 @@ test('ifExists update creates a queue that is deleted before its update', async 
     return forward();
   });
   await (await open(t, racing.url)).createQueue(direct.name, { maxAttempts: 2, ifExists: 'update' });
-  t.like(await direct.info(), { maxAttempts: 2 });
+  like(t, await direct.info(), { maxAttempts: 2 });
 });
 
 test("a proxy's login page is no success", async (t) => {

@@ -3,10 +3,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { untilIdle } from '../../../src/ts/testing.js';
+import { nodeInProcess } from '../../support/node.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
-import { newName, open, SETTINGS, sharedServer } from './fixture.js';
+import { newName, open, SETTINGS } from './fixture.js';
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 const DECLINED = new Error('declined');
 const decline = (): never => {
   throw DECLINED;

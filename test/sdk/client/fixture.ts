@@ -1,8 +1,7 @@
 /** One real server for each test file, and a client and a queue for each test. */
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { type Client, type ConnectOptions, connect, type Queue } from '../../../src/ts/index.js';
-import { startServer } from '../../../src/ts/testing.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 
 /** Settings with which only a test makes a lease expire, and retries do not wait. */
@@ -12,13 +11,6 @@ export const SETTINGS = { leaseMs: 10 * TEST_TIMEOUT_MS, backoffMinMs: 0, backof
 const transport = process.env['PHXQUEUE_TEST_TRANSPORT'] === 'http' ? 'http' : 'auto';
 
 let names = 0;
-
-/** Starts the file's server, and returns its URL. */
-export async function sharedServer(): Promise<string> {
-  const { url, stop } = await startServer();
-  test.after.always(stop);
-  return url;
-}
 
 /** Connects a client that the test closes when it ends. */
 export async function open(t: ExecutionContext, urls: string | string[], options?: ConnectOptions): Promise<Client> {

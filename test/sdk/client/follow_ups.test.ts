@@ -2,10 +2,12 @@
 import test, { type ExecutionContext } from 'ava';
 import { ACK_SENDS_MAX, WAITING_SEND_LIMITS } from '../../../src/ts/common/api_limits.js';
 import { type Message, type PhxQueueError, type Queue, queue_events } from '../../../src/ts/index.js';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
 import { assertEventually } from '../../support/waiting.js';
-import { all, gate, newName, open, range, readyBodies, SETTINGS, sharedServer } from './fixture.js';
+import { all, gate, newName, open, range, readyBodies, SETTINGS } from './fixture.js';
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 
 async function withQueues(t: ExecutionContext, source = {}, target = {}) {
   const client = await open(t, url);
@@ -40,7 +42,7 @@ test('only the attempt that is acknowledged sends, and the messages of a key kee
   orders.work(handler, { perKey: 6, concurrency: 6, onError: () => undefined });
   const expected = range(6).flatMap((body) => [`${body}a`, `${body}b`]);
   await assertEventually(t, () => readyBodies(emails), expected);
-  t.like(await all(emails.peek()), [{ key: 'k', priority: 7 }]);
+  like(t, await all(emails.peek()), [{ key: 'k', priority: 7 }]);
 });
 
 test('an ack whose lease is lost sends nothing', async (t) => {
@@ -97,7 +99,7 @@ test('at the limit, ack() rejects and keeps its lease, a worker waits without a 
   await fillWaitingSends(orders, emails);
   const [held] = await lease(orders);
   held.sendOnAck(emails, 'by hand');
-  t.like(await t.throwsAsync(held.ack()), { code: 'queue_full', retryable: true, outcomeUnknown: false });
+  like(t, await t.throwsAsync(held.ack()), { code: 'queue_full', retryable: true, outcomeUnknown: false });
   await orders.send(1);
   const attempts: number[] = [];
   const untilRefused = async () => {
@@ -113,7 +115,7 @@ test('at the limit, ack() rejects and keeps its lease, a worker waits without a 
   await (await untilRefused()).close();
   await untilRefused();
   const { messages_max } = WAITING_SEND_LIMITS.per_target_queue;
-  t.like(await orders.info(), { waitingSends: messages_max });
+  like(t, await orders.info(), { waitingSends: messages_max });
   const other = await client.createQueue<number>(newName());
   const [unrelated] = await lease(other);
   unrelated.sendOnAck(other, 7);
@@ -136,26 +138,26 @@ test.serial('a subscriber of the send channel can add headers to the message of 
   message.sendOnAck(emails, 1);
   stop();
   await message.ack();
-  t.like(await emails.receive({ waitMs: 60_000 }), [{ headers: { traceparent: emails.name } }]);
+  like(t, await emails.receive({ waitMs: 60_000 }), [{ headers: { traceparent: emails.name } }]);
 });
 
 test('a source sends each number once, shows how far it has sent, and is forgotten when deleted', async (t) => {
   const { emails } = await withQueues(t, {}, { partitions: 2 });
   const source = emails.source('db/1 ü');
   const messages = [{ body: 1 }, { body: 2 }];
-  t.like(await source.send(messages, { firstSequence: 1, previousSequence: 0 }), [
+  like(t, await source.send(messages, { firstSequence: 1, previousSequence: 0 }), [
     { duplicate: false },
     { duplicate: false },
   ]);
-  t.like(await source.send([{ body: 2 }, { body: 3 }], { firstSequence: 2 }), [
+  like(t, await source.send([{ body: 2 }, { body: 3 }], { firstSequence: 2 }), [
     { id: '', duplicate: true },
     { duplicate: false },
   ]);
   await t.throwsAsync(source.send(messages, { firstSequence: 9, previousSequence: 8 }), { code: 'source_behind' });
   const invalid = source.send([{ body: 4 }, { body: 5, key: '' }], { firstSequence: 4 });
-  t.like(await t.throwsAsync(invalid), { code: 'invalid_argument', field: 'messages[1]' });
-  t.like(await emails.sources(), [{ id: source.id, storedThrough: 2, highestSequence: 3 }]);
-  t.like(await source.info(), { storedThrough: 2, highestSequence: 3 });
+  like(t, await t.throwsAsync(invalid), { code: 'invalid_argument', field: 'messages[1]' });
+  like(t, await emails.sources(), [{ id: source.id, storedThrough: 2, highestSequence: 3 }]);
+  like(t, await source.info(), { storedThrough: 2, highestSequence: 3 });
   t.deepEqual(await readyBodies(emails), [1, 2, 3]);
   await source.delete();
   t.deepEqual(await source.info(), { id: source.id, storedThrough: 0, highestSequence: 0, partitions: [] });

@@ -6,6 +6,7 @@ import { Lease } from '../../../src/ts/sdk/working/lease.js';
 import { LeaseKeeper } from '../../../src/ts/sdk/working/lease_keeper.js';
 import { Repeater } from '../../../src/ts/sdk/working/repeater.js';
 import { type OnEnd, Settler } from '../../../src/ts/sdk/working/settler.js';
+import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { gate } from './fixture.js';
 
@@ -223,6 +224,6 @@ test('a report of progress fails with its extension, and is dropped after a sett
   const { requests, lease } = leaseThatGets('unreachable');
   await t.throwsAsync(lease.report('first'), { code: 'unreachable' });
   await Promise.all([lease.report('second'), lease.settle('release')]);
-  t.like(requests, [{ progress: 'first' }, undefined, undefined]);
+  like(t, requests, [{ progress: 'first' }, undefined, undefined]);
   t.is(requests.length, 2);
 });

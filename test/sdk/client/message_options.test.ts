@@ -5,8 +5,10 @@ import { createProgram } from '../../../src/ts/cli/phxqueue/program.js';
 import type { MessageOptions, Queue } from '../../../src/ts/client.js';
 import { queue_events } from '../../../src/ts/client.js';
 import { toCamelName } from '../../../src/ts/sdk/wire.js';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
 import { fakeServer, problem, type Seen } from './fake_server.js';
-import { newName, open, sharedServer } from './fixture.js';
+import { newName, open } from './fixture.js';
 
 type Json = Seen['body'];
 
@@ -47,7 +49,7 @@ const SENDS: Record<string, { offers?: RegExp; send(queue: Queue, options: Messa
   },
 };
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 
 function camel(options: Json): Json {
   const rename = ([name, value]: [string, Json]) => [toCamelName(name), name === 'retry' ? camel(value) : value];
@@ -86,7 +88,7 @@ for (const [kind, { offers, send }] of Object.entries(SENDS)) {
       const error = await t.throwsAsync(send(queue, camel(options)), { any: true }, title);
       t.deepEqual(server.take(), sent, title);
       if (outcome !== 'refused') continue;
-      t.like(error, { code: 'invalid_argument' }, title);
+      like(t, error, { code: 'invalid_argument' }, title);
       t.true(String(error).includes(toCamelName(names)), `${title}: ${error}`);
     }
   });

@@ -1,9 +1,11 @@
 /** Programs that were written for earlier releases, and that know nothing of the names that later releases added. */
 import test from 'ava';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
-import { newName, open, SETTINGS, sharedServer } from './fixture.js';
+import { newName, open, SETTINGS } from './fixture.js';
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 
 function without(info: object, names: string): object {
   return Object.fromEntries(Object.entries(info).filter(([name]) => !names.split(' ').includes(name)));
@@ -14,9 +16,9 @@ test('the settings from the info of a queue can be passed back', async (t) => {
   const queue = await client.createQueue(newName(), { leaseMs: 5_000 });
   await queue.send('job');
   const settings = without(await queue.info(), 'name groups createdAt updatedAt sent bytes');
-  t.like(await (await client.createQueue(newName(), settings)).info(), { leaseMs: 5_000, historyBytes: 0 });
+  like(t, await (await client.createQueue(newName(), settings)).info(), { leaseMs: 5_000, historyBytes: 0 });
   await client.createQueue(queue.name, settings);
-  t.like(await queue.update({ ...settings, maxAttempts: 9 }), { leaseMs: 5_000, maxAttempts: 9 });
+  like(t, await queue.update({ ...settings, maxAttempts: 9 }), { leaseMs: 5_000, maxAttempts: 9 });
   await t.throwsAsync(queue.update({ ...settings, leaseMS: 1 } as object), { code: 'invalid_argument' });
 });
 
@@ -24,7 +26,7 @@ test('the settings from the info of a group can be passed back', async (t) => {
   const queue = await (await open(t, url)).createQueue(newName(), { maxAttempts: 7 });
   const counts = 'ready inFlight delayed dead oldestReadyAgeMs workers received acknowledged deadLettered expired';
   const settings = without(await queue.group('default').info(), `name consumesBy paused discarded ${counts}`);
-  t.like(await queue.group('copy').create({ ...settings, pushes: true } as object), { maxAttempts: 7, failed: 0 });
+  like(t, await queue.group('copy').create({ ...settings, pushes: true } as object), { maxAttempts: 7, failed: 0 });
   t.is(await queue.group('copy').pushInfo(), null);
 });
 
@@ -44,8 +46,8 @@ test('a program may keep its own values in the newer properties of a message', a
     'lastAttempt',
   ];
   const own = Object.fromEntries(names.map((name) => [name, { name }]));
-  t.like({ ...Object.assign(first ?? {}, own) }, own);
-  t.like(second, { tenant: 'acme', priority: 4, lastAttempt: false });
+  like(t, { ...Object.assign(first ?? {}, own) }, own);
+  like(t, second, { tenant: 'acme', priority: 4, lastAttempt: false });
   await t.notThrowsAsync(async () => first?.ack());
 });
 
@@ -73,7 +75,7 @@ test('a send ignores a tenant of its own kind, unless that could make it a dupli
   const received = await queue.receive({ max: 3 });
   t.deepEqual(received.map(({ body, tenant }) => `${body} ${tenant}`).sort(), ['1 undefined', '2 undefined']);
   await queue.send(4, { tenant: '', dedupId: 'order-1' });
-  t.like(await queue.receive(), [{ body: 4, tenant: undefined }]);
+  like(t, await queue.receive(), [{ body: 4, tenant: undefined }]);
   t.is(warnings.filter((line) => line.startsWith('tenant is ignored')).length, 1);
 });
 
@@ -95,7 +97,7 @@ test('a send ignores its own kinds of dedupMode, maxDelayMs and retry, and appli
     ['own', 'own', 'own', 'new'],
   );
   await received[3]?.nack();
-  t.like(await queue.group('default').info(), { dead: 1 });
+  like(t, await queue.group('default').info(), { dead: 1 });
   for (const invalid of [{ dedupMode: 'pending' }, { retry: { maxAttempts: 0 } }] as const) {
     await t.throwsAsync(queue.send('invalid', invalid), { code: 'invalid_argument', message: /dedupId|maxAttempts/ });
   }
@@ -106,14 +108,14 @@ test('children, follow-ups and schedules take the same tenants as a send', async
   for (const tenant of [42, null]) {
     const [options, expected] = [{ tenant } as object, { tenant: tenant?.toString() }];
     const queue = await client.createQueue(newName(), SETTINGS);
-    t.like((await queue.schedule('daily', { everyMs: 86_400_000, body: 0, ...options })).message, expected);
+    like(t, (await queue.schedule('daily', { everyMs: 86_400_000, body: 0, ...options })).message, expected);
     await queue.send(1);
     const [parent] = await queue.receive();
     await parent?.step.spawn('child', queue, [{ body: 2, ...options }]);
-    t.like(await queue.receive({ waitMs: TEST_TIMEOUT_MS / 2 }), [expected]);
+    like(t, await queue.receive({ waitMs: TEST_TIMEOUT_MS / 2 }), [expected]);
     parent?.sendOnAck(queue, 3, options);
     await parent?.ack();
-    t.like(await queue.receive({ waitMs: TEST_TIMEOUT_MS / 2 }), [expected]);
+    like(t, await queue.receive({ waitMs: TEST_TIMEOUT_MS / 2 }), [expected]);
   }
 });
 
@@ -121,7 +123,7 @@ test('sendBatch takes a context with its own headers, and options that each mess
   const queue = await (await open(t, url)).createQueue(newName());
   const context: object = { headers: { host: 'shop' }, priority: 'high', key: 'k' };
   await queue.sendBatch([{ body: 1, key: 'k' }], context);
-  t.like(await queue.receive(), [{ body: 1, key: 'k' }]);
+  like(t, await queue.receive(), [{ body: 1, key: 'k' }]);
   await t.throwsAsync(queue.sendBatch([{ body: 2, key: 'k' }, { body: 3 }], context), { message: /takes key in each/ });
 });
 
@@ -130,5 +132,5 @@ test('the options of a call may be false, as from a condition', async (t) => {
   const queue = await (await open(t, url)).createQueue(newName(), none);
   await queue.group('audit').create(none);
   await queue.send(1);
-  t.like((await queue.peek(none).next()).value, { body: 1 });
+  like(t, (await queue.peek(none).next()).value, { body: 1 });
 });

@@ -8,11 +8,13 @@ import { abortError } from '../../../src/ts/sdk/errors.js';
 import { QueueLink } from '../../../src/ts/sdk/link.js';
 import { Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { closeTimeoutOf } from '../../../src/ts/sdk/working/worker_options.js';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { fakeServer, problem, type Seen } from './fake_server.js';
-import { all, gate, newName, open, SETTINGS, sharedServer } from './fixture.js';
+import { all, gate, newName, open, SETTINGS } from './fixture.js';
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 const REFUSAL = { code: 'invalid_argument' };
 
 /** Lets a test pass what a JavaScript program could. */
@@ -65,7 +67,7 @@ for (const transport of ['http', 'stream'] as const) {
     );
     await queue.send(1);
     await t.throwsAsync(link.receive(untyped({ worker: 'w' }), ending.signal), { code: 'aborted' });
-    t.like(await queue.group().info(), { ready: 1, received: 0 });
+    like(t, await queue.group().info(), { ready: 1, received: 0 });
   });
 }
 
@@ -126,7 +128,7 @@ test("createQueue with ifExists: 'update' gives a missing group of an info its o
   await queue.group('audit').create({ maxAttempts: 10 });
   await client.createQueue(copy.name, { ...(await queue.info()), ifExists: 'update' });
   await copy.update({ leaseMs: 7_000 });
-  t.like(await copy.group('audit').info(), { maxAttempts: 10, leaseMs: 7_000 });
+  like(t, await copy.group('audit').info(), { maxAttempts: 10, leaseMs: 7_000 });
 });
 
 test('refuses NaN and Infinity where JSON would make the option absent', async (t) => {
@@ -140,8 +142,8 @@ test('refuses NaN and Infinity where JSON would make the option absent', async (
 test('settings take numbers and booleans as text, collections, and null for an absent value', async (t) => {
   const given = { leaseMs: '5000', keepResults: 'TRUE', maxAttempts: null, tags: new Map([['a', 'b']]) };
   const queue = await (await open(t, url)).createQueue(newName(), untyped({ ...given, groups: new Set(['g']) }));
-  t.like(await queue.info(), { leaseMs: 5_000, keepResults: true, maxAttempts: 5, tags: { a: 'b' } });
-  t.like(await queue.group('g').create(untyped({ start: 'Latest', ratePerS: '0.5' })), { ratePerS: 0.5 });
+  like(t, await queue.info(), { leaseMs: 5_000, keepResults: true, maxAttempts: 5, tags: { a: 'b' } });
+  like(t, await queue.group('g').create(untyped({ start: 'Latest', ratePerS: '0.5' })), { ratePerS: 0.5 });
 });
 
 test('refuses NaN as a setting, which JSON would turn into "unlimited"', async (t) => {
@@ -156,8 +158,8 @@ test('receive, nack and peek take numbers as text, other letter cases and null',
   const [first, second] = await queue.receive(untyped({ max: '2', group: null, signal: null }));
   await first?.nack(untyped({ delayMs: '3600000', dead: null }));
   await second?.nack(untyped({ dead: 'true' }));
-  t.like(await all(queue.peek(untyped({ state: 'DELAYED', tenant: null }))), [{ body: 1 }]);
-  t.like(await all(queue.deadLetters(untyped({ group: null }))), [{ body: 2 }]);
+  like(t, await all(queue.peek(untyped({ state: 'DELAYED', tenant: null }))), [{ body: 1 }]);
+  like(t, await all(queue.deadLetters(untyped({ group: null }))), [{ body: 2 }]);
 });
 
 test('refuses values that are meant for an option but wrong', async (t) => {
@@ -183,7 +185,7 @@ for (const [name, timeoutMs] of Object.entries({ null: null, NaN: Number.NaN, 'a
     for (let count = 0; count < 5; count += 1) await queue.info();
     ending.open();
     await closing;
-    t.like((await queue.get(id)).groups, [{ outcome: 'acknowledged' }]);
+    like(t, (await queue.get(id)).groups, [{ outcome: 'acknowledged' }]);
   });
 }
 
@@ -232,7 +234,7 @@ for (const call of ['dropDeadLetters', 'redriveDeadLetters']) {
     for (const group of groups) await (await queue.receive({ group, waitMs: 5_000 }))[0]?.nack({ dead: true });
     t.is(await untyped(queue)[call]({ all: true }, { group: 'audit' }), 1);
     t.is(await untyped(queue)[call]({ all: true, group: 'billing' }, { group: 'default' }), 1);
-    t.like(await all(queue.deadLetters()), [{ group: 'default' }]);
+    like(t, await all(queue.deadLetters()), [{ group: 'default' }]);
   });
 }
 
@@ -260,10 +262,10 @@ test('group.update changes only the settings that it names, and null removes an 
   const group = queue.group('audit');
   await group.create({ maxAttempts: 10 });
   await Promise.all([group.update({ ratePerS: 100 }), group.update({ concurrency: 5 })]);
-  t.like(await group.info(), { maxAttempts: 10, ratePerS: 100, concurrency: 5 });
-  t.like(await group.update({ maxAttempts: null, ratePerS: null }), { maxAttempts: 5, ratePerS: 50, concurrency: 5 });
+  like(t, await group.info(), { maxAttempts: 10, ratePerS: 100, concurrency: 5 });
+  like(t, await group.update({ maxAttempts: null, ratePerS: null }), { maxAttempts: 5, ratePerS: 50, concurrency: 5 });
   await queue.update({ maxAttempts: 7 });
-  t.like(await group.info(), { maxAttempts: 7 });
+  like(t, await group.info(), { maxAttempts: 7 });
 });
 
 test('group.update creates no group, and renames none', async (t) => {
@@ -277,9 +279,9 @@ test("group.create keeps the other overrides with ifExists: 'update', and otherw
   const logger = { ...SILENT_LOGGER, warn: (fields: unknown) => void warnings.push(fields) };
   const group = (await (await open(t, url, { logger })).createQueue(newName())).group('audit');
   await group.create({ maxAttempts: 10, ifExists: 'update' });
-  t.like(await group.create({ ratePerS: 100, ifExists: 'update' }), { maxAttempts: 10, ratePerS: 100 });
-  t.like(await group.create({ ratePerS: 100 }), { maxAttempts: 5, removedOverrides: ['max_attempts'] });
-  t.like(warnings, [{ removed: 'max_attempts' }]);
+  like(t, await group.create({ ratePerS: 100, ifExists: 'update' }), { maxAttempts: 10, ratePerS: 100 });
+  like(t, await group.create({ ratePerS: 100 }), { maxAttempts: 5, removedOverrides: ['max_attempts'] });
+  like(t, warnings, [{ removed: 'max_attempts' }]);
 });
 
 test('the info of a queue can be passed back whole, and copies the queue with its groups', async (t) => {
@@ -288,10 +290,10 @@ test('the info of a queue can be passed back whole, and copies the queue with it
   await queue.group('audit').create({ maxAttempts: 10 });
   await queue.send('job');
   const info = await queue.info();
-  t.like(await queue.update({ ...info, maxAttempts: 9 }), { leaseMs: 5_000, maxAttempts: 9 });
-  t.like(await (await client.createQueue(queue.name, { ...info, ifExists: 'update' })).info(), { maxAttempts: 5 });
+  like(t, await queue.update({ ...info, maxAttempts: 9 }), { leaseMs: 5_000, maxAttempts: 9 });
+  like(t, await (await client.createQueue(queue.name, { ...info, ifExists: 'update' })).info(), { maxAttempts: 5 });
   const copy = await client.createQueue(newName(), info);
-  t.like(await copy.group('audit').info(), { leaseMs: 5_000, maxAttempts: 10 });
+  like(t, await copy.group('audit').info(), { leaseMs: 5_000, maxAttempts: 10 });
 });
 
 test("the info of a group can be passed back, and does not turn the queue's settings into overrides", async (t) => {
@@ -301,8 +303,8 @@ test("the info of a group can be passed back, and does not turn the queue's sett
   await group.update({ ...(await group.info()), maxAttempts: 9 });
   await queue.update({ leaseMs: 7_000 });
   const info = await group.info();
-  t.like(info, { ratePerS: null, maxAttempts: 9, leaseMs: 7_000 });
-  t.like(await queue.group('copy').create(untyped({ ...info, paused: true })), { maxAttempts: 9, paused: true });
+  like(t, info, { ratePerS: null, maxAttempts: 9, leaseMs: 7_000 });
+  like(t, await queue.group('copy').create(untyped({ ...info, paused: true })), { maxAttempts: 9, paused: true });
 });
 
 test('a schedule can be passed back whole, with its warning, its message and its pause', async (t) => {
@@ -310,8 +312,8 @@ test('a schedule can be passed back whole, with its warning, its message and its
   await queue.schedule('daily', { cron: '0 3 * * *', timezone: 'PST', body: 'old', priority: 7, headers: { a: 'b' } });
   const info = await queue.pauseSchedule('daily');
   t.truthy(info.warning);
-  t.like(await queue.schedule('copy', { ...info, cron: '0 4 * * *' }), { paused: true, message: info.message });
-  t.like(await queue.schedule('daily', { ...info, body: 'new' }), { message: { body: '"new"', priority: 7 } });
+  like(t, await queue.schedule('copy', { ...info, cron: '0 4 * * *' }), { paused: true, message: info.message });
+  like(t, await queue.schedule('daily', { ...info, body: 'new' }), { message: { body: '"new"', priority: 7 } });
   const path = `${url}/v1/queues/${queue.name}/schedules/daily`;
   const headers = { 'content-type': 'application/json' };
   t.is((await fetch(path, { method: 'PUT', headers, body: await (await fetch(path)).text() })).status, 200);
@@ -321,7 +323,7 @@ test('the info of a push can be passed back, and keeps the headers for the same 
   const { url: hook } = await fakeServer(t, () => ({ status: 204 }));
   const group = (await (await open(t, url)).createQueue(newName())).group();
   const info = await group.push({ url: hook, headers: { authorization: 'Bearer x' } });
-  t.like(await group.push({ ...info, concurrency: 3 }), { concurrency: 3, headerCount: 1 });
+  like(t, await group.push({ ...info, concurrency: 3 }), { concurrency: 3, headerCount: 1 });
   const other = await fakeServer(t, () => ({ status: 204 }));
   await t.throwsAsync(group.push({ ...info, url: other.url }), { message: /keeps its headers/ });
 });
@@ -339,7 +341,7 @@ test('half an emoji becomes one replacement character, in a reason and in a head
   const queue = await (await open(t, url)).createQueue(newName());
   const { id } = await queue.send(1, { headers: { note: cut } });
   const { groups, headers } = await queue.abort(id, { reason: cut });
-  t.like(groups, [{ reason: 'too slow \ufffd' }]);
+  like(t, groups, [{ reason: 'too slow \ufffd' }]);
   t.deepEqual(headers, { note: 'too slow \ufffd' });
 });
 

@@ -1,9 +1,11 @@
 import test, { type ExecutionContext } from 'ava';
 import type { Message, Queue } from '../../../src/ts/index.js';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
 import { until } from '../../support/waiting.js';
-import { gate, newName, open, range, SETTINGS, sharedServer } from './fixture.js';
+import { gate, newName, open, range, SETTINGS } from './fixture.js';
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 
 function untilCount(queue: Queue<number>, name: 'acknowledged' | 'inFlight', count: number) {
   return until(`${name} is ${count}`, async () => (await queue.group().info())[name] === count);
@@ -47,7 +49,7 @@ for (const transport of ['auto', 'http'] as const) {
     await started.opened;
     await untilCount(queue, 'inFlight', 1);
     await queue.send(4);
-    t.like(await queue.group().info(), { inFlight: 1, ready: 4 });
+    like(t, await queue.group().info(), { inFlight: 1, ready: 4 });
     const attempts: number[] = [];
     queue.work(({ attempt }) => attempts.push(attempt));
     await untilCount(queue, 'acknowledged', 4);

@@ -2,6 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { SendBatchError } from '../../../src/ts/index.js';
 import { startApi } from '../../gateway/fixture.js';
+import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { problem, proxy } from './fake_server.js';
 import { open, readyBodies } from './fixture.js';
@@ -30,7 +31,7 @@ async function openPub(t: ExecutionContext, intercept: Intercept) {
 
 test('a send whose reply is lost is stored once, and reports an unknown outcome', async (t) => {
   const { pub, stored } = await openPub(t, (_, forward) => forward().then(() => 'reset'));
-  t.like(await t.throwsAsync(pub.send('a', { key: 'k' })), { code: 'not_repeatable', outcomeUnknown: true });
+  like(t, await t.throwsAsync(pub.send('a', { key: 'k' })), { code: 'not_repeatable', outcomeUnknown: true });
   t.deepEqual(await stored(), ['a']);
 });
 
@@ -43,7 +44,7 @@ test('a batch that fails in part does not store its other messages again', async
   });
   const batch = pub.sendBatch(['a', 'b'].map((body) => ({ body, key: 'k' })));
   const { results } = await t.throwsAsync(batch, { instanceOf: SendBatchError });
-  t.like(results, [{ duplicate: false }, { code: 'overloaded', retryable: true, outcomeUnknown: false }]);
+  like(t, results, [{ duplicate: false }, { code: 'overloaded', retryable: true, outcomeUnknown: false }]);
   t.deepEqual(await stored(), ['a']);
 });
 

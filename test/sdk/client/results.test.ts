@@ -4,11 +4,13 @@ import test from 'ava';
 import { NonRetryableError, type PhxQueueError } from '../../../src/ts/index.js';
 import { Lease } from '../../../src/ts/sdk/working/lease.js';
 import { Message } from '../../../src/ts/sdk/working/message.js';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
 import { assertEventually, until } from '../../support/waiting.js';
 import { fakeServer } from './fake_server.js';
-import { all, gate, newName, open, range, SETTINGS, sharedServer } from './fixture.js';
+import { all, gate, newName, open, range, SETTINGS } from './fixture.js';
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 const HOUR_MS = 3_600_000;
 const KEEPING = { keepResults: true, ...SETTINGS };
 const NO_LIMIT = { timeoutMs: 0 };
@@ -32,7 +34,7 @@ test("a caller gets the handler's return value, and sees its progress meanwhile"
   finish.open();
   t.is((await result).total, 42);
   const status = await jobs.get({ dedupId: 'once', tenant: 'acme' });
-  t.like(status, { id, body: 21 });
+  like(t, status, { id, body: 21 });
   const times = { startedAt: status.groups[0]?.startedAt, finishedAt: status.groups[0]?.finishedAt };
   t.deepEqual<unknown, unknown>(status.groups, [
     { group: 'default', state: 'settled', attempts: 1, outcome: 'acknowledged', result: { total: 42 }, ...times },
@@ -58,7 +60,7 @@ test('a return value that cannot be stored does not repeat the job', async (t) =
     const { id } = await jobs.send(at);
     await t.throwsAsync(jobs.result(id, NO_LIMIT), { code: 'result_omitted' });
     const resultOmitted = at === 0 ? 'too_large' : 'not_encodable';
-    t.like((await jobs.get(id)).groups, [{ outcome: 'acknowledged', attempts: 1, resultOmitted }]);
+    like(t, (await jobs.get(id)).groups, [{ outcome: 'acknowledged', attempts: 1, resultOmitted }]);
   }
   t.deepEqual(
     codes,
@@ -86,7 +88,7 @@ test('a failure reaches the caller, and its status has the causes and the stack'
   const reason = 'NonRetryableError: declined; caused by RangeError: limit reached';
   await t.throwsAsync(jobs.result(id, NO_LIMIT), { code: 'message_failed', message: new RegExp(`${reason}$`) });
   const [letter] = await all(jobs.deadLetters({ reason: 'limit reached' }));
-  t.like(letter, { id, reason, outcome: 'dead_lettered' });
+  like(t, letter, { id, reason, outcome: 'dead_lettered' });
   t.true(letter?.errors?.[0]?.at instanceof Date);
   t.regex(letter?.errors?.[0]?.reason ?? '', /at .*chargeCard.*\nCaused by RangeError: limit reached\n {4}at /s);
   t.is(await jobs.dropDeadLetters({ reason: 'chargeCard' }), 0);
@@ -164,7 +166,7 @@ test('abort ends a message that is ready, delayed or waiting for a retry', async
     t.deepEqual(outcomes, { default: 'aborted', audit: undefined });
   }
   await Promise.all(failures);
-  t.like(await jobs.group().info(), { ready: 0, dead: 0 });
+  like(t, await jobs.group().info(), { ready: 0, dead: 0 });
 });
 
 test('abort takes a dedupId, and refuses options that could widen it', async (t) => {
@@ -174,7 +176,7 @@ test('abort takes a dedupId, and refuses options that could widen it', async (t)
     await t.throwsAsync(jobs.abort(id, options as never), { code: 'invalid_argument' });
   }
   await t.throwsAsync(jobs.abort(undefined as never), { code: 'invalid_argument' });
-  t.like(await jobs.abort({ dedupId: 'once' }), { id, body: 1, groups: [{ outcome: 'aborted' }] });
+  like(t, await jobs.abort({ dedupId: 'once' }), { id, body: 1, groups: [{ outcome: 'aborted' }] });
   t.false((await jobs.send(2, { dedupId: 'once', dedupMode: 'pending' })).duplicate);
 });
 
@@ -195,12 +197,12 @@ test('an aborted handler blocks its key, is not retried if it throws, and succee
   };
   jobs.work(handler, { concurrency: 3 });
   await assertEventually(t, () => started.length, 2);
-  for (const id of [throws, returns]) t.like((await jobs.abort(id)).groups, [{ abortRequested: true }]);
-  t.like((await jobs.get(next)).groups, [{ waitingFor: 'key' }]);
+  for (const id of [throws, returns]) like(t, (await jobs.abort(id)).groups, [{ abortRequested: true }]);
+  like(t, (await jobs.get(next)).groups, [{ waitingFor: 'key' }]);
   finish.open();
   await t.throwsAsync(jobs.result(throws, NO_LIMIT), { message: /was aborted$/ });
   t.deepEqual(await Promise.all([returns, next].map((id) => jobs.result(id, NO_LIMIT))), ['paid', 'paid']);
-  t.like(await mails.receive({ waitMs: 60_000 }), [{ body: 'receipt' }]);
+  like(t, await mails.receive({ waitMs: 60_000 }), [{ body: 'receipt' }]);
   t.deepEqual([started, (await jobs.group().info()).dead], [bodies, 0]);
 });
 
@@ -244,8 +246,8 @@ test('result follows replacements, also those that come while it waits', async (
   const first = await jobs.send(1, replace);
   const result = jobs.result(first.id, NO_LIMIT);
   const second = await jobs.send(2, replace);
-  t.like((await jobs.get(first.id)).groups, [{ outcome: 'replaced', replacedBy: second.id }]);
-  t.like(await jobs.get({ dedupId: 'doc' }), { id: second.id });
+  like(t, (await jobs.get(first.id)).groups, [{ outcome: 'replaced', replacedBy: second.id }]);
+  like(t, await jobs.get({ dedupId: 'doc' }), { id: second.id });
   await jobs.send(3, { ...replace, maxDelayMs: 0 });
   t.deepEqual([await result, await jobs.result(second.id, NO_LIMIT)], [3, 3]);
 });
@@ -267,7 +269,7 @@ test('a retry does not stop at its waiting successor, and a dead message frees n
   await jobs.send(3, replace);
   await (await take())?.ack();
   t.deepEqual(seen, ['1 false', '1 true', '3 false']);
-  t.like(await jobs.group().info(), { ready: 0, dead: 1 });
+  like(t, await jobs.group().info(), { ready: 0, dead: 1 });
 });
 
 test('the messages of an ack take dedupMode and retry', async (t) => {
@@ -277,7 +279,7 @@ test('the messages of an ack take dedupMode and retry', async (t) => {
   await edits.sendBatch(range(3).map((body) => ({ body, key: 'doc' })));
   edits.work((message) => message.sendOnAck(index, message.body, options));
   await assertEventually(t, async () => (await all(index.peek({ outcome: 'replaced' }))).length, 2);
-  t.like(await index.receive({ max: 3, perKey: 3 }), [{ body: 2, lastAttempt: true }]);
+  like(t, await index.receive({ max: 3, perKey: 3 }), [{ body: 2, lastAttempt: true }]);
 });
 
 test('peek lists finished messages with results and times, and a schedule has its last outcome', async (t) => {
@@ -296,11 +298,11 @@ test('peek lists finished messages with results and times, and a schedule has it
     ends_ms.toSorted((one, other) => other - one),
   );
   const second = (await all(jobs.peek({ outcome: 'acknowledged' }))).find(({ body }) => body === 1);
-  t.like(second, { body: 1, result: -1, outcome: 'acknowledged', attempts: 1 });
+  like(t, second, { body: 1, result: -1, outcome: 'acknowledged', attempts: 1 });
   t.true(
     Number(second?.sentAt) <= Number(second?.startedAt) && Number(second?.startedAt) <= Number(second?.finishedAt),
   );
-  t.like(await all(jobs.peek({ outcome: 'dead_lettered' })), [{ body: 7, reason: 'NonRetryableError: odd' }]);
+  like(t, await all(jobs.peek({ outcome: 'dead_lettered' })), [{ body: 7, reason: 'NonRetryableError: odd' }]);
   await assertEventually(t, async () => (await jobs.schedules())[0]?.lastOutcome, 'acknowledged');
 });
 
@@ -336,6 +338,6 @@ test('the options of a send name its message, also with a numbered or null tenan
     const options = { dedupId: 'once', tenant: tenant as never };
     const { id } = await jobs.send(1, options);
     await jobs.signal(options, 'approved');
-    t.like(await jobs.get(options), { id });
+    like(t, await jobs.get(options), { id });
   }
 });

@@ -4,6 +4,7 @@ import test from 'ava';
 import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
 import { QueueSender } from '../../../src/ts/sdk/sending/sender.js';
 import type { RequestOptions } from '../../../src/ts/sdk/transport/transport.js';
+import { like } from '../../support/like.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { range } from './fixture.js';
 
@@ -104,12 +105,12 @@ test('after a message is given up, its key waits until settled_below can shut th
   const lost = send('b1');
   await sent();
   requests[1]?.reply(LOST);
-  t.like(await lost, { outcomeUnknown: true });
+  like(t, await lost, { outcomeUnknown: true });
   for (const body of ['b2', 'c1']) void send(body);
   t.deepEqual(await sent(), ['a1', 'b1', 'c1']);
   requests[0]?.reply();
   t.deepEqual(await sent(), ['a1', 'b1', 'c1', 'b2']);
-  t.like(requests[3]?.producer, { first_sequence: 4, settled_below: 3 });
+  like(t, requests[3]?.producer, { first_sequence: 4, settled_below: 3 });
 });
 
 test('a key continues at once after a message that was certainly refused', async (t) => {
@@ -132,7 +133,7 @@ test('a stored key continues while its request is repeated for another, and stay
   await retry(2);
   t.deepEqual((await sent()).sort(), ['a1,b1', 'a1,b1', 'b2']);
   const repetition = requests.findLast(({ messages }) => messages.length === 2);
-  t.like(repetition?.producer, { first_sequence: 1, settled_below: 1, repeated: true });
+  like(t, repetition?.producer, { first_sequence: 1, settled_below: 1, repeated: true });
   void send('b3');
   repetition?.reply();
   t.deepEqual((await sent()).slice(3), ['a2']);
@@ -144,7 +145,7 @@ test('a failed repetition does not undo a confirmation, and remembers an earlier
   await sent();
   requests[0]?.reply([UNAVAILABLE, STORED]);
   (await retry(1))?.reply(new PhxQueueError('queue_not_found', 'gone'));
-  t.like(await outcomes, [{ code: 'queue_not_found', outcomeUnknown: true }, STORED]);
+  like(t, await outcomes, [{ code: 'queue_not_found', outcomeUnknown: true }, STORED]);
 });
 
 test('a refusal has an unknown outcome if the transport has repeated the request', async (t) => {
@@ -152,9 +153,9 @@ test('a refusal has an unknown outcome if the transport has repeated the request
   const outcome = send('a1');
   await sent();
   t.is(requests[0]?.producer.repeated, undefined);
-  t.like(requests[0]?.options.onRepeat?.(0), { producer: { repeated: true } });
+  like(t, requests[0]?.options.onRepeat?.(0), { producer: { repeated: true } });
   requests[0]?.reply([{ error: { code: 'queue_full' } }]);
-  t.like(await outcome, { code: 'queue_full', outcomeUnknown: true });
+  like(t, await outcome, { code: 'queue_full', outcomeUnknown: true });
 });
 
 test('the halves of a refused request keep their sequence numbers, and go one after the other', async (t) => {
@@ -165,7 +166,7 @@ test('the halves of a refused request keep their sequence numbers, and go one af
   t.deepEqual((await sent()).slice(1), ['a1,a2']);
   requests[1]?.reply();
   t.deepEqual((await sent()).slice(2), ['a3,a4']);
-  t.like(requests[2]?.producer, { first_sequence: 3, settled_below: 1 });
+  like(t, requests[2]?.producer, { first_sequence: 3, settled_below: 1 });
 });
 
 test('a message that needs a higher feature level does not fail the others of its request', async (t) => {
@@ -176,7 +177,7 @@ test('a message that needs a higher feature level does not fail the others of it
     await sent();
     requests[at]?.reply(results);
   }
-  t.like(await outcomes, [refusal.error, STORED]);
+  like(t, await outcomes, [refusal.error, STORED]);
 });
 
 test('the second half is not sent while the first could still arrive', async (t) => {
@@ -187,7 +188,7 @@ test('the second half is not sent while the first could still arrive', async (t)
   await sent();
   requests[1]?.reply(LOST);
   t.deepEqual(await sent(), ['a1,a2', 'a1']);
-  t.like(await outcomes, [{ outcomeUnknown: true }, { code: 'unreachable', outcomeUnknown: false }]);
+  like(t, await outcomes, [{ outcomeUnknown: true }, { code: 'unreachable', outcomeUnknown: false }]);
 });
 
 test("later requests stay below a proxy's limit, but a larger message is still tried", async (t) => {
@@ -210,7 +211,7 @@ test('the rest of a split request is not sent after its first part has found the
   }
   // The queue may have room by now, and a2 would then be stored without a1.
   t.deepEqual(await sent(), ['a1,a2', 'a1']);
-  for (const outcome of await outcomes) t.like(outcome, { code: 'queue_full', outcomeUnknown: false });
+  for (const outcome of await outcomes) like(t, outcome, { code: 'queue_full', outcomeUnknown: false });
 });
 
 test('at most four requests are in progress', async (t) => {
@@ -233,7 +234,7 @@ test('a message that has waited too long for its key is not sent, and drain ends
   const until_ms = performance.now() + 20;
   await until('the time has passed', () => performance.now() > until_ms);
   requests[0]?.reply();
-  t.like(await late, { code: 'timeout', outcomeUnknown: false });
+  like(t, await late, { code: 'timeout', outcomeUnknown: false });
   await sender.drain();
   t.deepEqual(await sent(), ['a1']);
 });
@@ -254,7 +255,7 @@ test('a send whose signal has fired before its request is not sent', async (t) =
   const [aborting, message] = [new AbortController(), { json: { body: 'a' }, bytes: 1 } as never];
   const waiting = sender.addOne(message, aborting.signal);
   aborting.abort();
-  t.like(await t.throwsAsync(waiting), { code: 'aborted', outcomeUnknown: false });
+  like(t, await t.throwsAsync(waiting), { code: 'aborted', outcomeUnknown: false });
   t.throws(() => sender.addOne(message, aborting.signal), { code: 'aborted' });
   t.deepEqual(await sent(), []);
 });

@@ -4,11 +4,13 @@ import { z } from 'zod';
 import { bytesCodec, connect, PhxQueueError, SendBatchError, textCodec } from '../../../src/ts/index.js';
 import { QueueSender } from '../../../src/ts/sdk/sending/sender.js';
 import { Transport } from '../../../src/ts/sdk/transport/transport.js';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
 import { until } from '../../support/waiting.js';
 import { fakeServer, problem, proxy, refusingUrl } from './fake_server.js';
-import { all, gate, newName, open, range, readyBodies, SETTINGS, sharedServer } from './fixture.js';
+import { all, gate, newName, open, range, readyBodies, SETTINGS } from './fixture.js';
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 const isSend = ({ path, method }: { path: string; method: string }) => method === 'POST' && path.endsWith('/messages');
 
 test('connect says what to do when no server answers, or another kind of server does', async (t) => {
@@ -25,7 +27,7 @@ test('a message arrives with its id, key, headers and time', async (t) => {
   const { id, duplicate } = await queue.send({ to: 'ada' }, { key: 'user-🙂', headers });
   const [message] = await queue.receive();
   t.false(duplicate);
-  t.like(message, { id, body: { to: 'ada' }, key: 'user-🙂', headers, attempt: 1, isolate: false });
+  like(t, message, { id, body: { to: 'ada' }, key: 'user-🙂', headers, attempt: 1, isolate: false });
   t.true(Number(message?.sentAt) > 0);
 });
 
@@ -109,7 +111,7 @@ test.serial('concurrent sends, extensions and acks share requests', async (t) =>
     counter.seen.slice(2).map(({ path }) => path.split('/').at(-1)),
     ['messages', 'messages', 'receive', 'extend', 'ack'],
   );
-  t.like(await queue.group().info(), { ready: 500, inFlight: 0, acknowledged: 1_000 });
+  like(t, await queue.group().info(), { ready: 500, inFlight: 0, acknowledged: 1_000 });
 });
 
 test('sends keep the order of each key, without duplicates, although requests and replies are lost', async (t) => {
@@ -177,7 +179,8 @@ test('an aborted send says whether the message may be stored', async (t) => {
   const waiting = queue.send('waiting', options);
   controller.abort();
   const errors = await Promise.all([leaving, waiting, queue.send('late', options)].map((call) => t.throwsAsync(call)));
-  t.like(
+  like(
+    t,
     errors,
     [true, false, false].map((outcomeUnknown) => ({ code: 'aborted', outcomeUnknown })),
   );
@@ -192,8 +195,8 @@ test.serial('a send gives up after timeoutMs, and never takes a reply without re
     return path.includes('empty') ? { body: { results: [] } } : 'reset';
   });
   const client = await open(t, fake, { timeoutMs: 2_000 });
-  t.like(await t.throwsAsync(client.queue('empty').send(1)), { code: 'bad_reply', outcomeUnknown: true });
-  t.like(await t.throwsAsync(client.queue('lost').send(1)), { code: 'unreachable', outcomeUnknown: true });
+  like(t, await t.throwsAsync(client.queue('empty').send(1)), { code: 'bad_reply', outcomeUnknown: true });
+  like(t, await t.throwsAsync(client.queue('lost').send(1)), { code: 'unreachable', outcomeUnknown: true });
 });
 
 test('a schema checks both ends, and gives handlers its output', async (t) => {
@@ -282,7 +285,7 @@ test('a result that confirms nothing is no success', async (t) => {
   const queue = (await open(t, server.url)).queue(direct.name);
   const [message] = await queue.receive();
   for (result of nonsense) {
-    t.like(await t.throwsAsync(queue.send(2)), { code: 'bad_reply', outcomeUnknown: true });
+    like(t, await t.throwsAsync(queue.send(2)), { code: 'bad_reply', outcomeUnknown: true });
     await t.throwsAsync(async () => message?.ack(), { code: 'bad_reply' });
   }
 });

@@ -9,6 +9,7 @@ import { Client } from '../../../src/ts/sdk/client.js';
 import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
 import { Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { Settler } from '../../../src/ts/sdk/working/settler.js';
+import { like } from '../../support/like.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { fakeServer } from './fake_server.js';
 import { gate, range } from './fixture.js';
@@ -45,7 +46,7 @@ for (const action of ACTIONS) {
       ids.map((id) => `internal ${id}`).sort(),
     );
     for (const { path, body } of server.seen) {
-      if (path.endsWith('/nack')) t.like(body, { delay_ms: 7, reason: 'mine', dead: true });
+      if (path.endsWith('/nack')) like(t, body, { delay_ms: 7, reason: 'mine', dead: true });
     }
   });
 }
@@ -139,7 +140,7 @@ test('a nack with invalid options fails the attempt with the valid ones, awaited
     t.deepEqual(server.actions.sort(), ['nack awaited', 'nack ignored']);
     t.deepEqual(server.errors.sort(), ['invalid_argument awaited', 'invalid_argument ignored']);
     for (const { path, body } of server.seen) {
-      if (path.endsWith('/nack')) t.like({ ...body, reason: withoutStack(body.reason) }, fields);
+      if (path.endsWith('/nack')) like(t, { ...body, reason: withoutStack(body.reason) }, fields);
     }
   }
 });
@@ -207,7 +208,7 @@ test('a timeout and a close repeat the failed settlement of the handler that the
     await until('the worker has reported', () => server.errors.length === (timeoutMs === 0 ? 1 : 2));
     await worker.close({ timeoutMs: 0 });
     t.deepEqual(server.actions, ['nack a']);
-    t.like(server.seen.find(({ path }) => path.endsWith('/nack'))?.body, { dead: true });
+    like(t, server.seen.find(({ path }) => path.endsWith('/nack'))?.body, { dead: true });
   }
 });
 

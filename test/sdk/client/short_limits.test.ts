@@ -6,6 +6,7 @@ import timers from 'node:timers';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import type { Queue } from '../../../src/ts/sdk/queue.js';
+import { like } from '../../support/like.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { type Answer, fakeServer, problem, type Seen } from './fake_server.js';
 
@@ -96,7 +97,7 @@ test.serial('a change still awaits a slow server after the next has refused its 
   const { next, transport } = await slowAndNext(t, OK, problem(409, 'not_repeatable'));
   const options = { body: {}, repeatable: true, onRepeat: () => ({ repeated: true }) };
   t.deepEqual(await transport.request('POST', '/', options), OK.body);
-  t.like(next.seen, [{ body: { repeated: true } }]);
+  like(t, next.seen, [{ body: { repeated: true } }]);
 });
 
 test.serial('the refusal of a read by the next server ends it', async (t) => {
@@ -106,7 +107,7 @@ test.serial('the refusal of a read by the next server ends it', async (t) => {
 
 test.serial('the refusal of a slow server ends a change, whose other attempt may still take effect', async (t) => {
   const { transport } = await slowAndNext(t, problem(409, 'conflict'), 'hang');
-  t.like(await t.throwsAsync(transport.request('PUT', '/')), { code: 'conflict', outcomeUnknown: true });
+  like(t, await t.throwsAsync(transport.request('PUT', '/')), { code: 'conflict', outcomeUnknown: true });
 });
 
 test.serial('a request that a slow server has answered is not repeated when its other attempt fails', async (t) => {
@@ -148,7 +149,7 @@ test.serial("the caller's signal ends a request that has two attempts, and gives
     return 'hang';
   });
   const error = await t.throwsAsync(transportTo(t, [frozen, next]).request('PUT', '/', { signal: abort.signal }));
-  t.like(error, { code: 'aborted', cause: 'no longer needed', outcomeUnknown: true });
+  like(t, error, { code: 'aborted', cause: 'no longer needed', outcomeUnknown: true });
 });
 
 test.serial('a receive ends its attempt at a silent server, so that only the next one leases messages', async (t) => {

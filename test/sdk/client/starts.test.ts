@@ -2,11 +2,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import type { Message } from '../../../src/ts/client.js';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
 import { assertEventually, until } from '../../support/waiting.js';
 import { fakeServer, problem } from './fake_server.js';
-import { gate, newName, open, SETTINGS, sharedServer } from './fixture.js';
+import { gate, newName, open, SETTINGS } from './fixture.js';
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 /** Longer than a message may wait before the worker asks the server about it. */
 const WAIT_MS = 150;
 
@@ -73,7 +75,7 @@ test.serial('a message loses no attempt if another handler blocks the process be
   const worker = queue.work(handler, { concurrency: 2, leaseMs: 600, onError: () => undefined });
   await blocked.opened;
   await worker.close();
-  t.like((await queue.get(id)).groups, [{ state: 'ready', attempts: 0 }]);
+  like(t, (await queue.get(id)).groups, [{ state: 'ready', attempts: 0 }]);
 });
 
 for (const method of ['work', 'workBatch'] as const) {
@@ -136,5 +138,5 @@ test.serial('a message that waits for its batch does not start after its group i
   const onError = (error: unknown, message?: Message): unknown => message && outcome.open(error);
   const options = { size: 2, waitMs: WAIT_MS, onError };
   (await open(t, server.url)).queue('q').workBatch(() => outcome.open({ code: 'started' }), options);
-  t.like(await outcome.opened, { code: 'lease_lost' });
+  like(t, await outcome.opened, { code: 'lease_lost' });
 });

@@ -1,9 +1,11 @@
 /** Priorities and tenants, through the SDK and a real server. */
 import test from 'ava';
 import type { Message } from '../../../src/ts/index.js';
-import { newName, open, range, readyBodies, SETTINGS, sharedServer } from './fixture.js';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
+import { newName, open, range, readyBodies, SETTINGS } from './fixture.js';
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 const bodiesOf = (messages: readonly Message[]) => messages.map(({ body }) => body);
 
 test('delivers a higher priority first, but never before an earlier message of its key', async (t) => {
@@ -44,7 +46,7 @@ test('lets tenants take turns, and gives each its own keys and dedup ids', async
 test('holds a tenant to its concurrency without delaying others, and lets a group override the limit', async (t) => {
   const settings = { ...SETTINGS, partitions: 3, tenantConcurrency: 2 };
   const queue = await (await open(t, url)).createQueue(newName(), settings);
-  t.like(await queue.group('free').create({ tenantConcurrency: null }), { tenantConcurrency: null });
+  like(t, await queue.group('free').create({ tenantConcurrency: null }), { tenantConcurrency: null });
   await queue.sendBatch([...range(5).map((body) => ({ body, key: `k${body}`, tenant: 'a' })), { body: 'none' }]);
   const held: Message[] = [];
   while (held.length < 3) held.push(...(await queue.receive({ max: 10, waitMs: 1_000 })));
@@ -52,7 +54,7 @@ test('holds a tenant to its concurrency without delaying others, and lets a grou
   t.deepEqual(await queue.group('default').tenants(), [{ name: 'a', ready: 3, inFlight: 2, delayed: 0 }]);
   const waiting = queue.receive({ max: 10, waitMs: 20_000 });
   await held.find(({ body }) => body === 0)?.ack();
-  t.like(await waiting, { length: 1, 0: { body: 2, attempt: 1 } });
+  like(t, await waiting, { length: 1, 0: { body: 2, attempt: 1 } });
   const free: Message[] = [];
   while (free.length < 6) free.push(...(await queue.receive({ group: 'free', max: 10, waitMs: 1_000 })));
   t.is(free.length, 6);
@@ -62,7 +64,7 @@ test("wakes a waiting worker when a tenant's rate allows the next message", asyn
   const queue = await (await open(t, url)).createQueue(newName(), { ...SETTINGS, tenantRatePerS: 5 });
   await queue.sendBatch(range(3).map((body) => ({ body, tenant: 'a' })));
   for (const body of range(3))
-    t.like(await queue.receive({ max: 10, waitMs: 20_000 }), { length: 1, 0: { body, attempt: 1 } });
+    like(t, await queue.receive({ max: 10, waitMs: 20_000 }), { length: 1, 0: { body, attempt: 1 } });
 });
 
 test('pages through the tenants of several partitions, largest backlog first', async (t) => {
@@ -118,7 +120,7 @@ test('refuses an invalid priority, tenant or limit, and names the field', async 
       body,
       headers: { 'content-type': 'application/json' },
     });
-    t.like(await reply.json(), { status: 400, field: `messages[0].${field}` });
+    like(t, await reply.json(), { status: 400, field: `messages[0].${field}` });
   }
   await t.throwsAsync(queue.update({ tenantConcurrency: 1.5 }), { code: 'invalid_argument' });
   await t.throwsAsync(queue.update({ tenantRatePerS: 1e-9 }), { code: 'invalid_argument' });

@@ -2,6 +2,7 @@
 import test from 'ava';
 import { z } from 'zod';
 import { connect } from '../../../src/ts/index.js';
+import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { type Answer, fakeServer, problem, type Seen } from './fake_server.js';
 import { gate, open } from './fixture.js';
@@ -33,7 +34,8 @@ test.serial('close ends after its timeoutMs, whatever the calls in progress wait
   );
   void client.close();
   await client.close({ timeoutMs: 10 });
-  t.like(
+  like(
+    t,
     await Promise.all(calls),
     [true, false, true, false].map((outcomeUnknown) => ({ code: 'closed', outcomeUnknown })),
   );
@@ -45,7 +47,7 @@ test.serial('after its timeoutMs, close does not wait for a server to come back'
   server.close();
   const failure = t.throwsAsync(client.queue('any').send(1));
   await client.close({ timeoutMs: 0 });
-  t.like(await failure, { code: 'unreachable' });
+  like(t, await failure, { code: 'unreachable' });
 });
 
 test.serial('a call succeeds if its time passes during a freeze before or after it has left', async (t) => {
@@ -69,7 +71,7 @@ test.serial('an idle worker leaves a frozen server, and repeats its receive on t
   const received = client.queue('any').receive({ waitMs: 60_000 });
   await until('the server has answered probes', () => first.seen.filter(({ path }) => path === '/healthz').length > 1);
   is_frozen = true;
-  t.like(await received, [{ id: 'id' }]);
+  like(t, await received, [{ id: 'id' }]);
   const [before, after] = [first.seen.find(isReceive), second.seen.findLast(isReceive)];
   t.is(after?.body.request_id, before?.body.request_id);
 });

@@ -6,8 +6,8 @@ import type { AddressInfo } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
 import { createAuthority, issueCertificate } from '../../../src/ts/cli/phxqueue/authority.js';
 import type { TlsFiles } from '../../../src/ts/common/net/tls_settings.js';
-import { scratchFolder } from '../../cli/phxqueue/fixture.js';
 import { makeCertificates } from '../../support/certificates.js';
+import { scratchFolder } from '../../support/folders.js';
 import { fakeServer } from './fake_server.js';
 import { open } from './fixture.js';
 

@@ -5,10 +5,12 @@ import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '
 import test from 'ava';
 import { instrument } from '../../../src/ts/opentelemetry.js';
 import { queue_events } from '../../../src/ts/sdk/events.js';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
 import { until } from '../../support/waiting.js';
-import { newName, open, SETTINGS, sharedServer } from './fixture.js';
+import { newName, open, SETTINGS } from './fixture.js';
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 const exporter = new InMemorySpanExporter();
 const storage = new AsyncLocalStorage<Context>();
 trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }));
@@ -60,11 +62,11 @@ test.serial('a trace continues from the sender through each attempt into the han
     [request, send, send, handled].map((span) => span?.spanContext().spanId),
   );
   t.is(traceparent, `00-${request?.spanContext().traceId}-${send?.spanContext().spanId}-01`);
-  t.like(send?.attributes, { 'messaging.message.id': id, 'messaging.destination.name': queue.name });
-  t.like(failed, { status: { code: SpanStatusCode.ERROR }, attributes: { 'error.type': 'RangeError' } });
+  like(t, send?.attributes, { 'messaging.message.id': id, 'messaging.destination.name': queue.name });
+  like(t, failed, { status: { code: SpanStatusCode.ERROR }, attributes: { 'error.type': 'RangeError' } });
   t.is(failed?.status.message, 'RangeError: once; caused by the root');
   for (const span of [send, failed, handled]) {
-    t.like(span?.attributes, { 'server.address': '127.0.0.1', 'server.port': Number(new URL(url).port) });
+    like(t, span?.attributes, { 'server.address': '127.0.0.1', 'server.port': Number(new URL(url).port) });
     t.deepEqual(
       span?.links.map((link) => link.context.spanId),
       span === send ? [] : [send?.spanContext().spanId],
@@ -146,9 +148,9 @@ for (const method of ['work', 'workBatch'] as const) {
     const failure = new Promise((onError) =>
       queue[method](() => new Promise(() => undefined), { timeoutMs: 50, onError }),
     );
-    t.like(await failure, { code: 'handler_timeout' });
+    like(t, await failure, { code: 'handler_timeout' });
     await queue.info();
-    t.like(spansNamed(`process ${queue.name}`), [{ attributes: { 'error.type': 'handler_timeout' } }]);
+    like(t, spansNamed(`process ${queue.name}`), [{ attributes: { 'error.type': 'handler_timeout' } }]);
   });
 }
 
@@ -159,7 +161,7 @@ test.serial('a subscriber that hangs after a batch does not defeat the timeout',
   const queue = await (await open(t, url)).createQueue(newName(), { maxAttempts: 1 });
   await queue.send(1);
   const failure = new Promise((onError) => queue.workBatch(() => undefined, { timeoutMs: 50, onError }));
-  t.like(await failure, { code: 'handler_timeout' });
+  like(t, await failure, { code: 'handler_timeout' });
 });
 
 test.serial('a subscriber that calls the handler later sees its suspension', async (t) => {

@@ -8,6 +8,7 @@ import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
 import { diagnose } from '../../../src/ts/sdk/transport/connector.js';
 import { readReply } from '../../../src/ts/sdk/transport/reply.js';
 import { Transport, type TransportOptions } from '../../../src/ts/sdk/transport/transport.js';
+import { like } from '../../support/like.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { type Answer, fakeServer, problem, refusingUrl } from './fake_server.js';
 import { gate } from './fixture.js';
@@ -29,7 +30,7 @@ test('sends JSON, the query and the API key below the path of the URL', async (t
   const { url, seen } = await scripted(t);
   const options = { query: { key: 'a b&c', limit: 5, after: undefined }, body: { text: '🙂' } };
   t.deepEqual(await open(t, `${url}/mq/`, { apiKey: 'secret' }).request('POST', '/v1/x', options), OK.body);
-  t.like(seen, [
+  like(t, seen, [
     { path: '/mq/v1/x?key=a+b%26c&limit=5', headers: { authorization: 'Bearer secret' }, body: options.body },
   ]);
 });
@@ -40,8 +41,8 @@ test('turns a problem document into an error, and leaves a full queue to the cal
   const transport = open(t, url);
   const invalid = await t.throwsAsync(transport.request('PUT', '/'), { instanceOf: PhxQueueError });
   t.is(invalid.message, 'detail of invalid_argument');
-  t.like(invalid, { code: 'invalid_argument', status: 400, field: 'max', retryable: false, outcomeUnknown: false });
-  t.like(await t.throwsAsync(transport.request('PUT', '/')), {
+  like(t, invalid, { code: 'invalid_argument', status: 400, field: 'max', retryable: false, outcomeUnknown: false });
+  like(t, await t.throwsAsync(transport.request('PUT', '/')), {
     code: 'queue_full',
     retryable: true,
     retryAfterMs: 2000,
@@ -68,27 +69,27 @@ test('fails over from a server that accepts connections but hangs', async (t) =>
 test('repeats an unrepeatable request only if it cannot have taken effect', async (t) => {
   const { url, seen } = await scripted(t, problem(429, 'overloaded', { retryable: true }), 'reset');
   const error = await t.throwsAsync(open(t, [await refusingUrl(t), url]).request('POST', '/'));
-  t.like(error, { code: 'unreachable', outcomeUnknown: true });
+  like(t, error, { code: 'unreachable', outcomeUnknown: true });
   t.is(seen.length, 2);
 });
 
 test('remembers that the outcome of an earlier attempt is unknown', async (t) => {
   const { url } = await scripted(t, 'reset', problem(404, 'queue_not_found'));
   const error = await t.throwsAsync(open(t, url).request('POST', '/', { repeatable: true }));
-  t.like(error, { code: 'queue_not_found', outcomeUnknown: true });
+  like(t, error, { code: 'queue_not_found', outcomeUnknown: true });
 });
 
 test('does not retry before Retry-After has passed', async (t) => {
   const busy = { ...problem(429, 'overloaded', { retryable: true }), headers: { 'retry-after': '3600' } };
   const { url, seen } = await scripted(t, busy);
-  t.like(await t.throwsAsync(open(t, url).request('GET', '/')), { code: 'overloaded', retryAfterMs: 3_600_000 });
+  like(t, await t.throwsAsync(open(t, url).request('GET', '/')), { code: 'overloaded', retryAfterMs: 3_600_000 });
   t.is(seen.length, 1);
 });
 
 test('names every server and the remedy when none answers', async (t) => {
   const { url } = await scripted(t, 'reset');
   const error = await t.throwsAsync(open(t, [await refusingUrl(t), url]).request('GET', '/', { failFast: true }));
-  t.like(error, { code: 'unreachable', retryable: true, outcomeUnknown: false });
+  like(t, error, { code: 'unreachable', retryable: true, outcomeUnknown: false });
   t.regex(
     error.message,
     /at http:\/\/127.0.0.1:\d+ \(connection refused\), http.* \(the server closed the connection\).*phxqueue serve/,
@@ -134,7 +135,7 @@ test('ends a request when its signal fires or the transport closes', async (t) =
   });
   const transport = open(t, url);
   const aborted = await t.throwsAsync(transport.request('PUT', '/abort', { signal: controller.signal }));
-  t.like(aborted, { code: 'aborted', outcomeUnknown: true });
+  like(t, aborted, { code: 'aborted', outcomeUnknown: true });
   await t.throwsAsync(transport.request('GET', '/close'), { code: 'closed' });
 });
 
@@ -153,7 +154,7 @@ test("the attempts of a change share an id, and carry the server's time once a r
   const [first, second, third, other, read] = seen.map(({ headers }) =>
     Object.fromEntries(new URLSearchParams(String(headers['phxqueue-change'] ?? '').replaceAll(', ', '&'))),
   );
-  t.like([second, third], [{ id: first?.['id'], age: '0' }, { id: first?.['id'] }]);
+  like(t, [second, third], [{ id: first?.['id'], age: '0' }, { id: first?.['id'] }]);
   t.true(Number(first?.['sent']) < server_ms && Number(second?.['sent']) >= server_ms && Number(third?.['age']) > 0);
   t.not(other?.['id'], first?.['id']);
   t.deepEqual(read, {});
@@ -170,7 +171,7 @@ test("never takes a proxy's JSON for the server's word that a request changed no
   ] as const) {
     const { url } = await scripted(t, { status, body, headers });
     const error = await t.throwsAsync(open(t, url).request('POST', '/'), { message: /upstream timeout/ });
-    t.like(error, { code: 'bad_reply', status, outcomeUnknown });
+    like(t, error, { code: 'bad_reply', status, outcomeUnknown });
   }
 });
 
@@ -207,7 +208,7 @@ test('never sends a request that was aborted while its connection opened', async
   const [transport, controller] = [open(t, url), new AbortController()];
   const aborted = transport.request('PUT', '/aborted', { signal: controller.signal });
   controller.abort();
-  t.like(await t.throwsAsync(aborted), { code: 'aborted', outcomeUnknown: false });
+  like(t, await t.throwsAsync(aborted), { code: 'aborted', outcomeUnknown: false });
   for (const _ of [1, 2]) await transport.request('GET', '/');
   t.false(seen.some(({ method }) => method === 'PUT'));
 });

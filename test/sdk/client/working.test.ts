@@ -3,11 +3,13 @@ import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { type Message, NonRetryableError, type PhxQueueError, type Queue, textCodec } from '../../../src/ts/index.js';
 import { inbox } from '../../../src/ts/postgres.js';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
 import { until } from '../../support/waiting.js';
 import { problem, proxy, refusingUrl } from './fake_server.js';
-import { all, gate, newName, open, range, readyBodies, SETTINGS, sharedServer } from './fixture.js';
+import { all, gate, newName, open, range, readyBodies, SETTINGS } from './fixture.js';
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 
 async function newQueue(t: ExecutionContext, through = url, settings: object = {}) {
   const client = await open(t, through);
@@ -25,7 +27,7 @@ test('a worker fills its concurrency, leases no more, and acknowledges what retu
   const seen: number[] = [];
   queue.work(({ body }) => seen.push(body) && finish.opened, { concurrency: 5 });
   await until('five handlers run', () => seen.length === 5);
-  t.like(await queue.group().info(), { inFlight: 5, ready: 15 });
+  like(t, await queue.group().info(), { inFlight: 5, ready: 15 });
   t.deepEqual(new Set(seen), new Set(range(5)), 'the oldest messages are leased first');
   finish.open();
   await untilCount(queue, 'acknowledged', 20);
@@ -69,7 +71,7 @@ test('a handler may settle its message itself', async (t) => {
   const worker = queue.work(handler, { onError: (error) => errors.push(error) });
   await untilCount(queue, 'dead', 1);
   await worker.close();
-  t.like(await queue.group().info(), { acknowledged: 1, delayed: 1, dead: 1 });
+  like(t, await queue.group().info(), { acknowledged: 1, delayed: 1, dead: 1 });
   t.deepEqual(errors, []);
 });
 
@@ -166,7 +168,7 @@ test('no worker of the client runs anything beside an isolated message', async (
   earlier.open();
   await until('the isolated handler runs', () => log.length === 3);
   await Promise.all([queue.send(2), other.send(2)]);
-  for (const each of [queue, other]) t.like(await each.group().info(), { ready: 1 });
+  for (const each of [queue, other]) like(t, await each.group().info(), { ready: 1 });
   isolated.open();
   await Promise.all([queue, other].map((each) => untilCount(each, 'acknowledged', 2)));
   t.deepEqual(log.slice(0, 4), ['start 1', 'end 1', 'start 0 alone', 'end 0']);
@@ -204,7 +206,7 @@ test('close releases received messages, and those of handlers that outlast its t
   const waiting = t.throwsAsync(idle.receive({ waitMs: 60_000 }), { code: 'closed' });
   await Promise.all([client.close({ timeoutMs: 1 }), waiting]);
   t.is(signal.reason.code, 'closed');
-  t.like(await (await open(t, url)).queue(queue.name).receive({ max: 9 }), [{ attempt: 1 }, { attempt: 1 }]);
+  like(t, await (await open(t, url)).queue(queue.name).receive({ max: 9 }), [{ attempt: 1 }, { attempt: 1 }]);
 });
 
 test('a worker that is closed while a reply is in flight releases those messages', async (t) => {
@@ -222,7 +224,7 @@ test('a worker that is closed while a reply is in flight releases those messages
   await leased.opened;
   controller.abort();
   await worker.close();
-  t.like(await queue.receive({ max: 9 }), [{ attempt: 1 }, { attempt: 1 }]);
+  like(t, await queue.receive({ max: 9 }), [{ attempt: 1 }, { attempt: 1 }]);
 });
 
 test('a lost reply to a receive or an ack costs no attempt and no second delivery', async (t) => {
@@ -235,7 +237,7 @@ test('a lost reply to a receive or an ack costs no attempt and no second deliver
   await queue.send(1);
   const [message] = await queue.receive();
   await message?.ack();
-  t.like(await queue.group().info(), { received: 1, acknowledged: 1 });
+  like(t, await queue.group().info(), { received: 1, acknowledged: 1 });
   t.is(lost.size, 0);
 });
 
@@ -398,7 +400,7 @@ test('a handler that returns after its nack has failed does not acknowledge the 
     return acknowledged + dead > 0;
   };
   await until('the message is settled', settled);
-  t.like(await queue.group().info(), { acknowledged: 0, dead: 1 });
+  like(t, await queue.group().info(), { acknowledged: 0, dead: 1 });
 });
 
 test('an extension can shorten a lease, but a late copy of it does not undo a later one', async (t) => {
@@ -429,5 +431,5 @@ test('an extension works with a server that does not know if_deadline', async (t
   await queue.send(1);
   const [message] = await queue.receive({ waitMs: 60_000 });
   await message?.extend(3_000_000);
-  t.like(watched.seen.at(-1)?.body, { lease_ms: 3_000_000, if_deadline: undefined });
+  like(t, watched.seen.at(-1)?.body, { lease_ms: 3_000_000, if_deadline: undefined });
 });

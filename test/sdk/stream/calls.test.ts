@@ -13,6 +13,7 @@ import { Leaders } from '../../../src/ts/sdk/transport/leaders.js';
 import { Stream } from '../../../src/ts/sdk/transport/stream.js';
 import { StreamCall } from '../../../src/ts/sdk/transport/stream_call.js';
 import type { ReceivedJson } from '../../../src/ts/sdk/wire.js';
+import { like } from '../../support/like.js';
 
 const HOUR_MS = 3_600_000;
 const VERSION = versionOf('phxqueue.v2');
@@ -81,7 +82,7 @@ test('a send names its queue until it has a handle, and again once the node has 
     [1, 2, 2].map((id, at) => [id, FrameKind.SEND_RECORDS, at === 1 ? 7 : 'q']),
   );
   reply(2, { ...STORED, handle: 8 });
-  t.like(await sending, { results: [{ duplicate: false }] });
+  like(t, await sending, { results: [{ duplicate: false }] });
 });
 
 test("an ack uses a handle only if that is its own stream's, and that of all its messages", async (t) => {
@@ -129,7 +130,7 @@ test('a part of an unknown kind is not the reply to a call', async (t) => {
   const outcome = call(FrameKind.SEND, SENDS);
   reply(1, { kind: 99 });
   reply(1, STORED);
-  t.like(await outcome, { results: [{ duplicate: false }] });
+  like(t, await outcome, { results: [{ duplicate: false }] });
 });
 
 test('a call is left to HTTP if it is too large, or while the node counts as many calls as it allows', (t) => {
@@ -168,7 +169,7 @@ test('a confirmation leaves before the handler starts', async (t) => {
   const { subscribe, reply } = startStream(t);
   const { worker } = await subscribe(1);
   reply(1, { ...leased(1), continues: true, confirm_id: 5 });
-  t.like(worker.written_at_start, [{ id: 5, kind: FrameKind.CONFIRM }]);
+  like(t, worker.written_at_start, [{ id: 5, kind: FrameKind.CONFIRM }]);
 });
 
 test('a subscription states the messages so far plus its free slots, and only if that has risen', async (t) => {
@@ -176,7 +177,7 @@ test('a subscription states the messages so far plus its free slots, and only if
   const { free } = await subscribe(2);
   reply(1, { ...leased(2), continues: true });
   free(1);
-  t.like(await take(), [{ kind: FrameKind.CREDIT, limit: 3 }]);
+  like(t, await take(), [{ kind: FrameKind.CREDIT, limit: 3 }]);
   free(1);
   free(-1);
   t.deepEqual(await take(), []);
@@ -192,7 +193,7 @@ test('a subscription that must move to the leader is cancelled, gives no more cr
     [FrameKind.CANCEL],
   );
   reply(1, leased(1));
-  t.like(await outcome, { messages: [{ lease: 1 }] });
+  like(t, await outcome, { messages: [{ lease: 1 }] });
 });
 
 test('a subscription fails after a delivery without messages, which would shift its request ids', async (t) => {
@@ -210,7 +211,7 @@ test('a broken stream fails a subscription only if it may have missed a delivery
     stream.close();
   }
   t.deepEqual(await used_up.outcome, { messages: [] });
-  t.like(await t.throwsAsync(async () => with_credit.outcome), { outcomeUnknown: true });
+  like(t, await t.throwsAsync(async () => with_credit.outcome), { outcomeUnknown: true });
 });
 
 test('the client remembers the leaders of its latest 1,000 queues, and none if it has one server', (t) => {

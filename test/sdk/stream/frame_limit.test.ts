@@ -1,9 +1,11 @@
 /** The SDK behind a proxy that limits the size of WebSocket messages, but not of HTTP requests. */
 import test, { type ExecutionContext } from 'ava';
-import { newName, open, SETTINGS, sharedServer } from '../client/fixture.js';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
+import { newName, open, SETTINGS } from '../client/fixture.js';
 import { relay } from './relay.js';
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 const FRAME_BYTES_MAX = 64 * 1024;
 const LARGE = 'x'.repeat(100_000);
 /** The proxy passes everything after this many refusals, so that a client that learns nothing still ends. */
@@ -27,7 +29,7 @@ test('sends that are too large for the stream move to HTTP, and small ones stay'
   await queue.send(LARGE);
   await queue.send('small');
   t.deepEqual(counts, { passed: 2, refused: 1 });
-  t.like(await queue.info(), { sent: 3 });
+  like(t, await queue.info(), { sent: 3 });
 });
 
 test('a receive whose reply is too large for the stream moves to HTTP', async (t) => {

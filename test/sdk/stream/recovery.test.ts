@@ -5,11 +5,13 @@ import { FrameKind } from '../../../src/ts/common/stream_frames.js';
 import { PhxQueueError, type Worker } from '../../../src/ts/index.js';
 import { QueueLink, type ReceiveRequest } from '../../../src/ts/sdk/link.js';
 import type { RequestOptions, Transport } from '../../../src/ts/sdk/transport/transport.js';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
 import { until } from '../../support/waiting.js';
-import { gate, newName, open, sharedServer } from '../client/fixture.js';
+import { gate, newName, open } from '../client/fixture.js';
 import { relay } from './relay.js';
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 
 /** Returns a queue, and the same queue behind a proxy. */
 async function relayedQueue(t: ExecutionContext) {
@@ -34,7 +36,7 @@ test('a worker that falls back to HTTP finds every delivery that its stream has 
   await queue.send(4);
   proxy.cut();
   await until('all slots are busy', () => handled.length >= 3);
-  t.like(await queue.group().info(), { inFlight: 3, ready: 1 });
+  like(t, await queue.group().info(), { inFlight: 3, ready: 1 });
   t.deepEqual(handled, [1, 2, 3]);
   done.open();
   await until('the worker continues', () => handled.length === 4);
@@ -52,7 +54,7 @@ test('a worker that closes between two lost deliveries releases the second', asy
   }
   proxy.cut();
   await closed.opened;
-  t.like(await queue.group().info(), { inFlight: 0 });
+  like(t, await queue.group().info(), { inFlight: 0 });
 });
 
 test('a receive that gives up has its lost deliveries released once a server answers again', async (t) => {

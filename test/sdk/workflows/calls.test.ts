@@ -9,13 +9,15 @@ import { startTrips, type Trip } from '../../../examples/workflows/trip.js';
 import { STEP_VALUE_BYTES_MAX } from '../../../src/ts/common/api_limits.js';
 import { NonRetryableError, type Queue, StepFailedError } from '../../../src/ts/index.js';
 import { skipWaits, untilIdle } from '../../../src/ts/testing.js';
-import { snippetsOf } from '../../guide/snippets.js';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
-import { all, newName, open, range, readyBodies, SETTINGS, sharedServer } from '../client/fixture.js';
+import { snippetsOf } from '../../system/guide/snippets.js';
+import { all, newName, open, range, readyBodies, SETTINGS } from '../client/fixture.js';
 
 const DAY_MS = 86_400_000;
 const PATIENT = { timeoutMs: TEST_TIMEOUT_MS };
-const url = await sharedServer();
+const url = await nodeInProcess();
 
 /** The tests are serial, because `untilIdle` looks at all queues. */
 async function connect(t: ExecutionContext) {
@@ -121,7 +123,7 @@ test.serial('sleepUntil waits for years, and not for the past', async (t) => {
   const date = new Date(Date.now() + 1_000 * DAY_MS);
   queue.work(({ step }) => step.sleepUntil('past', Date.now() - 1).then(() => step.sleepUntil('renewal', date)));
   await idle();
-  t.like(await status(), { waitingStep: 'renewal', dueAt: date });
+  like(t, await status(), { waitingStep: 'renewal', dueAt: date });
 });
 
 test.serial(
@@ -210,8 +212,8 @@ test.serial('a forced abort skips the clean-up, and a clean-up that fails makes 
   await queue.abort(id, { force: true });
   await queue.abort(other.id);
   await idle();
-  t.like(await status(), { outcome: 'aborted' });
-  t.like(await statusOf(queue, other.id), { outcome: 'dead_lettered', reason: 'NonRetryableError: no refund' });
+  like(t, await status(), { outcome: 'aborted' });
+  like(t, await statusOf(queue, other.id), { outcome: 'dead_lettered', reason: 'NonRetryableError: no refund' });
 });
 
 test.serial('the saga cancels what it has begun after a final failure and after an abort', async (t) => {
@@ -260,11 +262,11 @@ for (const moment of ['booking', 'cancellation', 'backoff']) {
     await idle();
     await abortIn('backoff');
     await idle();
-    t.like(await statusOf(trips, id), { abortRequested: true, outcome: undefined });
+    like(t, await statusOf(trips, id), { abortRequested: true, outcome: undefined });
     is_down = false;
     await skip(trips);
     t.deepEqual(cancelled, ['hotel', 'flight']);
-    t.like(await statusOf(trips, id), { outcome: 'dead_lettered', failedStep: 'book-hotel' });
+    like(t, await statusOf(trips, id), { outcome: 'dead_lettered', failedStep: 'book-hotel' });
   });
 }
 
@@ -281,7 +283,7 @@ test.serial(
     const { id } = await plans.send({ customer: 'ada', cents: 900 }, { dedupId: 'ada', dedupMode: 'pending' });
     for (const _ of range(3)) await skip(plans);
     t.deepEqual([months, keys.size], [[1, 2, 3], 3]);
-    t.like(await statusOf(plans, id), { outcome: 'acknowledged' });
+    like(t, await statusOf(plans, id), { outcome: 'acknowledged' });
   },
 );
 

@@ -11,6 +11,7 @@ import {
   type StepContext,
   StepFailedError,
 } from '../../../src/ts/index.js';
+import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { problem } from '../client/fake_server.js';
 import { gate, range } from '../client/fixture.js';
@@ -163,7 +164,7 @@ test('a failure is recorded before the steps that the handler has got after it',
     { message: LAST },
   );
   const summary = { name: 'TypeError', message: 'é'.repeat(4_096), code: 42 };
-  t.like(bodies('step-failures'), [{ name: 'a', before: 'b', last_attempt: true, error: summary }]);
+  like(t, bodies('step-failures'), [{ name: 'a', before: 'b', last_attempt: true, error: summary }]);
 });
 
 test('a later run gets a recorded failure without the call, and lastAttempt as it was', async (t) => {
@@ -209,9 +210,9 @@ test('a handler that continues after a failure that is not final gets one warnin
 test('the server learns the step with whose error the handler has ended, or in which it hangs', async (t) => {
   const wrap = (cause: unknown) => Promise.reject(new Error('the order has failed', { cause }));
   const failed = await handle(t, ({ step }) => Promise.all([step.run('a', slow), step.run('b', fail)]).catch(wrap));
-  t.like(failed.bodies('step-failures'), [{ name: 'b' }]);
+  like(t, failed.bodies('step-failures'), [{ name: 'b' }]);
   const hung = await handle(t, ({ step }) => step.run('c', never), { options: { timeoutMs: 20 } });
-  t.like(hung.bodies('step-failures'), [{ name: 'c' }]);
+  like(t, hung.bodies('step-failures'), [{ name: 'c' }]);
 });
 
 check('a step with retry suspends for its backoff', 'retry a, suspend', null, ({ step }) => step.run('a', fail, RETRY));
@@ -256,7 +257,7 @@ test('the time limit of a step fires its signal, and discards its value and its 
       late.open(await step.run('nested', slow).catch((error) => error));
     };
     await t.throwsAsync(step.run('a', action, { timeoutMs: 10 }), { code: 'step_timeout' });
-    t.like(await late.opened, { code: 'step_timeout' });
+    like(t, await late.opened, { code: 'step_timeout' });
   });
   t.deepEqual(calls, ['ack']);
 });
@@ -446,7 +447,7 @@ check(
 
 test('the first of two calls of continueAsNew wins', async (t) => {
   const { bodies } = await handle(t, ({ step }) => Promise.all([step.continueAsNew(1), step.continueAsNew(2)]));
-  t.like(bodies('continue'), [{ value: '1' }]);
+  like(t, bodies('continue'), [{ value: '1' }]);
 });
 
 test('a step that comes too late for continueAsNew is reported', async (t) => {
@@ -639,7 +640,7 @@ for (const [other, handler] of Object.entries(LEFT_BEHIND)) {
           ? { body: ++replies === 1 ? { abort_requested: true } : { suspended: true } }
           : undefined,
     });
-    t.like(bodies('step-failures').at(-1), { name: 'awaited', aborted: true });
+    like(t, bodies('step-failures').at(-1), { name: 'awaited', aborted: true });
   });
 }
 
@@ -831,7 +832,7 @@ test('a final failure is kept for the next run if the handler ends with another 
     answer: (call) => (call === 'suspend' ? { body: { due: ['a'] } } : undefined),
   });
   t.deepEqual(calls, ['suspend', 'retry a', 'nack']);
-  t.like(bodies('step-failures')[0], { final: true, attempt: 2, error: { message: 'declined' } });
+  like(t, bodies('step-failures')[0], { final: true, attempt: 2, error: { message: 'declined' } });
 });
 
 const KEPT = {
@@ -914,7 +915,7 @@ test('the time of a wait starts while an action beside it still runs', async (t)
     ({ step }) => Promise.all([step.waitFor('bid', { timeoutMs: 7 }), step.run('a', () => started.opened)]),
     { answer: (_, { body }) => void (body?.start_only && started.open()) },
   );
-  t.like(bodies('suspend'), [{ start_only: true, name: 'bid', timeout_ms: 7 }, { start_only: undefined }]);
+  like(t, bodies('suspend'), [{ start_only: true, name: 'bid', timeout_ms: 7 }, { start_only: undefined }]);
 });
 
 check('a wait may have an infinite timeout', 'suspend paid', null, ({ step }) =>
@@ -923,7 +924,7 @@ check('a wait may have an infinite timeout', 'suspend paid', null, ({ step }) =>
 
 test('the default maximum of a backoff does not cut its minimum', async (t) => {
   const { bodies } = await handle(t, ({ step }) => step.run('a', fail, { retry: { backoffMinMs: 3_600_000 } }));
-  t.like(bodies('step-failures'), [{ delay_ms: 3_600_000 }]);
+  like(t, bodies('step-failures'), [{ delay_ms: 3_600_000 }]);
 });
 
 test('a nested step names its outermost step, unless the server is too old for that', async (t) => {

@@ -8,6 +8,7 @@ import { NonRetryableError, type StepContext, StepFailedError } from '../../../s
 import { summarize } from '../../../src/ts/sdk/workflows/errors.js';
 import { Journal } from '../../../src/ts/sdk/workflows/journal.js';
 import { Message } from '../../../src/ts/sdk/working/message.js';
+import { like } from '../../support/like.js';
 import { type Answer, fakeServer, problem } from '../client/fake_server.js';
 import { gate, open, range, SETTINGS } from '../client/fixture.js';
 import {
@@ -142,7 +143,7 @@ test('code that a step has left behind after its timeout takes no name from the 
       void slow().then(() => step.run('b', fail).catch(late.open));
     };
     await step.run('a', action, { timeoutMs: 10 }).catch(ignore);
-    t.like(await late.opened, { code: 'step_timeout' });
+    like(t, await late.opened, { code: 'step_timeout' });
     await step.run('b', () => 1);
   });
   t.deepEqual(calls, ['steps b', 'ack']);
@@ -195,7 +196,7 @@ test('a step with retry whose value is not JSON fails alike in every run', async
 test('the backoff of a step does not exceed its maximum', async (t) => {
   const retry = { backoffMinMs: 90_000, backoffMaxMs: 60_000 };
   const { bodies } = await handle(t, ({ step }) => step.run('a', fail, { retry }));
-  t.like(bodies('step-failures'), [{ delay_ms: 60_000 }]);
+  like(t, bodies('step-failures'), [{ delay_ms: 60_000 }]);
 });
 
 test('the next attempt of a step waits for the nested steps of the last one', async (t) => {
@@ -217,13 +218,13 @@ test('the time limit of a step also fires the signal of a nested one', async (t)
   await handle(t, async ({ step }) => {
     const inner = ({ signal }: StepContext) => once(signal, 'abort').then(() => fired.open(signal.reason));
     await step.run('a', () => step.run('inner', inner), { timeoutMs: 10 }).catch(ignore);
-    t.like(await fired.opened, { code: 'step_timeout' });
+    like(t, await fired.opened, { code: 'step_timeout' });
   });
 });
 
 test('the server learns the step of the first error of Promise.any', async (t) => {
   const { bodies } = await handle(t, ({ step }) => Promise.any([step.run('a', fail), step.run('b', fail)]));
-  t.like(bodies('step-failures'), [{ name: 'a' }]);
+  like(t, bodies('step-failures'), [{ name: 'a' }]);
 });
 
 test('one suspension names no more children than the server takes', async (t) => {
@@ -262,7 +263,7 @@ test('a failure is recorded only after the values that are in flight', async (t)
     arrived.open();
     return caught.opened.then(slow).then(ignore);
   };
-  t.like((await handle(t, handler, { answer })).bodies('step-failures'), [{ name: 'b', before: 'a' }]);
+  like(t, (await handle(t, handler, { answer })).bodies('step-failures'), [{ name: 'b', before: 'a' }]);
 });
 
 test('a handler that has returned is not acknowledged if a hand-over has stopped one of its steps', async (t) => {
@@ -316,7 +317,7 @@ test('a handler whose lease is lost does not suspend its message', async (t) => 
 test('a failure is recorded as the abort only by a worker that gets aborts as failures', async (t) => {
   const stop = () => Promise.reject(Object.assign(new NonRetryableError('stopped'), { code: 'abort_requested' }));
   const { bodies } = await handle(t, ({ step }) => step.run('a', stop).catch(() => step.run('undo', slow)));
-  t.like(bodies('step-failures'), [{ name: 'a', aborted: undefined }]);
+  like(t, bodies('step-failures'), [{ name: 'a', aborted: undefined }]);
 });
 
 test('a handler gets new values in the order of the journal, although their replies come in another', async (t) => {

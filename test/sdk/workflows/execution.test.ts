@@ -3,6 +3,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import test from 'ava';
 import { type Message, PhxQueueError } from '../../../src/ts/index.js';
+import { like } from '../../support/like.js';
 import { assertEventually, until } from '../../support/waiting.js';
 import { fakeServer, problem } from '../client/fake_server.js';
 import { all, gate, open, range } from '../client/fixture.js';
@@ -241,7 +242,7 @@ test('the list of children continues after an empty page', async (t) => {
   const steps = [{ name: 'all', kind: 'join', value: '{"total":3,"acknowledged":1,"failed":1,"timed_out":true}' }];
   const last = { children: [{ index: 2, result_omitted: 'no_space' }], next: null };
   const handler: Handler = async ({ step }) =>
-    t.like(await all((await step.join('all')).children()), [{ index: 2, resultOmitted: 'no_space' }]);
+    like(t, await all((await step.join('all')).children()), [{ index: 2, resultOmitted: 'no_space' }]);
   await handle(t, handler, {
     message: { steps },
     answer: (call, { path }) =>
@@ -291,7 +292,7 @@ test('invalid arguments are explained, and reach no server', async (t) => {
 
 test('a program may assign its own step and parent', async (t) => {
   const own = { step: 1, steps: 2, parent: 3 };
-  await handle(t, (message) => t.like({ ...Object.assign(message, own) }, own));
+  await handle(t, (message) => like(t, { ...Object.assign(message, own) }, own));
 });
 
 test('a wait that begins after the ack is reported', async (t) => {
@@ -308,7 +309,7 @@ test('a wait that begins after the ack is reported', async (t) => {
 test('a step whose value cannot be recorded makes a dead letter, so that its effect is not repeated', async (t) => {
   for (const value of [new Map(), 'x'.repeat(1_048_575)]) {
     const { bodies } = await handle(t, ({ step }) => step.run('charge', () => value));
-    t.like(bodies('nack'), [{ dead: true }]);
+    like(t, bodies('nack'), [{ dead: true }]);
   }
 });
 

@@ -1,10 +1,12 @@
 /** `untilIdle`, `skipWaits` and the status of a workflow against a real server. */
 import test from 'ava';
 import { skipWaits, untilIdle } from '../../../src/ts/testing.js';
+import { like } from '../../support/like.js';
+import { nodeInProcess } from '../../support/node.js';
 import { assertEventually } from '../../support/waiting.js';
-import { all, gate, newName, open, range, SETTINGS, sharedServer } from '../client/fixture.js';
+import { all, gate, newName, open, range, SETTINGS } from '../client/fixture.js';
 
-const url = await sharedServer();
+const url = await nodeInProcess();
 const DAY_MS = 86_400_000;
 
 test.serial('each round of untilIdle and skipWaits moves trees of workflows by exactly one wait', async (t) => {
@@ -80,16 +82,16 @@ test.serial('a status names the step that runs, is retried, waits and has failed
 
   flight.open();
   await untilIdle(client);
-  t.like(await status(), {
+  like(t, await status(), {
     waitingStep: 'hotel',
     generation: 1,
     carried: { month: 2 },
     retries: [{ name: 'hotel', attempts: 1, error: { name: 'RangeError', message: 'sold out' } }],
   });
-  t.like(await all(trips.peek({ waitingStep: 'hotel' })), [{ id, waitingStep: 'hotel' }]);
+  like(t, await all(trips.peek({ waitingStep: 'hotel' })), [{ id, waitingStep: 'hotel' }]);
   await t.throwsAsync(trips.reschedule(id, { delayMs: 0, waitingStep: 'flight' }), { code: 'conflict' });
 
   t.is(await skipWaits(trips), 1);
   await untilIdle(client);
-  t.like(await all(trips.deadLetters()), [{ id, failedStep: 'hotel' }]);
+  like(t, await all(trips.deadLetters()), [{ id, failedStep: 'hotel' }]);
 });

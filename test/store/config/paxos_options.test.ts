@@ -3,6 +3,7 @@ import { runtimeReporter } from '../../../src/ts/config/report.js';
 import { ITEMS_BYTES_MAX, TOPIC_CONFIG, type Topic } from '../../../src/ts/config/schema.js';
 import { DEFAULT_CORE_OPTIONS } from '../../../src/ts/paxos/core/types.js';
 import { addBodyBytesMax, checkpointOptions, coreOptions } from '../../../src/ts/store/config/paxos_options.js';
+import { like } from '../../support/like.js';
 
 function topicOf(keys: Readonly<Record<string, number>>): Topic {
   const report = runtimeReporter(() => undefined);
@@ -12,7 +13,7 @@ function topicOf(keys: Readonly<Record<string, number>>): Topic {
 test('a topic without Paxos settings gets the default timing', (t) => {
   const options = coreOptions(topicOf({}), 1);
   const { lease_ms, lease_margin_ms, heartbeat_ms, election_timeout_ms, retransmit_ms } = DEFAULT_CORE_OPTIONS;
-  t.like(options, { lease_ms, lease_margin_ms, heartbeat_ms, election_timeout_ms, retransmit_ms });
+  like(t, options, { lease_ms, lease_margin_ms, heartbeat_ms, election_timeout_ms, retransmit_ms });
   t.is(options.waiting_max, 200 * 20);
 });
 
@@ -47,7 +48,7 @@ test('accepted_ahead_bytes_max of each Paxos group shrinks with more groups, dow
 });
 
 test('the retained log is limited in instances per Paxos group, and in bytes for all groups together', (t) => {
-  t.like(checkpointOptions(topicOf({}), 1), { held_instances_max: 100_000, held_bytes_max: 512 * 1024 * 1024 });
+  like(t, checkpointOptions(topicOf({}), 1), { held_instances_max: 100_000, held_bytes_max: 512 * 1024 * 1024 });
   t.is(checkpointOptions(topicOf({}), 100).held_bytes_max * 100, 512 * 1024 * 1024);
   t.is(checkpointOptions(topicOf({ store_paxos_hold_log_count: 5 }), 1).held_instances_max, 5);
 });

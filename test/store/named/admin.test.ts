@@ -2,7 +2,7 @@ import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
 import type { ListOptions } from '../../../src/ts/store_client/queues/admin_client.js';
 import type { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
-import { fullTest } from '../../support/tiers.js';
+import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from './fixture.js';
 import { assertRefused, connectThrough, HOUR_MS, loseFirstReply, numbered, shareStore } from './shared_store.js';
@@ -64,8 +64,8 @@ test('stats, lists and lookups agree on the state of every message, and lease no
     ],
   );
   const dead = { group: 'default', state: 'dead', attempts: 1, reason: 'card declined' };
-  t.like(found[1]?.groups[0], { details: { outcome: 'dead_lettered' }, ...dead });
-  t.like(await admin.stats(name), {
+  like(t, found[1]?.groups[0], { details: { outcome: 'dead_lettered' }, ...dead });
+  like(t, await admin.stats(name), {
     sent: 6,
     groups: [
       { name: 'default', ready: 1, in_flight: 1, delayed: 2, dead: 1, received: 4, acknowledged: 1, dead_lettered: 1 },
@@ -81,9 +81,9 @@ test('stats add up all partitions, and show the size and age of the backlog unti
   await until('the backlog has an age', async () => ((await store.countsOf(name))?.oldest_ready_age_ms ?? 0) > 0);
   const { bytes, groups } = await client.admin.stats(name);
   t.true(bytes >= 2_000 && bytes < 3_000);
-  t.like(groups, [{ ready: 20 }]);
+  like(t, groups, [{ ready: 20 }]);
   await client.leases.ack(name, receiptsOf(await receiveAll(client, name, 20)));
-  t.like(await client.admin.stats(name), {
+  like(t, await client.admin.stats(name), {
     sent: 20,
     bytes: 0,
     groups: [{ acknowledged: 20, oldest_ready_age_ms: 0 }],
@@ -110,14 +110,14 @@ test('cancelling removes a message in any state, for every group', async (t) => 
   }
   await assertRefused(t, (await client.leases.ack(name, in_flight))[0], 'lease_lost');
   const empty = { ready: 0, in_flight: 0, delayed: 0, dead: 0 };
-  t.like(await client.admin.stats(name), { bytes: 0, groups: [empty, empty] });
+  like(t, await client.admin.stats(name), { bytes: 0, groups: [empty, empty] });
 });
 
 test('cancelling succeeds although its first reply is lost', async (t) => {
   const name = await store.newQueue();
   const [id = ''] = await sendAll(store.client, name, message('a'));
   await connectThrough(t, store.cluster, loseFirstReply('CancelMessage')).admin.cancelMessage(name, id);
-  t.like(await store.countsOf(name), { ready: 0, discarded: 1 });
+  like(t, await store.countsOf(name), { ready: 0, discarded: 1 });
 });
 
 test('a replay delivers the messages since a time again, to one group', async (t) => {
@@ -136,17 +136,17 @@ test('a replay delivers the messages since a time again, to one group', async (t
   t.is(await client.admin.replay(name, 'default', Date.now() + HOUR_MS), 0);
   t.is(await client.admin.replay(name, 'default', since_ms), 6);
   t.deepEqual(await consume(6), numbered(6));
-  t.like((await client.admin.stats(name)).groups, [{ ready: 0 }, { ready: 0, received: 7 }]);
+  like(t, (await client.admin.stats(name)).groups, [{ ready: 0 }, { ready: 0, received: 7 }]);
 });
 
 test('a purge keeps dead letters, and keeps delayed messages only for the other groups', async (t) => {
   const { client } = store;
   const [single, shared] = [await queueInAllStates(), await queueInAllStates(['default', 'idle'])];
   t.is(await client.admin.purge(single.name, 'default'), 4);
-  t.like(await store.countsOf(single.name), { ready: 0, in_flight: 0, delayed: 0, dead: 1, discarded: 4 });
+  like(t, await store.countsOf(single.name), { ready: 0, in_flight: 0, delayed: 0, dead: 1, discarded: 4 });
   await assertRefused(t, (await client.leases.ack(single.name, single.in_flight))[0], 'lease_lost');
   t.is(await client.admin.purge(shared.name, 'default'), 4);
-  t.like((await client.admin.stats(shared.name)).groups, [
+  like(t, (await client.admin.stats(shared.name)).groups, [
     { ready: 0, delayed: 0 },
     { ready: 5, delayed: 1 },
   ]);
@@ -158,9 +158,9 @@ test('a purge forgets dedup ids only on request', async (t) => {
   const send = () => client.send(name, [message('a', { dedup_id: 'x' })]);
   await send();
   await client.admin.purge(name, 'default');
-  t.like(await send(), [{ duplicate: true }]);
+  like(t, await send(), [{ duplicate: true }]);
   await client.admin.purge(name, 'default', { forget_dedup_ids: true });
-  t.like(await send(), [{ duplicate: false }]);
+  like(t, await send(), [{ duplicate: false }]);
 });
 
 test('dead letters are redriven and dropped by id or all at once', async (t) => {
@@ -180,34 +180,8 @@ test('dead letters are redriven and dropped by id or all at once', async (t) => 
   t.is(await client.admin.redrive(name, 'default', { all: true }), 5);
   await client.leases.nack(name, receiptsOf(redriven), { dead: true });
   t.is(await client.admin.drop(name, 'default', { all: true }), 3);
-  t.like(await store.countsOf(name), { ready: 5, dead: 0 });
+  like(t, await store.countsOf(name), { ready: 5, dead: 0 });
 });
-
-fullTest(
-  'a bulk redrive takes several steps for 11,000 dead letters, and reports a failure between them',
-  async (t) => {
-    const { client } = store;
-    const name = await store.newQueue();
-    const killAll = async (batches: number) => {
-      for (const _ of numbered(batches)) {
-        await client.leases.nack(name, receiptsOf(await client.receive(name, { max: 1_000 })), { dead: true });
-      }
-    };
-    for (const _ of numbered(11)) await sendAll(client, name, ...numbered(1_000).map(() => ({})));
-    await killAll(11);
-    t.is(await client.admin.redrive(name, 'default', { all: true }), 11_000);
-    await killAll(11);
-    let steps = 0;
-    const failing = connectThrough(t, store.cluster, async (method, forward) => {
-      if (method === 'DropMessages') steps += 1;
-      if (steps < 2) return forward();
-      // The refusal says for certain that this step changed nothing.
-      return { result: -22, body: new Uint8Array(0) };
-    });
-    t.like(await t.throwsAsync(failing.admin.drop(name, 'default', { all: true })), { outcome_unknown: true });
-    t.like(await store.countsOf(name), { dead: 10_000 }, 'the first step drops 1,000');
-  },
-);
 
 const BULK_OPERATIONS: Record<string, (client: QueueClient, name: string) => Promise<number>> = {
   PurgeGroup: ({ admin }, name) => admin.purge(name, 'default'),
@@ -226,7 +200,7 @@ for (const [method, run] of Object.entries(BULK_OPERATIONS)) {
     t.true(count > 0);
     t.is(await run(connectThrough(t, store.cluster, loseFirstReply(method)), name), count);
     const { ready, dead } = (await store.countsOf(twin)) ?? {};
-    t.like(await store.countsOf(name), { ready, dead });
+    like(t, await store.countsOf(name), { ready, dead });
   });
 }
 
@@ -250,7 +224,7 @@ test('a dead letter keeps the first 1 KiB of its reason, cut between characters'
   await sendAll(client, name, message('a'), message('b'));
   await client.leases.nack(name, receiptsOf(await client.receive(name)), { reason: '€'.repeat(1_000) });
   await client.leases.nack(name, receiptsOf(await client.receive(name)));
-  t.like((await client.admin.listMessages(name, { state: 'dead' })).messages, [
+  like(t, (await client.admin.listMessages(name, { state: 'dead' })).messages, [
     { reason: '€'.repeat(341) },
     { reason: 'the worker rejected the message' },
   ]);

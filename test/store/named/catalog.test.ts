@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { freePorts } from '../../../harness/free_ports.js';
 import { DEFAULT_SETTINGS, settingsOf } from '../../../src/ts/protocol/queues/settings.js';
+import { like } from '../../support/like.js';
 import { STORE_ID } from '../requests.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll, startQueues } from './fixture.js';
 import { assertRefused, connectThrough, HOUR_MS, loseFirstReply, numbered, shareStore } from './shared_store.js';
@@ -13,7 +14,7 @@ test('a new queue has the default settings and one group', async (t) => {
   const { queue, created } = await store.client.catalog.createQueue('plain');
   t.true(created);
   t.deepEqual(queue.settings, DEFAULT_SETTINGS);
-  t.like(queue, { name: 'plain', state: 0, pub_id: 0, groups: [{ name: 'default', paused: false }] });
+  like(t, queue, { name: 'plain', state: 0, pub_id: 0, groups: [{ name: 'default', paused: false }] });
   t.deepEqual(await connectThrough(t, store.cluster).catalog.getQueue('plain'), queue);
 });
 
@@ -44,13 +45,13 @@ test('exactly one of several concurrent creators creates the queue, and all can 
   );
   t.is(results.filter(({ created }) => created).length, 1);
   t.is(new Set(results.map(({ queue }) => queue.queue_uid)).size, 1);
-  t.like(await store.countsOf('contended'), { ready: 5 });
+  like(t, await store.countsOf('contended'), { ready: 5 });
 });
 
 test('accepts every valid name, and rejects invalid names in every operation', async (t) => {
   const { catalog } = store.client;
   for (const name of ['x', 'Az09._-', 'n'.repeat(80), '__proto__', 'pub-x']) {
-    t.like((await catalog.createQueue(name, { groups: [name] })).queue, { name, groups: [{ name }] });
+    like(t, (await catalog.createQueue(name, { groups: [name] })).queue, { name, groups: [{ name }] });
   }
   for (const name of ['', '.x', 'a b', 'a/b', 'é', 'x\n', 'n'.repeat(81)]) {
     const operations = [
@@ -80,7 +81,7 @@ test('an update changes only the given settings, and applies to the next deliver
   await assertRefused(t, client.catalog.updateQueue(name, { partitions: 2 }), 'invalid_argument', /fixed/);
   await sendAll(client, name, message('a'));
   await client.leases.nack(name, receiptsOf(await client.receive(name)));
-  t.like(await store.countsOf(name), { dead: 1 });
+  like(t, await store.countsOf(name), { dead: 1 });
 });
 
 test.serial('lists queues and pubs in pages, sorted by name', async (t) => {
@@ -116,7 +117,7 @@ test('a queue without groups keeps its messages for its first group', async (t) 
   const name = await store.newQueue({ groups: [], history_ms: 0 });
   await sendAll(client, name, message('kept'));
   await assertRefused(t, client.receive(name), 'group_not_found');
-  t.like((await client.admin.listMessages(name)).messages, [{ group: '', state: 'ready' }]);
+  like(t, (await client.admin.listMessages(name)).messages, [{ group: '', state: 'ready' }]);
   await client.catalog.putGroup(name, 'default');
   t.deepEqual(bodiesOf(await client.receive(name)), ['kept']);
 });
@@ -128,7 +129,7 @@ test('acknowledged messages stay settled after the last group is deleted', async
   await client.leases.ack(name, receiptsOf(await client.receive(name)));
   await client.catalog.deleteGroup(name, 'default');
   t.deepEqual(bodiesOf((await client.admin.listMessages(name)).messages), ['open']);
-  t.like(await client.admin.findMessage(name, id), { groups: [{ group: '', state: 'settled' }] });
+  like(t, await client.admin.findMessage(name, id), { groups: [{ group: '', state: 'settled' }] });
 });
 
 test("a group's overrides replace the queue's settings until they are removed", async (t) => {
@@ -143,7 +144,7 @@ test("a group's overrides replace the queue's settings until they are removed", 
   await fail('strict');
   await client.catalog.putGroup(name, 'strict');
   await fail('strict');
-  t.like((await client.admin.stats(name)).groups, [
+  like(t, (await client.admin.stats(name)).groups, [
     { name: 'default', dead: 0, delayed: 1 },
     { name: 'strict', dead: 1, delayed: 1 },
   ]);
@@ -159,7 +160,7 @@ test('a paused group receives nothing but can settle, and resuming wakes its wor
   t.deepEqual(await client.receive(name), []);
   t.deepEqual(await client.leases.ack(name, receiptsOf(held)), [null]);
   t.deepEqual(bodiesOf(await client.receive(name, { group: 'other' })), ['a']);
-  t.like(await store.countsOf(name), { paused: true, ready: 1, in_flight: 0 });
+  like(t, await store.countsOf(name), { paused: true, ready: 1, in_flight: 0 });
   await client.catalog.setPaused(name, 'default', false);
   t.deepEqual(bodiesOf(await waiting), ['b']);
 });
@@ -176,8 +177,8 @@ test('a client that has cached a deleted queue uses the new queue of that name',
   await client.catalog.createQueue(name, { partitions: 2, lease_ms: HOUR_MS });
   const [id = ''] = await sendAll(sender, name, message('new'));
   const received = await receiveAll(receiver, name, 1);
-  t.like(received, [{ id }]);
-  t.like(await finder.admin.findMessage(name, id), { groups: [{ state: 'in_flight' }] });
+  like(t, received, [{ id }]);
+  like(t, await finder.admin.findMessage(name, id), { groups: [{ state: 'in_flight' }] });
   await assertRefused(t, client.admin.findMessage(name, old_id), 'message_not_found');
   await assertRefused(t, (await client.leases.ack(name, old_receipts))[0], 'invalid_receipt');
   t.deepEqual(await settler.leases.release(name, receiptsOf(received)), [null]);
@@ -192,9 +193,9 @@ test('a client that has cached a deleted group uses the new group of that name',
   const old_receipts = receiptsOf(await worker.receive(name));
   await client.catalog.deleteGroup(name, 'default');
   await client.catalog.putGroup(name, 'default');
-  t.like(await worker.receive(name), [{ attempt: 1 }]);
+  like(t, await worker.receive(name), [{ attempt: 1 }]);
   await assertRefused(t, (await worker.leases.ack(name, old_receipts))[0], 'group_not_found');
-  t.like(await store.countsOf(name), { in_flight: 1, acknowledged: 0 });
+  like(t, await store.countsOf(name), { in_flight: 1, acknowledged: 0 });
 });
 
 test('a worker that settles a message of a deleted queue is told the name of the queue', async (t) => {
@@ -210,7 +211,7 @@ test('a worker that settles a message of a deleted queue is told the name of the
 test('changes of the catalog succeed although their first reply is lost', async (t) => {
   const losing = (method: string) => connectThrough(t, store.cluster, loseFirstReply(method)).catalog;
   await losing('CreateQueue').createQueue('lossy', { groups: [] });
-  t.like((await losing('PutGroup').putGroup('lossy', 'g')).queue, { last_group_id: 1 });
+  like(t, (await losing('PutGroup').putGroup('lossy', 'g')).queue, { last_group_id: 1 });
   await losing('DeleteGroup').deleteGroup('lossy', 'g');
   t.deepEqual((await store.client.catalog.getQueue('lossy')).groups, []);
   await losing('DeleteQueue').deleteQueue('lossy');

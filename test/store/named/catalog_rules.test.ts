@@ -11,6 +11,7 @@ import {
 } from '../../../src/ts/store/named/master/catalog/changes.js';
 import { blankEntry, Directory } from '../../../src/ts/store/named/master/catalog/directory.js';
 import { Catalog } from '../../../src/ts/store/named/replicated/catalog/state.js';
+import { like } from '../../support/like.js';
 
 const storesOf = (...scales: number[]) => scales.map((scale, at) => ({ store_id: at + 1, addrs: [], scale }));
 const create = (directory: Directory, name: string, partitions = 1, stores = storesOf(1)) =>
@@ -28,26 +29,29 @@ test('refuses a queue beyond the maximum number, until one is deleted', (t) => {
   const directory = new Directory(new Catalog(), []);
   for (let at = 1; at < QUEUES_MAX; at += 1) record(directory, blankEntry(`q${at}`));
   record(directory, create(directory, 'last'));
-  t.like(
+  like(
+    t,
     t.throws(() => create(directory, 'new')),
     { reason: 'too_many_queues' },
   );
   t.is(create(directory, 'last'), directory.catalog.get('last') as QueueEntry);
   record(directory, blankEntry('q1'), true);
-  t.like(create(directory, 'new'), { state: EntryState.CREATING });
+  like(t, create(directory, 'new'), { state: EntryState.CREATING });
 });
 
 test('refuses partitions beyond the total of all queues, and beyond the last partition number', (t) => {
   const directory = new Directory(new Catalog(), []);
   record(directory, { ...blankEntry('large'), pub_id: 1, partitions: addresses(TOTAL_PARTITIONS_MAX - 3) });
   t.is(create(directory, 'new', 3).partitions.length, 3);
-  t.like(
+  like(
+    t,
     t.throws(() => create(directory, 'new', 4)),
     { reason: 'too_many_partitions' },
   );
   record(directory, { ...blankEntry('late'), partitions: [{ store_id: 1, queue_id: 2 ** 31 - 2 }] });
-  t.like(create(directory, 'new', 1).partitions, [{ queue_id: 2 ** 31 - 1 }]);
-  t.like(
+  like(t, create(directory, 'new', 1).partitions, [{ queue_id: 2 ** 31 - 1 }]);
+  like(
+    t,
     t.throws(() => create(directory, 'new', 2)),
     { reason: 'too_many_partitions' },
   );
@@ -67,8 +71,9 @@ test('refuses a lease group on a pub with too many queues', (t) => {
     const pub = { ...blankEntry('pub-1'), pub_id: 1, partitions: addresses(queues) };
     return putGroup(new Directory(new Catalog(), []), pub, group);
   };
-  t.like(addGroup(PUB_PARTITIONS_MAX).groups, [{ group_id: 1 }]);
-  t.like(
+  like(t, addGroup(PUB_PARTITIONS_MAX).groups, [{ group_id: 1 }]);
+  like(
+    t,
     t.throws(() => addGroup(PUB_PARTITIONS_MAX + 1)),
     { reason: 'too_many_partitions' },
   );
@@ -98,9 +103,9 @@ test('a pub answers to its name from the files and to pub-N, unless a named queu
     settings: { partitions: 3 },
     groups: [{ name: 'group-2', uses_cursors: true }],
   };
-  for (const name of ['orders', 'pub-1']) t.like(directory.show(name), pub);
+  for (const name of ['orders', 'pub-1']) like(t, directory.show(name), pub);
   t.deepEqual(directory.names(), ['orders']);
   record(directory, blankEntry('orders'));
-  t.like(directory.show('orders'), { pub_id: 0 });
+  like(t, directory.show('orders'), { pub_id: 0 });
   t.deepEqual(directory.names(), ['orders', 'pub-1']);
 });

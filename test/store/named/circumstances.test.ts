@@ -9,7 +9,7 @@ import { QueueError } from '../../../src/ts/protocol/queues/errors.js';
 import { type QueueMethod, SettleAction } from '../../../src/ts/protocol/queues/methods.js';
 import { SingleCaller } from '../../../src/ts/rpc/server/direct_caller.js';
 import { targetOf } from '../../../src/ts/store/named/context.js';
-import { VirtualCluster, type VirtualStore } from './master/background/virtual_store.js';
+import { VirtualCluster, type VirtualStore } from '../../support/virtual_store.js';
 import { callService } from './master/fixture.js';
 import { prepareRequests } from './raw_requests.js';
 import { recordedLines } from './recorded.js';

@@ -1,7 +1,8 @@
 import test from 'ava';
 import { toPatch } from '../../../src/ts/protocol/queues/settings.js';
+import { like } from '../../support/like.js';
+import { startVirtual } from '../../support/virtual_store.js';
 import { receiptsOf, sendAll } from './fixture.js';
-import { startVirtual } from './master/background/virtual_store.js';
 
 test('below feature level 3, a newer feature is refused with the command that raises the level', (t) => {
   const { store } = startVirtual(t);
@@ -10,7 +11,7 @@ test('below feature level 3, a newer feature is refused with the command that ra
   store.log.level = 2;
   const message =
     /^a priority or a tenant needs feature level 3, but store 1 is at level 2: .* "phxqueue cluster upgrade"$/;
-  t.like(t.throws(check, { message }), { reason: 'upgrade_required' });
+  like(t, t.throws(check, { message }), { reason: 'upgrade_required' });
 });
 
 test('below feature level 3, priorities, tenants and their settings are refused, and their defaults are accepted', async (t) => {
@@ -20,15 +21,15 @@ test('below feature level 3, priorities, tenants and their settings are refused,
   await run(client.catalog.putGroup('jobs', 'audit', { tenant_rate_per_s: 0 }));
   const body = Uint8Array.of(1);
   for (const fields of [{ priority: 9 }, { tenant: 'a' }]) {
-    t.like(await run(client.send('jobs', [{ body, ...fields }])), [{ error: { reason: 'upgrade_required' } }]);
+    like(t, await run(client.send('jobs', [{ body, ...fields }])), [{ error: { reason: 'upgrade_required' } }]);
   }
-  t.like(await run(client.send('jobs', [{ body, priority: 4 }])), [{ duplicate: false }]);
+  like(t, await run(client.send('jobs', [{ body, priority: 4 }])), [{ duplicate: false }]);
   for (const change of [
     () => client.catalog.updateQueue('jobs', { tenant_concurrency: 1 }),
     () => client.catalog.putGroup('jobs', 'audit', { tenant_rate_per_s: 1 }),
     () => client.admin.purgeMatching('jobs', 'audit', { key: 'k' }),
   ]) {
-    t.like(await t.throwsAsync(run<unknown>(change())), { reason: 'upgrade_required' });
+    like(t, await t.throwsAsync(run<unknown>(change())), { reason: 'upgrade_required' });
   }
   t.deepEqual((await run(client.catalog.getQueue('jobs'))).groups[1]?.overrides?.fields, []);
 });
@@ -47,10 +48,10 @@ test('below feature level 4, the controls over jobs are refused, and their defau
   const call = store.queues.connection.callPartition.bind(store.queues.connection);
   for (const fields of [{ dedup_mode: 'pending' }, { dedup_mode: 'replace' }, { retry: { max_attempts: 1 } }]) {
     const messages = [{ ...message, ...fields }];
-    t.like(await run(client.send('jobs', messages)), [{ error: refused }]);
+    like(t, await run(client.send('jobs', messages)), [{ error: refused }]);
     const sends = [messages.map((each) => ({ queue: 'jobs', message: each }))];
-    t.like(await run(client.leases.ack('jobs', receipts, { sends })), [refused]);
-    t.like(await t.throwsAsync(run(call('Send', { queue, index: 0 }, { messages }))), refused);
+    like(t, await run(client.leases.ack('jobs', receipts, { sends })), [refused]);
+    like(t, await t.throwsAsync(run(call('Send', { queue, index: 0 }, { messages }))), refused);
   }
   for (const change of [
     () => client.catalog.updateQueue('jobs', { concurrency: 1 }),
@@ -65,7 +66,7 @@ test('below feature level 4, the controls over jobs are refused, and their defau
     () => call('ListMessages', { queue, index: 0 }, { state: 'settled', limit: 1 }),
     () => store.queues.connection.callCatalog('UpdateQueue', { name: 'jobs', settings: toPatch({ concurrency: 1 }) }),
   ]) {
-    t.like(await t.throwsAsync(run<unknown>(change())), refused);
+    like(t, await t.throwsAsync(run<unknown>(change())), refused);
   }
   t.deepEqual(queue.groups[1]?.overrides?.fields, []);
   t.deepEqual(await run(client.leases.ack('jobs', receipts)), [null]);

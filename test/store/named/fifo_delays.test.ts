@@ -1,8 +1,8 @@
 /** The order of a key in a FIFO queue of SQS, when the queue's delay is lowered. */
 import test, { type ExecutionContext } from 'ava';
 import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sender.js';
+import { startVirtual } from '../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from './fixture.js';
-import { startVirtual } from './master/background/virtual_store.js';
 
 /** Sends "first" while the queue has `delay_ms`, and then sets the delay to 0. */
 async function startLowered(t: ExecutionContext, name: string, delay_ms: number) {

@@ -1,4 +1,5 @@
 import test from 'ava';
+import { like } from '../../support/like.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll, startQueues } from './fixture.js';
 
 test('a message is sent, retried, dead-lettered, redriven and acknowledged under one id', async (t) => {
@@ -7,15 +8,15 @@ test('a message is sent, retried, dead-lettered, redriven and acknowledged under
   const [id] = await sendAll(client, 'orders', message('a', { key: 'k', delay_ms: 20 }));
   for (const attempt of [1, 2]) {
     const received = await receiveAll(client, 'orders', 1);
-    t.like(received[0], { id, attempt, key: 'k' });
+    like(t, received[0], { id, attempt, key: 'k' });
     t.deepEqual(await client.leases.nack('orders', receiptsOf(received), { reason: `error ${attempt}` }), [null]);
   }
-  t.like((await client.admin.listMessages('orders', { state: 'dead' })).messages, [{ id, reason: 'error 2' }]);
+  like(t, (await client.admin.listMessages('orders', { state: 'dead' })).messages, [{ id, reason: 'error 2' }]);
   t.is(await client.admin.redrive('orders', 'default', { all: true }), 1);
   const received = await receiveAll(client, 'orders', 1);
-  t.like(received[0], { id, attempt: 1 });
+  like(t, received[0], { id, attempt: 1 });
   t.deepEqual(await client.leases.ack('orders', receiptsOf(received)), [null]);
-  t.like(await client.admin.stats('orders'), {
+  like(t, await client.admin.stats('orders'), {
     sent: 1,
     groups: [{ ready: 0, dead: 0, received: 3, acknowledged: 1 }],
   });
@@ -40,8 +41,8 @@ test('a message whose leases expire moves to the dead_letter_queue', async (t) =
   await client.catalog.createQueue('jobs', { lease_ms: 20, max_attempts: 1, dead_letter_queue: 'failed' });
   const [id] = await sendAll(client, 'jobs', message('a'));
   await receiveAll(client, 'jobs', 1);
-  t.like(await receiveAll(client, 'failed', 1), [{ origin: { queue: 'jobs', id, reason: 'the lease expired' } }]);
+  like(t, await receiveAll(client, 'failed', 1), [{ origin: { queue: 'jobs', id, reason: 'the lease expired' } }]);
   await t.throwsAsync(client.catalog.deleteQueue('failed'), { message: /dead_letter_queue of "jobs"/ });
   await client.catalog.deleteQueue('jobs');
-  t.like((await client.catalog.listQueues()).queues, [{ name: 'failed' }, { name: 'pub-1' }]);
+  like(t, (await client.catalog.listQueues()).queues, [{ name: 'failed' }, { name: 'pub-1' }]);
 });

@@ -12,6 +12,7 @@ import {
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
 import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sender.js';
+import { like } from '../../support/like.js';
 import { STORE_ID, TOPIC_ID } from '../requests.js';
 import { bodiesOf, message, sendAll, startQueues } from './fixture.js';
 import { assertRefused, connectThrough, HOUR_MS, numbered, shareStore } from './shared_store.js';
@@ -177,7 +178,7 @@ test.serial('a client recovers after its cluster was replaced by one with the sa
   await store.cluster.close();
   t.teardown(() => store.cluster.startAll());
   addrs = replacement.cluster.addresses;
-  t.like((await sender.send('q', [message('a')]))[0]?.error, { reason: 'wrong_store' });
+  like(t, (await sender.send('q', [message('a')]))[0]?.error, { reason: 'wrong_store' });
   await sendAll(sender, 'q', message('b'));
   t.deepEqual(bodiesOf(await worker.receive('q')), ['b']);
 });
@@ -200,5 +201,5 @@ test.serial('accepts a request that is exactly at every limit', async (t) => {
   const [received] = await client.receive(name, options);
   const results = await client.leases.nack(name, Array(1_000).fill(received?.receipt), { delay_ms: DELAY_MS_MAX });
   t.deepEqual(results, Array(1_000).fill(null));
-  t.like(await store.countsOf(name), { delayed: 1_000 });
+  like(t, await store.countsOf(name), { delayed: 1_000 });
 });

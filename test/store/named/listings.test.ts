@@ -6,17 +6,17 @@ import { parseMessageId } from '../../../src/ts/protocol/queues/ids.js';
 import { LISTED_STATES, OUTCOMES } from '../../../src/ts/protocol/queues/methods.js';
 import { NamedQueues } from '../../../src/ts/store/named/named_queues.js';
 import type { ListOptions } from '../../../src/ts/store_client/queues/message_pages.js';
-import { Random } from '../../sim/random.js';
+import { Random } from '../../support/random.js';
 import { SEED } from '../../support/seeded.js';
-import { IS_FULL } from '../../support/tiers.js';
+import { IS_SOAK } from '../../support/tiers.js';
+import { startVirtual } from '../../support/virtual_store.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { TOPIC_ID } from '../requests.js';
 import { message, receiveAll, sendAll } from './fixture.js';
-import { startVirtual } from './master/background/virtual_store.js';
 import { definitionOf } from './schedules/fixture.js';
 import { limitsOf, watchBounds } from './small_limits.js';
 
-const QUEUES = IS_FULL ? 12 : 2;
+const QUEUES = IS_SOAK ? 12 : 2;
 const ACTIONS = 120;
 const PAGE_SIZES = [1, 2, 5, 1_000];
 const [KEYS, TENANTS, STEPS, REASONS] = [
@@ -224,8 +224,8 @@ for (let seed = SEED; seed < SEED + QUEUES; seed += 1) {
           .sort(options.state === 'settled' ? byEnd : byPlace);
         const expected = (options.order === 'desc' ? selected.reverse() : selected).map(({ id }) => id);
         // The quick tier takes one size, and leaves out most listings that must be empty.
-        if (!IS_FULL && expected.length === 0 && random.chance(0.8)) continue;
-        for (const limit of IS_FULL ? PAGE_SIZES : [random.pick(PAGE_SIZES)])
+        if (!IS_SOAK && expected.length === 0 && random.chance(0.8)) continue;
+        for (const limit of IS_SOAK ? PAGE_SIZES : [random.pick(PAGE_SIZES)])
           t.deepEqual(await list(options, limit), expected, JSON.stringify({ limit, ...options }));
       }
       for (const limit of PAGE_SIZES) {

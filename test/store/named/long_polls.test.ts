@@ -3,6 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/environment.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
+import { like } from '../../support/like.js';
 import { STORE_ID, TOPIC_ID } from '../requests.js';
 import { bodiesOf, connect, message, receiptsOf, sendAll, startQueues } from './fixture.js';
 import { assertRefused, connectThrough, keyOfPartition, latch, numbered, shareStore } from './shared_store.js';
@@ -45,7 +46,7 @@ test.serial('a send to any partition wakes a receive', async (t) => {
     const waiting = worker.receive(name, LONG);
     await untilWatches(1);
     const [id] = await sendAll(store.client, name, message('a', { key: keyOfPartition(queue, index) }));
-    t.like(await waiting, [{ id }]);
+    like(t, await waiting, [{ id }]);
   }
 });
 
@@ -127,7 +128,7 @@ test.serial('a client that gave up its receive does not keep a message from the 
   abort.abort();
   await t.throwsAsync(aborted, { code: 'ABORTED' });
   await sendAll(store.client, name, message('a'));
-  t.like(await waiting, [{ attempt: 1 }]);
+  like(t, await waiting, [{ attempt: 1 }]);
 });
 
 test.serial('deleting a group or a queue ends the receives that wait for it', async (t) => {
@@ -173,7 +174,7 @@ for (const [partitions, long_poll] of [
     await untilWatches(1);
     await worker.close();
     await Promise.all([waiting, ended.opened]);
-    t.like(outcome, { code: 'ABORTED' });
+    like(t, outcome, { code: 'ABORTED' });
   });
 
   test.serial(`a receive that waits in a ${long_poll} through a failover is served by the new master`, async (t) => {
@@ -193,6 +194,6 @@ for (const [partitions, long_poll] of [
     for (const replica of partitions === 1 ? [master] : [0, 1, 2]) await untilWatches(1, cluster, replica);
     await sender.leases.extend('jobs', held, { lease_ms: 500 });
     await cluster.store(master).halt();
-    t.like(await waiting, [{ attempt: 2 }]);
+    like(t, await waiting, [{ attempt: 2 }]);
   });
 }

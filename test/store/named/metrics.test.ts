@@ -3,8 +3,9 @@ import test, { type ExecutionContext } from 'ava';
 import { Registry } from 'prom-client';
 import { ReplicaMetrics } from '../../../src/ts/replica/metrics.js';
 import { observeNamedQueues } from '../../../src/ts/store/named/metrics.js';
+import { like } from '../../support/like.js';
+import { startVirtual, type VirtualStore } from '../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from './fixture.js';
-import { startVirtual, type VirtualStore } from './master/background/virtual_store.js';
 import { startMoves } from './moves/fixture.js';
 
 /** Resolves to the values of a metric for the queue "jobs", by group. */
@@ -65,8 +66,8 @@ test('below feature level 5, a move records no counts', async (t) => {
   const { cluster, source, target, move } = await startWithDeadLetters(t, [2]);
   for (const { log } of cluster.stores) log.level = 4;
   await move([2, 3]);
-  t.like([...source.state.placements.values()], [{ counts_at_departure: { length: 0 } }]);
-  t.like([...target.state.placements.values()], [{ counts_at_arrival: { length: 0 } }]);
+  like(t, [...source.state.placements.values()], [{ counts_at_departure: { length: 0 } }]);
+  like(t, [...target.state.placements.values()], [{ counts_at_arrival: { length: 0 } }]);
 });
 
 /** Creates a queue in two Paxos groups. `halt` lets only one further command with this operation through. */

@@ -1,6 +1,6 @@
 import test from 'ava';
+import { startVirtual } from '../../support/virtual_store.js';
 import { message, sendAll } from './fixture.js';
-import { startVirtual } from './master/background/virtual_store.js';
 
 test('receives without a wait reach a partition whose master always answers later than another', async (t) => {
   const { cluster, clock, client, run } = startVirtual(t);

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { sleep } from '../../../src/ts/common/environment.js';
+import { startVirtual } from '../../support/virtual_store.js';
 import { message, sendAll } from './fixture.js';
-import { startVirtual } from './master/background/virtual_store.js';
 
 test('a purge of a tenant takes as many steps as it needs for the messages that fall due after its start', async (t) => {
   const { clock, client, store, run } = startVirtual(t);

@@ -1,30 +1,15 @@
 /** The push settings in the catalog, on a store in virtual time. Nothing here connects to a URL. */
 import { inspect } from 'node:util';
-import test, { type ExecutionContext } from 'ava';
-import { PUSH_GROUPS_MAX } from '../../../src/ts/protocol/queues/push.js';
+import test from 'ava';
 import { CATALOG_GROUP } from '../../../src/ts/store/named/replicated/catalog/feature.js';
 import { Catalog } from '../../../src/ts/store/named/replicated/catalog/state.js';
-import { fullTest } from '../../support/tiers.js';
-import { startVirtual } from './master/background/virtual_store.js';
-
-const SECRET = `whsec_${'A'.repeat(32)}`;
-const credentials = { headers: [{ name: 'x-token', value: 'hidden-value' }] };
-const PUSH = { url: 'http://127.0.0.1:1/', concurrency: 1, timeout_ms: 1, credentials };
-
-async function start(t: ExecutionContext, level = 3) {
-  const virtual = startVirtual(t);
-  const { store, client, run } = virtual;
-  store.log.level = level;
-  await run(client.catalog.createQueue('jobs'));
-  const setPush = (fields: object = {}, queue = 'jobs', group = 'default') =>
-    run(client.catalog.setPush({ queue, group, push: { ...PUSH, ...fields }, random_secret: SECRET }));
-  return { ...virtual, setPush };
-}
+import { like } from '../../support/like.js';
+import { credentials, PUSH, SECRET, start } from './push_setup.js';
 
 test('below feature level 3, a group cannot push', async (t) => {
   const { client, run, setPush } = await start(t, 2);
   const before = await run(client.catalog.getQueue('jobs'));
-  t.like(await t.throwsAsync(setPush()), { reason: 'upgrade_required' });
+  like(t, await t.throwsAsync(setPush()), { reason: 'upgrade_required' });
   t.deepEqual(await run(client.catalog.getQueue('jobs')), before);
 });
 
@@ -51,7 +36,7 @@ test("the credentials are in the catalog's snapshot, but in no partition and no 
     t.notRegex(inspect(each, { depth: null }), /whsec_|x-token|hidden-value/);
   }
   const restored = Catalog.decode(Buffer.concat(context.options.machine.features(CATALOG_GROUP).catalog.encode()));
-  t.like(restored.get('jobs')?.groups[0]?.push?.credentials, { secret: SECRET, ...credentials });
+  like(t, restored.get('jobs')?.groups[0]?.push?.credentials, { secret: SECRET, ...credentials });
 });
 
 test('only a receive with the current revision of the push settings gets messages', async (t) => {
@@ -65,20 +50,7 @@ test('only a receive with the current revision of the push settings gets message
   t.is(same, old, 'the same settings change nothing');
   await run(client.send('jobs', [{ body: Uint8Array.of(1) }]));
   for (const push_revision of [0, old]) {
-    t.like(await t.throwsAsync(run(client.receive('jobs', { push_revision }))), { reason: 'group_pushes' });
+    like(t, await t.throwsAsync(run(client.receive('jobs', { push_revision }))), { reason: 'group_pushes' });
   }
-  t.like(await run(client.receive('jobs', { push_revision: current })), [{ attempt: 1 }]);
-});
-
-fullTest('refuses a push beyond the limit of the cluster, until another one ends', async (t) => {
-  const { client, run, setPush } = await start(t);
-  const groups = Array.from({ length: 10 }, (_, index) => `g${index}`);
-  for (let number = 0; number < PUSH_GROUPS_MAX / groups.length; number += 1) {
-    await run(client.catalog.createQueue(`q${number}`, { groups }));
-    for (const group of groups) await setPush({}, `q${number}`, group);
-  }
-  t.like(await t.throwsAsync(setPush()), { reason: 'too_many_groups' });
-  await setPush({ concurrency: 2 }, 'q0', 'g0');
-  await run(client.catalog.deleteGroup('q0', 'g0'));
-  await t.notThrowsAsync(setPush());
+  like(t, await run(client.receive('jobs', { push_revision: current })), [{ attempt: 1 }]);
 });

@@ -7,8 +7,9 @@ import { RetCode, retCodeName, TransportResult } from '../../../src/ts/protocol/
 import type { RpcReply } from '../../../src/ts/rpc/client/call.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { SEND_BODY_BYTES_MAX } from '../../../src/ts/store/named/service.js';
+import { like } from '../../support/like.js';
 import { fc } from '../../support/seeded.js';
-import { IS_FULL } from '../../support/tiers.js';
+import { IS_SOAK } from '../../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { addBody, testItem } from '../requests.js';
 import { bodiesOf, message, sendAll } from './fixture.js';
@@ -41,7 +42,7 @@ async function outcomeOf(method: QueueMethod, request: object): Promise<string> 
 const validRequests = async () => prepareRequests(store.client, await store.newQueue(), call);
 
 const METHODS = Object.keys(QUEUE_METHODS) as QueueMethod[];
-const RUNS = IS_FULL ? 1_000 : 12;
+const RUNS = IS_SOAK ? 1_000 : 12;
 
 test.serial('Add and Get refuse the number of a partition', async (t) => {
   const { name, target } = await validRequests();
@@ -49,7 +50,7 @@ test.serial('Add and Get refuse the number of a partition', async (t) => {
   const get = encode('GetRequest', { ...target, consumer_group_id: 1, limit: 10 });
   t.is((await call('Add', addBody(target.queue_id ?? 0, [testItem('a')]))).result, RetCode.RANGE_PUB);
   t.is((await call('Get', get)).result, RetCode.RANGE_PUB);
-  t.like(await store.client.admin.stats(name), { sent: 4 });
+  like(t, await store.client.admin.stats(name), { sent: 4 });
 });
 
 test.serial('the store checks the limits of a send itself', async (t) => {
@@ -63,7 +64,7 @@ test.serial('the store checks the limits of a send itself', async (t) => {
   t.is(await send({ producer_id: 1n, sequences: [1] }), 'invalid_argument');
   t.is(await send({ target: { ...target, cluster_id: 1 } }), 'wrong_store');
   t.is((await call('Send', new Uint8Array(SEND_BODY_BYTES_MAX + 1))).result, RetCode.SIZE_TOO_LARGE);
-  t.like(await store.client.admin.stats(name), { sent: 4 });
+  like(t, await store.client.admin.stats(name), { sent: 4 });
 });
 
 test.serial('the store checks the messages of an ack and the numbers of a source itself', async (t) => {
@@ -83,7 +84,7 @@ test.serial('the store checks the messages of an ack and the numbers of a source
     const durable_source = { id: 's', last_sequence: 5, ...source };
     t.is(await outcomeOf('Send', { target, messages: [{}], sequences: [5], durable_source }), 'invalid_argument');
   }
-  t.like(await store.client.admin.stats(name), { sent: 4, waiting_sends: 0, groups: [{ acknowledged: 0 }] });
+  like(t, await store.client.admin.stats(name), { sent: 4, waiting_sends: 0, groups: [{ acknowledged: 0 }] });
 });
 
 test.serial('refuses a request with too many elements before it decodes them', async (t) => {

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
-import { fullTest } from '../../support/tiers.js';
+import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { bodiesOf, connect, message, receiptsOf, receiveAll, sendAll } from './fixture.js';
 import { assertRefused, connectThrough, loseFirstReply, numbered, shareStore } from './shared_store.js';
@@ -40,17 +40,7 @@ test('per_key delivers several messages of a key together, and a nack withdraws 
   await assertRefused(t, (await client.leases.ack(name, receipts.slice(2)))[0], 'lease_lost');
   const again = await client.receive(name, { max: 10, per_key: 3 });
   t.deepEqual(bodiesOf(again), ['1', '2', '3']);
-  t.like(again, [{ attempt: 2 }, { attempt: 1 }, { attempt: 1 }]);
-});
-
-fullTest('a receive that does not wait finds a message behind 25,000 of a blocked key', async (t) => {
-  const { client } = store;
-  const name = await store.newQueue();
-  const batch = numbered(1_000).map(() => ({ key: 'blocked' }));
-  for (const _ of numbered(25)) await sendAll(client, name, ...batch);
-  await client.receive(name);
-  await sendAll(client, name, message('free'));
-  t.deepEqual(bodiesOf(await client.receive(name)), ['free']);
+  like(t, again, [{ attempt: 2 }, { attempt: 1 }, { attempt: 1 }]);
 });
 
 test('a repeated request id returns the same leases from any client, until they are settled', async (t) => {
@@ -63,7 +53,7 @@ test('a repeated request id returns the same leases from any client, until they 
   for (const wait_ms of [0, 0, 60_000]) {
     t.deepEqual(await connect(t, store.cluster).receive(name, { wait_ms, ...options }), first);
   }
-  t.like(await store.countsOf(name), { in_flight: 2, received: 2 });
+  like(t, await store.countsOf(name), { in_flight: 2, received: 2 });
   await client.leases.ack(name, receiptsOf(first));
   t.false((await client.receive(name, options)).some(({ id }) => id === first[0]?.id));
 });
@@ -73,7 +63,7 @@ test('a receive whose reply is lost gets the same leases from its retry', async 
   await sendAll(store.client, name, message('a'), message('b'));
   const received = await connectThrough(t, store.cluster, loseFirstReply('Lease')).receive(name);
   t.deepEqual(bodiesOf(received), ['a']);
-  t.like(await store.countsOf(name), { ready: 1, in_flight: 1, received: 1 });
+  like(t, await store.countsOf(name), { ready: 1, in_flight: 1, received: 1 });
 });
 
 for (const action of ['ack', 'nack', 'extend', 'release'] as const) {
@@ -85,7 +75,7 @@ for (const action of ['ack', 'nack', 'extend', 'release'] as const) {
       null,
     ]);
     const counted = { ack: 'acknowledged', nack: 'dead', extend: 'in_flight', release: 'ready' }[action];
-    t.like(await store.countsOf(name), { acknowledged: 0, dead: 0, in_flight: 0, ready: 0, [counted]: 1 });
+    like(t, await store.countsOf(name), { acknowledged: 0, dead: 0, in_flight: 0, ready: 0, [counted]: 1 });
   });
 
   test(`${action} with the receipt of an earlier delivery leaves the later one alone`, async (t) => {
@@ -95,7 +85,7 @@ for (const action of ['ack', 'nack', 'extend', 'release'] as const) {
     const expired = receiptsOf(await client.receive(name, { lease_ms: 1 }));
     await receiveAll(client, name, 1);
     await assertRefused(t, (await client.leases[action](name, expired))[0], 'lease_lost');
-    t.like(await store.countsOf(name), { in_flight: 1, acknowledged: 0 });
+    like(t, await store.countsOf(name), { in_flight: 1, acknowledged: 0 });
   });
 }
 
@@ -125,8 +115,8 @@ test('one call settles receipts of several partitions and groups, and rejects fo
     results.map((error) => error?.reason),
     [...invalid.map(() => 'invalid_receipt'), ...own.map(() => undefined)],
   );
-  t.like((await client.admin.stats(name)).groups, [{ acknowledged: 9 }, { acknowledged: 9 }]);
-  t.like(await store.countsOf(other), { in_flight: 1 });
+  like(t, (await client.admin.stats(name)).groups, [{ acknowledged: 9 }, { acknowledged: 9 }]);
+  like(t, await store.countsOf(other), { in_flight: 1 });
 });
 
 for (const is_lost of [false, true]) {
@@ -142,7 +132,7 @@ for (const is_lost of [false, true]) {
       return reply;
     });
     await t.throwsAsync(client.receive(name, { signal: abort.signal }), { code: 'ABORTED' });
-    t.like(await store.client.receive(name), [{ attempt: 1 }]);
+    like(t, await store.client.receive(name), [{ attempt: 1 }]);
   });
 }
 

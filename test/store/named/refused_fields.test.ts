@@ -7,7 +7,7 @@ import { PhxError } from '../../../src/ts/errors.js';
 import { hasReason } from '../../../src/ts/protocol/queues/errors.js';
 import { QUEUE_METHODS, type QueueMethod } from '../../../src/ts/protocol/queues/methods.js';
 import { SingleCaller } from '../../../src/ts/rpc/server/direct_caller.js';
-import { startVirtual } from './master/background/virtual_store.js';
+import { startVirtual } from '../../support/virtual_store.js';
 import { callService } from './master/fixture.js';
 import { changesOf, prepareRequests } from './raw_requests.js';
 import { recordedLines } from './recorded.js';

@@ -4,8 +4,9 @@ import { mapOfList } from '../../../src/ts/protocol/cluster_map.js';
 import { listOfAddresses } from '../../../src/ts/protocol/member_list.js';
 import { topologyOfMap } from '../../../src/ts/store_client/operator/cluster_map.js';
 import { StoreLevels } from '../../../src/ts/store_client/queues/store_levels.js';
+import { like } from '../../support/like.js';
+import { startVirtual } from '../../support/virtual_store.js';
 import { message, sendAll } from './fixture.js';
-import { startVirtual } from './master/background/virtual_store.js';
 import { startMoves } from './moves/fixture.js';
 import { assertRefused } from './shared_store.js';
 
@@ -40,7 +41,7 @@ test('a waiting send reaches a queue that was created again after the backup', a
   await clock.advance(1_000);
   notice();
   const [id] = await run(sending);
-  t.like(await run(client.receive('jobs')), [{ id }]);
+  like(t, await run(client.receive('jobs')), [{ id }]);
 });
 
 test('a waiting send fails if its queue is newer than the backup', async (t) => {
@@ -73,7 +74,7 @@ test('an ack fails if its group is newer than the backup', async (t) => {
   const acking = client.leases.ack('jobs', [receipt]);
   await clock.advance(1_000);
   notice();
-  t.like(await run(acking), [{ reason: 'group_not_found' }]);
+  like(t, await run(acking), [{ reason: 'group_not_found' }]);
 });
 
 test('a send finds a partition whose new store the restored cluster lacks', async (t) => {

@@ -1,6 +1,7 @@
 /** One store goes back to a backup, while the others keep what they have got since. */
 import test, { type ExecutionContext } from 'ava';
 import { RestorePause } from '../../../src/ts/store/backup/pause.js';
+import { like } from '../../support/like.js';
 import { bodiesOf, receiptsOf } from './fixture.js';
 import { startMoves } from './moves/fixture.js';
 import { assertRefused } from './shared_store.js';
@@ -40,7 +41,7 @@ test('a restored dead letter reaches a dead-letter queue that has stored a later
   await clock.advance(SETTLE_MS);
   const messages = await failed();
   t.deepEqual(bodiesOf(messages), ['b', 'a']);
-  t.like(messages[1], { origin: { reason: 'declined', attempts: 1 } });
+  like(t, messages[1], { origin: { reason: 'declined', attempts: 1 } });
 });
 
 for (const [level, is_renumbered] of [
@@ -125,7 +126,7 @@ test('the later groups of another store win over those of a restored partition o
   await run(client.catalog.putGroup('jobs', 'v2'));
   restore();
   await clock.advance(SETTLE_MS);
-  for (const store of [first, source]) t.like(store.partition('jobs').queue.groups, [{ name: 'v1' }, { name: 'v2' }]);
+  for (const store of [first, source]) like(t, store.partition('jobs').queue.groups, [{ name: 'v1' }, { name: 'v2' }]);
 });
 
 test('an unfinished change in a restored catalog does not replace the later groups of a partition', async (t) => {
@@ -194,7 +195,7 @@ test('a group of a restored catalog pushes only to the URL that it had last, and
   restore(new RestorePause());
   await clock.advance(SETTLE_MS);
   const [same, changed] = catalog().get('jobs')?.groups ?? [];
-  t.like(same, { paused: true, push: { credentials: { secret: `whsec_${'A'.repeat(32)}` } } });
-  t.like(changed, { paused: false, push: undefined });
+  like(t, same, { paused: true, push: { credentials: { secret: `whsec_${'A'.repeat(32)}` } } });
+  like(t, changed, { paused: false, push: undefined });
   t.is(source.partition('jobs').group(3).backlog_count, 1);
 });

@@ -5,9 +5,9 @@ import { formatMessageId } from '../../../src/ts/protocol/queues/ids.js';
 import { DEFAULT_PRIORITY } from '../../../src/ts/protocol/queues/limits.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { SEND_WORK_MAX, SendThrottle, workOf } from '../../../src/ts/store/named/master/methods/send_throttle.js';
+import { holdSends, startVirtual } from '../../support/virtual_store.js';
 import { TOPIC_ID } from '../requests.js';
 import { message, sendAll } from './fixture.js';
-import { holdSends, startVirtual } from './master/background/virtual_store.js';
 
 test('large sends to a queue with many groups are proposed one at a time, and another queue does not wait', async (t) => {
   const { client, store, run } = startVirtual(t);

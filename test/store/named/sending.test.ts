@@ -1,15 +1,14 @@
 import { randomBytes } from 'node:crypto';
 import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
-import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../../src/ts/protocol/queues/limits.js';
-import { fullTest } from '../../support/tiers.js';
+import { BODY_BYTES_MAX } from '../../../src/ts/protocol/queues/limits.js';
+import { like } from '../../support/like.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from './fixture.js';
 import {
   assertRefused,
   connectThrough,
   HOUR_MS,
   keyOfPartition,
-  latch,
   loseFirstReply,
   numbered,
   shareStore,
@@ -64,7 +63,7 @@ test('messages have distinct UUIDs, rising sequence numbers, and the times of th
   for (const id of ids) t.regex(id, /^[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/);
   t.is(new Set([...ids, ...others]).size, 3);
   const received = await client.receive(name, { max: 2 });
-  t.like(received, [
+  like(t, received, [
     { id: ids[0], sequence_number: 1, dedup_id: '' },
     { id: ids[1], sequence_number: 2, dedup_id: 'b' },
   ]);
@@ -72,7 +71,7 @@ test('messages have distinct UUIDs, rising sequence numbers, and the times of th
   const times = [before_ms, sent_at_ms, first_received_at_ms, Date.now()];
   t.deepEqual(times, times.toSorted());
   await client.leases.nack(name, receiptsOf(received), { delay_ms: 5 });
-  t.like(await receiveAll(client, name, 1), [{ id: ids[0], attempt: 2, sent_at_ms, first_received_at_ms }]);
+  like(t, await receiveAll(client, name, 1), [{ id: ids[0], attempt: 2, sent_at_ms, first_received_at_ms }]);
 });
 
 test('messages without a key spread over all partitions, and each is delivered once', async (t) => {
@@ -99,7 +98,7 @@ test('a dedup_id is stored once, whichever clients send it', async (t) => {
   t.is(all.length, 16);
   t.is(new Set(all.map(({ id }) => id)).size, 2);
   t.is(all.filter(({ duplicate }) => !duplicate).length, 2);
-  t.like(await store.client.admin.stats(name), { sent: 2 });
+  like(t, await store.client.admin.stats(name), { sent: 2 });
 });
 
 test("a message's own delay replaces the queue's default delay", async (t) => {
@@ -114,7 +113,7 @@ test("a message's own delay replaces the queue's default delay", async (t) => {
     message('at', { deliver_at_ms: Date.now() + HOUR_MS }),
   );
   t.deepEqual(bodiesOf(await store.client.receive(name, { max: 10 })), ['now', 'past']);
-  t.like(await store.countsOf(name), { delayed: 2 });
+  like(t, await store.countsOf(name), { delayed: 2 });
 });
 
 test('a send whose reply is lost is stored once, and is not reported as a duplicate', async (t) => {
@@ -139,26 +138,7 @@ test('another client can repeat a send with the same producer numbers, until the
   for (const { error } of await store.client.send(name, batch, { producer })) {
     await assertRefused(t, error, 'sequence_settled');
   }
-  t.like(await store.client.admin.stats(name), { sent: 200 });
-});
-
-fullTest('a send succeeds although 17,000 later messages of its client try to overtake it', async (t) => {
-  const name = await store.newQueue();
-  const overtaken = latch();
-  let [started, finished] = [0, 0];
-  const client = connectThrough(t, store.cluster, async (method, forward) => {
-    if (method !== 'Send') return forward();
-    started += 1;
-    if (started === 1) return overtaken.opened.then(forward);
-    return forward().finally(() => {
-      finished += 1;
-      if (finished === started - 1) overtaken.open();
-    });
-  });
-  await client.catalog.getQueue(name);
-  const batch = numbered(BATCH_MESSAGES_MAX).map(() => ({}));
-  await Promise.all(numbered(18).map(() => sendAll(client, name, ...batch)));
-  t.like(await store.client.admin.stats(name), { sent: 18_000 });
+  like(t, await store.client.admin.stats(name), { sent: 200 });
 });
 
 test('a full partition refuses its part of a send, and the other partitions store theirs', async (t) => {
@@ -171,11 +151,11 @@ test('a full partition refuses its part of a send, and the other partitions stor
     results.map(({ error }) => error?.reason),
     ['queue_full', undefined, 'queue_full'],
   );
-  t.like(results[0]?.error, { retryable: true, outcome_unknown: false });
+  like(t, results[0]?.error, { retryable: true, outcome_unknown: false });
   await assertRefused(t, (await client.send(name, [large(1)]))[0]?.error, 'queue_full');
   await client.leases.ack(name, receiptsOf(await client.receive(name)));
   await sendAll(client, name, large(1));
-  t.like(await client.admin.stats(name), { sent: 2 });
+  like(t, await client.admin.stats(name), { sent: 2 });
 });
 
 test('a message that exceeds the max_bytes of an empty queue is refused for good', async (t) => {
@@ -195,6 +175,6 @@ test('a failed send has an unknown outcome only if a request may have reached th
     });
     await client.catalog.getQueue(name);
     const [result] = await client.send(name, [message('a')], { timeout_ms: 50 });
-    t.like(result?.error, { reason: 'unavailable', retryable: true, outcome_unknown: code !== 'RPC_CONNECT' });
+    like(t, result?.error, { reason: 'unavailable', retryable: true, outcome_unknown: code !== 'RPC_CONNECT' });
   }
 });

@@ -8,6 +8,7 @@ import { type RpcAddress, RpcClient } from '../../../src/ts/rpc/client/client.js
 import type { NewQueueSettings } from '../../../src/ts/store_client/queues/catalog_client.js';
 import { partitionOfKey } from '../../../src/ts/store_client/queues/partitioning.js';
 import { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
+import { like } from '../../support/like.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { STORE_ID, TOPIC_ID } from '../requests.js';
 import type { StoreCluster, StoreClusterOptions } from '../store_fixture.js';
@@ -90,7 +91,7 @@ export function loseFirstReply(of: string): Interceptor {
 export async function assertRefused(t: ExecutionContext, outcome: unknown, reason: QueueErrorReason, detail = /./) {
   const error = await Promise.resolve(outcome).catch((thrown) => thrown);
   t.true(error instanceof QueueError, `expected ${reason} matching ${detail}, but got ${error}`);
-  t.like(error, { code: 'QUEUE', reason, outcome_unknown: false });
+  like(t, error, { code: 'QUEUE', reason, outcome_unknown: false });
   t.regex(errorMessage(error), detail);
 }
 

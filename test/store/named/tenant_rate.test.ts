@@ -1,6 +1,6 @@
 import test from 'ava';
+import { startVirtual } from '../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from './fixture.js';
-import { startVirtual } from './master/background/virtual_store.js';
 
 for (const partitions of [1, 4]) {
   test(`a receive finds a tenant that is within its rate before any tick, with ${partitions} partitions`, async (t) => {

@@ -6,8 +6,8 @@ import { END_PRECISION_MS } from '../../../src/ts/store/named/replicated/leases/
 import { hasFutureTimes } from '../../../src/ts/store/named/replicated/time/future_times.js';
 import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/shared/producer_sequences.js';
 import type { NewQueueSettings } from '../../../src/ts/store_client/queues/catalog_client.js';
+import { holdSends, startVirtual } from '../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from './fixture.js';
-import { holdSends, startVirtual } from './master/background/virtual_store.js';
 import { startMoves } from './moves/fixture.js';
 import { refusalOf, START_MS, TestQueue } from './replicated/leases/fixture.js';
 import { definitionOf } from './schedules/fixture.js';

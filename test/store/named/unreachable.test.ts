@@ -5,6 +5,7 @@ import { decode } from '../../../src/ts/protocol/messages.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { Workers } from '../../../src/ts/store/named/master/methods/workers.js';
 import { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
+import { like } from '../../support/like.js';
 import { STORE_ID, TOPIC_ID } from '../requests.js';
 import { bodiesOf, connect, message, sendAll } from './fixture.js';
 import { keyOfPartition, latch, numbered, shareStore } from './shared_store.js';
@@ -97,7 +98,7 @@ test('workers are counted once across clients and partitions, also while they on
   waiting.push(wait(other, 'host', true), wait(other, 'host', true));
   await one.receive(name, { worker: { name: 'b', is_shared: false } });
   await store.cluster.until('four workers count', async () => ((await store.countsOf(name))?.workers ?? 0) >= 4);
-  t.like((await one.admin.stats(name)).groups, [{ workers: 4 }, { workers: 0 }]);
+  like(t, (await one.admin.stats(name)).groups, [{ workers: 4 }, { workers: 0 }]);
   abort.abort();
   await Promise.all(waiting);
 });

@@ -3,8 +3,9 @@ import { BATCH_MESSAGES_MAX, GROUPS_MAX } from '../../../src/ts/common/api_limit
 import { plainWork, SEND_WORK_MAX } from '../../../src/ts/store/named/master/methods/send_throttle.js';
 import { NO_HISTORY, retain } from '../../../src/ts/store/numbered/retention/retention.js';
 import { encodeCursors } from '../../../src/ts/store/state/command.js';
+import { like } from '../../support/like.js';
+import { holdSends, startVirtual } from '../../support/virtual_store.js';
 import { bodiesOf } from '../named/fixture.js';
-import { holdSends, startVirtual } from '../named/master/background/virtual_store.js';
 import { testItem } from '../requests.js';
 import { trimAll } from '../trim_all.js';
 
@@ -72,7 +73,7 @@ test('items are copied once and in order if the old master and the new one both 
   };
   await run(client.catalog.putGroup('pub-1', 'workers'));
   t.deepEqual(await drain(), texts.slice(0, 1_000));
-  t.like(await run(client.admin.stats('pub-1')), { groups: [{ ready: 1_500 }, { ready: 500, in_flight: 1_000 }] });
+  like(t, await run(client.admin.stats('pub-1')), { groups: [{ ready: 1_500 }, { ready: 500, in_flight: 1_000 }] });
   t.is(store.log.count('send'), 3);
 });
 
@@ -127,7 +128,7 @@ test('deleting the last lease group stops the copying and releases the items', a
   await store.add(0, testItem('b'));
   await clock.advance(2_000);
   t.deepEqual([store.log.count('send'), store.state.count], [0, 0]);
-  t.like(await run(client.catalog.getQueue('pub-1')), { queue_uid: 0, groups: [{ name: 'group-1' }] });
+  like(t, await run(client.catalog.getQueue('pub-1')), { queue_uid: 0, groups: [{ name: 'group-1' }] });
   await run(client.catalog.putGroup('pub-1', 'workers'));
   t.deepEqual(await drain(), ['b']);
 });

@@ -6,6 +6,7 @@ import { Producer } from '../../../src/ts/producer/producer.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { FIRST_PARTITION_NUMBER } from '../../../src/ts/protocol/queues/limits.js';
 import { EntryState } from '../../../src/ts/protocol/queues/methods.js';
+import { like } from '../../support/like.js';
 import { LONG_PRODUCER_TIMEOUTS, until } from '../../support/waiting.js';
 import { Caller } from '../caller.js';
 import { bodiesOf, message, receiveAll, startQueues } from '../named/fixture.js';
@@ -40,9 +41,9 @@ test('pubs appear as queues whose settings and cursor groups belong to the files
   const { catalog } = client;
   const names = (await catalog.listQueues()).queues.map(({ name }) => name);
   t.deepEqual(names, ['payments', 'pub-1', 'pub-3', 'pub-4']);
-  t.like(await catalog.getQueue('pub-2'), { name: 'payments', pub_id: 2 });
+  like(t, await catalog.getQueue('pub-2'), { name: 'payments', pub_id: 2 });
   for (const text of ['a', 'b']) await enqueue(1, text);
-  t.like(await client.admin.stats('pub-1'), { sent: 2, groups: [{ name: 'group-1', ready: 2 }] });
+  like(t, await client.admin.stats('pub-1'), { sent: 2, groups: [{ name: 'group-1', ready: 2 }] });
   for (const refused of [
     () => client.receive('pub-1', { group: 'group-1' }),
     () => catalog.putGroup('pub-1', 'group-2'),
@@ -51,7 +52,7 @@ test('pubs appear as queues whose settings and cursor groups belong to the files
     () => catalog.deleteQueue('payments'),
     async () => Promise.reject((await client.send('pub-1', [message('c')]))[0]?.error),
   ]) {
-    t.like(await t.throwsAsync(refused), { reason: 'defined_in_files' });
+    like(t, await t.throwsAsync(refused), { reason: 'defined_in_files' });
   }
 });
 
@@ -64,7 +65,7 @@ test('a lease group sees what a Producer sent, but not the retries and redrives 
   await enqueue(1, 'for group 1', { consumer_group_ids: [1] });
   const received = await receiveAll(client, 'pub-1', 2, WORKERS);
   t.deepEqual(bodiesOf(received), ['for all', 'for group 1']);
-  t.like(received, [{ key: '42', headers: [{ name: 'trace' }] }, { key: '' }]);
+  like(t, received, [{ key: '42', headers: [{ name: 'trace' }] }, { key: '' }]);
 
   const items = [];
   for (let next = NO_CURSOR; items.length < 2; next = items.at(-1)?.cursor_id ?? next) {
@@ -117,12 +118,12 @@ test('a pub and a named queue keep their messages apart although they use the sa
   const caller = new Caller(t, cluster);
   await client.catalog.putGroup('pub-1', 'workers');
   const { queue } = await client.catalog.createQueue('named', { partitions: 1, groups: ['workers'] });
-  t.like(queue.partitions, [{ queue_id }]);
+  like(t, queue.partitions, [{ queue_id }]);
   await caller.add(queue_id, ['pub 1']);
   await client.send('named', [message('named')]);
   await caller.add(queue_id, ['pub 2']);
   t.deepEqual(bodiesOf(await receiveAll(client, 'named', 1, WORKERS)), ['named']);
-  t.like([await client.admin.stats('named'), await client.admin.stats('pub-1')], [{ sent: 1 }, { sent: 2 }]);
+  like(t, [await client.admin.stats('named'), await client.admin.stats('pub-1')], [{ sent: 1 }, { sent: 2 }]);
   await client.catalog.deleteQueue('named');
   t.deepEqual(bodiesOf(await receiveAll(client, 'pub-1', 2, WORKERS)), ['pub 1', 'pub 2']);
   const { items } = await caller.get(queue_id, NO_CURSOR, NO_CURSOR);

@@ -4,9 +4,10 @@ import { encode } from '../../../src/ts/protocol/messages.js';
 import type { AddResult } from '../../../src/ts/store/numbered/add/apply_add.js';
 import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/shared/producer_sequences.js';
 import { encodeAdd } from '../../../src/ts/store/state/command.js';
-import { Random } from '../../sim/random.js';
 import { queueItem } from '../../support/items.js';
-import { startVirtual } from '../named/master/background/virtual_store.js';
+import { like } from '../../support/like.js';
+import { Random } from '../../support/random.js';
+import { startVirtual } from '../../support/virtual_store.js';
 
 const { producers_max, open_total_max, open_max, idle_ms_max } = SEQUENCE_LIMITS;
 const idOf = (producer: number) => producer.toString(16).padStart(16, '0');
@@ -103,7 +104,7 @@ for (const [level, is_duplicate] of [
     await add(2, 2 * idle_ms_max);
     store.checkpoint();
     store.restart();
-    t.like(await send('payments', 1n), [{ duplicate: is_duplicate }]);
-    t.like(await add(1, 2 * idle_ms_max), { items: is_duplicate ? 0 : 1 });
+    like(t, await send('payments', 1n), [{ duplicate: is_duplicate }]);
+    like(t, await add(1, 2 * idle_ms_max), { items: is_duplicate ? 0 : 1 });
   });
 }

@@ -2,6 +2,7 @@ import test from 'ava';
 import { encodeAudit } from '../../../src/ts/store/numbered/reconciliation/command.js';
 import { encodeReplay } from '../../../src/ts/store/numbered/replay/command.js';
 import { CommandKind, decodeCommand, encodeAdd, encodeCursors } from '../../../src/ts/store/state/command.js';
+import { like } from '../../support/like.js';
 
 test('encodes an ADD without copying the request body', (t) => {
   const body = Buffer.from('08e807', 'hex');
@@ -19,7 +20,7 @@ test('encodes an ADD without copying the request body', (t) => {
 test('a sequenced ADD has version 2', (t) => {
   const bytes = Buffer.concat(encodeAdd(1, Buffer.from('08e807', 'hex'), true));
   t.is(bytes[1], 2);
-  t.like(decodeCommand(bytes), { kind: CommandKind.add, timestamp_ms: 1, sequenced: true });
+  like(t, decodeCommand(bytes), { kind: CommandKind.add, timestamp_ms: 1, sequenced: true });
 });
 
 test('CURSORS round-trips', (t) => {

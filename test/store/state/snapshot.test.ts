@@ -31,7 +31,7 @@ import { encodeAdd, encodeCursors, encodeRelease } from '../../../src/ts/store/s
 import { decodeRetention, decodeSnapshot } from '../../../src/ts/store/state/snapshot.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { fc } from '../../support/seeded.js';
-import { IS_FULL } from '../../support/tiers.js';
+import { IS_SOAK } from '../../support/tiers.js';
 import { entriesAfter } from '../index_entries.js';
 import { addBody, STORE_ID, TOPIC_ID, testItem } from '../requests.js';
 import { trimAll } from '../trim_all.js';
@@ -311,9 +311,9 @@ test('a state machine restored from a checkpoint equals one that applied every c
       t.is(snapshotOf(second.machine), snapshotOf(whole.machine));
       t.deepEqual(retentionOf(second.machine), retentionOf(whole.machine));
     }),
-    { numRuns: IS_FULL ? 3_000 : 400 },
+    { numRuns: IS_SOAK ? 3_000 : 400 },
   );
-  const cases_min = IS_FULL ? 10 : 2;
+  const cases_min = IS_SOAK ? 10 : 2;
   t.true(with_delayed > cases_min, `${with_delayed} histories with delayed items`);
   t.true(with_duplicates > cases_min, `${with_duplicates} histories with duplicate items`);
   t.true(audited > cases_min, `${audited} queues whose digests had started`);

@@ -4,7 +4,7 @@
  */
 
 import { errorMessage } from '../../../src/ts/errors.js';
-import { Random } from '../../sim/random.js';
+import { Random } from '../../support/random.js';
 import { SimDisk } from '../sim_disk.js';
 import type { BrokenFiles } from './broken_files.js';
 import { type CrashPoint, entrySpec, Harness, type HarnessOptions, stateSpec } from './harness.js';

@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { type LogEngine, type LogRecord, RecordKind } from '../../../src/ts/wal/engine.js';
 import type { LogFiles } from '../../../src/ts/wal/files.js';
 import { openPortable } from '../../../src/ts/wal/portable.js';
-import { Random } from '../../sim/random.js';
+import { Random } from '../../support/random.js';
 import { identity } from '../fixture.js';
 import type { DiskState, SimDisk } from '../sim_disk.js';
 import { Timers } from '../timers.js';

@@ -3,7 +3,7 @@
  * If few are pending, every subset is generated; otherwise random subsets are. The last kept write of each file is also
  * torn in several ways.
  */
-import type { Random } from '../../sim/random.js';
+import type { Random } from '../../support/random.js';
 import {
   applyNames,
   type DiskState,

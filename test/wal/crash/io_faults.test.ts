@@ -3,8 +3,8 @@
 // simulated disk for each combination of operation, error code and occurrence.
 import test, { type ExecutionContext } from 'ava';
 import { assert, PhxError } from '../../../src/ts/errors.js';
-import { Random } from '../../sim/random.js';
-import { IS_FULL } from '../../support/tiers.js';
+import { Random } from '../../support/random.js';
+import { IS_SOAK } from '../../support/tiers.js';
 import { SimDisk } from '../sim_disk.js';
 import { failIfStuck } from './explorer.js';
 import { entrySpec, Harness, stateSpec } from './harness.js';
@@ -13,7 +13,7 @@ import { sampledImages } from './images.js';
 import type { CallKind, SimCall, SimFailure } from './sim_files.js';
 
 const OCCURRENCES = 50;
-const OCCURRENCE_STEP = IS_FULL ? 1 : 13;
+const OCCURRENCE_STEP = IS_SOAK ? 1 : 13;
 const SEGMENT_BYTES = 8192;
 
 interface Fault {

@@ -3,13 +3,13 @@
 // append must be present, no record may be invented, and the log must accept appends. The quick tier samples the
 // possible disk images; the full tier checks all of them.
 import test from 'ava';
-import { fullTest, IS_FULL } from '../../support/tiers.js';
+import { IS_SOAK } from '../../support/tiers.js';
 import { BROKEN_FILES } from './broken_files.js';
 import { type ExploreOptions, explore, runOnce } from './explorer.js';
 import { WORKLOADS } from './workloads.js';
 
 /** Crash-free runs per workload, each with different durations of the file operations. */
-const INTERLEAVINGS = IS_FULL ? 500 : 3;
+const INTERLEAVINGS = IS_SOAK ? 500 : 3;
 const SAMPLE: Omit<ExploreOptions, 'seed'> = {
   images_max: 3,
   second_crashes: 1,
@@ -27,7 +27,7 @@ for (const workload of WORKLOADS) {
   test(`${workload.name} workload: survives a power cut at each file operation`, async (t) => {
     t.timeout(30 * 60_000);
     const started_ms = performance.now();
-    const explored = await explore(workload, { ...(IS_FULL ? ALL : SAMPLE), seed: 1 });
+    const explored = await explore(workload, { ...(IS_SOAK ? ALL : SAMPLE), seed: 1 });
     const seconds = ((performance.now() - started_ms) / 1000).toFixed(1);
     t.true(explored.crash_points > 20);
     for (const call of workload.calls) t.true(explored.called.has(call), call);
@@ -48,7 +48,7 @@ test('the workloads succeed under random interleavings of file operations', asyn
 
 for (const broken of BROKEN_FILES) {
   // These test the exploration itself, so the quick tier takes only the first.
-  (broken === BROKEN_FILES[0] ? test : fullTest)(`detects the injected bug: ${broken.name}`, async (t) => {
+  test(`detects the injected bug: ${broken.name}`, async (t) => {
     const failures: string[] = [];
     for (const workload of WORKLOADS) {
       const options = {
@@ -60,7 +60,7 @@ for (const broken of BROKEN_FILES) {
         broken,
       };
       await explore(workload, options).catch((error: unknown) => failures.push(String(error)));
-      if (!IS_FULL && failures.length > 0) break;
+      if (!IS_SOAK && failures.length > 0) break;
     }
     t.true(failures.length > 0);
     const violation = /is durable, and it is|must be present|corrupt|damaged|torn bytes/;

@@ -1,6 +1,6 @@
 import { basename } from 'node:path';
 import type { FolderLock, LogFile, LogFiles } from '../../../src/ts/wal/files.js';
-import type { Random } from '../../sim/random.js';
+import type { Random } from '../../support/random.js';
 import type { Inode, SimDisk } from '../sim_disk.js';
 
 /** A file operation that can be observed or made to fail. */

@@ -7,7 +7,7 @@ import test, { type ExecutionContext } from 'ava';
 import { checkSegmentHeader, segmentSeed } from '../../../src/ts/wal/format/format.js';
 import { MARKS_NAME, OPENED_AT, readMarks, readSlots } from '../../../src/ts/wal/format/marks.js';
 import { scanSegment } from '../../../src/ts/wal/format/segment_scan.js';
-import { IS_FULL } from '../../support/tiers.js';
+import { IS_SOAK } from '../../support/tiers.js';
 import {
   append,
   type EngineName,
@@ -24,7 +24,7 @@ import {
 
 const FIRST = '0000000001.seg';
 /** Size of the segment in which every byte is flipped. The test's duration grows with its square. */
-const FLIPPED_BYTES = IS_FULL ? 64 * 1024 : 16 * 1024;
+const FLIPPED_BYTES = IS_SOAK ? 64 * 1024 : 16 * 1024;
 
 /** Returns the files of a cleanly closed log. */
 async function closedLog(t: ExecutionContext, engine: EngineName, segment_bytes: number): Promise<Map<string, Buffer>> {

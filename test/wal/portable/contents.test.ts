@@ -6,7 +6,7 @@ import { RecordKind } from '../../../src/ts/wal/engine.js';
 import { RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES } from '../../../src/ts/wal/format/format.js';
 import { LogContents, type Segment } from '../../../src/ts/wal/portable/contents.js';
 import { OpenFiles } from '../../../src/ts/wal/portable/segment_file.js';
-import { Random } from '../../sim/random.js';
+import { Random } from '../../support/random.js';
 import { FailingFiles } from '../failing_files.js';
 
 const SEGMENT_BYTES = 8192;

@@ -11,7 +11,7 @@ import { openLog } from '../../../src/ts/wal/open.js';
 import { findFlippedBit, wordForSyndrome } from '../../../src/ts/wal/repair/bit_flip.js';
 import type { CorrectionPolicy } from '../../../src/ts/wal/repair/body_correction.js';
 import { LogRepair } from '../../../src/ts/wal/repair/log_repair.js';
-import { fullTest } from '../../support/tiers.js';
+import { like } from '../../support/like.js';
 import {
   append,
   type EngineName,
@@ -96,32 +96,28 @@ async function oneEntry(t: ExecutionContext, engine: EngineName, body: Buffer): 
 }
 
 for (const engine of engines) {
-  (engine === 'portable' ? test.serial : fullTest)(
-    `${engine}: corrects a flipped bit in a header, body, padding or seal in place`,
-    async (t) => {
-      const folder = await twoSegments(t, engine);
-      const files = filesOf(folder);
-      const range = (from: number, count: number): number[] =>
-        Array.from({ length: count }, (_, index) => from + index);
-      const entry_at = SEGMENT_HEADER_BYTES + 56;
-      const seal_at = entry_at + 48 + 3840;
-      const targets = [
-        ...[0, 9, 20, 32, 41, 53, 4095, ...range(entry_at, 48), ...range(seal_at - 2, 42)].map(
-          (at) => [FIRST, at] as const,
-        ),
-        // The last record of the log, which is the current version of a state record.
-        ...range(SEGMENT_HEADER_BYTES + 440, 56).map((at) => [segmentName(2), at] as const),
-      ];
-      for (const [name, at] of targets) {
-        putFiles(folder, new Map([...files, [name, flipped(files.get(name), 8 * at + (at % 8))]]));
-        const log = await openRepaired(engine, folder);
-        const found = [log.recovery.corrupt, text(log.state(1, 0)), text(await log.read(1, 1))];
-        await log.close();
-        t.deepEqual(found, [[], 'promise 2', 'first'], `${name} byte ${at}`);
-        t.true(files.get(name)?.equals(readFileSync(join(folder, name))), `${name} byte ${at}`);
-      }
-    },
-  );
+  test.serial(`${engine}: corrects a flipped bit in a header, body, padding or seal in place`, async (t) => {
+    const folder = await twoSegments(t, engine);
+    const files = filesOf(folder);
+    const range = (from: number, count: number): number[] => Array.from({ length: count }, (_, index) => from + index);
+    const entry_at = SEGMENT_HEADER_BYTES + 56;
+    const seal_at = entry_at + 48 + 3840;
+    const targets = [
+      ...[0, 9, 20, 32, 41, 53, 4095, ...range(entry_at, 48), ...range(seal_at - 2, 42)].map(
+        (at) => [FIRST, at] as const,
+      ),
+      // The last record of the log, which is the current version of a state record.
+      ...range(SEGMENT_HEADER_BYTES + 440, 56).map((at) => [segmentName(2), at] as const),
+    ];
+    for (const [name, at] of targets) {
+      putFiles(folder, new Map([...files, [name, flipped(files.get(name), 8 * at + (at % 8))]]));
+      const log = await openRepaired(engine, folder);
+      const found = [log.recovery.corrupt, text(log.state(1, 0)), text(await log.read(1, 1))];
+      await log.close();
+      t.deepEqual(found, [[], 'promise 2', 'first'], `${name} byte ${at}`);
+      t.true(files.get(name)?.equals(readFileSync(join(folder, name))), `${name} byte ${at}`);
+    }
+  });
 
   test(`${engine}: reports two flipped bits and leaves them unchanged`, async (t) => {
     const folder = await twoSegments(t, engine);
@@ -163,7 +159,7 @@ for (const engine of engines) {
     writeFileSync(join(folder, FIRST), readFileSync(join(folder, segmentName(2))).fill(0, 0, 512));
     const log = await openRepaired(engine, folder);
     await log.close();
-    t.like(log.recovery.corrupt[0], { segment: 1, offset: 0 }, 'the records are those of another segment');
+    like(t, log.recovery.corrupt[0], { segment: 1, offset: 0 }, 'the records are those of another segment');
   });
 
   test(`${engine}: corrects a body only if the policy allows it`, async (t) => {

@@ -5,10 +5,10 @@
  */
 import test from 'ava';
 import { fc } from '../../../support/seeded.js';
-import { IS_FULL } from '../../../support/tiers.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { NodeHttp, type ParseResult, parseWithReader, refusedPart } from './http_parsers.js';
 
-const RUNS = IS_FULL ? 200_000 : 5_000;
+const RUNS = IS_SOAK ? 200_000 : 5_000;
 
 interface Rule {
   /** Matches a refused request that breaks the rule. */

@@ -12,6 +12,7 @@ import {
 import { createFirstKey, createKey, revokeKey } from '../../../../src/ts/store/named/master/catalog/key_changes.js';
 import { KeyTable, REVOKED_KEYS_MAX } from '../../../../src/ts/store/named/replicated/catalog/key_table.js';
 import { Catalog } from '../../../../src/ts/store/named/replicated/catalog/state.js';
+import { like } from '../../../support/like.js';
 
 const NOW_MS = 1_000;
 const idOf = (name: string) => keyIdOf(digestOf(name));
@@ -76,7 +77,7 @@ test('only the first key turns keys on, and no other key can be created before i
 
 test('repeating a creation changes nothing, and neither a name nor a secret serves two keys', (t) => {
   const { create, revoke } = enabledKeys();
-  t.like(create('a'), { id: idOf('a'), created_at_ms: NOW_MS });
+  like(t, create('a'), { id: idOf('a'), created_at_ms: NOW_MS });
   t.is(create('a'), null);
   t.throws(() => create('a', { rate_per_s: 1 }), { message: /secret has been used/ });
   t.throws(() => create('b', { name: 'a' }), { message: /has the name "a"/ });
@@ -144,7 +145,7 @@ test('a key change claims the catalog, needs its current version, and survives a
   const command = { based_on: 0, queue: undefined, remove: false, key_change };
   t.deepEqual([catalog.apply(command), catalog.apply(command)], [true, false]);
   const restored = Catalog.decode(Buffer.concat(catalog.encode()), Buffer.concat(catalog.keys.encode()));
-  t.like(restored, { version: 1, cluster_id: 5, keys: { revision: 77 } });
+  like(t, restored, { version: 1, cluster_id: 5, keys: { revision: 77 } });
   t.deepEqual(restored.keys.entries(), catalog.keys.entries());
 });
 
@@ -152,7 +153,7 @@ test('keys are in the order of their last change, so the latest revocations are 
   const { create, revoke, keys } = enabledKeys();
   for (const name of ['a', 'b']) create(name);
   for (const name of ['b', 'a']) revoke(name);
-  t.like(keys.entries(), [{ name: 'root' }, { name: 'b' }, { name: 'a' }]);
+  like(t, keys.entries(), [{ name: 'root' }, { name: 'b' }, { name: 'a' }]);
 });
 
 test('rejects a section of keys with trailing bytes', (t) => {

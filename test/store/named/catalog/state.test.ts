@@ -7,6 +7,7 @@ import { INITIAL_STORE_LIST } from '../../../../src/ts/protocol/store_list.js';
 import { CATALOG_FEATURE, encodeCatalogCommand } from '../../../../src/ts/store/named/replicated/catalog/feature.js';
 import { Catalog } from '../../../../src/ts/store/named/replicated/catalog/state.js';
 import { encodeStoreListCommand } from '../../../../src/ts/store/named/replicated/catalog/store_list.js';
+import { like } from '../../../support/like.js';
 import { Replica, restoreFrom, snapshotOf } from '../replicated/leases/fixture.js';
 
 function entry(name: string, queue_uid: number, ...numbers: number[]): Init<QueueEntry> {
@@ -29,10 +30,10 @@ test('stores, replaces and removes entries, and counts their partitions', (t) =>
   write(replica, entry('a', 1, 0, 1));
   write(replica, entry('b', 2, 2));
   write(replica, { ...entry('a', 1, 0, 1), last_group_id: 4 });
-  t.like(replica.machine.features(0).catalog, { count: 2, partition_count: 3, version: 3, cluster_id: 2 ** 48 });
+  like(t, replica.machine.features(0).catalog, { count: 2, partition_count: 3, version: 3, cluster_id: 2 ** 48 });
   write(replica, entry('b', 2, 2), true);
   for (const catalog of [replica.machine.features(0).catalog, restored(replica)]) {
-    t.like(catalog, { count: 1, partition_count: 2, version: 4 });
+    like(t, catalog, { count: 1, partition_count: 2, version: 4 });
     t.deepEqual([catalog.get('a')?.last_group_id, catalog.get('b')], [4, undefined]);
   }
 });
@@ -54,7 +55,7 @@ test('remembers the ids and partition numbers of deleted queues, so that they ar
   write(replica, entry('b', 2, 1, 2), true);
   write(replica, entry('a', 1, 0), true);
   const catalog = restored(replica);
-  t.like(catalog, { count: 0, last_queue_uid: 2, cluster_id: 2 ** 48 });
+  like(t, catalog, { count: 0, last_queue_uid: 2, cluster_id: 2 ** 48 });
   t.deepEqual([...catalog.last_partitions], [[1, FIRST_PARTITION_NUMBER + 2]]);
 });
 

@@ -5,8 +5,9 @@ import { QueueError } from '../../../../src/ts/protocol/queues/errors.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import type { CallOptions } from '../../../../src/ts/store_client/queues/connection.js';
 import { removeDeadLetters } from '../../../../src/ts/store_client/queues/dead_letter_removal.js';
+import { like } from '../../../support/like.js';
+import { startVirtual } from '../../../support/virtual_store.js';
 import { message, receiptsOf, receiveAll, sendAll } from '../fixture.js';
-import { startVirtual } from '../master/background/virtual_store.js';
 import { definitionOf } from '../schedules/fixture.js';
 
 const HOUR_MS = 3_600_000;
@@ -57,7 +58,7 @@ test('a repeated drop of several steps gets the whole count, and spares later de
   await fail(1);
   store.restart();
   t.is(await run(attempt()), 1_100);
-  t.like(await counts(), { dead: 1 });
+  like(t, await counts(), { dead: 1 });
 });
 
 test('a drop that runs beside its first attempt keeps the selection of that attempt', async (t) => {
@@ -79,7 +80,7 @@ test('a drop that runs beside its first attempt keeps the selection of that atte
   t.is(await run(second), 1_100);
   held[2]?.();
   t.is(await run(first), 1_100);
-  t.like(await counts(), { dead: 1 });
+  like(t, await counts(), { dead: 1 });
 });
 
 test('a repeated return of several steps leaves the message that its first attempt has skipped', async (t) => {
@@ -92,7 +93,7 @@ test('a repeated return of several steps leaves the message that its first attem
   t.is(await run(attempt()), 299);
   await run(client.leases.release('failed', receiptsOf(held)));
   t.is(await run(attempt()), 299);
-  t.like(await counts(), { ready: 299 });
+  like(t, await counts(), { ready: 299 });
 });
 
 for (const [from, to] of [
@@ -108,7 +109,7 @@ for (const [from, to] of [
     await run(client.catalog.updateQueue('jobs', { dead_letter_queue: to }));
     await fail(1);
     t.is(await run(attempt()), 2);
-    t.like(await counts(), { ready: 0 });
+    like(t, await counts(), { ready: 0 });
   });
 }
 
@@ -134,7 +135,7 @@ for (const [group, answer] of [
     await run(client.catalog.putGroup('jobs', 'later'));
     await fail(1, 'later');
     t.is(await run(attempt()), answer);
-    t.like(await counts('later'), { dead: 1 });
+    like(t, await counts('later'), { dead: 1 });
   });
 }
 
@@ -142,8 +143,8 @@ test('a repeated change of a group names the overrides that its first attempt ha
   const { client, run, change } = await start(t);
   await run(client.catalog.putGroup('jobs', 'audit', { max_attempts: 9, lease_ms: 1_000 }));
   const put = change((options) => client.catalog.putGroup('jobs', 'audit', { lease_ms: 2_000 }, options));
-  t.like(await run(put()), { removed_overrides: ['max_attempts'] });
-  t.like(await run(put()), { removed_overrides: ['max_attempts'] });
+  like(t, await run(put()), { removed_overrides: ['max_attempts'] });
+  like(t, await run(put()), { removed_overrides: ['max_attempts'] });
 });
 
 test('a repeated cancel succeeds, and a new one finds no message', async (t) => {
@@ -165,7 +166,7 @@ test('a repeated abort of a message that has left the history does not claim to 
     run(client.status.abort('jobs', id, {}, { change: { ...change, is_repeated } }));
   await abort(false);
   await clock.advance(10_000);
-  t.like(await t.throwsAsync(abort(true)), { reason: 'message_not_found', outcome_unknown: true });
+  like(t, await t.throwsAsync(abort(true)), { reason: 'message_not_found', outcome_unknown: true });
 });
 
 test('a change that found no message spares that message after its return', async (t) => {
@@ -182,7 +183,7 @@ test('a change that found no message spares that message after its return', asyn
   t.deepEqual(await answers(), Array(4).fill('message_not_found'));
   await run(redriveAll()());
   t.deepEqual(await answers(), Array(4).fill('message_not_found'));
-  t.like(await counts(), { ready: 1 });
+  like(t, await counts(), { ready: 1 });
 });
 
 test('a change that found no schedule spares a later schedule of that name', async (t) => {
@@ -207,7 +208,7 @@ test('a repeated declaration of an unchanged schedule does not reverse a later c
   await run(attempt());
   await run(put(2 * HOUR_MS));
   await run(attempt());
-  t.like(await run(client.schedules.get('jobs', 'daily')), { definition: { times: { every_ms: 2 * HOUR_MS } } });
+  like(t, await run(client.schedules.get('jobs', 'daily')), { definition: { times: { every_ms: 2 * HOUR_MS } } });
 });
 
 test('below feature level 5, a cancel, a refusal and the extent of a redrive get no record', async (t) => {

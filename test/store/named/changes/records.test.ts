@@ -1,61 +1,15 @@
 /** Delivers a late copy of each administrative request to a store in virtual time. */
 
-import test, { type ExecutionContext } from 'ava';
+import test from 'ava';
 import { levelOf } from '../../../../src/ts/common/feature_levels.js';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { digestOf, keyIdOf } from '../../../../src/ts/protocol/queues/keys.js';
-import type { RpcClient } from '../../../../src/ts/rpc/client/client.js';
-import { CHANGE_RECORDS_MAX } from '../../../../src/ts/store/named/replicated/changes/records.js';
-import { type CallOptions, QueueConnection } from '../../../../src/ts/store_client/queues/connection.js';
-import { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
-import { fullTest } from '../../../support/tiers.js';
-import { TOPIC_ID } from '../../requests.js';
-import { startVirtual } from '../master/background/virtual_store.js';
+import type { CallOptions } from '../../../../src/ts/store_client/queues/connection.js';
+import type { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
+import { like } from '../../../support/like.js';
+import { start } from './records_setup.js';
 
 const BODY = { body: Buffer.from('pay') };
-
-/** `hold` breaks the connection of the next request of a method, and returns a function that delivers that request. */
-async function start(t: ExecutionContext, { skew_ms = 0, level = 3, paxos_groups = 1 } = {}) {
-  const virtual = startVirtual(t, 1, paxos_groups);
-  const { cluster, clock, store, run } = virtual;
-  store.log.level = level;
-  cluster.history_bytes_max = 1_000_000;
-  const held = new Map<string, (deliver: () => Promise<unknown>) => void>();
-  const rpc: Pick<RpcClient, 'call'> = {
-    call(...request) {
-      const keep = held.get(request[2]);
-      if (keep === undefined) return cluster.rpc.call(...request);
-      held.delete(request[2]);
-      keep(() => cluster.rpc.call(...request));
-      return Promise.reject(new PhxError('RPC_IO', 'the connection broke'));
-    },
-  };
-  const hold = (method: string) => {
-    let deliver = (): Promise<unknown> => Promise.reject(new Error(`there was no ${method} request`));
-    held.set(method, (call) => {
-      deliver = call;
-    });
-    return () => run(deliver());
-  };
-  const environment = {
-    monotonic_ms: () => clock.monotonic_ms(),
-    wall_ms: () => clock.wall_ms() + skew_ms,
-    after: clock.after.bind(clock),
-    random: () => clock.random(),
-  };
-  const options = { topology: () => ({ topic_id: TOPIC_ID, stores: cluster.stores }), rpc, environment };
-  const client = new QueueClient(options);
-  await run(client.catalog.createQueue('jobs', { max_attempts: 1, history_ms: 3_600_000 }));
-  const state = async () => {
-    const { queues } = await run(client.catalog.listQueues());
-    const stats = await run(Promise.all(queues.map((queue) => client.admin.statsOf(queue))));
-    return stats.map(({ groups }, at) => ({
-      queue: queues[at],
-      groups: groups.map(({ ready, dead }) => ({ ready, dead })),
-    }));
-  };
-  return { ...virtual, client, connection: new QueueConnection(options), hold, state };
-}
 
 type Step = (client: QueueClient) => Promise<unknown>;
 
@@ -81,7 +35,7 @@ test('a store below feature level 5 gets no update of a group, which an older on
   const { client, run, state } = await start(t, { level: 4 });
   const before = await state();
   const update = client.catalog.updateGroup('jobs', 'default', { overrides: { max_attempts: 3 } });
-  t.like(await t.throwsAsync(run(update)), { reason: 'upgrade_required' });
+  like(t, await t.throwsAsync(run(update)), { reason: 'upgrade_required' });
   t.deepEqual(await state(), before);
 });
 
@@ -139,7 +93,7 @@ for (const [method, label, change, undo] of CASES) {
 test('below feature level 3, a purge whose reply is lost is not repeated', async (t) => {
   const { client, run, hold } = await start(t, { level: 2 });
   hold('PurgeGroup');
-  t.like(await t.throwsAsync(run(client.admin.purge('jobs', 'default'))), { outcome_unknown: true });
+  like(t, await t.throwsAsync(run(client.admin.purge('jobs', 'default'))), { outcome_unknown: true });
 });
 
 test('a change has no effect once its caller has given up', async (t) => {
@@ -198,8 +152,8 @@ for (const [label, purge] of PURGES) {
       await run(createJobs(client));
       await run(client.send('jobs', [ACME, ACME, ACME]));
       const repetition = run(purge(client, { change: { ...change, is_repeated: true } }));
-      t.like(await t.throwsAsync(repetition, { message: /created again/ }), { reason: 'queue_in_use' });
-      t.like(await run(client.admin.stats('jobs')), { groups: [{ ready: 3 }] });
+      like(t, await t.throwsAsync(repetition, { message: /created again/ }), { reason: 'queue_in_use' });
+      like(t, await run(client.admin.stats('jobs')), { groups: [{ ready: 3 }] });
     }
   });
 
@@ -265,22 +219,4 @@ test('concurrent copies of a purge of a tenant get the same count', async (t) =>
   const change = { id: 'purge', began_ms: clock.monotonic_ms(), until_ms: Infinity, is_repeated: false };
   for (let left = 3; left > 0; left -= 1) await run(client.send('jobs', Array(800).fill(ACME)));
   t.deepEqual(await run(Promise.all([0, 1].map(() => purgeTenant(client, { change })))), [2_400, 2_400]);
-});
-
-fullTest('beyond the limit of records, an old repetition is refused and new changes still work', async (t) => {
-  const { client, clock, store, run } = await start(t);
-  const change = { id: 'old', began_ms: clock.monotonic_ms(), until_ms: Infinity, is_repeated: false };
-  await run(client.catalog.setPaused('jobs', 'default', true, { change }));
-  await run(client.catalog.setPaused('jobs', 'default', false));
-  for (let done = 0; done < CHANGE_RECORDS_MAX; done += 1_000) {
-    await run(Promise.all(Array.from({ length: 1_000 }, () => client.admin.purge('jobs', 'default'))));
-  }
-  store.checkpoint();
-  store.restart();
-  t.is(store.machine.features(0).changes.count, CHANGE_RECORDS_MAX);
-  const options = { change: { ...change, is_repeated: true }, timeout_ms: 100 };
-  const repetition = run(client.catalog.setPaused('jobs', 'default', true, options));
-  t.like(await t.throwsAsync(repetition, { message: /no longer remembers/ }), { outcome_unknown: true });
-  t.like(await run(client.catalog.getQueue('jobs')), { groups: [{ paused: false }] });
-  t.like(await run(client.catalog.setPaused('jobs', 'default', true)), { groups: [{ paused: true }] });
 });

@@ -2,6 +2,7 @@
 import test from 'ava';
 import type { ChangeRecord } from '../../../../src/ts/protocol/messages.js';
 import { CHANGE_RECORDS_MAX, ChangeRecords } from '../../../../src/ts/store/named/replicated/changes/records.js';
+import { like } from '../../../support/like.js';
 
 /** A record whose key follows from its time. */
 function recordAt(time_ms: number): ChangeRecord {
@@ -29,9 +30,9 @@ test('a repeated operation gets the count of its first run', (t) => {
 
 test('beyond its limit, the table forgets its oldest record and remembers the time of that record', (t) => {
   const records = recordsAt(...Array.from({ length: CHANGE_RECORDS_MAX }, (_, at) => 1 + at));
-  t.like(records, { count: CHANGE_RECORDS_MAX, forgotten_ms: 0 });
+  like(t, records, { count: CHANGE_RECORDS_MAX, forgotten_ms: 0 });
   records.add(recordAt(CHANGE_RECORDS_MAX + 1));
-  t.like(records, { count: CHANGE_RECORDS_MAX, forgotten_ms: 1 });
+  like(t, records, { count: CHANGE_RECORDS_MAX, forgotten_ms: 1 });
   t.is(records.find(recordAt(1).key), undefined);
 });
 

@@ -5,7 +5,7 @@ import { DeliveryState } from '../../../../src/ts/store/named/replicated/leases/
 import type { MessageRef } from '../../../../src/ts/store/named/replicated/leases/message_ref.js';
 import type { Partition } from '../../../../src/ts/store/named/replicated/leases/partition.js';
 import { statusesOf } from '../../../../src/ts/store/named/replicated/leases/status.js';
-import type { VirtualStore } from '../master/background/virtual_store.js';
+import type { VirtualStore } from '../../../support/virtual_store.js';
 import { headerOf } from '../schedules/fixture.js';
 import type { SteppedCluster } from './stepped_cluster.js';
 

@@ -2,7 +2,7 @@
 import { sleep } from '../../../../src/ts/common/environment.js';
 import { ignoreFailure, PhxError } from '../../../../src/ts/errors.js';
 import { hasReason } from '../../../../src/ts/protocol/queues/errors.js';
-import type { VirtualStore } from '../master/background/virtual_store.js';
+import type { VirtualStore } from '../../../support/virtual_store.js';
 import type { Entry } from './census.js';
 import { isTarget, JOBS, readyIn, type Scene } from './scene.js';
 import type { Step } from './stepped_cluster.js';

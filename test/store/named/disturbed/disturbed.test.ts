@@ -1,8 +1,8 @@
 /** This file needs a process of its own, because it changes the cost of steps. */
 import test from 'ava';
-import { Random } from '../../../sim/random.js';
+import { Random } from '../../../support/random.js';
 import { SEED } from '../../../support/seeded.js';
-import { IS_FULL } from '../../../support/tiers.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { TEST_TIMEOUT_MS } from '../../../support/waiting.js';
 import { withCostlySteps } from '../costly_steps.js';
 import { DISTURBANCES } from './disturbances.js';
@@ -66,7 +66,7 @@ function casesOf({ steps: all, length, begun_at }: Trial, turn: number): Case[] 
   const steps = all.slice(0, length);
   const isRecurring = (name: Name): boolean => 'is_recurring' in DISTURBANCES[name];
   const shared = [everywhere(...COPIES), everywhere(...FAILURES)];
-  if (IS_FULL) {
+  if (IS_SOAK) {
     const alone = NAMES.filter(isRecurring).map((name) => everywhere(name));
     return [...shared, ...alone, ...NAMES.flatMap((name) => atEachStep(name, steps))];
   }
@@ -87,7 +87,7 @@ function casesOf({ steps: all, length, begun_at }: Trial, turn: number): Case[] 
 for (const [turn, [name, operation]] of Object.entries(OPERATIONS).entries()) {
   test.serial(`${name} ends with its effect, whatever happens between two of its steps`, (t) =>
     withCostlySteps(STEP_COST, async () => {
-      t.timeout(IS_FULL ? 10 * TEST_TIMEOUT_MS : TEST_TIMEOUT_MS);
+      t.timeout(IS_SOAK ? 10 * TEST_TIMEOUT_MS : TEST_TIMEOUT_MS);
       const undisturbed = new Trial();
       t.deepEqual(await undisturbed.run(operation), [], 'without a disturbance');
       for (const [title, disturbance, aim] of casesOf(undisturbed, turn)) {

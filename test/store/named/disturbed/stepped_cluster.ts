@@ -7,7 +7,7 @@ import type { RpcReply } from '../../../../src/ts/rpc/client/call.js';
 import type { RpcClient } from '../../../../src/ts/rpc/client/client.js';
 import type { NamedQueuesOptions } from '../../../../src/ts/store/named/context.js';
 import { NamedQueues } from '../../../../src/ts/store/named/named_queues.js';
-import { VirtualCluster, type VirtualStore } from '../master/background/virtual_store.js';
+import { VirtualCluster, type VirtualStore } from '../../../support/virtual_store.js';
 import { limitsOf, watchBounds } from '../small_limits.js';
 
 /** The limit on watches. Half as many again may wait for outcomes. */

@@ -5,9 +5,10 @@ import type { AckSend } from '../../../../src/ts/store_client/queues/ack_sends.j
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import { partitionOfKey } from '../../../../src/ts/store_client/queues/partitioning.js';
 import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
+import { like } from '../../../support/like.js';
+import { countSends, GARBAGE_BYTES_MIN, holdSends, startVirtual } from '../../../support/virtual_store.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../fixture.js';
 import { passThrough } from '../master/background/traffic.js';
-import { countSends, GARBAGE_BYTES_MIN, holdSends, startVirtual } from '../master/background/virtual_store.js';
 
 const toEmails = (body: string, fields?: OutgoingMessage): AckSend => ({
   queue: 'emails',
@@ -53,9 +54,9 @@ test('a send keeps its key, headers, priority, tenant, delay and dedup_id, and m
   await untilForwarded();
   const received = await run(client.receive('emails', { max: 10, per_key: 10 }));
   t.deepEqual(bodiesOf(received), ['a', 'plain']);
-  t.like(received[0], { ...fields, headers: [{ name: 'h' }], origin: undefined });
+  like(t, received[0], { ...fields, headers: [{ name: 'h' }], origin: undefined });
   t.deepEqual(bodiesOf(await run(receiveAll(client, 'orders', 1))), ['own']);
-  t.like(await run(client.admin.stats('emails')), { sent: 3, groups: [{ delayed: 1 }] });
+  like(t, await run(client.admin.stats('emails')), { sent: 3, groups: [{ delayed: 1 }] });
 });
 
 test('each send is stored once, in order, if both masters change before it is removed at its source', async (t) => {
@@ -90,7 +91,7 @@ test('a full partition blocks no other, and takes its sends in order as it is co
   const bodies = numbered(20);
   await ack([bodies.map((body) => toEmails(body, { key: full })), [toEmails('other', { key: other })]]);
   await clock.advance(3_000);
-  t.like(await run(client.admin.listMessages('emails', { key: other })), { messages: [{ key: other }] });
+  like(t, await run(client.admin.listMessages('emails', { key: other })), { messages: [{ key: other }] });
   const sends = await list();
   t.true(sends.length > 10 && sends.every(({ reason }) => /has no space/.test(reason)));
   const stats = await run(client.admin.stats('orders'));
@@ -147,7 +148,7 @@ test('a new send does not show the failure of sends that were dropped', async (t
   target.reserve_bytes = null;
   holdSends(target);
   await ack([[toEmails('new')]]);
-  t.like(await list(), [{ reason: '' }]);
+  like(t, await list(), [{ reason: '' }]);
 });
 
 test('an ack for a missing queue fails alone, and keeps its lease', async (t) => {
@@ -221,7 +222,7 @@ test('reconciliation finds a waiting send that is missing from its table', async
   for (const { refs } of source.partition('orders').waiting_sends.targets()) refs.remove(refs.last_position);
   source.queues.reconcile();
   const finding = { kind: 'settlement', consumer_group: null, expected: { items: 2 }, found: { items: 1 } };
-  t.like(source.findings.splice(0), [finding]);
+  like(t, source.findings.splice(0), [finding]);
 });
 
 test('an ack with sends needs feature level 3, and its sends wait for a target below that level', async (t) => {
@@ -273,7 +274,7 @@ test('a node forwards a bounded number of batches at once, and stores each send 
   const { clock, client, run, calls, waiting } = await withManyPairs(t, {});
   await clock.until('the sends are forwarded', () => waiting() === 0);
   t.true(calls.running_max <= 16, `${calls.running_max} calls ran at once`);
-  t.like(await run(client.admin.stats('emails')), { sent: 16 * 32 });
+  like(t, await run(client.admin.stats('emails')), { sent: 16 * 32 });
 });
 
 for (const [requests, cause] of [

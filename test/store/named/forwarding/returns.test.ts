@@ -8,8 +8,9 @@ import {
   previousOrigin,
 } from '../../../../src/ts/protocol/queues/origins.js';
 import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiver.js';
+import { like } from '../../../support/like.js';
+import { startVirtual } from '../../../support/virtual_store.js';
 import { message, receiveAll, sendAll } from '../fixture.js';
-import { startVirtual } from '../master/background/virtual_store.js';
 import { callService } from '../master/fixture.js';
 import { definitionOf } from '../schedules/fixture.js';
 
@@ -71,7 +72,7 @@ test('a child that returns has its parent', async (t) => {
   );
   await reject('orders', await next('orders'));
   await redrive('orders');
-  t.like(await next('orders'), { parent: { queue: 'batches', id } });
+  like(t, await next('orders'), { parent: { queue: 'batches', id } });
 });
 
 test('a journal stays while its message is in a later dead-letter queue', async (t) => {
@@ -87,7 +88,7 @@ test('a journal stays while its message is in a later dead-letter queue', async 
   await clock.advance(5_000);
   await redrive('review');
   await redrive('orders');
-  t.like((await next('orders')).steps, [{ name: 'charge' }]);
+  like(t, (await next('orders')).steps, [{ name: 'charge' }]);
 });
 
 test("a schedule shows the outcome of its last message after that message's return", async (t) => {
@@ -100,7 +101,7 @@ test("a schedule shows the outcome of its last message after that message's retu
   await run(client.admin.purge('orders', 'default'));
   await redrive('orders');
   await run(client.leases.ack('orders', [(await next('orders')).receipt]));
-  t.like(await run(client.schedules.get('orders', 'a')), { last_outcome: 'acknowledged' });
+  like(t, await run(client.schedules.get('orders', 'a')), { last_outcome: 'acknowledged' });
 });
 
 test('a sender cannot give a message an origin', async (t) => {
@@ -130,14 +131,14 @@ function originAfter(depth: number, reason: string): MessageOrigin {
 
 test('a long chain of origins loses its oldest reasons, and keeps its queues', (t) => {
   const origin = originAfter(40, 'r'.repeat(1_024));
-  t.like(previousOrigin(origin), { queue: '38', reason: 'r'.repeat(1_024) });
-  t.like(decode('MessageOrigin', origin.earlier.at(-1) as Uint8Array), { queue: '0', reason: '' });
+  like(t, previousOrigin(origin), { queue: '38', reason: 'r'.repeat(1_024) });
+  like(t, decode('MessageOrigin', origin.earlier.at(-1) as Uint8Array), { queue: '0', reason: '' });
 });
 
 test('the earlier origins stay within their limit at any depth', (t) => {
   const origin = originAfter(170, '');
   t.true(Buffer.concat(origin.earlier).length <= EARLIER_ORIGINS_BYTES_MAX);
-  t.like(previousOrigin(origin), { queue: '168' });
+  like(t, previousOrigin(origin), { queue: '168' });
 });
 
 type Catalog = Awaited<ReturnType<typeof start>>['client']['catalog'];
@@ -167,6 +168,6 @@ for (const [name, remove] of Object.entries(DELETIONS)) {
     store.restart();
     store.log.refuse(null);
     await clock.until('the return has ended', () => store.partition('review').returning.count === 0);
-    t.like(await next('review'), { origin: { queue: 'orders' } });
+    like(t, await next('review'), { origin: { queue: 'orders' } });
   });
 }

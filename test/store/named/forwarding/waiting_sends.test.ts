@@ -2,6 +2,7 @@
 import test from 'ava';
 import type { ForwardedMessage } from '../../../../src/ts/protocol/messages.js';
 import { ACK_SENDS_MAX, WAITING_SEND_LIMITS } from '../../../../src/ts/protocol/queues/limits.js';
+import { like } from '../../../support/like.js';
 import { keyed, LEASE_MS, level3Replica, TestQueue } from '../replicated/leases/fixture.js';
 import { ackWith, forwarded, waitingBodies } from './fixture.js';
 
@@ -25,7 +26,7 @@ test('the messages of an ack wait once, however often the ack is repeated', (t) 
     });
   }
   t.deepEqual(waitingBodies(queue), ['a1', 'a2']);
-  t.like(queue.counts(), { acknowledged: 2, in_flight: 0 });
+  like(t, queue.counts(), { acknowledged: 2, in_flight: 0 });
 });
 
 test('an ack sends nothing once its message was leased again, rejected, cancelled or purged', (t) => {

@@ -6,10 +6,11 @@ import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import { DirectCaller } from '../../../../src/ts/rpc/server/direct_caller.js';
 import { QueueService } from '../../../../src/ts/store/named/service.js';
+import { like } from '../../../support/like.js';
+import { holdSends, MIB } from '../../../support/virtual_store.js';
 import { bodiesOf, message } from '../fixture.js';
 import { definitionOf } from '../schedules/fixture.js';
 import { assertRefused, HOUR_MS } from '../shared_store.js';
-import { holdSends, MIB } from './background/virtual_store.js';
 import { CATALOG, callService, startMaster } from './fixture.js';
 
 const NO_MASTER = { message: /NO_MASTER$/ };
@@ -52,7 +53,7 @@ test('a large send is refused while too many bytes of its queue are in flight', 
   const earlier = Array.from({ length: 16 }, () => begin('Send', large));
   await assertRefused(t, call('Send', large), 'overloaded', /large sends/);
   await run(Promise.all(earlier));
-  t.like(await call('Send', large), { ids: [17] });
+  like(t, await call('Send', large), { ids: [17] });
 });
 
 for (const [method, fields] of [
@@ -73,7 +74,7 @@ test('a repeated change is refused once the store has dropped the records of its
   await send('a');
   store.machine.features(0).changes.forgotten_ms = clock.wall_ms();
   const error = await t.throwsAsync(call('PurgeGroup', { change: { ...stamp(), age_ms: 5_000 } }));
-  t.like(error, { reason: 'unavailable', outcome_unknown: true });
+  like(t, error, { reason: 'unavailable', outcome_unknown: true });
   t.deepEqual(bodiesOf(await receive()), ['a']);
 });
 
@@ -146,5 +147,5 @@ test('a group of feature level 2 with a ready message counts as busy', async (t)
 test('a listing of tenants names them', async (t) => {
   const { send, call } = await startMaster(t);
   await send(message('a', { tenant: 'acme', priority: 7 }));
-  t.like((await call('ListTenants', { limit: 9 })).tenants, [{ name: 'acme', ready: 1 }]);
+  like(t, (await call('ListTenants', { limit: 9 })).tenants, [{ name: 'acme', ready: 1 }]);
 });

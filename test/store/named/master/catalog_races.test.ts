@@ -4,6 +4,7 @@ import { decode, encode } from '../../../../src/ts/protocol/messages.js';
 import { toPatch } from '../../../../src/ts/protocol/queues/settings.js';
 import { balanceOnce } from '../../../../src/ts/store/named/master/shares/round.js';
 import { encodeCatalogCommand } from '../../../../src/ts/store/named/replicated/catalog/feature.js';
+import { like } from '../../../support/like.js';
 import { message } from '../fixture.js';
 import { startMoves } from '../moves/fixture.js';
 import { assertRefused } from '../shared_store.js';
@@ -100,7 +101,7 @@ test('of two moves of a partition that are planned at once, the second is refuse
   const starting = callService(first, 'StartMoves', CATALOG, MOVE);
   const second = callService(first, 'StartMoves', CATALOG, { ...MOVE, stores: [1] });
   await assertRefused(t, run(second), 'queue_in_use', /changed during the planning/);
-  t.like((await run(starting)).moves, [{ move: { to_store: 3 } }]);
+  like(t, (await run(starting)).moves, [{ move: { to_store: 3 } }]);
 });
 
 test('a move is cancelled when its target store is removed', async (t) => {

@@ -3,8 +3,9 @@ import test from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { complete } from '../../../../src/ts/protocol/complete.js';
 import { hasRecordForGroup } from '../../../../src/ts/store/named/master/change_admission.js';
+import { like } from '../../../support/like.js';
+import { MIB } from '../../../support/virtual_store.js';
 import { assertRefused } from '../shared_store.js';
-import { MIB } from './background/virtual_store.js';
 import { callService, startMaster } from './fixture.js';
 import { BUSY_LOG, recordCommands } from './methods/fixture.js';
 
@@ -32,13 +33,13 @@ test('a change that a busy log has refused succeeds when it is repeated', async 
     throw new PhxError('PROPOSE_FAST_REJECT', 'the log is overloaded');
   };
   await t.throwsAsync(call('CancelMessage', { id: 1, change }), BUSY_LOG);
-  t.like(await call('CancelMessage', { id: 1, change }), { count: 1 });
+  like(t, await call('CancelMessage', { id: 1, change }), { count: 1 });
 });
 
 test('two concurrent attempts of a change both get the answer of the one that is applied first', async (t) => {
   const { begin, run, stamp } = await startMaster(t);
   const attempts = [3, 5].map((count) => begin('RecordRemoval', { removal: { count }, change: stamp() }));
-  t.like(await run(Promise.all(attempts)), [{ count: 3 }, { count: 3 }]);
+  like(t, await run(Promise.all(attempts)), [{ count: 3 }, { count: 3 }]);
 });
 
 test('a change of a group that the partition lacks is refused without a command', async (t) => {

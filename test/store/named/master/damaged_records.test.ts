@@ -1,6 +1,7 @@
 /** Deliveries whose records cannot be read as they were sent. */
 import test from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
+import { like } from '../../../support/like.js';
 import { bodiesOf } from '../fixture.js';
 import { startMaster } from './fixture.js';
 
@@ -10,7 +11,7 @@ test('a record whose bytes have changed in memory is reported instead of deliver
   const { instance = 0, offset = 0 } = store.partition('jobs').messages.first ?? {};
   (await store.log.value(0, instance)).fill(0xff, offset + 3, offset + 4);
   await t.throwsAsync(call('Lease', { max: 1 }), { message: /differs from the one that was sent/ });
-  t.like(store.findings.splice(0), [{ kind: 'index' }]);
+  like(t, store.findings.splice(0), [{ kind: 'index' }]);
 });
 
 test('a record is read from its whole value if the read of its part fails', async (t) => {

@@ -1,5 +1,6 @@
 /** Dead letters and waiting sends that are being forwarded to another queue. */
 import test, { type ExecutionContext } from 'ava';
+import { like } from '../../../support/like.js';
 import { bodiesOf, message, receiptsOf, receiveAll } from '../fixture.js';
 import { assertRefused } from '../shared_store.js';
 import { startMaster } from './fixture.js';
@@ -83,7 +84,7 @@ async function withWaitingSends(t: ExecutionContext) {
 
 test('a listing of waiting sends can select their target', async (t) => {
   const { call } = await withWaitingSends(t);
-  t.like((await call('ListWaitingSends', { queue: 'texts', limit: 9 })).sends, { length: 1, 0: { queue: 'texts' } });
+  like(t, (await call('ListWaitingSends', { queue: 'texts', limit: 9 })).sends, { length: 1, 0: { queue: 'texts' } });
 });
 
 test('a repeated drop of waiting sends gets the first count without a command', async (t) => {

@@ -5,6 +5,7 @@ import { ADMIN_GRANTS, digestOf, keyIdOf } from '../../../../src/ts/protocol/que
 import { MASTER_LIMITS } from '../../../../src/ts/store/named/master/limits.js';
 import { checkRequestSize } from '../../../../src/ts/store/named/master/methods/request_size.js';
 import { NamedQueues } from '../../../../src/ts/store/named/named_queues.js';
+import { like } from '../../../support/like.js';
 import { message } from '../fixture.js';
 import { assertRefused } from '../shared_store.js';
 import { HOUR_MS, startWorkflows } from '../workflows/fixture.js';
@@ -98,7 +99,8 @@ test('a full disk whose allowance is used up takes no new key, but still the rev
 test('the limit on the size of a settlement counts its ids, but not its results', (t) => {
   const sizeOf = (settlement: object) => checkRequestSize('Settle', encode('SettleRequest', { settlement }));
   t.notThrows(() => sizeOf({ results: [new Uint8Array(200_000)] }));
-  t.like(
+  like(
+    t,
     t.throws(() => sizeOf({ ids: Array(200_000).fill(1) })),
     { reason: 'request_too_large' },
   );

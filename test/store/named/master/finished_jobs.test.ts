@@ -3,9 +3,10 @@ import test, { type ExecutionContext } from 'ava';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import type { ListOptions } from '../../../../src/ts/store_client/queues/message_pages.js';
 import type { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
+import { like } from '../../../support/like.js';
+import { MIB, startVirtual } from '../../../support/virtual_store.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../fixture.js';
 import { sendUntilFull } from '../memory/fixture.js';
-import { MIB, startVirtual } from './background/virtual_store.js';
 
 const REPLACE = { dedup_id: 'd', dedup_mode: 'replace', delay_ms: 60_000 };
 const PENDING = { dedup_id: 'd', dedup_mode: 'pending' };
@@ -108,7 +109,7 @@ for (const [name, command] of Object.entries(COMMANDS)) {
       store.log.level = level;
       const ids = [await send('v1', REPLACE), await send('v2', REPLACE), await send('v3', REPLACE)];
       const error = await t.throwsAsync(run(command(client, ids[0] ?? '')));
-      t.like(error, { reason: 'message_finished' });
+      like(t, error, { reason: 'message_finished' });
       t.true(error?.message.includes(ids[2] ?? 'no id'));
     });
   }
@@ -118,7 +119,7 @@ test('an abort of a replaced id changes nothing once its replacement has been ab
   const { client, run, send } = await start(t);
   const replaced = await send('v1', REPLACE);
   await run(client.status.abort('jobs', await send('v2', REPLACE), {}));
-  t.like((await run(client.status.abort('jobs', replaced, {}))).groups, [{ details: { outcome: 'replaced' } }]);
+  like(t, (await run(client.status.abort('jobs', replaced, {}))).groups, [{ details: { outcome: 'replaced' } }]);
 });
 
 test('a queue that has used up its memory takes a replacement', async (t) => {
@@ -127,7 +128,7 @@ test('a queue that has used up its memory takes a replacement', async (t) => {
   await send('v1', REPLACE);
   await run(sendUntilFull(client, 'jobs'));
   await t.notThrowsAsync(send('v2', REPLACE));
-  t.like(await t.throwsAsync(send('other', { ...REPLACE, dedup_id: 'e' })), { reason: 'queue_full' });
+  like(t, await t.throwsAsync(send('other', { ...REPLACE, dedup_id: 'e' })), { reason: 'queue_full' });
 });
 
 test('a full queue takes a replacement as its first command after a restart', async (t) => {

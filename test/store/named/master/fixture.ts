@@ -13,10 +13,10 @@ import { SingleCaller } from '../../../../src/ts/rpc/server/direct_caller.js';
 import type { QueueService } from '../../../../src/ts/store/named/service.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
+import { startVirtual } from '../../../support/virtual_store.js';
 import { TOPIC_ID } from '../../requests.js';
 import { message, sendAll } from '../fixture.js';
 import { HOUR_MS } from '../shared_store.js';
-import { startVirtual } from './background/virtual_store.js';
 
 /** The target of the methods of the catalog. */
 export const CATALOG = { topic_id: TOPIC_ID, store_id: 1 };

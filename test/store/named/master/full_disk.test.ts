@@ -14,11 +14,12 @@ import { encodeAudit } from '../../../../src/ts/store/numbered/reconciliation/co
 import { encodeReplay } from '../../../../src/ts/store/numbered/replay/command.js';
 import { CommandKind, encodeAdd } from '../../../../src/ts/store/state/command.js';
 import { fitsInReserve } from '../../../../src/ts/store/state/reserve_use.js';
+import { like } from '../../../support/like.js';
+import { KIB, startVirtual, type VirtualStore } from '../../../support/virtual_store.js';
 import { GetFixture } from '../../numbered/get/get_fixture.js';
 import { addBody, STORE_ID, TOPIC_ID, testItem } from '../../requests.js';
 import { message, receiptsOf, receiveAll, sendAll } from '../fixture.js';
 import { forwarded } from '../forwarding/fixture.js';
-import { KIB, startVirtual, type VirtualStore } from './background/virtual_store.js';
 
 const ROUNDS_MAX = 5_000;
 const BACKLOG = 3_000;
@@ -189,9 +190,9 @@ test('after every command has been repeated on a full disk, a drain, a purge and
   t.is(await run(exhaust(store, () => store.queues.context.apply(targets.empty, 'carry', {}))), 'store_full');
   // A change that cannot be recorded may still take effect later. The partitions that have messages lose them.
   const unrecorded = { reason: 'store_full', outcome_unknown: true };
-  t.like(await t.throwsAsync(run(admin.purge('empty', 'default'))), unrecorded);
-  t.like(await t.throwsAsync(run(admin.purge('wide', 'default'))), unrecorded);
-  t.like((await run(admin.stats('wide'))).groups, [{ ready: 0 }]);
+  like(t, await t.throwsAsync(run(admin.purge('empty', 'default'))), unrecorded);
+  like(t, await t.throwsAsync(run(admin.purge('wide', 'default'))), unrecorded);
+  like(t, (await run(admin.stats('wide'))).groups, [{ ready: 0 }]);
   t.is(await run(admin.purge('purged', 'default')), 1_000);
   t.is(await run(admin.drop('jobs', 'default', { all: true })), 1);
   for (const name of ['jobs', 'purged', 'empty', 'sender', 'wide']) await run(catalog.deleteQueue(name));
@@ -231,14 +232,14 @@ test('the refusals of empty partitions keep no other partition from freeing spac
   await store.add(64, testItem('last'));
   await clock.advance(2_000);
   const workers = async () => (await run(client.admin.stats('pub-1'))).groups.find(({ name }) => name === 'workers');
-  t.like(await workers(), { ready: 1 });
+  like(t, await workers(), { ready: 1 });
   store.reserve_bytes = 0;
   store.floors = { work: 0, carry: 0 };
   await run(exhaustRecords(store, 'empty', clock.wall_ms()));
 
   const error = await t.throwsAsync(run(client.admin.purge('pub-1', 'workers')));
-  t.like(error, { reason: 'store_full', outcome_unknown: true });
-  t.like(await workers(), { ready: 0 });
+  like(t, error, { reason: 'store_full', outcome_unknown: true });
+  like(t, await workers(), { ready: 0 });
 });
 
 test('a full store does not keep the purge of a key or a drop by reason from the other stores', async (t) => {
@@ -263,10 +264,10 @@ test('a full store does not keep the purge of a key or a drop by reason from the
   const refused = { reason: 'store_full', outcome_unknown: true };
   const queue = await run(client.catalog.getQueue('pub-1'));
   const drop = client.status.removeMatching('drop', queue, 'workers', { reason: 'declined' });
-  t.like(await t.throwsAsync(run(drop)), refused);
-  t.like(await t.throwsAsync(run(client.admin.purgeMatching('pub-1', 'workers', { key }))), refused);
+  like(t, await t.throwsAsync(run(drop)), refused);
+  like(t, await t.throwsAsync(run(client.admin.purgeMatching('pub-1', 'workers', { key }))), refused);
   const { groups } = await run(client.admin.stats('pub-1'));
-  t.like(groups.at(-1), { name: 'workers', in_flight: 0, dead: 1 });
+  like(t, groups.at(-1), { name: 'workers', in_flight: 0, dead: 1 });
 });
 
 test('a drain continues after the space for carrying forward is gone', async (t) => {
@@ -293,7 +294,7 @@ test('a full store without the catalog limits changes of its partitions, but res
 
   await run(catalog.deleteGroup('jobs', 'audit'));
   await run(catalog.setPaused('jobs', 'default', false));
-  t.like(store.partition('jobs').queue.groups, [{ name: 'default', paused: false }, { name: 'late' }]);
+  like(t, store.partition('jobs').queue.groups, [{ name: 'default', paused: false }, { name: 'late' }]);
   await run(catalog.deleteQueue('jobs'));
   t.is(store.state.count, 0);
 });

@@ -7,12 +7,13 @@ import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import { type CommandTarget, RefusalError, targetOf } from '../../../../src/ts/store/named/context.js';
 import { FullDiskGate, type Operation } from '../../../../src/ts/store/named/master/full_disk.js';
 import { historyBytes } from '../../../../src/ts/store/named/replicated/leases/history.js';
+import { like } from '../../../support/like.js';
+import { KIB, MIB, type VirtualStore } from '../../../support/virtual_store.js';
 import { message } from '../fixture.js';
 import { forwarded } from '../forwarding/fixture.js';
 import { definitionOf } from '../schedules/fixture.js';
 import { HOUR_MS, startWorkflows } from '../workflows/fixture.js';
 import { depose } from './background/fixture.js';
-import { KIB, MIB, type VirtualStore } from './background/virtual_store.js';
 import { startMaster } from './fixture.js';
 import { settle } from './methods/fixture.js';
 
@@ -325,7 +326,7 @@ test('records of changes without an effect use an allowance, and then the space 
   t.is(count, MIB / 512);
   const command = { ...targetOf(store.partition('jobs')), drop_sends: fields };
   const error = await t.throwsAsync(gate.pass('drop_sends', command, 1, async () => 0));
-  t.like(error, { reason: 'store_full', outcome_unknown: true });
+  like(t, error, { reason: 'store_full', outcome_unknown: true });
   store.floors = LEASES_LEFT;
   t.true(await passes('drop_sends', fields));
 });

@@ -2,6 +2,7 @@
 import test from 'ava';
 import { complete } from '../../../../src/ts/protocol/complete.js';
 import { SingleCaller } from '../../../../src/ts/rpc/server/direct_caller.js';
+import { like } from '../../../support/like.js';
 import { startMaster } from './fixture.js';
 
 type Master = Awaited<ReturnType<typeof startMaster>>;
@@ -50,7 +51,7 @@ for (const confirms of [false, true]) {
     const waiting = begin('Subscribe', request);
     await clock.advance(10_000);
     await send('a');
-    t.like(await run(waiting), { needs_confirmation: confirms });
+    like(t, await run(waiting), { needs_confirmation: confirms });
   });
 }
 

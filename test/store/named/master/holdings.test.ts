@@ -8,6 +8,7 @@ import { DEFAULT_SETTINGS } from '../../../../src/ts/protocol/queues/settings.js
 import { blankEntry, Directory } from '../../../../src/ts/store/named/master/catalog/directory.js';
 import { Holdings } from '../../../../src/ts/store/named/master/catalog/reconciliation.js';
 import { Catalog } from '../../../../src/ts/store/named/replicated/catalog/state.js';
+import { like } from '../../../support/like.js';
 
 function entry(name: string, queue_uid: number, dead_letter_queue = ''): QueueEntry {
   const settings = { ...DEFAULT_SETTINGS, partitions: 1, dead_letter_queue };
@@ -78,7 +79,7 @@ function afterAnswers(...answers: Init<PartitionsResponse>[]): Holdings {
 test('a queue follows the first placement with the highest epoch', (t) => {
   const placements = [inStore(3, 5), undefined, inStore(4, 6), inStore(5, 6), inStore(6, 4)];
   const holdings = afterAnswers({ placements: placements.map((placement) => ({ queue_uid: 1, placement })) });
-  t.like(holdings.follow(ORDERS), { state: EntryState.UPDATING, partitions: [{ store_id: 4 }] });
+  like(t, holdings.follow(ORDERS), { state: EntryState.UPDATING, partitions: [{ store_id: 4 }] });
 });
 
 test('a queue that already has the newest placement stays as it is', (t) => {
@@ -106,7 +107,7 @@ for (const [kind, [listed, answer]] of Object.entries(NOT_REVIVED)) {
 }
 
 test('a queue whose partitions have all been deleted starts again with a new id', (t) => {
-  t.like(afterAnswers(ORDERS_DELETED).revive(ORDERS), { queue_uid: 0, state: EntryState.UPDATING });
+  like(t, afterAnswers(ORDERS_DELETED).revive(ORDERS), { queue_uid: 0, state: EntryState.UPDATING });
 });
 
 test('deleted partitions get numbers of their own, in a Paxos group that has not deleted the queue', (t) => {

@@ -3,6 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import { complete } from '../../../../src/ts/protocol/complete.js';
 import { PUSH_CLAIM_MS, PUSH_GROUPS_MAX } from '../../../../src/ts/protocol/queues/push.js';
 import { setPush } from '../../../../src/ts/store/named/master/push/settings_change.js';
+import { like } from '../../../support/like.js';
 import { assertRefused } from '../shared_store.js';
 import { startMaster } from './fixture.js';
 
@@ -108,7 +109,7 @@ for (const [name, [changes, grace_ms]] of Object.entries(ROTATIONS)) {
     let { queue, clock } = await startMaster(t);
     for (const change of [{}, ...changes])
       queue = setPush(queue, complete('SetPushRequest', { ...SET_PUSH, rotation_ms: -1, ...change }), 0, clock);
-    t.like(queue.groups[0]?.push, {
+    like(t, queue.groups[0]?.push, {
       rotation_ends_ms: grace_ms && clock.wall_ms() + grace_ms,
       credentials: { secret: NEW_SECRET, previous_secret: grace_ms === 0 ? '' : SET_PUSH.random_secret },
     });

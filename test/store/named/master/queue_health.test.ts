@@ -1,6 +1,7 @@
 /** The copies that one replica reports as stopped, and what the catalog's master concludes from them. */
 
 import test from 'ava';
+import { like } from '../../../support/like.js';
 import { startMoves } from '../moves/fixture.js';
 import { depose } from './background/fixture.js';
 import { startMaster } from './fixture.js';
@@ -9,7 +10,7 @@ test('a deposed master reports neither the catalog nor its stopped copies', asyn
   const { store, target, run } = await startMaster(t);
   const { context, health } = store.queues;
   await run(context.apply({ queue_uid: 9, queue_id: target.queue_id ?? 0 }, 'move', { step: 'create', epoch: 1 }));
-  t.like(health.status(), { leads_catalog: true, stopped_copies: [{ cause: 'missing' }] });
+  like(t, health.status(), { leads_catalog: true, stopped_copies: [{ cause: 'missing' }] });
   depose(store);
   t.deepEqual(health.status(), { leads_catalog: false, stopped_copies: [] });
 });
@@ -22,7 +23,7 @@ test('a damaged partition is listed before the marks of missing ones, and the ol
   await t.throwsAsync(call('Lease', { max: 1 }), { message: /cannot read/ });
   for (const epoch of [1, 2])
     await run(context.apply({ queue_uid: 10 + epoch, queue_id: epoch }, 'move', { step: 'create', epoch }));
-  t.like(health.status().stopped_copies, [
+  like(t, health.status().stopped_copies, [
     { cause: 'damaged', queue_id: store.partition('jobs').queue_id },
     { cause: 'missing', queue_uid: 12 },
     { cause: 'missing', queue_uid: 11 },

@@ -1,5 +1,6 @@
 /** What a master does when its log or its disk refuses a write. */
 import test from 'ava';
+import { like } from '../../../support/like.js';
 import { startMoves } from '../moves/fixture.js';
 import { assertRefused } from '../shared_store.js';
 
@@ -11,7 +12,7 @@ test('a refused release of an unconfirmed lease lets the lease expire', async (t
   await run(receiving);
   source.log.refuse('settle');
   await clock.advance(3_000);
-  t.like(await receive({ wait_ms: 60_000 }), [{ attempt: 2 }]);
+  like(t, await receive({ wait_ms: 60_000 }), [{ attempt: 2 }]);
 });
 
 test('a send to a full disk is refused with the remedy', async (t) => {

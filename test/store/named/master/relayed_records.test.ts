@@ -3,7 +3,8 @@ import test from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { encode } from '../../../../src/ts/protocol/messages.js';
 import { CheckedRecord } from '../../../../src/ts/protocol/queues/checked_record.js';
-import { startVirtual } from './background/virtual_store.js';
+import { like } from '../../../support/like.js';
+import { startVirtual } from '../../../support/virtual_store.js';
 
 const MANY_HEADERS = Array.from({ length: 2_600 }, (_, at) => ({ name: `${at}` }));
 
@@ -26,7 +27,7 @@ for (const [shape, fields] of [
     const records = bodies.map((body) => new CheckedRecord(Buffer.from(encode('QueueMessage', { body, ...fields }))));
     const producer = { id: 1n, first_sequence: 1, settled_below: 0 };
     const outcomes = await run(client.sendChecked(queue, records, { producer }));
-    t.like(outcomes, [{ stored: { ids: [1, 2, 3, 4], duplicates: [true, true, true, true] } }]);
+    like(t, outcomes, [{ stored: { ids: [1, 2, 3, 4], duplicates: [true, true, true, true] } }]);
     const received = await run(client.receive('q', { max: 10, per_key: 10 }));
     const contentOf = ({ body, key, tenant, priority, headers }: (typeof received)[number] | CheckedRecord) =>
       JSON.stringify([Buffer.from(body).toString(), key, tenant, priority, headers.map(({ name }) => name)]);

@@ -4,9 +4,10 @@ import { PhxError } from '../../../../src/ts/errors.js';
 import { planShares } from '../../../../src/ts/store/named/master/shares/plan.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import { partitionOfKey } from '../../../../src/ts/store_client/queues/partitioning.js';
+import { like } from '../../../support/like.js';
 import { fc } from '../../../support/seeded.js';
+import { startVirtual } from '../../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
-import { startVirtual } from './background/virtual_store.js';
 
 const SETTLED_MS = 3_000;
 
@@ -97,16 +98,16 @@ test('moved shares survive a checkpoint, and follow a lowered limit at once', as
 
 test('a late or repeated step of a round changes no share', async (t) => {
   const { setShare } = await start(t, { concurrency: 8 });
-  t.like(await setShare(0, { round: 5, limit: 8, share: 7 }), { share: 2, is_refused: false }, 'it cannot raise');
-  t.like(await setShare(0, { round: 5, limit: 8, share: 1 }), { share: 2, is_refused: true });
-  t.like(await setShare(0, { round: 4, limit: 8, share: 8, is_raise: true }), { share: 2, is_refused: true });
-  t.like(await setShare(0, { round: 6, limit: 16, share: 1 }), { share: 2, is_refused: true });
+  like(t, await setShare(0, { round: 5, limit: 8, share: 7 }), { share: 2, is_refused: false }, 'it cannot raise');
+  like(t, await setShare(0, { round: 5, limit: 8, share: 1 }), { share: 2, is_refused: true });
+  like(t, await setShare(0, { round: 4, limit: 8, share: 8, is_raise: true }), { share: 2, is_refused: true });
+  like(t, await setShare(0, { round: 6, limit: 16, share: 1 }), { share: 2, is_refused: true });
 });
 
 test('a step of a round is refused if its share exceeds the limit', async (t) => {
   const { setShare } = await start(t, { concurrency: 8 });
   await setShare(0, { round: 5, limit: 8, share: 2 });
-  t.like(await t.throwsAsync(setShare(0, { round: 5, limit: 8, share: 9, is_raise: true })), {
+  like(t, await t.throwsAsync(setShare(0, { round: 5, limit: 8, share: 9, is_raise: true })), {
     reason: 'invalid_argument',
   });
 });

@@ -1,5 +1,6 @@
 /** The requests that a master holds: their limits, and what ends them. */
 import test from 'ava';
+import { like } from '../../../support/like.js';
 import { message, receiptsOf } from '../fixture.js';
 import { assertRefused } from '../shared_store.js';
 import { startMaster } from './fixture.js';
@@ -41,7 +42,7 @@ test('a wait for an outcome outlasts the ack of another message and a replay', a
   await run(client.admin.replay('jobs', 'default', 0));
   await clock.advance(5_000);
   await run(client.leases.ack('jobs', receiptsOf(await receive())));
-  t.like((await run(waiting)).messages, [{ details: { outcome: 'acknowledged' } }]);
+  like(t, (await run(waiting)).messages, [{ details: { outcome: 'acknowledged' } }]);
 });
 
 test('a watch of a lease reports the abort of its message', async (t) => {
@@ -61,5 +62,5 @@ test('a wait for a message that was both replayed and redriven ends only with it
   await run(client.admin.redrive('jobs', 'default', { all: true }));
   const waiting = begin('AwaitMessage', { id: 1, wait_ms: 60_000 });
   for (const _copy of [1, 2]) await run(client.leases.ack('jobs', receiptsOf(await receive({ max: 1 }))));
-  t.like((await run(waiting)).messages, [{ details: { outcome: 'acknowledged' } }]);
+  like(t, (await run(waiting)).messages, [{ details: { outcome: 'acknowledged' } }]);
 });

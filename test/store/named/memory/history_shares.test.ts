@@ -3,8 +3,8 @@ import { fairShare, historyShares } from '../../../../src/ts/store/named/memory/
 import { HISTORY_SHARE } from '../../../../src/ts/store/named/memory/memory_budget.js';
 import { historyBytes, historySum } from '../../../../src/ts/store/named/replicated/leases/history.js';
 import { SEND_STATE_BYTES_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
+import { MIB, startVirtual } from '../../../support/virtual_store.js';
 import { passThrough } from '../master/background/traffic.js';
-import { MIB, startVirtual } from '../master/background/virtual_store.js';
 import { sendMany, sendUntilFull, settleAll } from './fixture.js';
 
 test('fairShare caps only the sizes that exceed an equal share of what the smaller ones leave', (t) => {

@@ -1,9 +1,9 @@
 import test, { type ExecutionContext } from 'ava';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import { DRAINING_LEASES_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
-import { IS_FULL } from '../../../support/tiers.js';
+import { like } from '../../../support/like.js';
+import { KIB, MIB, startVirtual } from '../../../support/virtual_store.js';
 import { message, sendAll } from '../fixture.js';
-import { KIB, MIB, startVirtual } from '../master/background/virtual_store.js';
 import { BATCH, sendMany, sendUntilFull, settleAll } from './fixture.js';
 
 const HOUR_MS = 3_600_000;
@@ -17,7 +17,7 @@ function start(t: ExecutionContext, level = 3) {
   return { status: () => store.queues.context.memory.status(), ...virtual };
 }
 
-for (const level of IS_FULL ? [2, 3] : [3]) {
+for (const level of [2, 3]) {
   test(`at level ${level}, the largest queue is refused first, and accepts sends again once it is drained`, async (t) => {
     const { clock, store, client, run, status } = start(t, level);
     for (const name of ['large', 'second', 'small']) await run(client.catalog.createQueue(name));
@@ -27,7 +27,7 @@ for (const level of IS_FULL ? [2, 3] : [3]) {
     t.true(second.count > 0 && second.count < large.count / 2);
     await run(sendAll(client, 'small', message('m')));
     await clock.advance(1_000);
-    t.like(status(), { largest_queue: 'large', full_queues: ['large', 'second'] });
+    like(t, status(), { largest_queue: 'large', full_queues: ['large', 'second'] });
     t.true(status().state_bytes < STATE_BYTES_MAX);
     t.true(store.lines.some((line) => /^WARN .*share of the memory.*queue=large/.test(line)));
 
@@ -125,10 +125,10 @@ test('partitions and groups that do not fit are refused, and an existing queue i
   const error = await t.throwsAsync(run(client.catalog.createQueue('wide', { partitions: 64, groups })), {
     message: refusal.message,
   });
-  t.like(error, { reason: refusal.reason });
+  like(t, error, { reason: refusal.reason });
   await run(client.catalog.createQueue('wide', { partitions: 64, lease_ms: HOUR_MS }));
   store.memory_limits.state_bytes_max /= 2;
-  t.like(await t.throwsAsync(run(client.catalog.putGroup('wide', 'more', {}))), { reason: 'too_many_groups' });
+  like(t, await t.throwsAsync(run(client.catalog.putGroup('wide', 'more', {}))), { reason: 'too_many_groups' });
   await t.notThrowsAsync(run(client.catalog.createQueue('wide', { partitions: 64 })));
 });
 
@@ -144,11 +144,11 @@ function startTwoStores(t: ExecutionContext) {
 test('partitions and groups that do not fit into a later store are refused', async (t) => {
   const { client, run, create } = startTwoStores(t);
   await run(create('wide', { partitions: 64 }));
-  t.like(await t.throwsAsync(run(create('wider', { partitions: 64 })), { message: /in store 2/ }), {
+  like(t, await t.throwsAsync(run(create('wider', { partitions: 64 })), { message: /in store 2/ }), {
     reason: 'too_many_partitions',
   });
   await run(client.catalog.putGroup('wide', 'second', {}));
-  t.like(await t.throwsAsync(run(client.catalog.putGroup('wide', 'third', {}))), { reason: 'too_many_groups' });
+  like(t, await t.throwsAsync(run(client.catalog.putGroup('wide', 'third', {}))), { reason: 'too_many_groups' });
   await t.notThrowsAsync(run(create('wider', { partitions: 64, stores: [1] })));
 });
 
@@ -162,7 +162,7 @@ test('a store that does not answer keeps its last limit', async (t) => {
   const { second, run, create } = startTwoStores(t);
   await run(create('wide', { partitions: 64 }));
   second.is_reachable = false;
-  t.like(await t.throwsAsync(run(create('wider', { partitions: 64 }))), { reason: 'too_many_partitions' });
+  like(t, await t.throwsAsync(run(create('wider', { partitions: 64 }))), { reason: 'too_many_partitions' });
 });
 
 test('a store of an older release, which cannot say how much room it has, gets queues without a retry', async (t) => {

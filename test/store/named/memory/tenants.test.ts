@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { tenantsOfCommand } from '../../../../src/ts/store/named/memory/new_tenants.js';
 import { historySum } from '../../../../src/ts/store/named/replicated/leases/history.js';
-import { KIB, MIB, startVirtual } from '../master/background/virtual_store.js';
+import { KIB, MIB, startVirtual } from '../../../support/virtual_store.js';
 import { BATCH, sendMany, sendUntilFull, settleAll } from './fixture.js';
 
 const STATE_BYTES_MAX = 5 * MIB;

@@ -3,6 +3,7 @@ import test from 'ava';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import { targetOf } from '../../../../src/ts/store/named/context.js';
 import { KnownPlacements } from '../../../../src/ts/store_client/queues/known_placements.js';
+import { like } from '../../../support/like.js';
 import { message, sendAll } from '../fixture.js';
 import { startMoves } from './fixture.js';
 
@@ -47,5 +48,5 @@ test('a restored catalog finds the queues of a store of release 0.3.0 once that 
   t.is(catalog().get('newer'), undefined);
   cluster.rpc.call = call;
   await clock.advance(30_000);
-  t.like(catalog().get('newer'), { partitions: [{ store_id: 2 }] });
+  like(t, catalog().get('newer'), { partitions: [{ store_id: 2 }] });
 });

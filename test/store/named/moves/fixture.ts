@@ -3,8 +3,8 @@ import type { ExecutionContext } from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { decode } from '../../../../src/ts/protocol/messages.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
+import { startVirtual, type VirtualStore } from '../../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
-import { startVirtual, type VirtualStore } from '../master/background/virtual_store.js';
 
 export const HOUR_MS = 3_600_000;
 

@@ -8,6 +8,7 @@ import { readCluster } from '../../../../src/ts/gateway/cluster/status.js';
 import { encode } from '../../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import type { Client } from '../../../../src/ts/store_client/operator/replica_call.js';
+import { like } from '../../../support/like.js';
 import { startMoves } from './fixture.js';
 
 /** Gives the virtual stores the status pages of ready nodes. */
@@ -29,7 +30,7 @@ async function startWithStatus(t: ExecutionContext) {
 function assertUnusable(t: ExecutionContext, { health, unusable_queues }: ClusterJson, reason: RegExp): void {
   t.is(health.status, 'unavailable');
   t.regex(health.reason, reason);
-  t.like(unusable_queues, { count: 1, queues: [{ queue: 'jobs' }] });
+  like(t, unusable_queues, { count: 1, queues: [{ queue: 'jobs' }] });
 }
 
 test('a partition that is missing after a restore counts until an operator accepts its loss', async (t) => {
@@ -52,7 +53,7 @@ test('the mark of a missing partition does not count once an older copy serves',
   restoreSource();
   await send('a');
   await clock.advance(2_000);
-  t.like(target.queues.health.status().stopped_copies, [{ cause: 'missing' }]);
+  like(t, target.queues.health.status().stopped_copies, [{ cause: 'missing' }]);
   t.is((await status()).health.status, 'healthy');
 });
 

@@ -1,12 +1,13 @@
 /** A partition takes its state of feature level 5 along, and only to a store that can read it. */
 import test from 'ava';
+import { like } from '../../../support/like.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
 import { startMoves } from './fixture.js';
 
 test('a move to a store of a lower feature level is refused', async (t) => {
   const { target, start } = await startMoves(t);
   target.log.level = 4;
-  t.like(await t.throwsAsync(start()), { reason: 'upgrade_required' });
+  like(t, await t.throwsAsync(start()), { reason: 'upgrade_required' });
 });
 
 for (const step of ['open', 'records']) {

@@ -8,8 +8,9 @@ import { MOVES_MAX } from '../../../../src/ts/store/named/master/moves/service.j
 import { SEND_STATE_BYTES_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
 import type { MoveStep } from '../../../../src/ts/store/named/replicated/moves/apply.js';
 import { GroupSequences, SEQUENCE_LIMITS } from '../../../../src/ts/store/shared/producer_sequences.js';
+import { like } from '../../../support/like.js';
+import { KIB, MIB } from '../../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
-import { KIB, MIB } from '../master/background/virtual_store.js';
 import { assertRefused } from '../shared_store.js';
 import { joined, startWorkflows } from '../workflows/fixture.js';
 import { HOUR_MS, startMoves } from './fixture.js';
@@ -108,7 +109,7 @@ for (const ending of ['switch', 'cancellation']) {
     unblock();
     await ended();
     t.is((await receive({ wait_ms: 1_000 })).length, 0);
-    t.like(await receive({ wait_ms: 1_500 }), [{ attempt: 2 }]);
+    like(t, await receive({ wait_ms: 1_500 }), [{ attempt: 2 }]);
   });
 }
 
@@ -472,7 +473,7 @@ test('a step of an earlier epoch changes no copy, and a serving copy is never dr
     assertRefused(t, apply(address, step), 'queue_in_use', /does not match/);
   await refuses(to, { step: 'open', move: { ...move, epoch } });
   await refuses(from, { step: 'drop', moved_to: { ...to, epoch: 0 } });
-  t.like(await apply(to, { step: 'discard', epoch }), { state: 'arriving' });
+  like(t, await apply(to, { step: 'discard', epoch }), { state: 'arriving' });
   unblock();
   await ended();
   await refuses(to, { step: 'drop', moved_to: { ...from, epoch: epoch + 9 } });
@@ -508,5 +509,5 @@ test("a running message refers to the target's log after a move", async (t) => {
   await move();
   const partition = target.partition('jobs');
   const { instance, offset } = partition.messages.get(2) ?? {};
-  t.like(partition.group(1).unsettled.get(2)?.ref, { instance, offset });
+  like(t, partition.group(1).unsettled.get(2)?.ref, { instance, offset });
 });

@@ -5,7 +5,8 @@ import type { Move } from '../../../../src/ts/protocol/messages.js';
 import type { Directory } from '../../../../src/ts/store/named/master/catalog/directory.js';
 import { planMoves } from '../../../../src/ts/store/named/master/moves/plan.js';
 import { nextMoves } from '../../../../src/ts/store/named/master/moves/turns.js';
-import { KIB, MIB, startVirtual } from '../master/background/virtual_store.js';
+import { like } from '../../../support/like.js';
+import { KIB, MIB, startVirtual } from '../../../support/virtual_store.js';
 import { assertRefused } from '../shared_store.js';
 import { startMoves } from './fixture.js';
 
@@ -49,7 +50,7 @@ test('a repeated request gives a running move its new rate', async (t) => {
 test('a dry run shows a new rate, but neither it nor a request without a rate changes the move', async (t) => {
   const { id, start, run, admin, catalog } = await startSlowMove(t);
   const { moves } = await run(admin.moves.start({ queue: 'jobs', stores: [3], bytes_per_s: MIB, dry_run: true }));
-  t.like(moves, [{ move: { id, bytes_per_s: MIB } }]);
+  like(t, moves, [{ move: { id, bytes_per_s: MIB } }]);
   await start([3]);
   t.is(catalog().moves.by_id.get(id)?.bytes_per_s, KIB);
 });
@@ -82,7 +83,7 @@ test('one request cancels all moves, apart from one that has switched', async (t
   target.log.refuse(null);
   unblock();
   await ended();
-  t.like(catalog().get('others')?.partitions, [{ store_id: 2 }, { store_id: 2 }, { store_id: 2 }]);
+  like(t, catalog().get('others')?.partitions, [{ store_id: 2 }, { store_id: 2 }, { store_id: 2 }]);
 });
 
 test('a late repetition of a cancellation gets the first answer, and spares newer moves', async (t) => {
@@ -141,7 +142,7 @@ test('a move that waits for its throttle keeps its turn', async (t) => {
   await start([3], { bytes_per_s: KIB });
   await start([3], { queue: 'others' });
   await clock.advance(10_000);
-  t.like((await run(admin.moves.list())).moves, [{ phase: 'copying' }, { phase: 'waiting' }]);
+  like(t, (await run(admin.moves.list())).moves, [{ phase: 'copying' }, { phase: 'waiting' }]);
 });
 
 test('the only store with a weight cannot be drained', async (t) => {

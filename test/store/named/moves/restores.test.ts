@@ -4,6 +4,7 @@ import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import { QueueSurvey } from '../../../../src/ts/restore/queue_survey.js';
 import { TwoCutMachine } from '../../../../src/ts/store/backup/two_cuts.js';
+import { like } from '../../../support/like.js';
 import { message, sendAll } from '../fixture.js';
 import { assertRefused } from '../shared_store.js';
 import { startMoves } from './fixture.js';
@@ -57,7 +58,7 @@ test('a restored catalog lists a queue that was created and moved after its back
   await move([3], { queue: 'newer' });
   restore();
   await clock.advance(5_000);
-  t.like(catalog().get('newer'), { state: 0, partitions: [{ store_id: 3 }], moved: [{ store_id: 3 }] });
+  like(t, catalog().get('newer'), { state: 0, partitions: [{ store_id: 3 }], moved: [{ store_id: 3 }] });
   t.deepEqual(copies(), [0, 1, 1]);
 });
 
@@ -307,5 +308,5 @@ test("a recovery that takes a queue's settings from an outdated copy keeps the c
   old.configure({ ...old.queue, version: catalog().version + 1 });
   const survey = new QueueSurvey(1, 1);
   survey.add(first.machine.group(0));
-  t.like(survey.catalogUpdates(), [{ queue: { partitions: [{ store_id: 3 }], moved: [{ store_id: 3 }] } }]);
+  like(t, survey.catalogUpdates(), [{ queue: { partitions: [{ store_id: 3 }], moved: [{ store_id: 3 }] } }]);
 });

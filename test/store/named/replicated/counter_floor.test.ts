@@ -1,4 +1,5 @@
 import test from 'ava';
+import { like } from '../../../support/like.js';
 import { Replica, TestQueue } from './leases/fixture.js';
 
 test('after a restore, the ids and leases of a new queue start above those that the old cluster can have issued', (t) => {
@@ -8,5 +9,5 @@ test('after a restore, the ids and leases of a new queue start above those that 
   replica.machine.features(0).counter_floor.floor = floor;
   const queue = new TestQueue({}, undefined, replica);
   queue.send(['a']);
-  t.like(queue.receive(), [{ id: floor + 1, lease: floor + 1 }]);
+  like(t, queue.receive(), [{ id: floor + 1, lease: floor + 1 }]);
 });

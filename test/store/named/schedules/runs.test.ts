@@ -5,8 +5,9 @@ import type { QueueSettings } from '../../../../src/ts/protocol/messages.js';
 import { targetOf } from '../../../../src/ts/store/named/context.js';
 import { CATCH_UP_RUNS_MAX } from '../../../../src/ts/store/named/master/schedules/plan.js';
 import { partitionOfKey } from '../../../../src/ts/store_client/queues/partitioning.js';
+import { like } from '../../../support/like.js';
+import { startVirtual } from '../../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
-import { startVirtual } from '../master/background/virtual_store.js';
 import { definitionOf, headerOf, scheduledFor } from './fixture.js';
 
 const HOUR_MS = 3_600_000;
@@ -57,10 +58,10 @@ test('each run sends one message at its time, with the headers of the run', asyn
   const messages = await receive();
   t.deepEqual(messages.map(scheduledFor), [first_ms, first_ms + 10_000, first_ms + 20_000]);
   for (const each of messages) {
-    t.like(each, { key: 'tick', priority: 7, tenant: 'acme', sent_at_ms: scheduledFor(each) });
+    like(t, each, { key: 'tick', priority: 7, tenant: 'acme', sent_at_ms: scheduledFor(each) });
     t.deepEqual([headerOf(each, 'schedule'), headerOf(each, 'own')], ['tick', 'kept']);
   }
-  t.like(await get('tick'), { last_ms: first_ms + 20_000, next_ms: first_ms + 30_000, missed_runs: 0 });
+  like(t, await get('tick'), { last_ms: first_ms + 20_000, next_ms: first_ms + 30_000, missed_runs: 0 });
 });
 
 test('declaring a schedule again writes no definition, and a new message keeps the next run and the pause', async (t) => {
@@ -103,7 +104,7 @@ for (const [missed, sent] of [
       await drain(),
       [0, 1, 2, 3, 4].slice(5 - sent).map((hour) => first_ms + hour * HOUR_MS),
     );
-    t.like(await get('hourly'), { missed_runs: 5 - sent, next_ms: first_ms + 5 * HOUR_MS });
+    like(t, await get('hourly'), { missed_runs: 5 - sent, next_ms: first_ms + 5 * HOUR_MS });
   });
 }
 
@@ -191,7 +192,7 @@ test('running a schedule now sends one message however often the request is repe
   const messages = await receive();
   t.is(messages.length, 1);
   for (const result of results) {
-    t.like(result, { id: messages[0]?.id, schedule: { next_ms: first_ms, last_ms: messages.map(scheduledFor)[0] } });
+    like(t, result, { id: messages[0]?.id, schedule: { next_ms: first_ms, last_ms: messages.map(scheduledFor)[0] } });
   }
 });
 
@@ -201,7 +202,7 @@ test('deleting a schedule or its queue ends its runs', async (t) => {
   await run(client.schedules.delete('jobs', 'tick'));
   await clock.advance(3_000);
   t.deepEqual(await drain(), []);
-  t.like(await t.throwsAsync(get('tick')), { reason: 'schedule_not_found' });
+  like(t, await t.throwsAsync(get('tick')), { reason: 'schedule_not_found' });
   await put('tick');
   await run(client.catalog.deleteQueue('jobs'));
   await run(client.catalog.createQueue('jobs'));
@@ -252,7 +253,7 @@ for (const place of ['its own', 'another'] as const) {
     const key = place === 'another' ? foreignKey('tick') : 'tick';
     const first_ms = await put('tick', { missed: 'all', message: { key, body: Buffer.alloc(800) } });
     await clock.advance(3_300);
-    t.like(await t.throwsAsync(run(client.schedules.run('jobs', 'tick'))), { reason: 'queue_full' });
+    like(t, await t.throwsAsync(run(client.schedules.run('jobs', 'tick'))), { reason: 'queue_full' });
     t.deepEqual(await drain(), [first_ms]);
     await clock.advance(1_000);
     t.deepEqual(await drain(), [first_ms + 3_000]);
@@ -324,7 +325,7 @@ test('below feature level 3, a schedule is refused with the command to run', asy
   await run(client.catalog.createQueue('jobs'));
   const put = () => run(client.schedules.put('jobs', 'tick', definitionOf('tick')));
   const expected = { message: /phxqueue cluster upgrade/ };
-  t.like(await t.throwsAsync(put(), expected), { reason: 'upgrade_required' });
+  like(t, await t.throwsAsync(put(), expected), { reason: 'upgrade_required' });
   t.deepEqual(await run(client.schedules.list('jobs', { after: '', limit: 10 })), { schedules: [], next: '' });
   store.log.level = 3;
   t.true((await put()).created);
@@ -347,7 +348,7 @@ test('a stored schedule whose times a new one may not have keeps running, and ca
 test("a schedule's message cannot have retry settings, which a run would store below feature level 4", async (t) => {
   const { put } = await start(t);
   const error = await t.throwsAsync(put('report', { message: { retry: { max_attempts: 1 } } }));
-  t.like(error, { reason: 'invalid_argument' });
+  like(t, error, { reason: 'invalid_argument' });
 });
 
 test('a run that still waits for its partition does not show the outcome of the run before', async (t) => {
@@ -356,10 +357,10 @@ test('a run that still waits for its partition does not show the outcome of the 
   const first_ms = await put('tick', { message: { key: foreignKey('tick') } });
   await clock.advance(first_ms + 500 - clock.wall_ms());
   await drain();
-  t.like(await get('tick'), { last_ms: first_ms, last_outcome: 'acknowledged' });
+  like(t, await get('tick'), { last_ms: first_ms, last_outcome: 'acknowledged' });
   store.log.refuse('send');
   await clock.advance(1_000);
-  t.like(await get('tick'), { last_ms: first_ms + 1_000, last_outcome: '' });
+  like(t, await get('tick'), { last_ms: first_ms + 1_000, last_outcome: '' });
 });
 
 test('a run for another partition is sent although a reply of the catalog lacks the queue', async (t) => {

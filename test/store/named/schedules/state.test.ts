@@ -9,6 +9,7 @@ import {
   sizeOfSchedule,
 } from '../../../../src/ts/store/named/replicated/schedules/state.js';
 import { SectionReader, SectionWriter } from '../../../../src/ts/store/shared/sections.js';
+import { like } from '../../../support/like.js';
 import { Replica, refusalOf, TestQueue } from '../replicated/leases/fixture.js';
 import { definitionOf } from './fixture.js';
 
@@ -53,7 +54,7 @@ for (const [name, [fields, expected]] of Object.entries(REDECLARATIONS)) {
   test(`a declaration that changes ${name} gives version ${expected.version}, and ${outcome} the next run`, (t) => {
     const queue = withSchedule();
     declare(queue, 'a', { ...HOURLY, ...fields }, 2_000);
-    t.like(schedulesOf(queue).get('a'), expected);
+    like(t, schedulesOf(queue).get('a'), expected);
   });
 }
 
@@ -81,7 +82,7 @@ test('the totals of sent and missed runs include those of deleted schedules', (t
   const schedule = { name: 'a', next_ms: 3_000, run: { missed: 1, sent_ms: 2_000 } };
   queue.send(['run'], { schedule });
   queue.apply('schedule', { name: 'a', remove: true });
-  t.like(schedulesOf(queue), { count: 0, sent_runs: 1, missed_runs: 4 });
+  like(t, schedulesOf(queue), { count: 0, sent_runs: 1, missed_runs: 4 });
 });
 
 test('the size and the listing of the schedules follow each declaration and deletion', (t) => {
@@ -99,7 +100,7 @@ test('the size and the listing of the schedules follow each declaration and dele
 test('removing an unknown schedule changes nothing', (t) => {
   const schedules = schedulesOf(withSchedule());
   schedules.remove('unknown');
-  t.like(schedules, { count: 1, bytes: sizeOf('a') });
+  like(t, schedules, { count: 1, bytes: sizeOf('a') });
 });
 
 test('the schedules of a partition may fill their limit exactly', (t) => {

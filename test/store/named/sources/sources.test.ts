@@ -3,8 +3,9 @@ import { SOURCES_MAX } from '../../../../src/ts/protocol/queues/limits.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import { partitionOfKey } from '../../../../src/ts/store_client/queues/partitioning.js';
 import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
+import { like } from '../../../support/like.js';
+import { startVirtual } from '../../../support/virtual_store.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../fixture.js';
-import { startVirtual } from '../master/background/virtual_store.js';
 import { refusalOf, TestQueue } from '../replicated/leases/fixture.js';
 
 async function withQueue(t: ExecutionContext, settings: NewQueueSettings = {}) {
@@ -43,7 +44,7 @@ test('a deletion that only some partitions have applied has an unknown outcome',
   const { store, client, run, send, marks } = await withQueue(t, { partitions: 2 });
   await send([message('a')], 1, 0);
   store.log.intercept = () => store.log.refuse('other');
-  t.like(await t.throwsAsync(run(client.sources.delete('orders', 'db'))), { outcome_unknown: true });
+  like(t, await t.throwsAsync(run(client.sources.delete('orders', 'db'))), { outcome_unknown: true });
   t.deepEqual(await marks(), [0, 1]);
 });
 

@@ -1,5 +1,6 @@
 /** The aborts that a handler catches. */
 import test, { type ExecutionContext } from 'ava';
+import { like } from '../../../support/like.js';
 import { message } from '../fixture.js';
 import { assertRefused } from '../shared_store.js';
 import { HOUR_MS, startWorkflows } from './fixture.js';
@@ -36,12 +37,12 @@ async function startCleaningUp(t: ExecutionContext) {
 test('an abort wakes the workflow, whose wait then refuses to suspend it', async (t) => {
   const { order, abort, next, restart, hasNotice } = await startCatching(t);
   await order.suspend(PAID);
-  t.like((await abort()).groups, [{ state: 'ready', reason: 'left', details: { abort_requested: true } }]);
+  like(t, (await abort()).groups, [{ state: 'ready', reason: 'left', details: { abort_requested: true } }]);
   restart();
   const woken = await next();
   t.true(woken.start?.abort_requested);
   t.false(hasNotice(), 'a notice would make the worker give the message back');
-  t.like(await woken.suspend(PAID), { suspended: false, abort_requested: true, rank: 0 });
+  like(t, await woken.suspend(PAID), { suspended: false, abort_requested: true, rank: 0 });
 });
 
 test('a running handler learns of an abort with its next step, whose value is recorded', async (t) => {
@@ -49,7 +50,7 @@ test('a running handler learns of an abort with its next step, whose value is re
   await order.step('a');
   await abort();
   t.true(hasNotice());
-  t.like(await order.step('b'), { rank: 2, abort_requested: true });
+  like(t, await order.step('b'), { rank: 2, abort_requested: true });
 });
 
 test('an abort during the first action is caught too', async (t) => {
@@ -57,7 +58,7 @@ test('an abort during the first action is caught too', async (t) => {
   await abort();
   await order.step('a');
   await order.nack({ delay_ms: HOUR_MS });
-  t.like(await status(), { state: 'delayed', reason: 'left' });
+  like(t, await status(), { state: 'delayed', reason: 'left' });
 });
 
 test('a forced abort during the first action is not caught', async (t) => {
@@ -72,7 +73,7 @@ test('an abort ends the backoff of a workflow that catches it', async (t) => {
   const { order, abort } = await startCatching(t);
   await order.step('a');
   await order.nack({ delay_ms: HOUR_MS });
-  t.like((await abort()).groups, [{ state: 'ready' }]);
+  like(t, (await abort()).groups, [{ state: 'ready' }]);
 });
 
 const BACKOFF = { pending: [{ name: 'undo', attempt: 1 }] };
@@ -89,7 +90,7 @@ async function startBackingOff(t: ExecutionContext) {
 
 test('a lease from before an abort cannot suspend the message for a backoff', async (t) => {
   const { order } = await startBackingOff(t);
-  t.like(await order.suspend(BACKOFF), { suspended: false, abort_requested: true });
+  like(t, await order.suspend(BACKOFF), { suspended: false, abort_requested: true });
 });
 
 test('a later lease can, and the abort stays pending without waking the message', async (t) => {
@@ -98,11 +99,11 @@ test('a later lease can, and the abort stays pending without waking the message'
   await abort();
   restart();
   t.deepEqual(await poll('orders', { wait_ms: 5_000 }), []);
-  t.like(await status(), { state: 'delayed', details: { abort_requested: true } });
+  like(t, await status(), { state: 'delayed', details: { abort_requested: true } });
   await clock.advance(5_000);
   const woken = await next();
   t.true(woken.start?.abort_requested);
-  t.like(await woken.suspend(BACKOFF), { due: [0], abort_requested: true });
+  like(t, await woken.suspend(BACKOFF), { due: [0], abort_requested: true });
 });
 
 test('a later lease cannot suspend an aborted message for a wait or a child', async (t) => {
@@ -121,7 +122,7 @@ test('a forced abort ends a backoff that has outlasted an abort', async (t) => {
 test('the clean-up may wait and fail as usual, and a second abort does not disturb it', async (t) => {
   const { order, abort, next, status } = await startCleaningUp(t);
   t.true((await order.wait('refund', 'time', 1_000)).suspended);
-  t.like((await abort()).groups, [{ state: 'delayed' }]);
+  like(t, (await abort()).groups, [{ state: 'delayed' }]);
   const woken = await next();
   t.is(woken.start, undefined);
   await woken.nack({ dead: true });
@@ -135,7 +136,7 @@ test('the outcome is aborted if the handler ends with the error, also after a re
   const again = await next();
   await again.fail('paid', { after: 'end', aborted: true });
   await again.nack();
-  t.like(await status(), { reason: 'left', details: { outcome: 'aborted' } });
+  like(t, await status(), { reason: 'left', details: { outcome: 'aborted' } });
 });
 
 test('a handler cannot confirm an abort that was not requested', async (t) => {
@@ -155,7 +156,7 @@ test('a redrive from the step that the abort has failed takes the abort back', a
 test('a forced abort ends a waiting clean-up', async (t) => {
   const { order, abort } = await startCleaningUp(t);
   await order.wait('refund', 'signal');
-  t.like((await abort(true)).groups, [{ details: { outcome: 'aborted' } }]);
+  like(t, (await abort(true)).groups, [{ details: { outcome: 'aborted' } }]);
 });
 
 test('a workflow that continues as new after an abort can be aborted again', async (t) => {
@@ -196,7 +197,7 @@ test('the abort of a parent reaches a child that catches it once', async (t) => 
   const receive = async () => (await poll('parts', { wait_ms: 5_000 })).map((each) => handle(each, 'parts', 'throw'));
   await (await receive())[0]?.suspend(PAID);
   await abort(true);
-  t.like(await receive(), [{ start: { abort_requested: true } }]);
+  like(t, await receive(), [{ start: { abort_requested: true } }]);
   const commands = child_store.log.count('other');
   await clock.advance(11_000);
   t.is(child_store.log.count('other'), commands);

@@ -6,8 +6,9 @@ import { CHILD_DETAILS_BYTES_MAX, CHILDREN_MAX } from '../../../../src/ts/protoc
 import { ResultNote } from '../../../../src/ts/protocol/queues/methods.js';
 import { AfterGapMachine } from '../../../../src/ts/store/backup/after_gap.js';
 import { TwoCutMachine } from '../../../../src/ts/store/backup/two_cuts.js';
+import { like } from '../../../support/like.js';
+import { MIB } from '../../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
-import { MIB } from '../master/background/virtual_store.js';
 import { assertRefused } from '../shared_store.js';
 import { HOUR_MS, joined, SUSPENDED, startWorkflows } from './fixture.js';
 
@@ -44,7 +45,7 @@ test('repeated and overlapping parts of a spawn store each child once', async (t
     children.map(({ body }) => Buffer.from(body).toString()),
     ['0', '1', '2', '3', '4'],
   );
-  t.like(children, [{ keep_results: true, parent: { queue: 'orders', group: 'default', id: order.id } }]);
+  like(t, children, [{ keep_results: true, parent: { queue: 'orders', group: 'default', id: order.id } }]);
 });
 
 test('a join counts the first outcome of each child in one group, and then no state remains', async (t) => {
@@ -64,7 +65,7 @@ test('a join counts the first outcome of each child in one group, and then no st
   restart();
   await clock.advance(30_000);
   t.deepEqual(await poll(), []);
-  t.like(await run(client.workflows.listChildren('orders', id, { unfinished: true })), {
+  like(t, await run(client.workflows.listChildren('orders', id, { unfinished: true })), {
     children: [{ index: 5, id: last.id }],
   });
   await run(client.admin.purge('parts', 'default'));
@@ -77,7 +78,7 @@ test('a join counts the first outcome of each child in one group, and then no st
     '4 purged',
     '5 purged',
   ]);
-  t.like(await run(client.workflows.listChildren('orders', id, { from: 1, limit: 1 })), {
+  like(t, await run(client.workflows.listChildren('orders', id, { from: 1, limit: 1 })), {
     children: [{ index: 2 }],
     next: 3,
   });
@@ -138,7 +139,7 @@ test('a child is not lost while it waits for room or while its store is down, bu
   for (const is_reachable of [false, true]) {
     child_store.is_reachable = is_reachable;
     await clock.advance(70_000);
-    t.like(await details(id), { children: { total: 2, failed: 0 } });
+    like(t, await details(id), { children: { total: 2, failed: 0 } });
   }
   t.deepEqual(await poll(), []);
   await run(client.waiting_sends.drop('orders', { all: true }));
@@ -193,15 +194,15 @@ test('an abort reaches the descendants in their group, also those that arrive af
   await waitingParent(world, [message('unrelated')]);
   await run(client.status.abort('orders', order.id, {}));
   await clock.advance(3_000);
-  t.like(await details(running.id, 'parts'), { abort_requested: false }, 'the handler of the parent has not decided');
+  like(t, await details(running.id, 'parts'), { abort_requested: false }, 'the handler of the parent has not decided');
   child_store.log.refuse('send');
   await order.spawn('late', 1);
   t.deepEqual(await order.wait('all', 'children'), SUSPENDED);
   await clock.advance(3_000);
   child_store.log.refuse(null);
   await clock.advance(3_000);
-  t.like(await details(running.id, 'parts'), { abort_requested: true });
-  t.like(await details(middle.id, 'parts'), { outcome: 'aborted', children: { total: 2, failed: 2 } });
+  like(t, await details(running.id, 'parts'), { abort_requested: true });
+  like(t, await details(middle.id, 'parts'), { outcome: 'aborted', children: { total: 2, failed: 2 } });
   t.deepEqual(
     (await poll('parts')).map(({ body }) => Buffer.from(body).toString()),
     ['unrelated'],
@@ -255,7 +256,7 @@ test('a spawn stops at the limits of waiting sends and of children, and results 
   await run(client.leases.ack('parts', receiptsOf(children), { results: children.map(() => Buffer.from('1')) }));
   await clock.advance(100);
   const notes = [ResultNote.STORED, ResultNote.NO_SPACE].map((result_note) => ({ result_note }));
-  t.like((await run(client.workflows.listChildren('orders', order.id, {}))).children, notes);
+  like(t, (await run(client.workflows.listChildren('orders', order.id, {}))).children, notes);
 });
 
 test('a restore and a recovery keep the outcomes and signals that came after their last complete state', async (t) => {
@@ -271,7 +272,7 @@ test('a restore and a recovery keep the outcomes and signals that came after the
       machine.apply(0, at, commandsIn(log.value(0, at) as Uint8Array));
     const [partition] = machine.features(0).partitions.values();
     const group = partition?.group(1);
-    t.like(group?.workflows?.parentOf(group, 1), { total: 2, acknowledged: 1, failed: 0 });
+    like(t, group?.workflows?.parentOf(group, 1), { total: 2, acknowledged: 1, failed: 0 });
     t.is(group?.workflows?.journals.rows.count, 5, 'the spawn, its counts, the join, the result and the signal');
     t.false(group?.unsettled.get(1)?.is_suspended, 'the signal has woken the parent');
   }
@@ -308,7 +309,7 @@ test('a child is not lost because one reply of the catalog lacks its queue', asy
   const misses = world.missLookups(1);
   await world.clock.advance(40_000);
   t.true(misses.left < 0);
-  t.like(await world.details(id), { children: { failed: 0 } });
+  like(t, await world.details(id), { children: { failed: 0 } });
 });
 
 test('a child waits for a group that is still being created', async (t) => {
@@ -333,7 +334,9 @@ test('a full disk counts the outcomes of children without their results', async 
   store.floors = { work: 0, carry: store.log.chosen_bytes + MIB };
   await (await next('parts')).ack('1');
   t.deepEqual(await join(world), joined(1, 1, 0));
-  t.like((await run(client.workflows.listChildren('orders', id, {}))).children, [{ result_note: ResultNote.NO_SPACE }]);
+  like(t, (await run(client.workflows.listChildren('orders', id, {}))).children, [
+    { result_note: ResultNote.NO_SPACE },
+  ]);
 });
 
 test('children that wait for a deleted queue are lost, and their sends are dropped', async (t) => {
@@ -408,7 +411,7 @@ for (const reason of ['queue_not_found', 'group_not_found'] as const) {
     t.deepEqual(await repeatable(), counts);
     for (const call of [() => spawn('c', 1, { first_index: 2 }), () => spawn('d', 1), () => spawn('d', 0)])
       await assertRefused(t, call(), reason);
-    t.like(await details(id), { children: { total: 4 } });
+    like(t, await details(id), { children: { total: 4 } });
   });
 }
 
@@ -455,7 +458,7 @@ test('a child is not lost while a restored catalog that lacks its queue waits fo
   await clock.advance(40_000);
   silent.is_reachable = true;
   await clock.until('the catalog is reconciled', () => store.queues.reconciler.is_done);
-  t.like(await world.details(id), { children: { failed: 0 } });
+  like(t, await world.details(id), { children: { failed: 0 } });
   await (await next('later')).ack();
   t.deepEqual(await join(world), joined(1, 1, 0));
 });

@@ -4,6 +4,7 @@ import { Registry } from 'prom-client';
 import { ReplicaMetrics } from '../../../../src/ts/replica/metrics.js';
 import { observeNamedQueues } from '../../../../src/ts/store/named/metrics.js';
 import type { ListOptions } from '../../../../src/ts/store_client/queues/message_pages.js';
+import { like } from '../../../support/like.js';
 import { HOUR_MS, startWorkflows } from './fixture.js';
 
 type Flows = Awaited<ReturnType<typeof startWorkflows>>;
@@ -96,7 +97,7 @@ test('a running step is named until it is recorded, and a report of an ended lea
   const order = await flows.begin();
   await flows.run(flows.client.leases.extend('orders', [order.receipt], { progress: 'half' }));
   await report(order.receipt, 'hotel');
-  t.like(await flows.details(order.id), { running_step: 'hotel', progress: 'half' });
+  like(t, await flows.details(order.id), { running_step: 'hotel', progress: 'half' });
   t.is((await list(flows, { state: 'in_flight' }))[0]?.details?.running_step, 'hotel');
   await order.record('hotel');
   t.is((await flows.details(order.id))?.running_step, '');
@@ -114,7 +115,7 @@ test('a status names the signals of a wait for any signal, which do not become i
   await flows.run(flows.client.workflows.suspend('orders', { receipt, ...wait }));
   t.deepEqual((await flows.details(id))?.journal?.awaited_signals, ['yes', 'no']);
   await flows.run(flows.client.workflows.suspend('orders', { receipt: (await flows.next()).receipt, ...wait }));
-  t.like((await flows.details(id))?.journal, { steps: [{ newer_value: '' }], awaited_signals: { length: 0 } });
+  like(t, (await flows.details(id))?.journal, { steps: [{ newer_value: '' }], awaited_signals: { length: 0 } });
 });
 
 test('a status since a time has only the later steps and no carried value, but counts all steps', async (t) => {
@@ -128,7 +129,7 @@ test('a status since a time has only the later steps and no carried value, but c
   }
   const steps_since_ms = (await flows.details(id))?.journal?.steps[0]?.at_ms;
   const { groups } = await flows.run(flows.client.status.find('orders', id, { steps_since_ms }));
-  t.like(groups[0]?.details?.journal, {
+  like(t, groups[0]?.details?.journal, {
     steps: { length: 1, 0: { name: 'second' } },
     step_count: 2,
     start: { generation: 1, newer_value: '' },

@@ -1,6 +1,7 @@
 /** The order of a journal, recorded failures, the attempts of a step, and the limits of feature level 5. */
 import test from 'ava';
 import { JOURNAL_BYTES_MAX, STEP_VALUE_BYTES_MAX } from '../../../../src/ts/protocol/queues/limits.js';
+import { like } from '../../../support/like.js';
 import { assertRefused } from '../shared_store.js';
 import { describe, ERROR, HOUR_MS, startWorkflows } from './fixture.js';
 
@@ -56,7 +57,7 @@ test('a failure takes its place before the entry that the handler has seen later
   const { begin, next } = await startWorkflows(t);
   const order = await begin();
   for (const name of ['a', 'b', 'c']) await order.step(name);
-  t.like(await order.fail('hotel', { before: 'b' }), { steps: [{ rank: 2 }] });
+  like(t, await order.fail('hotel', { before: 'b' }), { steps: [{ rank: 2 }] });
   await order.nack();
   t.deepEqual(Object.keys((await next()).journal), ['a', 'hotel', 'b', 'c']);
 });
@@ -67,13 +68,13 @@ test('a backoff suspends the message until it is due, and uses none of its attem
   const pending = [{ name: 'hotel', attempt: 1 }];
   await order.fail('hotel', backoff(1, 1_000));
   t.true((await order.suspend({ pending })).suspended);
-  t.like(await details(order.id), {
+  like(t, await details(order.id), {
     waiting_for: 'retry',
     journal: { waiting_step: 'hotel', retries: [{ attempts: 1 }] },
   });
   t.deepEqual(await poll(), []);
   const woken = await next();
-  t.like(woken, { attempt: 1, entries: [`retry hotel ${ERROR}`] });
+  like(t, woken, { attempt: 1, entries: [`retry hotel ${ERROR}`] });
   t.deepEqual((await woken.suspend({ pending })).due, [0]);
 });
 
@@ -81,7 +82,7 @@ test('a late copy of a failed attempt does not lower the count', async (t) => {
   const { begin, details } = await startWorkflows(t);
   const order = await begin();
   for (const attempt of [1, 2, 1]) await order.fail('hotel', backoff(attempt, 0));
-  t.like(await details(order.id), { journal: { retries: [{ attempts: 2 }] } });
+  like(t, await details(order.id), { journal: { retries: [{ attempts: 2 }] } });
 });
 
 test('a late copy of a suspension neither suspends the message nor ends its wait', async (t) => {
@@ -103,9 +104,9 @@ test('the status names the failed step until the next delivery', async (t) => {
   const order = await begin();
   await order.fail('hotel', { after: 'end' });
   await order.nack({ delay_ms: 1_000 });
-  t.like(await details(order.id), { journal: { failed_step: 'hotel', steps: [] } });
+  like(t, await details(order.id), { journal: { failed_step: 'hotel', steps: [] } });
   await next();
-  t.like(await details(order.id), { journal: { failed_step: '' } });
+  like(t, await details(order.id), { journal: { failed_step: '' } });
 });
 
 test('a redrive restarts the attempts of a step, and keeps the generation', async (t) => {

@@ -13,8 +13,8 @@ import type {
   StepFailure,
   Wait,
 } from '../../../../src/ts/store_client/queues/workflow_client.js';
+import { startVirtual } from '../../../support/virtual_store.js';
 import { message, sendAll } from '../fixture.js';
-import { startVirtual } from '../master/background/virtual_store.js';
 
 export const HOUR_MS = 3_600_000;
 /** The value of the failures that `fail` records. */

@@ -1,7 +1,8 @@
 /** Replays, restarts, full queues and full disks that meet an unfinished workflow. */
 import test from 'ava';
+import { like } from '../../../support/like.js';
+import { KIB, MIB } from '../../../support/virtual_store.js';
 import { bodiesOf, message } from '../fixture.js';
-import { KIB, MIB } from '../master/background/virtual_store.js';
 import { assertRefused } from '../shared_store.js';
 import { HOUR_MS, startWorkflows } from './fixture.js';
 
@@ -15,7 +16,7 @@ test('a replay of later messages keeps the journal of a running message whose re
   await (await begin()).ack();
   await run(client.admin.redrive('orders', 'default', { all: true }));
   await run(client.admin.replay('orders', 'default', since_ms));
-  t.like(await details(order.id), { journal: { steps: [{ name: 'a' }] } });
+  like(t, await details(order.id), { journal: { steps: [{ name: 'a' }] } });
 });
 
 test('a full queue takes the children of its own workflows, even if many children wait already', async (t) => {

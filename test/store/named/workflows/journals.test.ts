@@ -6,9 +6,9 @@ import {
   SIGNAL_VALUE_BYTES_MAX,
   UNREAD_SIGNALS_MAX,
 } from '../../../../src/ts/protocol/queues/limits.js';
-import { fullTest } from '../../../support/tiers.js';
+import { like } from '../../../support/like.js';
+import { KIB, MIB } from '../../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
-import { KIB, MIB } from '../master/background/virtual_store.js';
 import { assertRefused } from '../shared_store.js';
 import { HOUR_MS, SUSPENDED, startWorkflows } from './fixture.js';
 
@@ -37,7 +37,7 @@ test('two steps of one name that are proposed together get the same value', asyn
   const { begin, client, run } = await startWorkflows(t);
   const { receipt } = await begin();
   const values = ['1', '2'].map((value) => client.workflows.record('orders', { receipt, name: 'a', value }));
-  t.like(await run(Promise.all(values)), [{ value: '1' }, { value: '1' }]);
+  like(t, await run(Promise.all(values)), [{ value: '1' }, { value: '1' }]);
 });
 
 test('a worker whose lease has ended records nothing', async (t) => {
@@ -59,7 +59,7 @@ test('a new entry resets the attempts, and a repeated one does not', async (t) =
     await order.record(name);
     await order.nack();
   }
-  t.like(await details(id), {
+  like(t, await details(id), {
     outcome: 'dead_lettered',
     journal: { steps: [{ name: 'a' }, { name: 'b' }, { name: 'c' }] },
   });
@@ -77,7 +77,7 @@ test('a sleep frees its slot, blocks its key, uses no attempt, and keeps its fir
     [SUSPENDED, SUSPENDED],
   );
   restart();
-  t.like(await details(order.id), { waiting_for: 'sleep', journal: { steps: [], waiting_step: 'nap' } });
+  like(t, await details(order.id), { waiting_for: 'sleep', journal: { steps: [], waiting_step: 'nap' } });
   await (await begin({ key: 'other' })).ack();
   t.deepEqual(await poll(), []);
   await send();
@@ -103,7 +103,7 @@ test('at level 4, a signal is kept until its wait, wakes only that wait, and is 
   t.deepEqual(await order.wait('late', 'signal'), SUSPENDED);
   await signal(id, 'other');
   t.deepEqual(await poll(), []);
-  t.like(await details(id), {
+  like(t, await details(id), {
     waiting_for: 'signal',
     due_ms: 0,
     journal: { signals: [{ name: 'charge' }, { name: 'other' }] },
@@ -115,7 +115,7 @@ test('at level 4, a signal is kept until its wait, wakes only that wait, and is 
     await woken.ack();
   }
   await assertRefused(t, signal(id, 'after'), 'message_finished');
-  t.like(await details(id), { journal: { steps: [{ name: 'charge' }, { name: 'early' }, { name: 'late' }] } });
+  like(t, await details(id), { journal: { steps: [{ name: 'charge' }, { name: 'early' }, { name: 'late' }] } });
 });
 
 test('reschedule moves the deadline of a wait, and a signal after the deadline changes no branch', async (t) => {
@@ -123,7 +123,7 @@ test('reschedule moves the deadline of a wait, and a signal after the deadline c
   const { id, wait } = await begin();
   await wait('approved', 'signal');
   t.is(await run(client.status.reschedule('orders', id, { delay_ms: HOUR_MS })), 1);
-  t.like(await details(id), { waiting_for: 'signal' });
+  like(t, await details(id), { waiting_for: 'signal' });
   await run(client.status.reschedule('orders', id, { delay_ms: 0 }));
   await signal(id, 'approved');
   t.deepEqual(await (await next()).wait('approved', 'signal'), OVER);
@@ -143,9 +143,10 @@ test('a suspension takes back the later messages of its key', async (t) => {
   const ids = [await send({ key: 'k' }), await send({ key: 'k' })];
   const [first, second] = (await poll('orders', { per_key: 2 })).map((each) => handle(each));
   await first?.wait('go', 'signal');
-  t.like(await second?.ack(), [{ reason: 'lease_lost' }]);
+  like(t, await second?.ack(), [{ reason: 'lease_lost' }]);
   await signal(ids[0] ?? '', 'go');
-  t.like(
+  like(
+    t,
     await poll('orders', { per_key: 2 }),
     ids.map((id) => ({ id, attempt: 1 })),
   );
@@ -210,7 +211,7 @@ test('a replay clears the journals of what it repeats, and keeps those of messag
       [redriven.id, 1],
     ],
   );
-  t.like(await details(signalled), { journal: { signals: [{ name: 'go' }] } });
+  like(t, await details(signalled), { journal: { signals: [{ name: 'go' }] } });
 });
 
 test('a signal waits until a long replay has cleared the old journal', async (t) => {
@@ -225,7 +226,7 @@ test('a signal waits until a long replay has cleared the old journal', async (t)
   clock.after(500, () => store.log.refuse(null));
   await signal(order.id, 'go');
   await clock.advance(3_000);
-  t.like(await details(order.id), { journal: { steps: [], signals: [{ name: 'go' }] } });
+  like(t, await details(order.id), { journal: { steps: [], signals: [{ name: 'go' }] } });
 });
 
 test('a workflow stays in the history from its last end, and then leaves no state', async (t) => {
@@ -241,7 +242,7 @@ test('a workflow stays in the history from its last end, and then leaves no stat
   }
   restart();
   await clock.advance(15_000);
-  t.like(await details(runs[0]?.id ?? ''), { outcome: 'acknowledged' });
+  like(t, await details(runs[0]?.id ?? ''), { outcome: 'acknowledged' });
   await clock.advance(15_000);
   await assertRefused(t, details(runs[0]?.id ?? ''), 'message_not_found');
   t.is(stateBytes(), 0);
@@ -270,7 +271,7 @@ test('journals count against the size of the history, which drops the earliest e
   cluster.history_bytes_max = 100 * KIB;
   await clock.advance(10_000);
   await assertRefused(t, details(plain.id), 'message_not_found');
-  t.like(await details(long.id), { outcome: 'acknowledged' });
+  like(t, await details(long.id), { outcome: 'acknowledged' });
   cluster.history_bytes_max = 10 * KIB;
   await clock.advance(10_000);
   await assertRefused(t, details(long.id), 'message_not_found');
@@ -412,7 +413,7 @@ test('a workflow keeps the time of its first delivery when its worker releases i
   await record('charge');
   await run(client.leases.release('orders', [receipt]));
   await clock.advance(1_000);
-  t.like(await next(), { first_received_at_ms });
+  like(t, await next(), { first_received_at_ms });
 });
 
 test('a client repeats a call whose handler was interrupted because its store stops', async (t) => {
@@ -437,21 +438,6 @@ test('a journal stays while its message is a dead letter of the dead-letter queu
   await (await next('parts')).nack({ dead: true });
   clock.wall_offset_ms += 2 * HOUR_MS;
   await clock.advance(HOUR_MS / 5);
-  await run(client.status.returnDeadLetters(await run(client.catalog.getQueue('orders')), ['default'], {}));
-  t.deepEqual((await next()).journal, { charge: '1' });
-});
-
-fullTest('a journal stays although one reply of the catalog lacks the dead-letter queue', async (t) => {
-  const world = await startWorkflows(t, { history_ms: 0, dead_letter_queue: 'parts' });
-  const { begin, next, clock, client, run } = world;
-  const order = await begin();
-  await order.record('charge');
-  await order.nack({ dead: true });
-  await clock.advance(5_000);
-  clock.wall_offset_ms += 2 * HOUR_MS;
-  const misses = world.missLookups(1);
-  await clock.advance(HOUR_MS / 5);
-  t.is(misses.left, 0);
   await run(client.status.returnDeadLetters(await run(client.catalog.getQueue('orders')), ['default'], {}));
   t.deepEqual((await next()).journal, { charge: '1' });
 });

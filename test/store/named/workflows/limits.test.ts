@@ -1,9 +1,8 @@
 /** Workflows that have begun must be able to finish when a queue, the memory or the disk is full. */
 import test from 'ava';
-import { hasReason } from '../../../../src/ts/protocol/queues/errors.js';
-import { fullTest } from '../../../support/tiers.js';
+import { like } from '../../../support/like.js';
+import { KIB, MIB, type VirtualStore } from '../../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
-import { KIB, MIB, type VirtualStore } from '../master/background/virtual_store.js';
 import { assertRefused } from '../shared_store.js';
 import { HOUR_MS, joined, startWorkflows } from './fixture.js';
 
@@ -38,7 +37,7 @@ test('a full queue takes the grandchildren of its workflows, also after a restar
   await child.spawn('leaves', 1, { queue: 'orders' });
   restart();
   store.log.refuse(null);
-  t.like(await next(), { parent: { id: child.id } });
+  like(t, await next(), { parent: { id: child.id } });
 });
 
 test('a parent gets results and reasons from a queue that its children keep at the memory limit', async (t) => {
@@ -97,7 +96,7 @@ test('a full disk takes the small signal for which a workflow waits, and no othe
   await assertRefused(t, signal(id, 'other'), 'store_full');
   await assertRefused(t, signal(id, 'go', '1'.repeat(2 * KIB)), 'store_full');
   await signal(id, 'go');
-  t.like(await (await next()).wait('go', 'signal'), { value: '1' });
+  like(t, await (await next()).wait('go', 'signal'), { value: '1' });
 });
 
 test('a queue whose workflows have used up its memory runs their children ahead of its backlog', async (t) => {
@@ -118,14 +117,14 @@ test('a queue whose workflows have used up its memory runs their children ahead 
   await parent.spawn('now', children, { queue: 'orders' });
   for (const round of [0, 1]) {
     const leased = await poll('orders', { wait_ms: 10_000 });
-    t.like(leased, [{ key: 'k' }, { tenant: 't' }, undefined], `round ${round}`);
+    like(t, leased, [{ key: 'k' }, { tenant: 't' }, undefined], `round ${round}`);
     await run(client.leases.ack('orders', receiptsOf(leased)));
     restart();
   }
   t.deepEqual(await poll('orders', { wait_ms: 3_000 }), []);
   await parent.wait('all', 'children', 1_000);
   t.deepEqual(await (await next()).wait('all', 'children'), joined(605, 4, 0, true));
-  t.like(await next(), { parent: { id: parent.id } });
+  like(t, await next(), { parent: { id: parent.id } });
 });
 
 test('without memory, a queue starts no further children unless it has their parents', async (t) => {
@@ -177,37 +176,3 @@ test("two full queues take each other's children and the sends ahead of them, bu
   const { count } = store.partition('orders').waiting_sends;
   t.true(count > 0 && count <= 2_000, `${count} children wait until earlier ones have started`);
 });
-
-for (const queue of ['orders', 'parts']) {
-  fullTest(`a queue that is full of parents drains, with their children in "${queue}"`, async (t) => {
-    t.timeout(600_000);
-    const { poll, client, run, store } = await startWorkflows(t, { history_ms: 0 }, { history_ms: 0 });
-    const { workflows, leases } = client;
-    store.memory_limits.state_bytes_max = 4 * MIB;
-    let unfinished = 0;
-    const fill = async () => {
-      for (; unfinished < 100_000; unfinished += 500)
-        await run(sendAll(client, 'orders', ...Array(500).fill(message('a'))));
-    };
-    await assertRefused(t, fill(), 'queue_full');
-    async function runParent(receipt: string) {
-      try {
-        const messages = [message('child')];
-        await workflows.spawn('orders', { receipt, name: 'a', queue, messages, shares_details: false });
-        if ((await workflows.suspend('orders', { receipt, name: 'all', for: 'children' })).suspended) return;
-        await leases.ack('orders', [receipt]);
-        unfinished -= 1;
-      } catch (error) {
-        if (!hasReason(error, 'queue_full')) throw error;
-        await leases.release('orders', [receipt], { delay_ms: 1_000 });
-      }
-    }
-    for (let left = unfinished / 50; left > 0 && unfinished > 0; left -= 1) {
-      const leased = await poll('orders', { max: 500 });
-      const children = queue === 'orders' ? leased.filter(({ parent }) => parent) : await poll(queue, { max: 100 });
-      if (children.length > 0) await run(leases.ack(queue, receiptsOf(children)));
-      await run(Promise.all(leased.flatMap(({ parent, receipt }) => (parent ? [] : runParent(receipt)))));
-    }
-    t.is(unfinished, 0);
-  });
-}

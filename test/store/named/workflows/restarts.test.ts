@@ -1,12 +1,10 @@
 /** Workflows that continue as new, and redrives from a step. */
 import test from 'ava';
-import { SIGNAL_IDS_KEPT } from '../../../../src/ts/protocol/queues/limits.js';
-import { fullTest } from '../../../support/tiers.js';
+import { like } from '../../../support/like.js';
 import { message, sendAll } from '../fixture.js';
 import { assertRefused } from '../shared_store.js';
 import { joined, startWorkflows } from './fixture.js';
-
-const TURN = { name: 'turn', for: 'any_signal', signals: ['said'] } as const;
+import { assertSteadyState, TURN } from './restarts_setup.js';
 
 test('a workflow continues as new once, with one value and with its sends', async (t) => {
   const { begin, next, poll, clock, restart } = await startWorkflows(t, { max_attempts: 1 });
@@ -17,7 +15,7 @@ test('a workflow continues as new once, with one value and with its sends', asyn
   restart();
   const second = await next();
   await order.continueAsNew(continuation);
-  t.like(second, { attempt: 1, entries: ['start 2'], start: { generation: 1 } });
+  like(t, second, { attempt: 1, entries: ['start 2'], start: { generation: 1 } });
   t.is((await second.step('bill', '2')).value, '2');
   await clock.advance(500);
   t.is((await poll('parts')).length, 1);
@@ -45,7 +43,7 @@ test('the next run has the unread signals and all ids, but takes a new first val
   await order.continueAsNew();
   t.true((await say(order.id, 'said', 1)).duplicate);
   t.false(await signal(order.id, 'go'));
-  t.like((await (await next()).suspend(TURN)).steps, [{ newer_value: '{"name":"said","value":2}' }]);
+  like(t, (await (await next()).suspend(TURN)).steps, [{ newer_value: '{"name":"said","value":2}' }]);
 });
 
 test('the children of an earlier run are not counted', async (t) => {
@@ -63,26 +61,7 @@ test('the children of an earlier run are not counted', async (t) => {
   t.deepEqual(await children(order.id), []);
 });
 
-for (const [declare, first, last] of [
-  [test, 2, 20],
-  [fullTest, SIGNAL_IDS_KEPT, 10_000],
-] as const) {
-  declare(`turn ${last} of a conversation has no more state than turn ${first}`, async (t) => {
-    const { send, next, say, signal, stateBytes } = await startWorkflows(t);
-    const id = await send();
-    let bytes = 0;
-    for (let turn = 1; turn <= last; turn += 1) {
-      // The ids take more state until there are 1,000.
-      await (first < SIGNAL_IDS_KEPT ? signal(id, 'said') : say(id, 'said', turn));
-      const chat = await next();
-      await chat.suspend(TURN);
-      await chat.step('answer');
-      await chat.continueAsNew({ value: '1' });
-      if (turn === first) bytes = stateBytes();
-    }
-    t.is(stateBytes(), bytes);
-  });
-}
+test('turn 20 of a conversation has no more state than turn 2', (t) => assertSteadyState(t, 2, 20));
 
 for (const dead_letter_queue of ['', 'parts']) {
   test(`a redrive from a step removes it and the later ones, if dead_letter_queue is "${dead_letter_queue}"`, async (t) => {
@@ -103,7 +82,7 @@ for (const dead_letter_queue of ['', 'parts']) {
       store.log.refuse(null);
     }
     const again = await next();
-    t.like(again, { entries: ['start', 'run flight 1'], start: { generation: 1 } });
+    like(t, again, { entries: ['start', 'run flight 1'], start: { generation: 1 } });
     t.is((await again.step('hotel')).rank, 2);
   });
 }
@@ -246,7 +225,7 @@ test('a redrive that runs out of steps removes the entries before the next signa
   t.is([...(group.workflows?.journals.by_group.get(1)?.range(0) ?? [])].at(-1)?.entries, 1, 'the work is put off');
   t.false((await run(client.workflows.signal('orders', orders[0]?.id ?? '', { name: 'approved', value: '1' }))).late);
   await signal(orders[0]?.id ?? '', 'other');
-  t.like((await poll()).at(-1), { id: orders[1]?.id, steps: [{ generation: 1 }] });
+  like(t, (await poll()).at(-1), { id: orders[1]?.id, steps: [{ generation: 1 }] });
 });
 
 test('an abort counts although a redrive has put off taking back an earlier one', async (t) => {
@@ -261,7 +240,7 @@ test('an abort counts although a redrive has put off taking back an earlier one'
   await order.nack({ dead: true });
   await redrive('paid');
   await abort();
-  t.like((await poll()).at(-1), { id: order.id, steps: [{ generation: 1, abort_requested: true }] });
+  like(t, (await poll()).at(-1), { id: order.id, steps: [{ generation: 1, abort_requested: true }] });
 });
 
 test('a child shares its stable id only with the same child in a replay', async (t) => {
@@ -324,5 +303,5 @@ test('the repeats of a step outlast a replay and a checkpoint', async (t) => {
   const replayed = await next();
   restart();
   await replayed.nack();
-  t.like((await next()).start, { generation: 0, repeats: [{ count: 1 }] });
+  like(t, (await next()).start, { generation: 0, repeats: [{ count: 1 }] });
 });

@@ -2,6 +2,7 @@
 import test from 'ava';
 import { SIGNAL_IDS_KEPT, UNREAD_SIGNALS_MAX } from '../../../../src/ts/protocol/queues/limits.js';
 import { ENTRY_PLACES } from '../../../../src/ts/store/named/replicated/workflows/journal_rows.js';
+import { like } from '../../../support/like.js';
 import { assertRefused } from '../shared_store.js';
 import { describe, HOUR_MS, startWorkflows } from './fixture.js';
 
@@ -66,7 +67,7 @@ test('a signal is late once the wait of its name has passed its deadline, and no
   await clock.advance(1_000);
   t.deepEqual(await say(id, 'cancel', 1), { duplicate: false, late: true });
   t.deepEqual(await say(id, 'cancel', 1), { duplicate: true, late: true });
-  t.like(await details(id), { journal: { signals: [{ name: 'cancel', is_late: true }] } });
+  like(t, await details(id), { journal: { signals: [{ name: 'cancel', is_late: true }] } });
   const order = await next();
   t.is((await order.wait('cancel', 'signal', 100)).value, '');
   t.is(await read(order, 'any', ['cancel'], 0), '');
@@ -97,10 +98,10 @@ test('any signal wakes a waiting workflow, which waits again without an entry or
   for (const name of ['a', 'b']) {
     await signal(id, name);
     const woken = await next();
-    t.like(woken, { attempt: 1, steps: [] });
+    like(t, woken, { attempt: 1, steps: [] });
     await woken.wait('nap', 'time', HOUR_MS);
   }
-  t.like(await details(id), { waiting_for: 'sleep', due_ms });
+  like(t, await details(id), { waiting_for: 'sleep', due_ms });
 });
 
 test('a late signal does not wake a workflow that waits for something else', async (t) => {
@@ -109,7 +110,7 @@ test('a late signal does not wake a workflow that waits for something else', asy
   await wait('cancel', 'signal', 0);
   await wait('nap', 'time', HOUR_MS);
   t.true((await say(id, 'cancel', 1)).late);
-  t.like(await details(id), { waiting_for: 'sleep' });
+  like(t, await details(id), { waiting_for: 'sleep' });
 });
 
 test('a full group refuses a signal, unless it is the first one that its wait takes', async (t) => {
@@ -135,7 +136,7 @@ async function startFull(t: Parameters<typeof startWorkflows>[0], room: number) 
 test('a full group misses a signal that another group takes, and only the wait that reaches the gap fails', async (t) => {
   const { order, say, details } = await startFull(t, 2);
   for (const value of [1, 2]) await say(order.id, 'stop', value);
-  t.like(await details(order.id), { journal: { missed_signals: 2 } });
+  like(t, await details(order.id), { journal: { missed_signals: 2 } });
   t.is(await read(order, 'a', ['turn', 'stop']), '{"name":"turn","value":0}');
   await say(order.id, 'stop', 1);
   for (const _ of ['first', 'repeated']) await assertRefused(t, read(order, 'b', ['stop']), 'workflow_limit', /missed/);
@@ -165,7 +166,7 @@ test('a signal is late if each group has either ended its wait or missed it', as
   const cancel = () => run(client.workflows.signal('orders', order.id, { name: 'cancel', value: '1' }));
   t.deepEqual(await cancel(), { duplicate: false, late: true });
   t.deepEqual(await cancel(), { duplicate: true, late: true });
-  t.like(await details(order.id), { journal: { missed_signals: 1 } });
+  like(t, await details(order.id), { journal: { missed_signals: 1 } });
 });
 
 test('a late signal is not stored in a place that the journal needs for its entries', async (t) => {

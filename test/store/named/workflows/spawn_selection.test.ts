@@ -1,5 +1,6 @@
 /** Joins and listings that name one spawn, and requests of a handler whose two copies are both proposed. */
 import test from 'ava';
+import { like } from '../../../support/like.js';
 import { ERROR, joined, startWorkflows } from './fixture.js';
 
 test('a spawn without children is joined at once, and lists none of another spawn', async (t) => {
@@ -9,7 +10,7 @@ test('a spawn without children is joined at once, and lists none of another spaw
   await order.spawn('none', 0);
   await (await next('parts')).ack('done');
   await clock.advance(2_000);
-  t.like(await order.suspend({ name: 'join', for: 'children', spawn: 'none' }), joined(0, 0, 0));
+  like(t, await order.suspend({ name: 'join', for: 'children', spawn: 'none' }), joined(0, 0, 0));
   t.deepEqual(await children(order.id, { spawn: 'none' }), []);
 });
 
@@ -51,7 +52,7 @@ test('two copies of a continuation start one new run', async (t) => {
   const { receipt } = await begin();
   const restart = () => client.workflows.continueAsNew('orders', { receipt, value: '7' });
   await run(Promise.all([restart(), restart()]));
-  t.like((await next()).start, { generation: 1 });
+  like(t, (await next()).start, { generation: 1 });
 });
 
 test('a spawn from below feature level 5 is joined by the counts of all children', async (t) => {
@@ -63,7 +64,7 @@ test('a spawn from below feature level 5 is joined by the counts of all children
   const order = await begin();
   await order.spawn('old', 2);
   setLevel(5);
-  t.like(await order.suspend({ name: 'join', for: 'children', spawn: 'old', timeout_ms: 0 }), joined(2, 0, 0, true));
+  like(t, await order.suspend({ name: 'join', for: 'children', spawn: 'old', timeout_ms: 0 }), joined(2, 0, 0, true));
 });
 
 test('a failure that names an unknown later step is recorded last', async (t) => {

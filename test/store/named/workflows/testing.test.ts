@@ -1,6 +1,7 @@
 /** The wait for idle queues and the skipping of waits, on two stores in virtual time. */
 import test from 'ava';
 import type { Change } from '../../../../src/ts/store_client/queues/change.js';
+import { like } from '../../../support/like.js';
 import { message, sendAll } from '../fixture.js';
 import { HOUR_MS, SUSPENDED, startWorkflows } from './fixture.js';
 
@@ -161,8 +162,8 @@ test('skipping ends a delay, a backoff, a postponement, a sleep and a timeout, b
     woken.map(({ id }) => id),
     [failed.id, postponed.id, sleeping.id, timed.id, delayed],
   );
-  t.like(await woken[2]?.wait('nap', 'time', HOUR_MS), { suspended: false });
-  t.like(await woken[3]?.wait('approved', 'signal', HOUR_MS), { suspended: false, value: '' });
+  like(t, await woken[2]?.wait('nap', 'time', HOUR_MS), { suspended: false });
+  like(t, await woken[3]?.wait('approved', 'signal', HOUR_MS), { suspended: false, value: '' });
 });
 
 test('skipped delays end in the order of their times, over several pages and commands', async (t) => {
@@ -201,7 +202,7 @@ test('a repeated request gets the first count, and spares the next sleep', async
   t.is(await skip(flows, change), 1);
   const order = await flows.next();
   await order.wait('first', 'time', HOUR_MS);
-  t.like(await order.wait('second', 'time', HOUR_MS), SUSPENDED);
+  like(t, await order.wait('second', 'time', HOUR_MS), SUSPENDED);
   t.is(await skip(flows, { ...change, is_repeated: true }), 1);
   t.deepEqual(await flows.poll(), []);
 });
@@ -246,7 +247,7 @@ test('skipping ends the sleep of a workflow that a signal has woken, and counts 
   await flows.signal(order.id, 'unrelated');
   t.is(await skip(flows), 1);
   t.is(await skip(flows), 0);
-  t.like(await (await flows.next()).wait('nap', 'time', HOUR_MS), { suspended: false });
+  like(t, await (await flows.next()).wait('nap', 'time', HOUR_MS), { suspended: false });
 });
 
 test('skipping does not count a delayed message that one group has aborted and the other has purged', async (t) => {

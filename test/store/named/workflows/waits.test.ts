@@ -1,5 +1,6 @@
 /** Invokes, joins of one spawn, and the times at which waits end from feature level 5 on. */
 import test from 'ava';
+import { like } from '../../../support/like.js';
 import { describe, HOUR_MS, startWorkflows } from './fixture.js';
 
 const YEAR_MS = 365 * 24 * HOUR_MS;
@@ -101,8 +102,8 @@ test('a sleep until a time may last for years, and counts as delayed', async (t)
   const order = await begin();
   const until_ms = clock.wall_ms() + 200 * YEAR_MS;
   await order.suspend({ name: 'renewal', for: 'time', until_ms });
-  t.like(await details(order.id), { waiting_for: 'sleep', due_ms: until_ms });
-  t.like((await run(client.admin.stats('orders'))).groups, [{ delayed: 1 }]);
+  like(t, await details(order.id), { waiting_for: 'sleep', due_ms: until_ms });
+  like(t, (await run(client.admin.stats('orders'))).groups, [{ delayed: 1 }]);
 });
 
 test('the age of the backlog counts from the earliest wake', async (t) => {
@@ -119,7 +120,7 @@ test('a workflow that ends right after its wake stays in the history from that e
   await wait('nap', 'time', 6_000);
   await (await next()).ack();
   await clock.advance(3_000);
-  t.like(await details(id), { outcome: 'acknowledged' });
+  like(t, await details(id), { outcome: 'acknowledged' });
 });
 
 test("a reschedule without a group leaves another group's wait for a signal alone", async (t) => {
@@ -128,7 +129,7 @@ test("a reschedule without a group leaves another group's wait for a signal alon
   await wait('approved', 'signal');
   await (await next('orders', { group: 'mail' })).nack({ delay_ms: HOUR_MS });
   t.is(await run(client.status.reschedule('orders', id, { delay_ms: 0 })), 1);
-  t.like(await details(id), { waiting_for: 'signal' });
+  like(t, await details(id), { waiting_for: 'signal' });
   t.is(await run(client.status.reschedule('orders', id, { delay_ms: 0, group: 'default' })), 1);
 });
 

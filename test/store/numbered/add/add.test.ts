@@ -5,8 +5,9 @@ import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import { type AddDependencies, addItems } from '../../../../src/ts/store/numbered/add/add.js';
 import { ProposeGate } from '../../../../src/ts/store/shared/propose_gate.js';
 import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
+import { like } from '../../../support/like.js';
+import { MemoryLog } from '../../../support/memory_log.js';
 import { entriesAfter } from '../../index_entries.js';
-import { MemoryLog } from '../../memory_log.js';
 import { addBody, STORE_ID, TEST_ADD_SETTINGS, TEST_REPLICAS, TOPIC_ID, testItem, testView } from '../../requests.js';
 
 function setUp(view = testView()): { log: MemoryLog; machine: StoreStateMachine; dependencies: AddDependencies } {
@@ -22,8 +23,8 @@ test('the items of one Add get consecutive cursors, and the reply has the first'
     ['a', 'b', 'c'].map((text) => testItem(text)),
   );
   const added = await addItems(three, dependencies);
-  t.like(added, { code: RetCode.OK, first_cursor: 1, queue_id: 0, items: 3 });
-  t.like(await addItems(addBody(0, [testItem('d')]), dependencies), { first_cursor: 4 });
+  like(t, added, { code: RetCode.OK, first_cursor: 1, queue_id: 0, items: 3 });
+  like(t, await addItems(addBody(0, [testItem('d')]), dependencies), { first_cursor: 4 });
   t.deepEqual(
     entriesAfter(machine.ensureQueue(0).index).map((entry) => entry.cursor),
     [1, 2, 3, 4],
@@ -35,15 +36,15 @@ test('queues share a cursor counter only within one Paxos group', async (t) => {
   const { dependencies } = setUp();
   const first = async (queue_id: number): Promise<unknown> =>
     addItems(addBody(queue_id, [testItem('x')]), dependencies);
-  t.like(await first(0), { first_cursor: 1 });
-  t.like(await first(2), { first_cursor: 2 });
-  t.like(await first(1), { first_cursor: 1 });
+  like(t, await first(0), { first_cursor: 1 });
+  like(t, await first(2), { first_cursor: 2 });
+  like(t, await first(1), { first_cursor: 1 });
 });
 
 test('an Add without items succeeds and proposes nothing, even for an unknown topic', async (t) => {
   const { log, dependencies } = setUp();
   const added = await addItems(addBody(0, [], 4711), dependencies);
-  t.like(added, { code: RetCode.OK, first_cursor: null, queue_id: 0, items: 0, item_bytes: 0 });
+  like(t, added, { code: RetCode.OK, first_cursor: null, queue_id: 0, items: 0, item_bytes: 0 });
   t.is(log.proposals, 0);
 });
 
@@ -55,7 +56,7 @@ test('while the disk is full an Add is refused and proposes nothing', async (t) 
   t.deepEqual(await addItems(body, filling), { code: RetCode.PROPOSE_FAST_REJECT, redirect: null });
   t.is(log.proposals, 0);
   full = false;
-  t.like(await addItems(body, filling), { code: RetCode.OK, first_cursor: 1 });
+  like(t, await addItems(body, filling), { code: RetCode.OK, first_cursor: 1 });
 });
 
 test('refuses an Add for another topic, store or queue, and proposes nothing', async (t) => {
@@ -151,7 +152,7 @@ test('mastership lost between the check and the proposal redirects to the new ma
     return calls === 1 ? { role: 'master' } : { role: 'follower', master: 3 };
   };
   log.failure = new PhxError('NOT_MASTER', 'lost');
-  t.like(await addItems(addBody(0, [testItem('x')]), dependencies), {
+  like(t, await addItems(addBody(0, [testItem('x')]), dependencies), {
     code: RetCode.NOT_MASTER,
     redirect: { ip: '127.0.0.1', port: 5300 },
   });
@@ -166,5 +167,5 @@ test('while a Paxos group has an overdue proposal, its Adds are refused at once 
   const refused = await addItems(addBody(0, [testItem('a')]), { ...dependencies, gate });
   t.deepEqual(refused, { code: RetCode.PROPOSE_FAST_REJECT, redirect: null });
   t.is(log.proposals, 0);
-  t.like(await addItems(addBody(1, [testItem('a')]), { ...dependencies, gate }), { code: RetCode.OK });
+  like(t, await addItems(addBody(1, [testItem('a')]), { ...dependencies, gate }), { code: RetCode.OK });
 });

@@ -10,6 +10,7 @@ import {
 import { nativeAvailable } from '../../../../src/ts/wal/open.js';
 import { capturedExchanges } from '../../../fixtures/wire.js';
 import { damaged, request_bytes } from '../../../protocol/arbitrary_adds.js';
+import { like } from '../../../support/like.js';
 import { fc } from '../../../support/seeded.js';
 import { addBody, TOPIC_ID, testItem } from '../../requests.js';
 
@@ -36,21 +37,21 @@ for (const [name, check] of CHECKERS) {
   test(`${name}: counts all items, and the items of other topics`, (t) => {
     const foreign_item = testItem('c', { meta: { topic_id: TOPIC_ID + 1 } });
     const body = addBody(3, [testItem('a'), testItem('b'), foreign_item, testItem('d', { meta: undefined })]);
-    t.like(check(body, TOPIC_ID), { topic_id: TOPIC_ID, queue_id: 3, items: 4, foreign_items: 2, malformed_at: null });
-    t.like(check(body, TOPIC_ID + 1), { items: 4, foreign_items: 3 });
+    like(t, check(body, TOPIC_ID), { topic_id: TOPIC_ID, queue_id: 3, items: 4, foreign_items: 2, malformed_at: null });
+    like(t, check(body, TOPIC_ID + 1), { items: 4, foreign_items: 3 });
   });
 
   test(`${name}: finds the consumer groups common to all items, even if the items have the same layout`, (t) => {
     const masks = [0b111n, 0b111n, 0b111n, 0b101n].map((low) => (1n << 63n) | low);
     const items = masks.map((consumer_group_ids) => testItem('a', { consumer_group_ids }));
-    t.like(check(addBody(0, items), TOPIC_ID), { common_groups_low: 0b101, common_groups_high: 1 << 31 });
+    like(t, check(addBody(0, items), TOPIC_ID), { common_groups_low: 0b101, common_groups_high: 1 << 31 });
     const without = addBody(0, [...items, { meta: { topic_id: TOPIC_ID } }]);
-    t.like(check(without, TOPIC_ID), { common_groups_low: 0, common_groups_high: 0 });
+    like(t, check(without, TOPIC_ID), { common_groups_low: 0, common_groups_high: 0 });
   });
 
   test(`${name}: reports the offset of a malformed item, and throws for a malformed envelope`, (t) => {
     const body = Buffer.concat([addBody(0, [testItem('a')]), Buffer.from([0x92, 0x03, 1, 0xff])]);
-    t.like(check(body, TOPIC_ID), { items: 2, malformed_at: body.length - 1 });
+    like(t, check(body, TOPIC_ID), { items: 2, malformed_at: body.length - 1 });
     t.throws(() => check(body.subarray(0, body.length - 1), TOPIC_ID), { code: 'PROTOBUF_PARSE' });
   });
 
@@ -58,7 +59,7 @@ for (const [name, check] of CHECKERS) {
     const adds = capturedExchanges().filter(({ uri, result }) => uri.endsWith('/Add') && result === 0);
     t.true(adds.length > 0);
     for (const { request_body } of adds) {
-      t.like(check(request_body, 1000), { topic_id: 1000, foreign_items: 0, malformed_at: null });
+      like(t, check(request_body, 1000), { topic_id: 1000, foreign_items: 0, malformed_at: null });
     }
   });
 }

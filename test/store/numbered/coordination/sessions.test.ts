@@ -14,6 +14,7 @@ import {
 } from '../../../../src/ts/store/numbered/coordination/sessions.js';
 import type { GetResult } from '../../../../src/ts/store/numbered/get/get.js';
 import { cursorToWire } from '../../../../src/ts/store/shared/cursor.js';
+import { like } from '../../../support/like.js';
 import { testItem } from '../../requests.js';
 import { GetFixture, TestCaller, texts } from '../get/get_fixture.js';
 
@@ -62,8 +63,8 @@ test('a second process stands by and moves no cursor while the first one polls',
   const got = await first.get();
   for (let round = 0; round < 3; round += 1) {
     advance(SESSION_TIMEOUT_MS - 1);
-    t.like(await second.get(acknowledging(3, got)), { items: 0, session: { standby: true } });
-    t.like(await first.get(acknowledging(1, got)), { items: 0, cursors: { prev: 1, next: 3 } });
+    like(t, await second.get(acknowledging(3, got)), { items: 0, session: { standby: true } });
+    like(t, await first.get(acknowledging(1, got)), { items: 0, cursors: { prev: 1, next: 3 } });
   }
 });
 
@@ -158,7 +159,7 @@ test('a newer lock holder and a client without a process id are served at once',
   await spawn().get({ fence_token: 1n });
   const got = await spawn().get({ fence_token: 2n });
   t.deepEqual([got.items, crashesOf(got)], [3, []]);
-  t.like(await store.got(), { items: 3, session: undefined });
+  like(t, await store.got(), { items: 3, session: undefined });
 });
 
 test("delay_ms and the lag count from the append time, and ignore the clients' clocks", async (t) => {
@@ -168,5 +169,5 @@ test("delay_ms and the lag count from the append time, and ignore the clients' c
   store.wall_ms += 2_999;
   t.is((await store.got({ atime: 2n ** 41n, ...request })).items, 0);
   store.wall_ms += 1;
-  t.like(await store.got({ atime: 1n, ...request }), { items: 2, session: { lag_ms: 3_000n } });
+  like(t, await store.got({ atime: 1n, ...request }), { items: 2, session: { lag_ms: 3_000n } });
 });

@@ -8,6 +8,7 @@ import type { Mastership } from '../../../../src/ts/paxos/replicated_log.js';
 import type { GroupQueue, TakeOverRequest } from '../../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import { Takeovers } from '../../../../src/ts/store/numbered/coordination/takeovers.js';
+import { like } from '../../../support/like.js';
 import { STORE_ID, TOPIC_ID, testView } from '../../requests.js';
 import { GetFixture, texts } from '../get/get_fixture.js';
 
@@ -127,7 +128,7 @@ test("a substitute's long poll is refused once the owner polls again", async (t)
   while (store.long_polls.waiting === 0) await nextTurn();
   t.deepEqual(texts(await store.got()), []);
   await store.add('b');
-  t.like(await waiting, { code: RetCode.ACQUIRE_LOCK_FAIL });
+  like(t, await waiting, { code: RetCode.ACQUIRE_LOCK_FAIL });
   t.deepEqual(texts(await store.got()), ['b']);
 });
 

@@ -4,7 +4,8 @@ import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import { addItems } from '../../../../src/ts/store/numbered/add/add.js';
 import { DeadLetterService } from '../../../../src/ts/store/numbered/dead_letters/service.js';
 import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
-import { MemoryLog } from '../../memory_log.js';
+import { like } from '../../../support/like.js';
+import { MemoryLog } from '../../../support/memory_log.js';
 import { addBody, STORE_ID, TEST_ADD_SETTINGS, TEST_REPLICAS, TOPIC_ID, testItem, testView } from '../../requests.js';
 
 const item = encode('QItem', testItem('a'));
@@ -49,7 +50,7 @@ test('a listing omits the items, and a lookup by id includes the item', async (t
     listed.map(({ cursor_id }) => cursor_id),
     [1n, 2n],
   );
-  t.like(listed[0], { ...dead_letter, item: Buffer.alloc(0) });
+  like(t, listed[0], { ...dead_letter, item: Buffer.alloc(0) });
   const [shown] = await list({ letter_id: listed[0]?.letter_id });
   t.deepEqual(Buffer.from(shown?.item ?? []), Buffer.from(item));
   t.is((await list({ pub_id: 2 })).length, 1);

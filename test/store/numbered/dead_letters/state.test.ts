@@ -2,6 +2,7 @@ import test from 'ava';
 import { encodeBury, encodeDrop, REASON_BYTES_MAX } from '../../../../src/ts/store/numbered/dead_letters/command.js';
 import { GroupDeadLetters } from '../../../../src/ts/store/numbered/dead_letters/state.js';
 import { CommandKind, decodeCommand } from '../../../../src/ts/store/state/command.js';
+import { like } from '../../../support/like.js';
 
 function buried(cursor: number, changes = {}) {
   const item = Buffer.from(`item ${cursor}`);
@@ -34,7 +35,7 @@ test('stores an item once per consumer group until it is dropped', (t) => {
   t.is(state.bury(buried(1), 10), 1);
   t.is(state.bury(buried(1, { consumer_group: 1 }), 20), 2);
   t.is(state.bury(buried(1, { reason: 'again' }), 30), 1);
-  t.like(state.get(1), { reason: 'wéiß nicht', time_ms: 10 });
+  like(t, state.get(1), { reason: 'wéiß nicht', time_ms: 10 });
   t.is(state.count, 2);
   t.true(state.drop(1));
   t.false(state.drop(1));

@@ -4,8 +4,8 @@ import { encode } from '../../../../src/ts/protocol/messages.js';
 import { encodeDelay } from '../../../../src/ts/store/numbered/delayed/command.js';
 import { Releaser } from '../../../../src/ts/store/numbered/delayed/releaser.js';
 import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
+import { MemoryLog } from '../../../support/memory_log.js';
 import { until } from '../../../support/waiting.js';
-import { MemoryLog } from '../../memory_log.js';
 import { TEST_REPLICAS, testItem, testView } from '../../requests.js';
 
 const QUEUES = [0, 1, 2, 3, 4];

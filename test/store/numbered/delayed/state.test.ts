@@ -6,6 +6,7 @@ import { DueHeap } from '../../../../src/ts/store/shared/due_heap.js';
 import { CommandKind, decodeCommand, encodeRelease } from '../../../../src/ts/store/state/command.js';
 import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
 import { countSurvivors } from '../../../support/collector.js';
+import { like } from '../../../support/like.js';
 import { fc } from '../../../support/seeded.js';
 import { addBody, testItem } from '../../requests.js';
 
@@ -68,8 +69,8 @@ test('DELAY and the ADD that appends due items round-trip, and truncated command
   const body = Buffer.from('08e807', 'hex');
   const release = Buffer.concat(encodeRelease(1, [2, 2 ** 52], body));
   t.is(release[1], 3);
-  t.like(decodeCommand(release), { kind: CommandKind.add, timestamp_ms: 1, sequenced: false, body_offset: 30 });
-  t.like(decodeCommand(release), { released: [2, 2 ** 52] });
+  like(t, decodeCommand(release), { kind: CommandKind.add, timestamp_ms: 1, sequenced: false, body_offset: 30 });
+  like(t, decodeCommand(release), { released: [2, 2 ** 52] });
   for (let length = 0; length < bytes.length; length += 1) {
     t.throws(() => decodeCommand(bytes.subarray(0, length)), { name: 'AssertionError' });
   }
@@ -87,15 +88,15 @@ test('appends a delayed item once even if its release is proposed repeatedly', (
   };
   const items = ['a', 'b'].map((text, i) => ({ due_ms: 10 + i, sequence: 0, item: qitem(text) }));
   const kept = apply(encodeDelay({ time_ms: 1, queue_id: 3, producer: null, settled_below: 0, items }));
-  t.like(kept[0], { kept_items: 2, known_items: 2 });
+  like(t, kept[0], { kept_items: 2, known_items: 2 });
   t.is(machine.lastCursor(1), 0);
   t.is(machine.ensureQueue(3).index.items, 0);
   const [first, second] = ['a', 'b'].map((text) => testItem(text));
   if (first === undefined || second === undefined) return t.fail('there are two items');
-  t.like(apply(encodeRelease(2, [1], addBody(3, [first])))[0], { items: 1, first_cursor: 1 });
+  like(t, apply(encodeRelease(2, [1], addBody(3, [first])))[0], { items: 1, first_cursor: 1 });
   // A new master proposes item 1 again, before it has applied the first release.
-  t.like(apply(encodeRelease(2, [1, 2], addBody(3, [first, second])))[0], { items: 1 });
-  t.like(apply(encodeRelease(2, [1, 2], addBody(3, [first, second])))[0], { items: 0 });
+  like(t, apply(encodeRelease(2, [1, 2], addBody(3, [first, second])))[0], { items: 1 });
+  like(t, apply(encodeRelease(2, [1, 2], addBody(3, [first, second])))[0], { items: 0 });
   t.deepEqual([machine.lastCursor(1), machine.features(1).delayed.count], [2, 0]);
   // The queue's `ledger` holds the count and digest of its appended items, for reconciliation.
   t.is(machine.ensureQueue(3).ledger.appended.items, 2);
@@ -110,11 +111,12 @@ test('stores a sequenced item once, and ignores it once its sequence number is b
     const command = encodeDelay({ time_ms: 1, queue_id: 3, producer: '00000000000000ff', settled_below, items });
     return machine.apply(0, instance, [{ bytes: Buffer.concat(command), offset: 20 }])[0];
   };
-  t.like(delay([1, 2]), { kept_items: 2, known_items: 2 });
-  t.like(delay([2, 3]), { kept_items: 1, known_items: 2 });
+  like(t, delay([1, 2]), { kept_items: 2, known_items: 2 });
+  like(t, delay([2, 3]), { kept_items: 1, known_items: 2 });
   t.true(machine.features(0).delayed.take(2), 'item 2 is released');
-  t.like(delay([2], 3), { kept_items: 0, known_items: 1 });
-  t.like(
+  like(t, delay([2], 3), { kept_items: 0, known_items: 1 });
+  like(
+    t,
     delay([1, 4]),
     { kept_items: 1, known_items: 1 },
     'sequence number 1 is below settled_below, so it is ignored',

@@ -9,6 +9,7 @@ import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import { firstReadable } from '../../../../src/ts/store/numbered/get/retained_range.js';
 import { QueueIndex } from '../../../../src/ts/store/numbered/queue/queue_index.js';
 import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
+import { like } from '../../../support/like.js';
 import { entriesAfter } from '../../index_entries.js';
 import { TOPIC_ID, testItem, testView } from '../../requests.js';
 import { GetFixture, texts } from './get_fixture.js';
@@ -156,7 +157,7 @@ test('a value that cannot be read is an error and moves no cursor', async (t) =>
   await fixture.add('a');
   await fixture.add('b');
   fixture.log.corrupt.add(2);
-  t.like(await fixture.get(), { code: RetCode.GET_ITEM_BY_CURSOR_ID, redirect: null });
+  like(t, await fixture.get(), { code: RetCode.GET_ITEM_BY_CURSOR_ID, redirect: null });
   t.deepEqual(fixture.unreadable, ['LOG_CORRUPT']);
   t.is(fixture.machine.queue(0)?.cursors.of(1).next, 0);
 });
@@ -169,7 +170,7 @@ test('a Get moves no cursor if leadership is lost while it reads', async (t) => 
     calls += 1;
     return calls === 1 ? { role: 'master' } : { role: 'unknown' };
   };
-  t.like(await fixture.get(), { code: RetCode.NO_MASTER, redirect: null });
+  like(t, await fixture.get(), { code: RetCode.NO_MASTER, redirect: null });
   t.is(fixture.machine.queue(0)?.cursors.of(1).next, 0);
 });
 
@@ -185,7 +186,7 @@ test('refuses a Get with a wrong topic, store, queue or consumer group, or on a 
   ];
   for (const [changes, code] of cases) t.deepEqual(await fixture.get(changes), { code, redirect: null });
   fixture.log.role = () => ({ role: 'follower', master: 3 });
-  t.like(await fixture.get(), { code: RetCode.NOT_MASTER, redirect: { port: 5300 } });
+  like(t, await fixture.get(), { code: RetCode.NOT_MASTER, redirect: { port: 5300 } });
 });
 
 test('a restarted replica has the same items under the same cursors', async (t) => {

@@ -10,7 +10,7 @@ import { LongPolls } from '../../../../src/ts/store/numbered/get/long_polls.js';
 import { type ReplyBudget, singleBudget } from '../../../../src/ts/store/numbered/get/reply_budget.js';
 import { NO_MARK } from '../../../../src/ts/store/numbered/reconciliation/consumer_ledger.js';
 import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
-import { MemoryLog } from '../../memory_log.js';
+import { MemoryLog } from '../../../support/memory_log.js';
 import {
   addBody,
   NO_CURSOR,

@@ -6,6 +6,7 @@ import test from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import { waitLimits } from '../../../../src/ts/store/numbered/get/long_polls.js';
+import { like } from '../../../support/like.js';
 import { NO_CURSOR, testItem } from '../../requests.js';
 import { GetFixture, TestCaller, texts } from './get_fixture.js';
 
@@ -77,7 +78,7 @@ test('a long poll ends on timeout, when the client disconnects, and on close', a
   const left = fixture.serve(fixture.body({ wait_ms: WAIT_MS }), caller);
   await untilWaiting(fixture);
   caller.leave();
-  t.like(await left, { items: 0 });
+  like(t, await left, { items: 0 });
   const closed = fixture.got({ wait_ms: WAIT_MS });
   await untilWaiting(fixture);
   fixture.long_polls.close();
@@ -93,7 +94,7 @@ test('a long poll ends with a redirect when leadership is lost', async (t) => {
   await untilWaiting(fixture);
   now_ms = 70;
   fixture.log.role = () => ({ role: 'follower', master: 3 });
-  t.like(await answer, { code: RetCode.NOT_MASTER, redirect: { port: 5300 }, waited_ms: 70 });
+  like(t, await answer, { code: RetCode.NOT_MASTER, redirect: { port: 5300 }, waited_ms: 70 });
 });
 
 test('a Get is answered at once when the limit of long polls is reached', async (t) => {
@@ -165,7 +166,7 @@ test('durable: an acknowledgement that cannot be replicated is an error', async 
     ['CLOSED', RetCode.PROPOSE],
   ] as const) {
     fixture.log.failure = new PhxError(code, 'injected failure');
-    t.like(await fixture.get(asked), { code: result, redirect: null });
+    like(t, await fixture.get(asked), { code: result, redirect: null });
   }
   fixture.log.failure = null;
   await fixture.got(asked);

@@ -4,6 +4,7 @@ import { decode, encode, type GetRequest, type Init } from '../../../../src/ts/p
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import type { ReadResult } from '../../../../src/ts/store/numbered/get/read_queue.js';
 import { getStale } from '../../../../src/ts/store/numbered/get/stale_get.js';
+import { like } from '../../../support/like.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID, testItem } from '../../requests.js';
 import { GetFixture, texts } from './get_fixture.js';
 
@@ -34,7 +35,7 @@ test('a follower serves a stale Get, and no cursor moves', async (t) => {
   t.deepEqual(await replica.staleTexts({ limit: 2, prev_cursor_id: 2n, next_cursor_id: NO_CURSOR }), ['a', 'b']);
   t.deepEqual(await replica.staleTexts({ next_cursor_id: 2n }), ['c']);
   t.deepEqual(replica.acknowledged, []);
-  t.like((await replica.got()).cursors, { prev: 0 }, 'nothing was acknowledged');
+  like(t, (await replica.got()).cursors, { prev: 0 }, 'nothing was acknowledged');
 });
 
 test('a stale Get starts after the acknowledged cursor, and returns that cursor', async (t) => {
@@ -43,7 +44,7 @@ test('a stale Get starts after the acknowledged cursor, and returns that cursor'
   await replica.got({ limit: 2 });
   await replica.got({ prev_cursor_id: 2n, next_cursor_id: 2n, limit: 0 });
   const found = await replica.stale({ next_cursor_id: 1n });
-  t.like(found, { end: { prev: 2, next: 3 } });
+  like(t, found, { end: { prev: 2, next: 3 } });
 });
 
 test('a stale Get applies the same filters as the master', async (t) => {
@@ -59,7 +60,7 @@ test('a stale Get applies the same filters as the master', async (t) => {
 
 test('a stale Get returns nothing for an unused queue, and refuses a wrong destination', async (t) => {
   const replica = new Follower();
-  t.like(await replica.stale({ next_cursor_id: 7n }), { items: 0, end: { prev: 0, next: 7 } });
+  like(t, await replica.stale({ next_cursor_id: 7n }), { items: 0, end: { prev: 0, next: 7 } });
   t.is(await replica.stale({ topic_id: 7 }), RetCode.RANGE_TOPIC);
   t.is(await replica.stale({ queue_id: 77 }), RetCode.RANGE_PUB);
   t.is(await replica.stale({ consumer_group_id: 65 }), RetCode.GET_ADJUST_CURSOR_ID_FAIL);
@@ -68,7 +69,7 @@ test('a stale Get returns nothing for an unused queue, and refuses a wrong desti
 test('a stale Get treats an out-of-range cursor as no cursor', async (t) => {
   const replica = new Follower();
   const absurd = { next_cursor_id: 2n ** 63n };
-  t.like(await replica.stale(absurd), { items: 0, end: { prev: 0, next: 0 } });
+  like(t, await replica.stale(absurd), { items: 0, end: { prev: 0, next: 0 } });
   await replica.add('a');
   t.deepEqual(await replica.staleTexts(absurd), ['a']);
 });

@@ -11,6 +11,7 @@ import {
 } from '../../../../src/ts/store/numbered/reconciliation/consumer_ledger.js';
 import { WalkedItems } from '../../../../src/ts/store/numbered/reconciliation/walked_items.js';
 import { type Digest, RunningDigest } from '../../../../src/ts/store/shared/digest.js';
+import { like } from '../../../support/like.js';
 import { fc } from '../../../support/seeded.js';
 
 /** A fake queue whose items have the cursors 3, 6, 9 and so on. */
@@ -161,7 +162,7 @@ test('reports a lost, duplicated, changed or reordered item with its cursor rang
     t.is(ledger.check(queue), null, 'not yet acknowledged');
     ledger.commit(queue.walk(walk.end, 0), walk.end, queue, null);
     const difference = ledger.check(queue);
-    t.like(difference, { kind: 'delivery', from_cursor: 3, through_cursor: walk.end });
+    like(t, difference, { kind: 'delivery', from_cursor: 3, through_cursor: walk.end });
     if (difference === null) return;
     ledger.settle(difference);
     t.is(ledger.acknowledged.counters.mismatches, 1);
@@ -179,12 +180,12 @@ test('reports a consumer whose outcome counts do not add up to the delivered ite
   // Two of the four items were filtered out.
   const counts = { from_cursor: 0, handled: 1, retried: 1, dead_lettered: 0, dropped: 0 };
   t.is(ledger.commit(queue.walk(12, 2), 12, queue, counts), null);
-  t.like(ledger.acknowledged.counters, { delivered: 2, filtered: 2, handled: 1, retried: 1 });
+  like(t, ledger.acknowledged.counters, { delivered: 2, filtered: 2, handled: 1, retried: 1 });
   // A repeated Get acknowledges nothing new, so its report is not counted again.
   t.is(ledger.commit(queue.walk(12, 2), 12, queue, counts), null);
   t.is(ledger.acknowledged.counters.handled, 1);
   const difference = ledger.commit(queue.walk(18, 2), 18, queue, { ...counts, from_cursor: 12 });
-  t.like(difference, {
+  like(t, difference, {
     kind: 'handling',
     from_cursor: 12,
     through_cursor: 18,

@@ -12,8 +12,9 @@ import { NO_HISTORY, type RetentionContext, retain } from '../../../../src/ts/st
 import { encodeAdd, encodeCursors } from '../../../../src/ts/store/state/command.js';
 import { decodeSnapshot } from '../../../../src/ts/store/state/snapshot.js';
 import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
+import { like } from '../../../support/like.js';
+import { MemoryLog } from '../../../support/memory_log.js';
 import { Caller } from '../../caller.js';
-import { MemoryLog } from '../../memory_log.js';
 import { addBody, NO_CURSOR, TEST_REPLICAS, testItem } from '../../requests.js';
 import { StoreCluster } from '../../store_fixture.js';
 
@@ -108,7 +109,7 @@ test('a follower deletes and counts the items that the master has expired', asyn
   const never_consumed = [{ queue_id: QUEUE, consumer_group: 2 }];
   // `trimmed_items` counts all deleted items. `dropped_items` counts those among them that expired unacknowledged,
   // because a consumer group never polled.
-  t.like(retain(follower.context()), { trimmed_items: 8, dropped_items: 8, never_consumed });
+  like(t, retain(follower.context()), { trimmed_items: 8, dropped_items: 8, never_consumed });
 });
 
 test('a follower expires nothing', async (t) => {

@@ -10,6 +10,7 @@ import { NO_HISTORY, type RetentionLimits, retain } from '../../../../src/ts/sto
 import { Timeline } from '../../../../src/ts/store/shared/timeline.js';
 import { encodeAdd, encodeCursors } from '../../../../src/ts/store/state/command.js';
 import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
+import { like } from '../../../support/like.js';
 import { addBody, testItem } from '../../requests.js';
 
 const QUEUE = 4;
@@ -55,7 +56,7 @@ test('keeps the items that a configured consumer group has not acknowledged, wha
   const store = new Store();
   store.acknowledge(1, 20);
   store.acknowledge(2, 7);
-  t.like(store.retain(NO_HISTORY), { first: 8, trimmed_items: 7, dropped_items: 0, never_consumed: [] });
+  like(t, store.retain(NO_HISTORY), { first: 8, trimmed_items: 7, dropped_items: 0, never_consumed: [] });
 });
 
 test('keeps acknowledged items within the limits on instances, age and bytes', (t) => {
@@ -82,19 +83,19 @@ test('keeps all items for a consumer group that never acknowledged, and reports 
   const store = new Store();
   store.acknowledge(1, 20);
   const never_consumed = [{ queue_id: QUEUE, consumer_group: 2 }];
-  t.like(store.retain(NO_HISTORY), { first: 1, trimmed_items: 0, dropped_items: 0, never_consumed });
+  like(t, store.retain(NO_HISTORY), { first: 1, trimmed_items: 0, dropped_items: 0, never_consumed });
 });
 
 test('a replica never deletes unacknowledged items on its own, however old they are', (t) => {
   const store = new Store();
   store.acknowledge(1, 12);
-  t.like(store.retain({ ...NO_HISTORY, unconsumed_hold_s: 60 }, [1, 2], 1_000_000), { first: 1, dropped_items: 0 });
+  like(t, store.retain({ ...NO_HISTORY, unconsumed_hold_s: 60 }, [1, 2], 1_000_000), { first: 1, dropped_items: 0 });
 });
 
 test('keeps the items of a queue without consumer groups, and reports the queue', (t) => {
   const store = new Store();
   store.acknowledge(1, 20);
-  t.like(store.retain(NO_HISTORY, []), { first: 1, unclaimed_queues: [QUEUE] });
+  like(t, store.retain(NO_HISTORY, []), { first: 1, unclaimed_queues: [QUEUE] });
 });
 
 // A `Timeline` samples the appends of a Paxos group, so that retention can convert an age or size limit to the first
@@ -125,5 +126,5 @@ test('a consumer group replayed to the start keeps all items, and counts as havi
   const replay = { queue_id: QUEUE, consumer_group: 1, target: 0, through: 20 };
   store.machine.features(0).replays.record(replay);
   store.machine.ensureQueue(QUEUE).cursors.replay(1, 0);
-  t.like(store.retain({ ...NO_HISTORY, unconsumed_hold_s: 1 }), { first: 1, never_consumed: [] });
+  like(t, store.retain({ ...NO_HISTORY, unconsumed_hold_s: 1 }), { first: 1, never_consumed: [] });
 });

@@ -13,8 +13,9 @@ import { NO_HISTORY, retain } from '../../../../src/ts/store/numbered/retention/
 import { StrandedItems, UNSUBSCRIBED_HOLD_MS } from '../../../../src/ts/store/numbered/retention/stranded_items.js';
 import { encodeAdd, encodeCursors } from '../../../../src/ts/store/state/command.js';
 import { type QueueState, StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
+import { like } from '../../../support/like.js';
+import { MemoryLog } from '../../../support/memory_log.js';
 import { Caller } from '../../caller.js';
-import { MemoryLog } from '../../memory_log.js';
 import { addBody, NO_CURSOR, TEST_REPLICAS, testItem, testView } from '../../requests.js';
 import { StoreCluster } from '../../store_fixture.js';
 
@@ -196,7 +197,7 @@ for (const [change, pubs] of [
     replica.is_full = true;
     await replica.review();
     replica.now_ms = 10 * UNSUBSCRIBED_HOLD_MS;
-    t.like(await replica.review(), { kept: 2_505 });
+    like(t, await replica.review(), { kept: 2_505 });
     t.deepEqual(replica.dropped, []);
   });
 }
@@ -331,7 +332,7 @@ test('no item is read if every consumer group is configured for the queue', asyn
 test('an unreadable item delays trimming for a limited number of reviews', async (t) => {
   const replica = await withUncheckedItems();
   replica.log.corrupt.add(1);
-  t.like(await replica.review(), { kept: 3_000 });
+  like(t, await replica.review(), { kept: 3_000 });
   for (let i = 0; i < 100; i += 1) await replica.review();
   t.is(replica.trim(), 0);
 });
@@ -340,7 +341,7 @@ test('items that cannot be read are not deleted', async (t) => {
   const replica = await withLaggingGroup();
   replica.log.corrupt.add(1);
   replica.view = layout({ 1: [1] }, [1]);
-  t.like(await replica.review(), { kept: 6 });
+  like(t, await replica.review(), { kept: 6 });
 });
 
 test('a store counts, logs, lists and shows the items of a removed queue, and serves them once a new pub uses the queue', async (t) => {

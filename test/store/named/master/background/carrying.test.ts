@@ -3,9 +3,9 @@ import test, { type ExecutionContext } from 'ava';
 import { FIRST_PARTITION_NUMBER } from '../../../../../src/ts/protocol/queues/limits.js';
 import { targetOf } from '../../../../../src/ts/store/named/context.js';
 import type { MasterLimits } from '../../../../../src/ts/store/named/master/limits.js';
+import { KIB, MIB, startVirtual, type VirtualStore } from '../../../../support/virtual_store.js';
 import { sendAll } from '../../fixture.js';
 import { gapsBetween, restartWith, SWEEP_MS, warningsOf } from './fixture.js';
-import { KIB, MIB, startVirtual, type VirtualStore } from './virtual_store.js';
 
 const GARBAGE_KIB_MIN = 16;
 /** A store carries 16 MiB forward in a second. */

@@ -11,10 +11,11 @@ import { RefusalError } from '../../../../../src/ts/store/named/context.js';
 import { CatalogMaster, requireQueue } from '../../../../../src/ts/store/named/master/background/catalog_master.js';
 import type { Directory } from '../../../../../src/ts/store/named/master/catalog/directory.js';
 import { QueueConnection } from '../../../../../src/ts/store_client/queues/connection.js';
+import { like } from '../../../../support/like.js';
+import { startVirtual } from '../../../../support/virtual_store.js';
 import { assertRefused } from '../../shared_store.js';
 import { CATALOG, callService, startMaster } from '../fixture.js';
 import { depose, recordCalls, SWEEP_MS } from './fixture.js';
-import { startVirtual } from './virtual_store.js';
 
 const WAITING_CHANGES_MAX = 2_000;
 const KEY = complete('KeyEntry', { id: 'key', name: 'admin' });
@@ -130,7 +131,7 @@ const FAILED_INSTALLATIONS: Record<string, [error: Error, reason: string]> = {
 for (const [cause, [error, reason]] of Object.entries(FAILED_INSTALLATIONS)) {
   test(`a change whose installation meets ${cause} fails with ${reason}`, async (t) => {
     const { failInstallation } = await startCatalog(t);
-    t.like(await failInstallation(error), { reason, outcome_unknown: true });
+    like(t, await failInstallation(error), { reason, outcome_unknown: true });
   });
 }
 
@@ -263,7 +264,7 @@ test("once the allowance of a full disk is used up, only the master's own steps 
   const { master, step, run } = await startWithoutAllowance(t);
   await assertRefused(t, run(master.change('jobs', tagged(1))), 'store_full');
   const unrecorded = await t.throwsAsync(run(master.changeMoves(() => null, step('repeated', 1))));
-  t.like(unrecorded, { reason: 'store_full', outcome_unknown: true });
+  like(t, unrecorded, { reason: 'store_full', outcome_unknown: true });
   await t.notThrowsAsync(run(master.changeMoves(() => ({ moves: {} }))));
 });
 

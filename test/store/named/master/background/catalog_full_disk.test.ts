@@ -1,7 +1,8 @@
 /** Changes the catalog while the disks are full, on a store in virtual time. */
 import test from 'ava';
+import { like } from '../../../../support/like.js';
+import { startVirtual } from '../../../../support/virtual_store.js';
 import { bodiesOf, message, receiveAll, sendAll } from '../../fixture.js';
-import { startVirtual } from './virtual_store.js';
 
 test('on a full disk, changes of a queue are refused early, and the ways to free space still work', async (t) => {
   const { client, clock, store, run } = startVirtual(t);
@@ -32,7 +33,7 @@ test('on a full disk, changes of a queue are refused early, and the ways to free
     return catalog.deleteQueue('missing', { change });
   };
   t.is(await changeUntilRefused(deleteAgain), 'store_full');
-  t.like(await t.throwsAsync(run(deleteAgain(0))), { outcome_unknown: true });
+  like(t, await t.throwsAsync(run(deleteAgain(0))), { outcome_unknown: true });
 
   await run(catalog.setPaused('jobs', 'default', false));
   t.deepEqual(bodiesOf(await run(receiveAll(client, 'jobs', 1))), ['a']);
@@ -43,5 +44,5 @@ test('on a full disk, changes of a queue are refused early, and the ways to free
   store.reserve_bytes = null;
   await run(catalog.createQueue('jobs'));
   store.reserve_bytes = 0;
-  t.like(await run(update(1)), { settings: { retention_ms: 3_600_001 } });
+  like(t, await run(update(1)), { settings: { retention_ms: 3_600_001 } });
 });

@@ -1,8 +1,9 @@
 import test from 'ava';
 import { QueueConnection } from '../../../../../src/ts/store_client/queues/connection.js';
+import { like } from '../../../../support/like.js';
+import { startVirtual, type VirtualStore } from '../../../../support/virtual_store.js';
 import { TOPIC_ID } from '../../../requests.js';
 import { bodiesOf, message, receiveAll, sendAll } from '../../fixture.js';
-import { startVirtual, type VirtualStore } from './virtual_store.js';
 
 /** Makes the client give up after its first attempt. */
 const ONCE = { timeout_ms: 1_000 };
@@ -16,7 +17,7 @@ test('the next master finishes a creation that a crash has cut off', async (t) =
   await t.throwsAsync(run(client.catalog.createQueue('jobs', { partitions: 2 }, ONCE)), {
     message: /the change is recorded, but has not reached every partition yet/,
   });
-  t.like(await t.throwsAsync(run(client.catalog.getQueue('jobs'))), { reason: 'queue_not_found' });
+  like(t, await t.throwsAsync(run(client.catalog.getQueue('jobs'))), { reason: 'queue_not_found' });
   store.restart();
   other.log.refuse(null);
   await clock.until('the queue is ready', () => catalogOf(store).pending.size === 0);
@@ -52,7 +53,7 @@ test('a queue that is deleted during its creation leaves no partition, and its n
   other.log.refuse(null);
   await clock.advance(6_000);
   t.deepEqual([store.state.count, other.state.count, catalogOf(store).count], [0, 0, 0]);
-  t.like(await run(client.catalog.createQueue('jobs')), { created: true, queue: { queue_uid: 2 } });
+  like(t, await run(client.catalog.createQueue('jobs')), { created: true, queue: { queue_uid: 2 } });
 });
 
 test('a change of settings reaches a store that was down when it was made', async (t) => {
@@ -61,7 +62,7 @@ test('a change of settings reaches a store that was down when it was made', asyn
   await run(client.catalog.createQueue('jobs', { partitions: 2 }));
   other.is_reachable = false;
   const error = await t.throwsAsync(run(client.catalog.updateQueue('jobs', { max_attempts: 9 }, ONCE)));
-  t.like(error, { reason: 'unavailable', outcome_unknown: true });
+  like(t, error, { reason: 'unavailable', outcome_unknown: true });
   other.is_reachable = true;
   await clock.until('the queue is ready', () => catalogOf(store).pending.size === 0);
   t.is(other.partition('jobs').settings.max_attempts, 9);
@@ -97,7 +98,7 @@ test('the catalog stays in its store when a store with a lower id is added', asy
   const added = cluster.addStore(1);
   const late_client = cluster.connect();
   await run(late_client.catalog.createQueue('new'));
-  t.like((await run(client.catalog.listQueues())).queues, [{ name: 'new' }, { name: 'old' }]);
+  like(t, (await run(client.catalog.listQueues())).queues, [{ name: 'new' }, { name: 'old' }]);
   t.deepEqual([catalogOf(store).count, catalogOf(added).version, added.state.count], [2, 0, 1]);
 });
 
@@ -106,11 +107,11 @@ test('no second catalog is created while the store of the first is down or unkno
   await run(client.catalog.createQueue('old'));
   const added = cluster.addStore(1);
   const partial_client = cluster.connect([added]);
-  t.like(await t.throwsAsync(run(partial_client.catalog.createQueue('new'))), { reason: 'no_catalog' });
+  like(t, await t.throwsAsync(run(partial_client.catalog.createQueue('new'))), { reason: 'no_catalog' });
   added.restart();
   store.is_reachable = false;
   for (const each of [partial_client, cluster.connect()]) {
-    t.like(await t.throwsAsync(run(each.catalog.createQueue('new', {}, ONCE))), { reason: 'unavailable' });
+    like(t, await t.throwsAsync(run(each.catalog.createQueue('new', {}, ONCE))), { reason: 'unavailable' });
   }
   t.is(added.log.proposals, 0);
 });
@@ -121,15 +122,15 @@ test('below feature level 2, changes fail with upgrade_required and nothing is w
   store.log.level = 1;
   const snapshot = Buffer.concat(store.machine.snapshot(0));
   const refusal = { reason: 'upgrade_required', outcome_unknown: false };
-  t.like(await t.throwsAsync(run(client.catalog.createQueue('jobs'))), refusal);
-  t.like(await t.throwsAsync(run(client.catalog.putGroup('pub-1', 'workers'))), refusal);
-  t.like((await run(client.catalog.listQueues())).queues, [{ name: 'pub-1' }]);
+  like(t, await t.throwsAsync(run(client.catalog.createQueue('jobs'))), refusal);
+  like(t, await t.throwsAsync(run(client.catalog.putGroup('pub-1', 'workers'))), refusal);
+  like(t, (await run(client.catalog.listQueues())).queues, [{ name: 'pub-1' }]);
   await clock.advance(10_000);
   t.is(store.log.proposals, 0);
   t.deepEqual(Buffer.concat(store.machine.snapshot(0)), snapshot);
   t.notRegex(snapshot.toString('latin1'), /catalog|partitions/);
   store.log.level = 2;
-  t.like(await run(client.catalog.createQueue('jobs')), { created: true });
+  like(t, await run(client.catalog.createQueue('jobs')), { created: true });
 });
 
 test('a queue with a partition in a store below feature level 2 becomes ready after the upgrade', async (t) => {
@@ -137,7 +138,7 @@ test('a queue with a partition in a store below feature level 2 becomes ready af
   const other = cluster.addStore(2);
   other.log.level = 1;
   const error = await t.throwsAsync(run(client.catalog.createQueue('jobs', { partitions: 2 })), { message: /store 2/ });
-  t.like(error, { reason: 'upgrade_required', outcome_unknown: true });
+  like(t, error, { reason: 'upgrade_required', outcome_unknown: true });
   t.is(other.log.proposals, 0);
   other.log.level = 2;
   await clock.until('the queue is ready', () => catalogOf(store).pending.size === 0);

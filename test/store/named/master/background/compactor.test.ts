@@ -1,8 +1,9 @@
 import test from 'ava';
+import { like } from '../../../../support/like.js';
+import { GARBAGE_BYTES_MIN, MIB, startVirtual } from '../../../../support/virtual_store.js';
 import { testItem } from '../../../requests.js';
 import { message, receiptsOf, receiveAll, sendAll } from '../../fixture.js';
 import { checkWaiting, fill, leaveWaiting, passThrough } from './traffic.js';
-import { GARBAGE_BYTES_MIN, MIB, startVirtual } from './virtual_store.js';
 
 test('waiting messages are carried forward intact, and the traffic after them is freed', async (t) => {
   const { clock, store, client, run } = startVirtual(t);
@@ -43,7 +44,7 @@ test('a message that dies while it is being carried forward is carried again as 
   await run(passThrough(client, 'busy', 6));
   await clock.until('the log is freed', () => store.log_bytes < GARBAGE_BYTES_MIN);
   const { messages } = await run(client.admin.listMessages('jobs', { state: 'dead' }));
-  t.like(messages, [{ id, reason: 'declined' }]);
+  like(t, messages, [{ id, reason: 'declined' }]);
 });
 
 test('a backlog is not rewritten while it fills at least half of the log', async (t) => {
@@ -111,7 +112,7 @@ for (const [when, pause_ms, restarts] of [
     await run(client.catalog.deleteQueue('backlog'));
     if (restarts) store.restart();
     await clock.advance(5_000);
-    t.like(store, { log_bytes: 0, compactions: 1 });
+    like(t, store, { log_bytes: 0, compactions: 1 });
   });
 }
 

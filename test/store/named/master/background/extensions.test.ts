@@ -1,6 +1,6 @@
 import test from 'ava';
+import { startVirtual } from '../../../../support/virtual_store.js';
 import { message, receiptsOf, receiveAll, sendAll } from '../../fixture.js';
-import { startVirtual } from './virtual_store.js';
 
 for (const first_ms of [2_000, 20_000]) {
   const effect = first_ms < 10_000 ? 'shortened' : 'lengthened';

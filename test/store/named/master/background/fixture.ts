@@ -2,8 +2,8 @@
 import type { NamedQueuesOptions } from '../../../../../src/ts/store/named/context.js';
 import { MASTER_LIMITS, type MasterLimits } from '../../../../../src/ts/store/named/master/limits.js';
 import { NamedQueues } from '../../../../../src/ts/store/named/named_queues.js';
-import type { VirtualClock } from './virtual_clock.js';
-import type { VirtualCluster, VirtualStore } from './virtual_store.js';
+import type { VirtualClock } from '../../../../support/virtual_clock.js';
+import type { VirtualCluster, VirtualStore } from '../../../../support/virtual_store.js';
 
 /** The interval of a store's sweep. */
 export const SWEEP_MS = 1_000;

@@ -1,8 +1,9 @@
 import test, { type ExecutionContext } from 'ava';
 import { SEND_STATE_BYTES_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
+import { like } from '../../../../support/like.js';
+import { countSends, holdSends, startVirtual } from '../../../../support/virtual_store.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../../fixture.js';
-import { countSends, holdSends, startVirtual } from './virtual_store.js';
 
 const BODIES = Array.from({ length: 20 }, (_, index) => String(index).padEnd(100, '.'));
 
@@ -30,7 +31,7 @@ test('a forwarded dead letter has its body, key and headers, and says where it c
   await untilForwarded();
   const received = await run(receiveAll(client, 'failed', 1));
   const origin = { queue: 'jobs', group: 'default', id, reason: 'declined', attempts: 1 };
-  t.like(received, [{ key: 'k', attempt: 1, headers: [{ name: 'trace' }], origin }]);
+  like(t, received, [{ key: 'k', attempt: 1, headers: [{ name: 'trace' }], origin }]);
   t.deepEqual(bodiesOf(received), ['a']);
 });
 
@@ -123,7 +124,7 @@ test('a dead letter cannot be redriven while its copy may be in the dead_letter_
   source.log.refuse('dead_letters');
   await reject([message('a')]);
   const error = await t.throwsAsync(run(client.admin.redrive('jobs', 'default', { all: true }, { timeout_ms: 100 })));
-  t.like(error, { reason: 'queue_in_use', outcome_unknown: false });
+  like(t, error, { reason: 'queue_in_use', outcome_unknown: false });
   t.is(deadLetters(), 1);
 });
 
@@ -170,7 +171,7 @@ test('a full dead_letter_queue gets one attempt a second, however many partition
   t.true(calls.count - before <= 3, `there were ${calls.count - before} attempts`);
   await run(client.catalog.updateQueue('failed', { max_bytes: 0 }));
   await clock.until('the dead letters are forwarded', () => senders() === 0);
-  t.like(await run(client.admin.stats('failed')), { sent: 64 });
+  like(t, await run(client.admin.stats('failed')), { sent: 64 });
 });
 
 test('a node forwards a bounded number of batches of dead letters at once', async (t) => {

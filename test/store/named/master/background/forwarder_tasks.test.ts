@@ -8,10 +8,10 @@ import { Forwarder } from '../../../../../src/ts/store/named/master/background/f
 import { blankEntry } from '../../../../../src/ts/store/named/master/catalog/directory.js';
 import { RecordReader } from '../../../../../src/ts/store/named/record_reader.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
+import { holdSends, startVirtual } from '../../../../support/virtual_store.js';
 import { message, receiptsOf, receiveAll, sendAll } from '../../fixture.js';
 import { keyOfPartition } from '../../shared_store.js';
 import { depose, recordCalls, SWEEP_MS, warningsOf, watchTimers } from './fixture.js';
-import { holdSends, startVirtual } from './virtual_store.js';
 
 /** The batches that a replica forwards to one queue at once. */
 const BATCHES_MAX = 16;

@@ -1,8 +1,9 @@
 /** A caller waits for the result of a delayed message, while a full disk makes the store drop its history. */
 import test, { type ExecutionContext } from 'ava';
 import { ResultNote } from '../../../../../src/ts/protocol/queues/methods.js';
+import { like } from '../../../../support/like.js';
+import { MIB, startVirtual } from '../../../../support/virtual_store.js';
 import { message, receiptsOf, receiveAll, sendAll } from '../../fixture.js';
-import { MIB, startVirtual } from './virtual_store.js';
 
 /** Covers several sweeps, each of which drops all history while a disk is full. */
 const SWEEPS_MS = 6_000;
@@ -45,7 +46,7 @@ for (const full of ['master', 'follower'] as const) {
     setFull(true);
     await acknowledge();
     const result_note = full === 'master' ? ResultNote.NO_SPACE : ResultNote.STORED;
-    t.like((await run(waiting)).groups, [{ details: { outcome: 'acknowledged', result_note } }]);
+    like(t, (await run(waiting)).groups, [{ details: { outcome: 'acknowledged', result_note } }]);
   });
 
   test(`a caller that misses an ack at a new master finds no message after the full disk of a ${full}`, async (t) => {
@@ -56,7 +57,7 @@ for (const full of ['master', 'follower'] as const) {
     await clock.advance(SWEEPS_MS);
     setFull(false);
     await t.throwsAsync(run(wait()), { message: /no longer has it/ });
-    t.like(await counts(), ACKNOWLEDGED_ONCE);
+    like(t, await counts(), ACKNOWLEDGED_ONCE);
   });
 
   test(`a caller whose reply was lost finds no message after the full disk of a ${full}`, async (t) => {
@@ -67,6 +68,6 @@ for (const full of ['master', 'follower'] as const) {
     setFull(true);
     await clock.advance(SWEEPS_MS);
     await t.throwsAsync(run(wait()), { message: /no longer has it/ });
-    t.like(await counts(), ACKNOWLEDGED_ONCE);
+    like(t, await counts(), ACKNOWLEDGED_ONCE);
   });
 }

@@ -3,6 +3,7 @@ import test from 'ava';
 import { decode, encode } from '../../../../../src/ts/protocol/messages.js';
 import { RpcClient } from '../../../../../src/ts/rpc/client/client.js';
 import { Ledger } from '../../../../../src/ts/store/named/replicated/leases/ledger.js';
+import { like } from '../../../../support/like.js';
 import { TEST_TIMEOUT_MS } from '../../../../support/waiting.js';
 import { message, receiptsOf, receiveAll, sendAll, startQueues } from '../../fixture.js';
 
@@ -25,7 +26,7 @@ test.serial('the metrics add up the partitions of each queue and group, and end 
     );
   };
   const values = await scrape();
-  t.like(values, {
+  like(t, values, {
     queue_sent_total: 11,
     queue_unconsumed_bytes: (await client.admin.stats('jobs')).bytes,
     queue_expired_without_group_total: 0,
@@ -63,7 +64,7 @@ test.serial('Reconcile is clean until a message leaves a group without being acc
   await client.catalog.createQueue('jobs');
   await sendAll(client, 'jobs', message('a'), message('b'));
   await consumeOne();
-  t.like(await reconcile(), [{ clean: true }]);
+  like(t, await reconcile(), [{ clean: true }]);
 
   const { settleAll } = Ledger.prototype;
   Ledger.prototype.settleAll = () => undefined;
@@ -71,6 +72,6 @@ test.serial('Reconcile is clean until a message leaves a group without being acc
     Ledger.prototype.settleAll = settleAll;
   });
   await consumeOne();
-  t.like(await reconcile(), [{ clean: false, findings: [{ kind: 'settlement', consumer_group: 1 }] }]);
+  like(t, await reconcile(), [{ clean: false, findings: [{ kind: 'settlement', consumer_group: 1 }] }]);
   t.is(await cluster.metric(0, 'phxqueue_store_reconciliation_findings_total'), 1);
 });

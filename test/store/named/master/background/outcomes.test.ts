@@ -1,9 +1,10 @@
 /** The background work that the status of messages and the way back from a dead-letter queue depend on. */
 import test from 'ava';
 import { sleep } from '../../../../../src/ts/common/environment.js';
+import { like } from '../../../../support/like.js';
+import { GARBAGE_BYTES_MIN, MIB, startVirtual } from '../../../../support/virtual_store.js';
 import { message, receiptsOf, receiveAll, sendAll } from '../../fixture.js';
 import { passThrough } from './traffic.js';
-import { GARBAGE_BYTES_MIN, MIB, startVirtual } from './virtual_store.js';
 
 test('outcomes, errors and results are carried forward, and survive a restart from a checkpoint', async (t) => {
   const { cluster, clock, store, client, run } = startVirtual(t);
@@ -25,7 +26,7 @@ test('outcomes, errors and results are carried forward, and survive a restart fr
   const readAll = async () =>
     (await run(Promise.all(ids.map((id) => status.find('jobs', id))))).map(({ groups }) => groups[0]);
   const before = await readAll();
-  t.like(before, [
+  like(t, before, [
     { attempts: 7, details: { outcome: 'acknowledged', errors: reasons.slice(1).map((reason) => ({ reason })) } },
     { attempts: 1, details: { outcome: 'acknowledged' } },
     { attempts: 1, details: { outcome: 'dead_lettered', errors: [{ reason: 'declined' }] } },
@@ -71,7 +72,7 @@ test('a wait asks ever less often while no master answers, and then gets its out
   t.true(calls > 5 && calls < 30, `${calls} calls`);
   store.is_reachable = true;
   await run(client.leases.ack('jobs', receiptsOf(await run(receiveAll(client, 'jobs', 1)))));
-  t.like((await run(waiting)).groups, [{ details: { outcome: 'acknowledged' } }]);
+  like(t, (await run(waiting)).groups, [{ details: { outcome: 'acknowledged' } }]);
 });
 
 test('without a history, a wait still gets an outcome that came after the previous wait had ended', async (t) => {
@@ -82,7 +83,7 @@ test('without a history, a wait still gets an outcome that came after the previo
   await wait();
   await run(client.leases.ack('jobs', receiptsOf(await run(receiveAll(client, 'jobs', 1)))));
   await clock.advance(2_000);
-  t.like((await wait()).groups, [{ details: { outcome: 'acknowledged' } }]);
+  like(t, (await wait()).groups, [{ details: { outcome: 'acknowledged' } }]);
 });
 
 test('a replayed dead letter has the status of its new delivery', async (t) => {
@@ -93,5 +94,5 @@ test('a replayed dead letter has the status of its new delivery', async (t) => {
   await run(client.leases.nack('jobs', receiptsOf(await run(receiveAll(client, 'jobs', 1))), { dead: true }));
   await run(client.admin.replay('jobs', 'default', 0));
   await run(receiveAll(client, 'jobs', 1));
-  t.like((await run(client.status.find('jobs', id))).groups, [{ state: 'in_flight' }]);
+  like(t, (await run(client.status.find('jobs', id))).groups, [{ state: 'in_flight' }]);
 });

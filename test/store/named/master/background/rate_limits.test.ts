@@ -1,9 +1,9 @@
 import test, { type ExecutionContext } from 'ava';
 import { sleep } from '../../../../../src/ts/common/environment.js';
 import { partitionOfKey } from '../../../../../src/ts/store_client/queues/partitioning.js';
+import { startVirtual } from '../../../../support/virtual_store.js';
 import { message, receiveAll, sendAll } from '../../fixture.js';
 import { callService } from '../fixture.js';
-import { startVirtual } from './virtual_store.js';
 
 /** A queue with a backlog of 400 messages and a full token bucket. */
 async function withBacklog(t: ExecutionContext, rate_per_s: number, partitions = 1) {

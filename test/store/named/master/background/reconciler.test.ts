@@ -6,8 +6,8 @@ import { FIRST_PARTITION_NUMBER } from '../../../../../src/ts/protocol/queues/li
 import { INITIAL_STORE_LIST, type ListedStore } from '../../../../../src/ts/protocol/store_list.js';
 import { encodeCatalogCommand } from '../../../../../src/ts/store/named/replicated/catalog/feature.js';
 import { encodeStoreListCommand } from '../../../../../src/ts/store/named/replicated/catalog/store_list.js';
+import { startVirtual } from '../../../../support/virtual_store.js';
 import { depose, recordCalls, SWEEP_MS, warningsOf } from './fixture.js';
-import { startVirtual } from './virtual_store.js';
 
 type Listing = Init<PartitionsResponse>;
 

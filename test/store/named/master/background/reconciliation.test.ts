@@ -1,7 +1,8 @@
 import test, { type ExecutionContext } from 'ava';
+import { like } from '../../../../support/like.js';
+import { startVirtual } from '../../../../support/virtual_store.js';
 import { message, receiptsOf, receiveAll, sendAll } from '../../fixture.js';
 import { checkWaiting, leaveWaiting } from './traffic.js';
-import { startVirtual } from './virtual_store.js';
 
 /** A queue that has lost the second of its three messages, after it was last reconciled. */
 async function withLostMessage(t: ExecutionContext) {
@@ -33,11 +34,11 @@ test('the sweep finds a lost message once its partition changes', async (t) => {
   const { clock, store, client, run } = await withLostMessage(t);
   await run(client.leases.ack('jobs', receiptsOf(await run(receiveAll(client, 'jobs', 1)))));
   await clock.advance(1_000);
-  t.like(store.findings.splice(0), [FINDING]);
+  like(t, store.findings.splice(0), [FINDING]);
 });
 
 test('a reconciliation on request finds a lost message in an idle partition', async (t) => {
   const { store } = await withLostMessage(t);
   store.queues.reconcile();
-  t.like(store.findings.splice(0), [FINDING]);
+  like(t, store.findings.splice(0), [FINDING]);
 });

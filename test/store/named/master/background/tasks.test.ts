@@ -7,8 +7,8 @@ import { refusal } from '../../../../../src/ts/replica/leadership/mastership.js'
 import { RefusalError } from '../../../../../src/ts/store/named/context.js';
 import { BackgroundTasks, RETRY_PAUSE_MS } from '../../../../../src/ts/store/named/master/background/background.js';
 import { SuspendedError } from '../../../../../src/ts/store/named/replicated/moves/placements.js';
+import { startVirtual } from '../../../../support/virtual_store.js';
 import { warningsOf } from './fixture.js';
-import { startVirtual } from './virtual_store.js';
 
 const OUTAGE = new QueueError('unavailable', 'the store is down');
 

@@ -1,9 +1,10 @@
 import test from 'ava';
 import { targetOf } from '../../../../../src/ts/store/named/context.js';
 import { historyBytes } from '../../../../../src/ts/store/named/replicated/leases/history.js';
+import { like } from '../../../../support/like.js';
+import { KIB, MIB, startVirtual } from '../../../../support/virtual_store.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../../fixture.js';
 import { passThrough } from './traffic.js';
-import { KIB, MIB, startVirtual } from './virtual_store.js';
 
 const HOUR_MS = 3_600_000;
 
@@ -71,7 +72,7 @@ test('the clock is replicated while a lease runs, so that restarts prolong the l
   await clock.advance(9_000);
   t.deepEqual(await run(client.receive('jobs')), []);
   await clock.advance(7_000);
-  t.like(await run(client.receive('jobs')), [{ attempt: 2 }]);
+  like(t, await run(client.receive('jobs')), [{ attempt: 2 }]);
 });
 
 test('nothing is written while messages are only ready or delayed', async (t) => {
@@ -125,8 +126,8 @@ test('messages that outlive retention_ms are counted and logged, with or without
   await run(sendAll(client, 'jobs', message('recent')));
   t.deepEqual(store.lines, []);
   await clock.advance(2_500);
-  t.like(await run(client.admin.stats('jobs')), { groups: [{ expired: 2, ready: 1, in_flight: 0 }] });
-  t.like(await run(client.admin.stats('unread')), { expired: 2, bytes: 0 });
+  like(t, await run(client.admin.stats('jobs')), { groups: [{ expired: 2, ready: 1, in_flight: 0 }] });
+  like(t, await run(client.admin.stats('unread')), { expired: 2, bytes: 0 });
   t.is(store.lines.length, 2);
   t.regex(store.lines[0] ?? '', /^WARN unconsumed messages expired .* queue=jobs group=default messages=2$/);
   t.regex(store.lines[1] ?? '', /^WARN unconsumed messages expired after retention_ms queue=unread messages=2$/);

@@ -4,13 +4,13 @@ import { PhxError } from '../../../../../src/ts/errors.js';
 import { targetOf } from '../../../../../src/ts/store/named/context.js';
 import { Ticker } from '../../../../../src/ts/store/named/master/background/ticker.js';
 import { historyBytes } from '../../../../../src/ts/store/named/replicated/leases/history.js';
+import { KIB, type VirtualStore } from '../../../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from '../../fixture.js';
 import { definitionOf } from '../../schedules/fixture.js';
 import { assertRefused } from '../../shared_store.js';
 import { HOUR_MS, startWorkflows } from '../../workflows/fixture.js';
 import { startMaster } from '../fixture.js';
 import { SWEEP_MS, watchTimers } from './fixture.js';
-import { KIB, type VirtualStore } from './virtual_store.js';
 
 const delayed = (delay_ms: number) => message('delayed', { delay_ms });
 

@@ -20,6 +20,7 @@ import {
 import { blankEntry, Directory } from '../../../../../src/ts/store/named/master/catalog/directory.js';
 import { revokeKey } from '../../../../../src/ts/store/named/master/catalog/key_changes.js';
 import { Catalog } from '../../../../../src/ts/store/named/replicated/catalog/state.js';
+import { like } from '../../../../support/like.js';
 
 const addresses = (length: number) => Array.from({ length }, (_, queue_id) => ({ store_id: 1, queue_id }));
 const group = (name: string, group_id = 0, overrides: Partial<QueueSettings> = {}) =>
@@ -117,7 +118,7 @@ const REFUSALS: Record<string, Record<string, [change: () => unknown, cause: Reg
 for (const [reason, changes] of Object.entries(REFUSALS)) {
   for (const [name, [change, cause]] of Object.entries(changes)) {
     test(`${name} is refused with ${reason}`, (t) => {
-      t.like(t.throws(change, { message: cause }), { reason });
+      like(t, t.throws(change, { message: cause }), { reason });
     });
   }
 }

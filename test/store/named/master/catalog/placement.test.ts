@@ -3,6 +3,7 @@ import test from 'ava';
 import { INITIAL_STORE_LIST, type StoreList } from '../../../../../src/ts/protocol/store_list.js';
 import { placePartitions, storesForQueue } from '../../../../../src/ts/store/named/master/catalog/placement.js';
 import { Catalog } from '../../../../../src/ts/store/named/replicated/catalog/state.js';
+import { like } from '../../../../support/like.js';
 
 /** The stores 1, 2 and so on, with these scales. */
 const scaled = (...scales: number[]) => scales.map((scale, at) => ({ store_id: at + 1, scale }));
@@ -47,7 +48,8 @@ test('stores from the files get equal shares if none has a scale', (t) => {
 });
 
 test('a queue is refused if there is no store', (t) => {
-  t.like(
+  like(
+    t,
     t.throws(() => placePartitions(new Catalog(), [], 1)),
     { reason: 'too_many_partitions' },
   );

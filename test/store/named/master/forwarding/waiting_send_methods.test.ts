@@ -14,6 +14,7 @@ import { type ArgumentsOf, SettleAction } from '../../../../../src/ts/protocol/q
 import { checkWaitingSend } from '../../../../../src/ts/store/named/master/forwarding/waiting_send_methods.js';
 import { STATE_BYTES_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
+import { like } from '../../../../support/like.js';
 import { message } from '../../fixture.js';
 import { assertRefused } from '../../shared_store.js';
 import { restartWith } from '../background/fixture.js';
@@ -104,7 +105,7 @@ function fillWaitingSends({ waiting_sends }: Leased): void {
 test('an ack is refused without a command if the state of its Paxos group is full', async (t) => {
   const { store, ack, commands } = await withLeases(t, ['a']);
   store.state.state_bytes = STATE_BYTES_MAX;
-  t.like(await ack(1), { applied: [false], refused: [0], is_store_full: true });
+  like(t, await ack(1), { applied: [false], refused: [0], is_store_full: true });
   t.is(commands(), 0);
 });
 
@@ -146,7 +147,7 @@ test('the late ack of an aborted message can be refused beside an ack that appli
   const leased = await withAbortedMessage(t);
   fillWaitingSends(leased);
   const answer = await leased.call('Settle', { settlement: settlementOf(1, 2), send_counts: [1, 0], sends: [SEND] });
-  t.like(answer, { applied: [false, true], refused: [0] });
+  like(t, answer, { applied: [false, true], refused: [0] });
   t.deepEqual(answer.out_of_order, []);
 });
 

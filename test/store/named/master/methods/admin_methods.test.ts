@@ -2,6 +2,7 @@
 
 import test from 'ava';
 import { toPatch } from '../../../../../src/ts/protocol/queues/settings.js';
+import { like } from '../../../../support/like.js';
 import { bodiesOf } from '../../fixture.js';
 import { assertRefused } from '../../shared_store.js';
 import { depose } from '../background/fixture.js';
@@ -40,7 +41,7 @@ test('the catalog of another cluster cannot delete a partition', async (t) => {
 test('reported workers count for their group, which must exist', async (t) => {
   const { store, target, run, call } = await startMaster(t, { groups: ['default', 'audit'] });
   await call('ReportWorkers', { workers: ['a', 'b'] });
-  t.like((await call('GetStats', {})).groups, [{ workers: 2 }, { workers: 0 }]);
+  like(t, (await call('GetStats', {})).groups, [{ workers: 2 }, { workers: 0 }]);
   const report = callService(store, 'ReportWorkers', { ...target, group_id: 9 }, { workers: ['a'] });
   await assertRefused(t, run(report), 'unavailable', /being created/);
 });
@@ -57,7 +58,7 @@ test('below feature level 5, a cancellation that arrives after its time limit is
 test('below feature level 5, a cancellation needs no stamp', async (t) => {
   const { send, call } = await startMaster(t, {}, 4);
   await send('a');
-  t.like(await call('CancelMessage', { id: 1 }), { count: 1 });
+  like(t, await call('CancelMessage', { id: 1 }), { count: 1 });
 });
 
 test('a late copy of a recorded cancellation gets the first answer, without a command', async (t) => {
@@ -67,6 +68,6 @@ test('a late copy of a recorded cancellation gets the first answer, without a co
   await call('CancelMessage', { id: 1, change });
   await clock.advance(11);
   const commands = recordCommands(store);
-  t.like(await call('CancelMessage', { id: 1, change }), { count: 1 });
+  like(t, await call('CancelMessage', { id: 1, change }), { count: 1 });
   t.deepEqual(commands, []);
 });

@@ -2,6 +2,7 @@
 import test from 'ava';
 import type { ArgumentsOf } from '../../../../../src/ts/protocol/queues/methods.js';
 import { StepKind } from '../../../../../src/ts/protocol/queues/workflows.js';
+import { like } from '../../../../support/like.js';
 import { message } from '../../fixture.js';
 import { assertRefused, HOUR_MS } from '../../shared_store.js';
 import { callService, startMaster } from '../fixture.js';
@@ -22,7 +23,7 @@ test('each state lists only its own messages', async (t) => {
   await settle(master, 'NACK', [2, 2], { duration_ms: HOUR_MS });
   t.deepEqual((await page(master, { state: 'in_flight' })).ids, [1]);
   t.deepEqual((await page(master, { state: 'ready' })).ids, [3]);
-  t.like((await master.call('ListMessages', { state: 'delayed', limit: 10 })).messages, [
+  like(t, (await master.call('ListMessages', { state: 'delayed', limit: 10 })).messages, [
     { id: 2, details: { waiting_for: 'retry' } },
     { id: 4, details: { waiting_for: 'delay' } },
   ]);
@@ -74,7 +75,7 @@ test('a delayed message that one group has aborted is listed only for the others
   await master.call('AbortMessage', { id: 1 });
   t.deepEqual((await page(master, { state: 'delayed' })).ids, []);
   const listing = callService(store, 'ListMessages', { ...target, group_id: 2 }, { state: 'delayed', limit: 1 });
-  t.like((await run(listing)).messages, [{ id: 1 }]);
+  like(t, (await run(listing)).messages, [{ id: 1 }]);
 });
 
 test('a search by error finds the dead letters of a group, and none without a group', async (t) => {

@@ -2,6 +2,7 @@
 import test from 'ava';
 import { PAGE_ITEMS_MAX } from '../../../../../src/ts/protocol/queues/queue_pages.js';
 import { toPatch } from '../../../../../src/ts/protocol/queues/settings.js';
+import { like } from '../../../../support/like.js';
 import { assertRefused } from '../../shared_store.js';
 import { startMaster } from '../fixture.js';
 import { addPub } from './fixture.js';
@@ -44,7 +45,7 @@ test('a page of queues ends with the one that fills it, and the last page has no
   addPub(master, 'huge', [...Array(PAGE_ITEMS_MAX).keys()]);
   const { queues, next } = await master.callCatalog('ListQueues', { limit: 10 });
   t.deepEqual([queues.map(({ name }) => name), next], [['huge'], 'huge']);
-  t.like(await master.callCatalog('ListQueues', { limit: 10, after: 'huge' }), {
+  like(t, await master.callCatalog('ListQueues', { limit: 10, after: 'huge' }), {
     queues: [{ name: 'jobs' }],
     next: '',
   });
@@ -58,6 +59,6 @@ test('clients of older releases learn the feature level from two flags', async (
     [4, true, true],
   ] as const) {
     store.log.level = level;
-    t.like(await callCatalog('ListQueues', {}), { has_jobs_level, has_control_level }, `level ${level}`);
+    like(t, await callCatalog('ListQueues', {}), { has_jobs_level, has_control_level }, `level ${level}`);
   }
 });

@@ -6,7 +6,7 @@ import { MASTER_LIMITS, type MasterLimits } from '../../../../../src/ts/store/na
 import { NamedQueues } from '../../../../../src/ts/store/named/named_queues.js';
 import { CommandKind, decodeCommand } from '../../../../../src/ts/store/state/command.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
-import type { VirtualStore } from '../background/virtual_store.js';
+import type { VirtualStore } from '../../../../support/virtual_store.js';
 import { startMaster } from '../fixture.js';
 
 export type Master = Awaited<ReturnType<typeof startMaster>>;

@@ -8,6 +8,7 @@ import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js'
 import { Leasing, requestDigest } from '../../../../../src/ts/store/named/master/methods/leasing.js';
 import { RateLimits } from '../../../../../src/ts/store/named/master/methods/rate_limits.js';
 import { RecordReader } from '../../../../../src/ts/store/named/record_reader.js';
+import { like } from '../../../../support/like.js';
 import { assertRefused } from '../../shared_store.js';
 import { callService, startMaster } from '../fixture.js';
 import { BUSY_LOG, type Master, recordCommands, settle } from './fixture.js';
@@ -30,14 +31,14 @@ test('a reply has the lease time of its request, or else that of its group', asy
 test('a leased message tells its worker that the queue keeps results', async (t) => {
   const { send, call } = await startMaster(t, { keep_results: true });
   await send('a');
-  t.like((await call('Lease', ONE)).messages, [{ keep_results: true }]);
+  like(t, (await call('Lease', ONE)).messages, [{ keep_results: true }]);
 });
 
 test('the status of a leased message names its worker', async (t) => {
   const { send, call } = await startMaster(t);
   await send('a');
   await call('Lease', { ...ONE, worker: 'host-1' });
-  t.like((await call('FindMessage', { id: 1 })).messages, [{ details: { worker: 'host-1' } }]);
+  like(t, (await call('FindMessage', { id: 1 })).messages, [{ details: { worker: 'host-1' } }]);
 });
 
 test('a poll of an empty group starts no measurements for it', async (t) => {
@@ -57,21 +58,21 @@ test('only a worker that has waited must confirm its leases', async (t) => {
   await send('a', 'b');
   t.false((await call('Lease', { ...ONE, confirms: true })).needs_confirmation);
   t.true((await call('Lease', { ...ONE, confirms: true, waited_ms: 60_000 })).needs_confirmation);
-  t.like(await call('Confirm', { leases: [1, 2] }), { count: 1 });
+  like(t, await call('Confirm', { leases: [1, 2] }), { count: 1 });
 });
 
 test('a small reply does not wait for memory', async (t) => {
   const master = await startMaster(t);
   await master.send('small');
-  t.like((await leaseWithoutRoom(master, ONE)).messages, [{ id: 1 }]);
+  like(t, (await leaseWithoutRoom(master, ONE)).messages, [{ id: 1 }]);
 });
 
 test('a large reply without memory has an unknown outcome, and its repetition gets the lease', async (t) => {
   const master = await startMaster(t);
   await master.send('x'.repeat(SMALL_REPLY_BYTES_MAX));
   const request = { ...ONE, request_id: 'r' };
-  t.like(await t.throwsAsync(leaseWithoutRoom(master, request)), { reason: 'overloaded', outcome_unknown: true });
-  t.like((await master.call('Lease', request)).messages, [{ id: 1, lease: 1, attempt: 1 }]);
+  like(t, await t.throwsAsync(leaseWithoutRoom(master, request)), { reason: 'overloaded', outcome_unknown: true });
+  like(t, (await master.call('Lease', request)).messages, [{ id: 1, lease: 1, attempt: 1 }]);
 });
 
 /** The only message is in flight for 100 ms, and no tick ends its lease. */
@@ -89,7 +90,7 @@ test('a poll writes nothing until a lease has expired, and then gets its message
   await call('Lease', ONE);
   t.deepEqual(commands, []);
   await clock.advance(100);
-  t.like((await call('Lease', ONE)).messages, [{ id: 1, attempt: 2 }]);
+  like(t, (await call('Lease', ONE)).messages, [{ id: 1, attempt: 2 }]);
 });
 
 test('a poll of a paused group writes nothing, although a lease has expired', async (t) => {
@@ -117,8 +118,8 @@ test('under a rate limit, a repetition that overtakes its first attempt gets the
   };
   const first = begin('Lease', { ...ONE, request_id: 'r' });
   await clock.advance(10);
-  t.like((await call('Lease', { ...ONE, request_id: 'r' })).messages, [{ lease: 1 }]);
-  t.like((await run(first)).messages, [{ lease: 1 }]);
+  like(t, (await call('Lease', { ...ONE, request_id: 'r' })).messages, [{ lease: 1 }]);
+  like(t, (await run(first)).messages, [{ lease: 1 }]);
 });
 
 test('under a rate limit, the repetition of a request whose message is settled writes nothing', async (t) => {

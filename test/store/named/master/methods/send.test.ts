@@ -6,9 +6,10 @@ import { AT_ONCE_HEADERS_MAX } from '../../../../../src/ts/protocol/queues/many_
 import type { ArgumentsOf } from '../../../../../src/ts/protocol/queues/methods.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
 import { SEND_WORK_MAX } from '../../../../../src/ts/store/named/master/methods/send_throttle.js';
+import { like } from '../../../../support/like.js';
+import { KIB } from '../../../../support/virtual_store.js';
 import { message } from '../../fixture.js';
 import { assertRefused, HOUR_MS } from '../../shared_store.js';
-import { KIB } from '../background/virtual_store.js';
 import { startMaster } from '../fixture.js';
 import { BUSY_LOG, type Master, recordCommands } from './fixture.js';
 
@@ -66,7 +67,7 @@ test('a send at feature level 2 has no field of level 3', async (t) => {
   const { store, call } = await startMaster(t, {}, 2);
   const commands = recordCommands(store);
   await call('Send', { messages: [{ origin: { schedule: 'nightly' } }], sequences: [1], producer_id: 1n });
-  t.like(commands, [{ send: { attempt: undefined, messages: [{ schedule: '' }] } }]);
+  like(t, commands, [{ send: { attempt: undefined, messages: [{ schedule: '' }] } }]);
 });
 
 test('only the send of a producer stores the age of its attempt', async (t) => {
@@ -74,7 +75,7 @@ test('only the send of a producer stores the age of its attempt', async (t) => {
   const commands = recordCommands(store);
   await call('Send', { ...ONE, producer_id: 1n, age_ms: 5 });
   await call('Send', { messages: [message('b')], age_ms: 5 });
-  t.like(commands, [{ send: { attempt: { age_ms: 5 } } }, { send: { attempt: undefined } }]);
+  like(t, commands, [{ send: { attempt: { age_ms: 5 } } }, { send: { attempt: undefined } }]);
 });
 
 test('a child waits for a group that is still being created, but not for one that was deleted', async (t) => {
@@ -87,7 +88,7 @@ test('a child waits for a group that is still being created, but not for one tha
 test("a delay of 0 overrides the queue's default delay", async (t) => {
   const { call, receive } = await startMaster(t, { delay_ms: HOUR_MS });
   await call('Send', { messages: [message('default'), message('at once', { delay_ms: 0 })] });
-  t.like(await receive(), [{ sequence_number: 2 }]);
+  like(t, await receive(), [{ sequence_number: 2 }]);
 });
 
 test('a message is due at its deliver_at_ms, which may be as far ahead as the longest delay', async (t) => {
@@ -112,7 +113,7 @@ test('max_delay_ms limits how far a replacement postpones a message', async (t) 
 test("a message's own max_attempts overrides that of its queue", async (t) => {
   const { call, receive } = await startMaster(t, { max_attempts: 5 });
   await call('Send', { messages: [{ retry: { max_attempts: 1 } }] });
-  t.like(await receive(), [{ last_attempt: true }]);
+  like(t, await receive(), [{ last_attempt: true }]);
 });
 
 test('a dedup_id holds only within its tenant', async (t) => {

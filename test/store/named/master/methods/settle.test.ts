@@ -3,6 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import { encode } from '../../../../../src/ts/protocol/messages.js';
 import { BATCH_MESSAGES_MAX } from '../../../../../src/ts/protocol/queues/limits.js';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
+import { like } from '../../../../support/like.js';
 import { message } from '../../fixture.js';
 import { assertRefused, HOUR_MS } from '../../shared_store.js';
 import { startMaster } from '../fixture.js';
@@ -99,7 +100,7 @@ test('the release of an expired lease gives back its attempt only if no handler 
   const master = await startExpired(t);
   t.deepEqual((await settle(master, 'RELEASE', FIRST)).applied, [false]);
   t.deepEqual((await settle(master, 'RELEASE', FIRST, { unstarted: true })).applied, [true]);
-  t.like(await master.receive(), [{ attempt: 1 }]);
+  like(t, await master.receive(), [{ attempt: 1 }]);
 });
 
 test('a nack with a minimum waits for that or for the backoff, whichever is longer', async (t) => {
@@ -109,7 +110,7 @@ test('a nack with a minimum waits for that or for the backoff, whichever is long
     await t.throwsAsync(settle(master, 'NACK', FIRST, { min_duration_ms: -1 }), { message: /min_delay_ms/ });
     await settle(master, 'NACK', FIRST, { duration_ms: HOUR_MS, min_duration_ms });
     const settlement = { duration_ms: Math.max(5_000, min_duration_ms), min_duration_ms: 0 };
-    t.like(commands, [{ settle: { settlement } }]);
+    like(t, commands, [{ settle: { settlement } }]);
   }
 });
 
@@ -117,7 +118,7 @@ test('a release can keep the first attempt, and gives later ones back', async (t
   const master = await startLeased(t);
   for (const lease of [1, 2]) {
     await settle(master, 'RELEASE', [1, lease], { keeps_first_attempt: true });
-    t.like(await master.receive(), [{ attempt: 2 }]);
+    like(t, await master.receive(), [{ attempt: 2 }]);
   }
 });
 
@@ -130,7 +131,7 @@ for (const [action, field, level] of [
     const master = await startLeased(t, {}, level);
     const commands = recordCommands(master.store);
     await settle(master, action, FIRST, { [field]: true });
-    t.like(commands, [{ settle: { settlement: { [field]: false } } }]);
+    like(t, commands, [{ settle: { settlement: { [field]: false } } }]);
   });
 }
 

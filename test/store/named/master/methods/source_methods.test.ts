@@ -1,5 +1,6 @@
 /** The methods of durable sources at the feature levels of older releases. */
 import test from 'ava';
+import { like } from '../../../../support/like.js';
 import { assertRefused } from '../../shared_store.js';
 import { startMaster } from '../fixture.js';
 
@@ -15,6 +16,6 @@ test('at feature level 3, a repeated deletion gets the first count and spares a 
   await create();
   await call('DeleteSource', deletion);
   await create();
-  t.like(await call('DeleteSource', deletion), { count: 1 });
-  t.like((await call('ListSources', {})).sources, [{ id: 's' }]);
+  like(t, await call('DeleteSource', deletion), { count: 1 });
+  like(t, (await call('ListSources', {})).sources, [{ id: 's' }]);
 });

@@ -1,6 +1,7 @@
 /** One partition's listing of tenants, and the steps of its purge of a tenant or a key. */
 import test from 'ava';
 import type { ArgumentsOf } from '../../../../../src/ts/protocol/queues/methods.js';
+import { like } from '../../../../support/like.js';
 import { message } from '../../fixture.js';
 import { assertRefused } from '../../shared_store.js';
 import { startMaster } from '../fixture.js';
@@ -93,7 +94,7 @@ test('at feature level 3, a step of a purge that has made no progress runs again
   // A group that is catching up with a replay cannot be purged yet.
   const group = store.partition('jobs').laneGroup(1);
   Object.defineProperty(group, 'is_behind', { value: true, configurable: true });
-  t.like(await call('PurgeMatching', step), { count: 0, from: 1 });
+  like(t, await call('PurgeMatching', step), { count: 0, from: 1 });
   Reflect.deleteProperty(group, 'is_behind');
-  t.like(await call('PurgeMatching', step), { count: 1, from: 0 });
+  like(t, await call('PurgeMatching', step), { count: 1, from: 0 });
 });

@@ -1,6 +1,7 @@
 /** The counts that a replica reports for the partitions that it leads. */
 import test from 'ava';
 import type { ArgumentsOf } from '../../../../../src/ts/protocol/queues/methods.js';
+import { like } from '../../../../support/like.js';
 import { testItem } from '../../../requests.js';
 import { message } from '../../fixture.js';
 import { startMaster } from '../fixture.js';
@@ -37,20 +38,20 @@ test('a page of totals ends with the queue that fills it, and an older client ge
 test('a group is deliverable only if a worker could get one of its ready messages', async (t) => {
   const master = await startMaster(t);
   const groupOf = async () => (await totalsOf(master)).partitions[0]?.groups[0];
-  t.like(await groupOf(), { deliverable: false });
+  like(t, await groupOf(), { deliverable: false });
   await master.send(message('first', { key: 'k' }), message('second', { key: 'k' }));
-  t.like(await groupOf(), { deliverable: true });
+  like(t, await groupOf(), { deliverable: true });
   await master.receive();
-  t.like(await groupOf(), { deliverable: false, stats: { ready: 1 } });
+  like(t, await groupOf(), { deliverable: false, stats: { ready: 1 } });
 });
 
 test('a cursor group of a pub is deliverable once it has an item', async (t) => {
   const master = await startMaster(t);
   addPub(master, 'events');
   const pubOf = async () => (await totalsOf(master)).partitions.find(({ pub_id }) => pub_id === 1);
-  t.like(await pubOf(), { sent: 0, groups: [{ name: 'group-1', deliverable: false }] });
+  like(t, await pubOf(), { sent: 0, groups: [{ name: 'group-1', deliverable: false }] });
   await master.store.add(0, testItem('a'));
-  t.like(await pubOf(), { sent: 1, groups: [{ deliverable: true, stats: { ready: 1 } }] });
+  like(t, await pubOf(), { sent: 1, groups: [{ deliverable: true, stats: { ready: 1 } }] });
 });
 
 test('a pub goes by its id if it has no name, or if a named queue has that name', async (t) => {

@@ -9,6 +9,7 @@ import { RateLimits } from '../../../../../src/ts/store/named/master/methods/rat
 import { type Share, Watches } from '../../../../../src/ts/store/named/master/methods/watches.js';
 import type { LeaseGroup } from '../../../../../src/ts/store/named/replicated/leases/lease_group.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
+import { like } from '../../../../support/like.js';
 import { message } from '../../fixture.js';
 import { depose } from '../background/fixture.js';
 import { callService, startMaster } from '../fixture.js';
@@ -131,7 +132,7 @@ test('a deposed master tells no watch about its messages', async (t) => {
 test('subscriptions leave a quarter of the places to watches', async (t) => {
   const { watches, subscribe, watch } = await start(t);
   for (let count = 0; count < 3; count += 1) subscribe();
-  t.like(t.throws(subscribe), { reason: 'overloaded' });
+  like(t, t.throws(subscribe), { reason: 'overloaded' });
   watch();
   t.is(watches.count, WAITS_MAX);
 });

@@ -2,6 +2,7 @@
 import test from 'ava';
 import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
 import { EntryState } from '../../../../../src/ts/protocol/queues/methods.js';
+import { like } from '../../../../support/like.js';
 import { trackTimers } from '../subscriptions/fixture.js';
 import { EPOCH, failure, ScriptedDriver, type ScriptedMove, silence, TURN_MS } from './scripted_driver.js';
 
@@ -134,13 +135,13 @@ test('a report shows the copied bytes, and the size of a partition that has grow
   move.source = { state: 'serving', size: { disk_bytes: 900 } };
   move.upload = { state: 'arriving', copied_bytes: 300 };
   await world.run(TURN_MS + 10);
-  t.like(world.reportOf(move), { phase: 'copying', copied_bytes: 300, total_bytes: 900 });
+  like(t, world.reportOf(move), { phase: 'copying', copied_bytes: 300, total_bytes: 900 });
 });
 
 test('a report shows a freeze, and a problem until the next step succeeds', async (t) => {
   const { world, move } = failingWhileFrozen();
   await world.run(10);
-  t.like(world.reportOf(move), { phase: 'frozen', problem: 'the store is busy' });
+  like(t, world.reportOf(move), { phase: 'frozen', problem: 'the store is busy' });
   Object.assign(move, { upload: { state: 'arriving' }, upload_ms: TURN_MS });
   await world.run(1_000);
   t.is(world.reportOf(move)?.problem, '');

@@ -5,8 +5,8 @@ import { decode, type Move, type MoveCommand } from '../../../../../src/ts/proto
 import { MASTER_LIMITS, type MasterLimits } from '../../../../../src/ts/store/named/master/limits.js';
 import { NamedQueues } from '../../../../../src/ts/store/named/named_queues.js';
 import type { MoveStep } from '../../../../../src/ts/store/named/replicated/moves/apply.js';
+import { MIB } from '../../../../support/virtual_store.js';
 import { startMoves } from '../../moves/fixture.js';
-import { MIB } from '../background/virtual_store.js';
 import { callService } from '../fixture.js';
 
 export const EPOCH = 50;

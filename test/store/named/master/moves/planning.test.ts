@@ -9,6 +9,7 @@ import type { ArgumentsOf, QueueMethod } from '../../../../../src/ts/protocol/qu
 import { placementAt } from '../../../../../src/ts/protocol/queues/placement.js';
 import { targetOf } from '../../../../../src/ts/store/named/context.js';
 import { MOVES_MAX } from '../../../../../src/ts/store/named/master/moves/service.js';
+import { like } from '../../../../support/like.js';
 import { startMoves } from '../../moves/fixture.js';
 import { assertRefused } from '../../shared_store.js';
 import { CATALOG, callService } from '../fixture.js';
@@ -87,7 +88,7 @@ for (const [name, change] of Object.entries(OVERTAKING_CHANGES)) {
 
 test('a request is planned once, and its reply shows the move as begun', async (t) => {
   const world = await startMoves(t);
-  t.like((await startOnce(world)).moves, [{ phase: 'copying' }]);
+  like(t, (await startOnce(world)).moves, [{ phase: 'copying' }]);
   t.is(world.requests.filter(asksForRoom).length, 1);
 });
 
@@ -127,7 +128,7 @@ test('a master that stops during the planning tells its caller to try again', as
   const world = await startMoves(t);
   const starting = callService(world.first, 'StartMoves', CATALOG, { queue: 'jobs', stores: [3] });
   world.first.queues.stop();
-  t.like(await t.throwsAsync(world.run(starting)), { reason: 'unavailable', message: 'the store is stopping' });
+  like(t, await t.throwsAsync(world.run(starting)), { reason: 'unavailable', message: 'the store is stopping' });
 });
 
 test('a master that is deposed while it records a move does not answer that there is none', async (t) => {
@@ -206,7 +207,7 @@ test('a waiting move ends right after its cancellation', async (t) => {
 test('a move begins out of turn when one of its copies asks about it', async (t) => {
   const { world } = await startWithWaitingMove(t);
   t.true((await locate(world, 'others')).is_moving);
-  t.like(world.first.queues.moves.driver.reports(), [{ phase: 'copying' }, { phase: 'copying' }]);
+  like(t, world.first.queues.moves.driver.reports(), [{ phase: 'copying' }, { phase: 'copying' }]);
 });
 
 test('a queue that is being deleted has no placement', async (t) => {

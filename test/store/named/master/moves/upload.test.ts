@@ -1,8 +1,9 @@
 /** How the master of a source divides, paces and continues its copying. */
 import test from 'ava';
+import { like } from '../../../../support/like.js';
+import { KIB } from '../../../../support/virtual_store.js';
 import { message, sendAll } from '../../fixture.js';
 import { assertRefused } from '../../shared_store.js';
-import { KIB } from '../background/virtual_store.js';
 import { callService } from '../fixture.js';
 import { EPOCH, startCopying } from './fixture.js';
 
@@ -44,7 +45,7 @@ test('a backlog is searched in limited parts, all of which are copied before the
   await sendSingly(world, 8);
   const serving: number[] = [];
   world.after('records', () => serving.push(world.source.state.serving().length));
-  t.like(await world.copy(), { state: 'complete', records: 8 });
+  like(t, await world.copy(), { state: 'complete', records: 8 });
   t.true(Math.max(...batches(world)) <= 2);
   t.false(serving.includes(0));
 });
@@ -53,7 +54,7 @@ test('an instance with more records than a search may collect is copied, and lat
   const world = await startCopying(t, { move_search_records_max: 16 });
   await world.send(...Array(20).fill('batched'));
   await sendSingly(world, 10);
-  t.like(await world.copy(), { state: 'complete', records: 30 });
+  like(t, await world.copy(), { state: 'complete', records: 30 });
   t.true(batches(world).length < 8, String(batches(world)));
 });
 
@@ -65,7 +66,7 @@ test('a source freezes after 20 attempts to catch up with a sender, and then cop
     if (world.source.state.serving().length === 1 && ++rounds < 30) await sendAll(world.client, 'jobs', large);
   });
   await world.send('first');
-  t.like(await world.copy(), { state: 'complete', records: 21 });
+  like(t, await world.copy(), { state: 'complete', records: 21 });
   t.is(rounds, 20);
 });
 

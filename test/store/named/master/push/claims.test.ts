@@ -4,6 +4,7 @@ import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { ClaimPushesRequest, Init } from '../../../../../src/ts/protocol/messages.js';
 import { groupKey, PUSH_CLAIM_MS } from '../../../../../src/ts/protocol/queues/push.js';
 import { PushClaims } from '../../../../../src/ts/store/named/master/push/claims.js';
+import { like } from '../../../../support/like.js';
 import { startMaster } from '../fixture.js';
 
 const KEY = groupKey(1, 1);
@@ -70,7 +71,7 @@ test('the report on a group is that of its gateway, for as long as the claim las
   const { claims, claim } = newClaims();
   claim('idle', 0);
   claim('serving', 0, { reports: [REPORT] });
-  t.like(claims.reportOn(KEY, PUSH_CLAIM_MS - 1), REPORT);
+  like(t, claims.reportOn(KEY, PUSH_CLAIM_MS - 1), REPORT);
   t.is(claims.reportOn(KEY, PUSH_CLAIM_MS), undefined);
 });
 

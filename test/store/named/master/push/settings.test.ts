@@ -4,7 +4,7 @@ import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { Init, SetPushRequest } from '../../../../../src/ts/protocol/messages.js';
 import { PUSH_GROUPS_MAX } from '../../../../../src/ts/protocol/queues/push.js';
 import { setPush } from '../../../../../src/ts/store/named/master/push/settings_change.js';
-import { VirtualClock } from '../background/virtual_clock.js';
+import { VirtualClock } from '../../../../support/virtual_clock.js';
 import { startMaster } from '../fixture.js';
 
 type Change = Init<SetPushRequest>;

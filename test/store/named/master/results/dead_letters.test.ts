@@ -2,6 +2,7 @@
 import test from 'ava';
 import type { ScanProgress } from '../../../../../src/ts/protocol/messages.js';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
+import { like } from '../../../../support/like.js';
 import { bodiesOf, receiptsOf } from '../../fixture.js';
 import { assertRefused } from '../../shared_store.js';
 import { startJobs } from './fixture.js';
@@ -91,7 +92,7 @@ test('a repeated step of a search gets the count and the progress of its first a
   await reject('declined', 'declined');
   const step = { reason: 'declined', change: stamp() };
   const first = await call('RemoveMatchingDead', step);
-  t.like(first, { count: 1, progress: { from: 4, step: 1 } });
+  like(t, first, { count: 1, progress: { from: 4, step: 1 } });
   t.deepEqual(await call('RemoveMatchingDead', step), first);
 });
 

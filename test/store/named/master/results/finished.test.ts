@@ -4,6 +4,7 @@ import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { Init, ListMessagesRequest } from '../../../../../src/ts/protocol/messages.js';
 import { placesOf } from '../../../../../src/ts/store/named/master/results/finished_order.js';
 import { historyBytes } from '../../../../../src/ts/store/named/replicated/leases/history.js';
+import { like } from '../../../../support/like.js';
 import { message, receiptsOf } from '../../fixture.js';
 import { level4Replica } from '../../replicated/leases/fixture.js';
 import { SingleJobs } from '../../replicated/leases/single_jobs.js';
@@ -73,7 +74,9 @@ test('a dead letter whose replay was acknowledged is listed as settled', async (
   await reject('declined');
   await call('ReplayGroup', { since_ms: 0 });
   await ackNext();
-  t.like((await call('ListMessages', FINISHED)).messages, [{ state: 'settled', details: { outcome: 'acknowledged' } }]);
+  like(t, (await call('ListMessages', FINISHED)).messages, [
+    { state: 'settled', details: { outcome: 'acknowledged' } },
+  ]);
 });
 
 test('a message that was purged after its redrive is in the list of the purged ones', async (t) => {
@@ -89,7 +92,7 @@ test('a queue without groups lists its aborted messages', async (t) => {
   const [, id = ''] = await send('waiting', 'aborted');
   await run(client.status.abort('jobs', id, {}));
   const { messages } = await run(callService(store, 'ListMessages', { ...target, group_id: 0 }, FINISHED));
-  t.like(messages, { length: 1, 0: { id: 2, details: { outcome: 'aborted' } } });
+  like(t, messages, { length: 1, 0: { id: 2, details: { outcome: 'aborted' } } });
 });
 
 test('a list refuses an unknown outcome and a negative time', async (t) => {

@@ -1,6 +1,7 @@
 /** What a master adds to the status of a message. */
 import test from 'ava';
 import { LEASE_EXPIRED } from '../../../../../src/ts/store/named/master/results/reports.js';
+import { like } from '../../../../support/like.js';
 import { message, receiptsOf } from '../../fixture.js';
 import { startJobs } from './fixture.js';
 
@@ -8,9 +9,9 @@ test('a status names the worker only until its lease expires', async (t) => {
   const { clock, send, call } = await startJobs(t, { lease_ms: 1_000 });
   await send('job');
   await call('Lease', { max: 1, per_key: 1, worker: 'ada' });
-  t.like((await call('FindMessage', { id: 1 })).messages, [{ state: 'in_flight', details: { worker: 'ada' } }]);
+  like(t, (await call('FindMessage', { id: 1 })).messages, [{ state: 'in_flight', details: { worker: 'ada' } }]);
   await clock.advance(1_500);
-  t.like((await call('FindMessage', { id: 1 })).messages, [{ state: 'ready', details: { worker: '' } }]);
+  like(t, (await call('FindMessage', { id: 1 })).messages, [{ state: 'ready', details: { worker: '' } }]);
 });
 
 test('only a message that could be leased waits for the rate, and only once that is used up', async (t) => {
@@ -26,7 +27,7 @@ test('only a message that could be leased waits for the rate, and only once that
 test('a message of a queue without groups waits for a worker', async (t) => {
   const { send, call } = await startJobs(t, { groups: [] });
   await send('job');
-  t.like((await call('FindMessage', { id: 1 })).messages, [{ group_id: 0, details: { waiting_for: 'worker' } }]);
+  like(t, (await call('FindMessage', { id: 1 })).messages, [{ group_id: 0, details: { waiting_for: 'worker' } }]);
 });
 
 test('a dead letter whose last lease has expired gives that as its reason', async (t) => {
@@ -34,7 +35,7 @@ test('a dead letter whose last lease has expired gives that as its reason', asyn
   await send('job');
   await receive();
   await clock.advance(1_500);
-  t.like((await call('FindMessage', { id: 1 })).messages, [{ state: 'dead', reason: LEASE_EXPIRED }]);
+  like(t, (await call('FindMessage', { id: 1 })).messages, [{ state: 'dead', reason: LEASE_EXPIRED }]);
 });
 
 test('only the status in the first group carries a record', async (t) => {

@@ -2,6 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import type { Init, ReturnRequest, ScanProgress, SendRequest } from '../../../../../src/ts/protocol/messages.js';
 import { formatMessageId } from '../../../../../src/ts/protocol/queues/ids.js';
+import { like } from '../../../../support/like.js';
 import { bodiesOf, message, receiptsOf, sendAll } from '../../fixture.js';
 import { assertRefused } from '../../shared_store.js';
 import { callService } from '../fixture.js';
@@ -119,6 +120,6 @@ for (const [name, level, dedup_id] of [
   test(`a returning message ${name} adds no dedup_id to the state`, async (t) => {
     const { store, returning, sendBack } = await startOrigin(t, level);
     await sendBack({ messages: [returning(0, dedup_id)] });
-    t.like(store.partition('jobs'), { control: null, messages: { count: 1 } });
+    like(t, store.partition('jobs'), { control: null, messages: { count: 1 } });
   });
 }

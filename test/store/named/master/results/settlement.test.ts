@@ -6,7 +6,8 @@ import { BATCH_BYTES_MAX, REASON_BYTES_MAX, RESULT_BYTES_MAX } from '../../../..
 import { ResultNote, SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { detailsOf } from '../../../../../src/ts/store/named/master/results/settlement.js';
 import { STATE_BYTES_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
-import type { VirtualStore } from '../background/virtual_store.js';
+import { like } from '../../../../support/like.js';
+import type { VirtualStore } from '../../../../support/virtual_store.js';
 import { startJobs } from './fixture.js';
 
 const { ACK, NACK, RELEASE } = SettleAction;
@@ -39,7 +40,7 @@ test('the results of one ack share the limit of a batch', async (t) => {
     return () => details(ACK, { ids, notes, results: new Array(count).fill(new Uint8Array(RESULT_BYTES_MAX)) });
   };
   t.notThrows(ackOf(BATCH_BYTES_MAX / RESULT_BYTES_MAX));
-  t.like(t.throws(ackOf(BATCH_BYTES_MAX / RESULT_BYTES_MAX + 1)), { reason: 'request_too_large' });
+  like(t, t.throws(ackOf(BATCH_BYTES_MAX / RESULT_BYTES_MAX + 1)), { reason: 'request_too_large' });
 });
 
 test('only an ack replicates results', async (t) => {

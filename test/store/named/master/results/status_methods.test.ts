@@ -2,6 +2,7 @@
 import test from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import { DELAY_MS_MAX } from '../../../../../src/ts/protocol/limits.js';
+import { like } from '../../../../support/like.js';
 import { message } from '../../fixture.js';
 import { assertRefused } from '../../shared_store.js';
 import { REPLACEABLE, startJobs } from './fixture.js';
@@ -39,7 +40,7 @@ test('a dedup_id finds its finished message when a later one has been cancelled'
   await ackNext();
   await send(message('cancelled', { dedup_id: 'd' }));
   await call('CancelMessage', { id: 2 });
-  t.like((await call('FindMessage', { dedup_id: 'd' })).messages, [{ id: 1 }]);
+  like(t, (await call('FindMessage', { dedup_id: 'd' })).messages, [{ id: 1 }]);
 });
 
 test('a deleted group has no list of workers', async (t) => {
@@ -55,7 +56,7 @@ test('a message can be rescheduled to a time up to DELAY_MS_MAX ahead', async (t
   const too_late = call('RescheduleMessage', { id: 1, deliver_at_ms: deliver_at_ms + 1 });
   await assertRefused(t, too_late, 'invalid_argument', /deliver_at must be at most/);
   await call('RescheduleMessage', { id: 1, deliver_at_ms });
-  t.like((await call('FindMessage', { id: 1 })).messages, [{ details: { due_ms: deliver_at_ms } }]);
+  like(t, (await call('FindMessage', { id: 1 })).messages, [{ details: { due_ms: deliver_at_ms } }]);
 });
 
 test('a reschedule of a step refuses a negative generation', async (t) => {
@@ -75,7 +76,7 @@ test('at level 4, an abort is stored as not forced, as a replica of release 0.4.
   const { store, send, call } = await startJobs(t, {}, 4);
   await send('job');
   await call('AbortMessage', { id: 1, force: true });
-  t.like(store.partition('jobs').group(1).control?.aborts.get(1), { is_forced: 0 });
+  like(t, store.partition('jobs').group(1).control?.aborts.get(1), { is_forced: 0 });
 });
 
 for (const method of ['AbortMessage', 'RescheduleMessage'] as const) {

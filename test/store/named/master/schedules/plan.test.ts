@@ -4,6 +4,7 @@ import { complete } from '../../../../../src/ts/protocol/complete.js';
 import { DAY_MS } from '../../../../../src/ts/protocol/queues/time_zone.js';
 import { LATE_MS_MAX, ON_TIME_MS, planRun } from '../../../../../src/ts/store/named/master/schedules/plan.js';
 import { copyDefinition } from '../../../../../src/ts/store/named/replicated/schedules/state.js';
+import { like } from '../../../../support/like.js';
 import { definitionOf } from '../../schedules/fixture.js';
 
 const DUE_MS = 1_800_000_000_000;
@@ -15,8 +16,8 @@ function plan(missed: string, every_ms: number, late_ms: number) {
 }
 
 test('missed: none sends a run that is five seconds late, and no later one', (t) => {
-  t.like(plan('none', DAY_MS, ON_TIME_MS), { sent_ms: DUE_MS, missed: 0 });
-  t.like(plan('none', DAY_MS, ON_TIME_MS + 1), { sent_ms: 0, missed: 1 });
+  like(t, plan('none', DAY_MS, ON_TIME_MS), { sent_ms: DUE_MS, missed: 0 });
+  like(t, plan('none', DAY_MS, ON_TIME_MS + 1), { sent_ms: 0, missed: 1 });
 });
 
 test('missed: none sends nothing once a second run is due', (t) => {
@@ -24,6 +25,6 @@ test('missed: none sends nothing once a second run is due', (t) => {
 });
 
 test('missed: all sends a run that is 366 days late, and no later one', (t) => {
-  t.like(plan('all', DAY_MS, LATE_MS_MAX), { sent_ms: DUE_MS, missed: 0 });
+  like(t, plan('all', DAY_MS, LATE_MS_MAX), { sent_ms: DUE_MS, missed: 0 });
   t.deepEqual(plan('all', DAY_MS, LATE_MS_MAX + 1), { sent_ms: 0, missed: 1, next_ms: DUE_MS + DAY_MS });
 });

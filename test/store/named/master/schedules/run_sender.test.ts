@@ -2,6 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
 import { partitionOfKey } from '../../../../../src/ts/store_client/queues/partitioning.js';
+import { like } from '../../../../support/like.js';
 import { receiptsOf } from '../../fixture.js';
 import { definitionOf } from '../../schedules/fixture.js';
 import { assertRefused, HOUR_MS, keyOfPartition } from '../../shared_store.js';
@@ -60,7 +61,7 @@ test('below feature level 4, a schedule skips overlapping runs, but shows no out
   await put({ overlap: 'skip' });
   await clock.advance(2_100);
   await run(client.leases.ack('jobs', receiptsOf(await receive())));
-  t.like(await get(), { missed_runs: 1, last_outcome: '' });
+  like(t, await get(), { missed_runs: 1, last_outcome: '' });
 });
 
 test('runs for another partition look up their queue once', async (t) => {

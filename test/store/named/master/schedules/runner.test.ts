@@ -3,10 +3,10 @@ import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../../../src/ts/errors.js';
 import { targetOf } from '../../../../../src/ts/store/named/context.js';
 import type { MasterLimits } from '../../../../../src/ts/store/named/master/limits.js';
+import { holdSends, startVirtual } from '../../../../support/virtual_store.js';
 import { definitionOf } from '../../schedules/fixture.js';
 import { HOUR_MS } from '../../shared_store.js';
 import { depose, restartWith, warningsOf, watchTimers } from '../background/fixture.js';
-import { holdSends, startVirtual } from '../background/virtual_store.js';
 
 const QUEUES = ['first', 'second', 'third'];
 const RETRY_MS = 500;

@@ -5,7 +5,7 @@ import type { ShareCommand, ShareStatus } from '../../../../../src/ts/protocol/m
 import { blankEntry } from '../../../../../src/ts/store/named/master/catalog/directory.js';
 import { planShares, raiseEvenly } from '../../../../../src/ts/store/named/master/shares/plan.js';
 import { balanceOnce, type WaitingSend } from '../../../../../src/ts/store/named/master/shares/round.js';
-import { startVirtual } from '../background/virtual_store.js';
+import { startVirtual } from '../../../../support/virtual_store.js';
 
 const LIMIT = 8;
 

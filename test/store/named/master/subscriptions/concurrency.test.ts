@@ -1,7 +1,7 @@
 /** What a group's `concurrency` costs while more workers wait than it allows, in virtual time. */
 import test from 'ava';
+import { startVirtual } from '../../../../support/virtual_store.js';
 import { message, sendAll } from '../../fixture.js';
-import { startVirtual } from '../background/virtual_store.js';
 
 const [LIMIT, WORKERS, ROUNDS] = [4, 30, 20];
 

@@ -3,6 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
+import { like } from '../../../../support/like.js';
 import { message } from '../../fixture.js';
 import { startMaster } from '../fixture.js';
 
@@ -50,9 +51,9 @@ test('an unconfirmed lease runs to its own end, although an earlier one is relea
   await call('Lease', unconfirmed(1_000));
   await call('Lease', unconfirmed(5_000));
   await clock.advance(3_000);
-  t.like(await receive(), { length: 1, 0: { attempt: 1 } });
+  like(t, await receive(), { length: 1, 0: { attempt: 1 } });
   await clock.advance(3_000);
-  t.like(await receive(), { length: 1, 0: { attempt: 1 } });
+  like(t, await receive(), { length: 1, 0: { attempt: 1 } });
 });
 
 test('an unconfirmed lease whose message was purged needs no release', async (t) => {
@@ -76,7 +77,7 @@ for (const [key, is_applied] of [
     await send(message('a', { key }));
     await call('Lease', { max: 1, lease_ms: 1 });
     await clock.advance(5_000);
-    t.like((await call('Lease', { max: 1 })).messages, [{ lease: 2 }]);
+    like(t, (await call('Lease', { max: 1 })).messages, [{ lease: 2 }]);
     const settlement = { action: SettleAction.ACK, ids: [1], leases: [1], any_lease: true };
     t.deepEqual((await call('Settle', { settlement })).applied, [is_applied]);
   });

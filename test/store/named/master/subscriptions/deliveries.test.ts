@@ -9,6 +9,7 @@ import { Repetitions } from '../../../../../src/ts/store/named/master/subscripti
 import { Subscriptions } from '../../../../../src/ts/store/named/master/subscriptions/subscriptions.js';
 import { Supply } from '../../../../../src/ts/store/named/master/subscriptions/supply.js';
 import { PRESENT_MS } from '../../../../../src/ts/store_client/queues/direct_calls.js';
+import { like } from '../../../../support/like.js';
 import { entriesLeftBy } from '../../retained_entries.js';
 import { startMaster } from '../fixture.js';
 import { type Master, subscribe } from './fixture.js';
@@ -50,7 +51,7 @@ test('a raised limit brings a ready message at once, without a wait and without 
   await master.clock.advance(2 * PRESENT_MS);
   subscription.raise(2);
   await master.clock.advance(5);
-  t.like(deliveries[1], { waited_ms: 0, needs_confirmation: false });
+  like(t, deliveries[1], { waited_ms: 0, needs_confirmation: false });
 });
 
 test('a repeated limit does not prove that the worker is alive', async (t) => {
@@ -83,7 +84,7 @@ test('each delivery has the next request id, by which a worker finds it again', 
   const master = await startMaster(t);
   subscribe(master, { max: 2 });
   await deliver(master, 2);
-  t.like((await master.call('Lease', { request_id: 'r/1' })).messages, { length: 1, 0: { id: 2 } });
+  like(t, (await master.call('Lease', { request_id: 'r/1' })).messages, { length: 1, 0: { id: 2 } });
 });
 
 test('a subscription returns the leases that an earlier attempt has got under its next request id', async (t) => {
@@ -148,7 +149,7 @@ test('the message of a lease that has failed goes to the next subscription', asy
   master.store.log.refuse('lease');
   const { ends } = subscribe(master);
   await deliver(master);
-  t.like(ends, [{ code: 'RPC_RESULT' }]);
+  like(t, ends, [{ code: 'RPC_RESULT' }]);
   master.store.log.refuse(null);
   const { ids } = subscribe(master, { request_id: 'next' });
   await master.clock.advance(5);

@@ -2,7 +2,7 @@
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { Init, LeaseRequest, LeaseResponse } from '../../../../../src/ts/protocol/messages.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
-import type { VirtualClock } from '../background/virtual_clock.js';
+import type { VirtualClock } from '../../../../support/virtual_clock.js';
 import type { startMaster } from '../fixture.js';
 
 export type Master = Awaited<ReturnType<typeof startMaster>>;

@@ -5,8 +5,9 @@ import { complete } from '../../../../../src/ts/protocol/complete.js';
 import { RetCode } from '../../../../../src/ts/protocol/ret_code.js';
 import { DirectCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
 import type { MasterRecipient } from '../../../../../src/ts/store_client/queues/direct_calls.js';
+import { like } from '../../../../support/like.js';
+import { startVirtual } from '../../../../support/virtual_store.js';
 import { message, sendAll } from '../../fixture.js';
-import { startVirtual } from '../background/virtual_store.js';
 
 /** Subscribes at an own master that does nothing by itself. Receives go to the store, which stands for the next master. */
 async function start(t: ExecutionContext, { leads = true } = {}) {
@@ -33,7 +34,7 @@ test('a subscription that is cancelled after a lease of unknown outcome says tha
   const { run, subscription, running, fail } = await start(t);
   fail(RetCode.PROPOSE);
   subscription.interrupt();
-  await run(t.throwsAsync(running).then((error) => t.like(error, { reason: 'unavailable', outcome_unknown: true })));
+  await run(t.throwsAsync(running).then((error) => like(t, error, { reason: 'unavailable', outcome_unknown: true })));
 });
 
 test('a subscription that is cancelled after its master has stepped down without a lease ends without an error', async (t) => {

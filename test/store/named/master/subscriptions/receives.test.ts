@@ -6,6 +6,7 @@ import type { Init, LeaseRequest } from '../../../../../src/ts/protocol/messages
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
 import { CANCELLATIONS_MAX, Repetitions } from '../../../../../src/ts/store/named/master/subscriptions/repetitions.js';
 import { Readiness } from '../../../../../src/ts/store_client/queues/readiness.js';
+import { like } from '../../../../support/like.js';
 import { message } from '../../fixture.js';
 import { startMaster } from '../fixture.js';
 import { CountingCaller, type Master, trackTimers } from './fixture.js';
@@ -21,7 +22,7 @@ test('a request for no messages returns the leases of its earlier attempt withou
   const master = await startMaster(t);
   await master.send('a');
   await master.run(receive(master, { request_id: 'r' }));
-  t.like((await master.run(receive(master, { max: 0, request_id: 'r' }))).messages, [{ id: 1 }]);
+  like(t, (await master.run(receive(master, { max: 0, request_id: 'r' }))).messages, [{ id: 1 }]);
 });
 
 for (const partitions of [1, 3]) {
@@ -32,7 +33,7 @@ for (const partitions of [1, 3]) {
     t.deepEqual(await run(client.receive('jobs', { request_id: 'r', cancel: true })), []);
     await send('a');
     t.deepEqual(await run(waiting), []);
-    t.like(await run(client.receive('jobs', { request_id: 'r', wait_ms: WAIT_MS })), [{ attempt: 1 }]);
+    like(t, await run(client.receive('jobs', { request_id: 'r', wait_ms: WAIT_MS })), [{ attempt: 1 }]);
   });
 }
 
@@ -50,7 +51,7 @@ test('a request that is cancelled during its lease costs the message no attempt'
   const receiving = t.throwsAsync(receive(master, { request_id: 'r', waited_ms: 1 }));
   await master.run(receive(master, { max: 0, request_id: 'r', cancels: true }));
   await master.run(receiving);
-  t.like(await master.receive(), [{ attempt: 1 }]);
+  like(t, await master.receive(), [{ attempt: 1 }]);
 });
 
 test.serial('a cancelled receive takes no message in the last call of its wait', async (t) => {
@@ -78,7 +79,7 @@ test('a cancel returns the leases of its receive and no others, and needs a requ
   const master = await startMaster(t);
   await master.send('a', 'b');
   const leased = await master.receive({ max: 1, request_id: 'r' });
-  t.like(await master.receive({ request_id: 'r', cancel: true }), [{ receipt: leased[0]?.receipt }, undefined]);
+  like(t, await master.receive({ request_id: 'r', cancel: true }), [{ receipt: leased[0]?.receipt }, undefined]);
   t.deepEqual(await master.receive({ request_id: 'other', cancel: true }), []);
   await t.throwsAsync(master.receive({ cancel: true }), { message: /cancel needs the request_id/ });
 });
@@ -108,8 +109,8 @@ test('a caller that goes during its lease costs the message no attempt', async (
   const caller = new SingleCaller();
   const receiving = receive(master, {}, caller);
   caller.leave();
-  t.like(await t.throwsAsync(master.run(receiving)), { reason: 'unavailable', outcome_unknown: true });
-  t.like(await master.receive(), [{ attempt: 1 }]);
+  like(t, await t.throwsAsync(master.run(receiving)), { reason: 'unavailable', outcome_unknown: true });
+  like(t, await master.receive(), [{ attempt: 1 }]);
 });
 
 test('a reply has the priority of the next message', async (t) => {

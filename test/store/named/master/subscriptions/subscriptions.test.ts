@@ -6,12 +6,13 @@ import type { RpcClient } from '../../../../../src/ts/rpc/client/client.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
 import { QueueClient } from '../../../../../src/ts/store_client/queues/queue_client.js';
 import type { NewLeases, ReceiveOptions } from '../../../../../src/ts/store_client/queues/receiver.js';
+import { like } from '../../../../support/like.js';
 import { fc } from '../../../../support/seeded.js';
-import { IS_FULL } from '../../../../support/tiers.js';
+import { IS_SOAK } from '../../../../support/tiers.js';
+import { MIB, startVirtual } from '../../../../support/virtual_store.js';
 import { TOPIC_ID } from '../../../requests.js';
 import { bodiesOf, message, receiptsOf, sendAll } from '../../fixture.js';
 import { keyOfPartition, numbered } from '../../shared_store.js';
-import { MIB, startVirtual } from '../background/virtual_store.js';
 
 const HOUR_MS = 3_600_000;
 
@@ -147,7 +148,7 @@ test('an aborted subscription leases nothing, or costs no attempt if a send has 
   await run(Promise.all([sending, t.throwsAsync(other.received, { code: 'ABORTED' })]));
   t.is(commits(), 'send+lease settle');
   await send('b');
-  t.like(await run(client.receive('q', { max: 2 })), [{ attempt: 1 }, { attempt: 1 }]);
+  like(t, await run(client.receive('q', { max: 2 })), [{ attempt: 1 }, { attempt: 1 }]);
 });
 
 for (const [outcome, attempt] of [
@@ -165,7 +166,7 @@ for (const [outcome, attempt] of [
     if (outcome === 'extends') await run(client.leases.extend('q', receipts));
     await clock.advance(900);
     t.deepEqual(await run(client.receive('q')), [], 'the lease lasts, because the handler may be running');
-    t.like(await run(client.receive('q', { wait_ms: 60_000 })), [{ attempt }]);
+    like(t, await run(client.receive('q', { wait_ms: 60_000 })), [{ attempt }]);
   });
 }
 
@@ -174,7 +175,7 @@ test('a client confirms the leases of a waiting receive by itself', async (t) =>
   const { received } = await subscribe();
   await send('a');
   await run(received);
-  t.like(await run(client.receive('q', { wait_ms: 60_000 })), [{ attempt: 2 }]);
+  like(t, await run(client.receive('q', { wait_ms: 60_000 })), [{ attempt: 2 }]);
 });
 
 test('a worker that has reconnected gets the leases that its old subscription takes', async (t) => {
@@ -182,7 +183,7 @@ test('a worker that has reconnected gets the leases that its old subscription ta
   const old = await subscribe({ request_id: 'r' }, cluster.connect());
   const { received } = await subscribe({ request_id: 'r' });
   await send('a');
-  t.like(await run(received), [{ attempt: 1, receipt: (await run(old.received))[0]?.receipt }]);
+  like(t, await run(received), [{ attempt: 1, receipt: (await run(old.received))[0]?.receipt }]);
 });
 
 test('a subscription whose reply is lost gets the same leases from its repetition', async (t) => {
@@ -295,8 +296,8 @@ test('a receive with one slot leases one message if two partitions get one at th
   const { received } = await subscribe();
   await run(sendAll(client, 'q', ...[0, 1].map((index) => message('a', { key: keyOfPartition(queue, index) }))));
   t.is((await run(received)).length, 1);
-  t.like((await run(client.admin.stats('q'))).groups, [{ in_flight: 1, ready: 1 }]);
-  t.like(await run((await subscribe()).received), [{ attempt: 1 }]);
+  like(t, (await run(client.admin.stats('q'))).groups, [{ in_flight: 1, ready: 1 }]);
+  like(t, await run((await subscribe()).received), [{ attempt: 1 }]);
 });
 
 test('a subscription does not overtake the watch of another client that has waited longer', async (t) => {
@@ -339,8 +340,8 @@ test('credit stays with a partition whose reply is lost, so the receive leases f
   const { received } = await subscribe({}, lossy);
   loses = true;
   await run(sendAll(client, 'q', ...[1, 0].map((at) => message(`in ${at}`, { key: keyOfPartition(queue, at) }))));
-  t.like(await run(received), [{ attempt: 1 }]);
-  t.like((await run(client.admin.stats('q'))).groups, [{ in_flight: 1, ready: 1 }]);
+  like(t, await run(received), [{ attempt: 1 }]);
+  like(t, (await run(client.admin.stats('q'))).groups, [{ in_flight: 1, ready: 1 }]);
 });
 
 test('an aborted receive for several partitions leaves no subscription', async (t) => {
@@ -351,7 +352,7 @@ test('an aborted receive for several partitions leaves no subscription', async (
   abort.abort();
   await run(aborted);
   await sendTo(1);
-  t.like((await run(client.admin.stats('q'))).groups, [{ in_flight: 0, ready: 1 }]);
+  like(t, (await run(client.admin.stats('q'))).groups, [{ in_flight: 0, ready: 1 }]);
 });
 
 test('receives for several partitions miss no message and lease none unseen, although replies are lost', async (t) => {
@@ -408,7 +409,7 @@ test('receives for several partitions miss no message and lease none unseen, alt
     abort.abort();
     await run(Promise.all(working));
   });
-  await fc.assert(property, { numRuns: IS_FULL ? 100 : 4 });
+  await fc.assert(property, { numRuns: IS_SOAK ? 100 : 4 });
 });
 
 test('long waits that end together ask each partition once', async (t) => {

@@ -2,6 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { MASTER_LIMITS } from '../../../../../src/ts/store/named/master/limits.js';
 import { NamedQueues } from '../../../../../src/ts/store/named/named_queues.js';
+import { like } from '../../../../support/like.js';
 import { startMaster } from '../fixture.js';
 
 /** A master whose pages end after two messages, with three messages in flight. */
@@ -26,6 +27,6 @@ for (const is_last of [false, true]) {
     const { call, stamp } = await startMaster(t);
     const [waits, change] = [[{ id: 1 }], stamp()];
     await call('SkipWaits', { waits, is_last, change });
-    t.like(await call('SkipWaits', { waits, is_last: !is_last, change }), { is_repeated: true, is_last });
+    like(t, await call('SkipWaits', { waits, is_last: !is_last, change }), { is_repeated: true, is_last });
   });
 }

@@ -4,6 +4,7 @@ import type { ChildOutcome, Init } from '../../../../../src/ts/protocol/messages
 import { BODY_BYTES_MAX, CHILD_DETAILS_BYTES_MAX } from '../../../../../src/ts/protocol/queues/limits.js';
 import { ResultNote } from '../../../../../src/ts/protocol/queues/methods.js';
 import type { ChildSelection } from '../../../../../src/ts/store_client/queues/workflow_client.js';
+import { like } from '../../../../support/like.js';
 import { assertRefused } from '../../shared_store.js';
 import { startWorkflows } from '../../workflows/fixture.js';
 import { callService } from '../fixture.js';
@@ -68,7 +69,7 @@ test('a full disk does not claim to have left out a reason that a child never ha
   store.reserve_bytes = 0;
   store.floors = { work: 0, carry: Number.POSITIVE_INFINITY };
   await report(FAILED);
-  t.like((await list()).children, [{ result_note: ResultNote.NONE }]);
+  like(t, (await list()).children, [{ result_note: ResultNote.NONE }]);
 });
 
 test('a listing of children is refused for an unknown message and for an unknown spawn', async (t) => {
@@ -94,7 +95,7 @@ test('the children of a spawn that a redrive has removed are not listed as unfin
 test('the page with the last child of a spawn is the last page, although later spawns have children', async (t) => {
   const { report, list } = await startParent(t, { first: 1, second: 1 });
   await report(FAILED, FAILED);
-  t.like(await list({ spawn: 'first', limit: 1 }), { children: [{ index: 0 }], next: 0 });
+  like(t, await list({ spawn: 'first', limit: 1 }), { children: [{ index: 0 }], next: 0 });
 });
 
 test('a join that has counted no child lists none', async (t) => {

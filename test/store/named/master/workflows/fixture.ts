@@ -2,8 +2,8 @@
 import type { QueueMethod } from '../../../../../src/ts/protocol/queues/methods.js';
 import { MASTER_LIMITS, type MasterLimits } from '../../../../../src/ts/store/named/master/limits.js';
 import { NamedQueues } from '../../../../../src/ts/store/named/named_queues.js';
+import type { VirtualStore } from '../../../../support/virtual_store.js';
 import type { startWorkflows } from '../../workflows/fixture.js';
-import type { VirtualStore } from '../background/virtual_store.js';
 
 export type World = Awaited<ReturnType<typeof startWorkflows>>;
 

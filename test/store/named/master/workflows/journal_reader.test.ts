@@ -1,5 +1,6 @@
 /** What the status of a message shows of its journal. */
 import test from 'ava';
+import { like } from '../../../../support/like.js';
 import { startWorkflows } from '../../workflows/fixture.js';
 
 test('a status lists only the signals that no wait has read', async (t) => {
@@ -18,5 +19,5 @@ test('a status since the time 0 has no carried value, like that since any other 
   const order = await begin();
   await order.continueAsNew({ value: '7' });
   const { groups } = await run(client.status.find('orders', order.id, { steps_since_ms: 0 }));
-  t.like(groups[0]?.details?.journal?.start, { generation: 1, newer_value: '' });
+  like(t, groups[0]?.details?.journal?.start, { generation: 1, newer_value: '' });
 });

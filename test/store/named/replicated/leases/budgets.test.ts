@@ -7,6 +7,7 @@ import {
   PARTITION_STEPS_MIN,
 } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import { InstanceBudget, StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
+import { like } from '../../../../support/like.js';
 import { bodies, LEASE_MS } from './fixture.js';
 import { SteppedQueue } from './stepped.js';
 
@@ -73,5 +74,5 @@ test('a receive with one step ends a lease before a delay', (t) => {
 test('a tick with one step ends a lease before a delay', (t) => {
   const queue = withTwoTimers();
   queue.withSteps(1, () => queue.tick());
-  t.like(queue.counts(), { in_flight: 0, delayed: 1 });
+  like(t, queue.counts(), { in_flight: 0, delayed: 1 });
 });

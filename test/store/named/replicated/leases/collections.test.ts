@@ -11,15 +11,16 @@ import { CHUNK_REFS_MAX, RefChunk } from '../../../../../src/ts/store/named/repl
 import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
 import { Unsettled } from '../../../../../src/ts/store/named/replicated/leases/unsettled.js';
 import { SectionReader, SectionWriter } from '../../../../../src/ts/store/shared/sections.js';
+import { like } from '../../../../support/like.js';
 import { fc } from '../../../../support/seeded.js';
-import { IS_FULL } from '../../../../support/tiers.js';
+import { IS_SOAK } from '../../../../support/tiers.js';
 
 const NEVER = Number.POSITIVE_INFINITY;
 
 /** Asserts that `run` passes for random lists of an operation and its numeric argument. */
 function check<Name extends string>(runs: number, names: Name[], run: (steps: [Name, number][]) => void): void {
   const step = fc.tuple(fc.constantFrom(...names), fc.nat(1_000_000));
-  fc.assert(fc.property(fc.array(step, { maxLength: 40, size: 'max' }), run), { numRuns: IS_FULL ? 20 * runs : runs });
+  fc.assert(fc.property(fc.array(step, { maxLength: 40, size: 'max' }), run), { numRuns: IS_SOAK ? 20 * runs : runs });
 }
 
 function variedRef(position: number, time_ms = Math.floor(position / 7)): MessageRef {
@@ -248,7 +249,7 @@ test('a search by id reads few references, although the ids do not follow the po
   };
   try {
     for (let position = 1_000; position <= 100_000; position += 1_000) {
-      t.like(table.withId(idAt(position)), [{ position }]);
+      like(t, table.withId(idAt(position)), [{ position }]);
       t.is(table.firstWithId(idAt(position))?.position, position);
     }
   } finally {
@@ -258,7 +259,7 @@ test('a search by id reads few references, although the ids do not follow the po
   table.remove(5);
   t.deepEqual(table.withId(idAt(5)), []);
   table.put({ ...variedRef(5), id: idAt(9_000) });
-  t.like(table.withId(idAt(9_000)), [{ position: 5 }, { position: 9_000 }]);
+  like(t, table.withId(idAt(9_000)), [{ position: 5 }, { position: 9_000 }]);
 });
 
 test('a table removes a range of several chunks, and finds the last position below another', (t) => {

@@ -4,7 +4,8 @@ import { BloomFilter } from '../../../../../src/ts/store/named/replicated/leases
 import { ASCENDING, Heap } from '../../../../../src/ts/store/named/replicated/leases/collections/heap.js';
 import { NumberMap } from '../../../../../src/ts/store/named/replicated/leases/collections/number_map.js';
 import { PositionSet } from '../../../../../src/ts/store/named/replicated/leases/collections/position_set.js';
-import { Random } from '../../../../sim/random.js';
+import { like } from '../../../../support/like.js';
+import { Random } from '../../../../support/random.js';
 
 const KIB = 1_024;
 /** The number of positions in a page of a `PositionSet`, and the size of that page. */
@@ -150,5 +151,5 @@ test('a range that ends at the first position of a page includes that position',
 test('a cleared set of positions is empty', (t) => {
   const set = positionSetOf(EDGES);
   set.clear();
-  t.like(set, { count: 0, bytes: 0, first: Number.POSITIVE_INFINITY });
+  like(t, set, { count: 0, bytes: 0, first: Number.POSITIVE_INFINITY });
 });

@@ -1,4 +1,5 @@
 /** Aborts, unique ids, a message's own retries, concurrency and times. The fixture restores a snapshot at each command. */
+
 import test from 'ava';
 import { ResultNote, SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { AfterGapMachine } from '../../../../../src/ts/store/backup/after_gap.js';
@@ -6,6 +7,8 @@ import { StoreRenewal } from '../../../../../src/ts/store/backup/renewal.js';
 import { TwoCutMachine } from '../../../../../src/ts/store/backup/two_cuts.js';
 import { mix } from '../../../../../src/ts/store/named/replicated/leases/digests.js';
 import { timeToNextTimer } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
+import { like } from '../../../../support/like.js';
+import { IS_SOAK } from '../../../../support/tiers.js';
 import { bodies, COMMAND_OFFSET, keyed, LEASE_MS, type Leased, type Message, START_MS } from './fixture.js';
 import { DAY_MS, Jobs, PENDING, replacing, TWO_GROUPS } from './jobs.js';
 
@@ -25,7 +28,7 @@ test('an abort ends a ready, a delayed and a retrying message at once, and no re
   queue.add('kept');
   for (const id of ids) t.deepEqual([queue.abort(id, 0, 'why'), queue.abort(id)], [1, 0]);
   queue.carry();
-  for (const id of ids) t.like(queue.status(id), { state: 'settled', outcome: 'aborted' });
+  for (const id of ids) like(t, queue.status(id), { state: 'settled', outcome: 'aborted' });
   const { reason, ref } = queue.status(ids[0]) ?? {};
   t.deepEqual([reason && queue.replica.read(reason), ref?.attempts], ['why', 1]);
   t.is(reason?.instance, queue.replica.log.length);
@@ -36,7 +39,7 @@ test('an abort ends a ready, a delayed and a retrying message at once, and no re
   t.is(queue.replay(2), 0);
   t.deepEqual([queue.drain(1), queue.drain(2)], [['kept'], ['kept']]);
   t.deepEqual(queue.outcomes(ids[2]), ['aborted', 'skipped']);
-  t.like(queue.counts(), { ready: 0, delayed: 0, discarded: 3 });
+  like(t, queue.counts(), { ready: 0, delayed: 0, discarded: 3 });
 });
 
 const ENDINGS: Record<string, (queue: Jobs, leased: Leased[]) => unknown> = {
@@ -59,11 +62,11 @@ for (const [name, end] of Object.entries(ENDINGS)) {
     const [id] = queue.send(keyed('a1', 'a2')).ids;
     const leased = queue.receive();
     t.is(queue.abort(id), 1);
-    t.like(queue.status(id), { state: 'in_flight', abort_requested: true });
+    like(t, queue.status(id), { state: 'in_flight', abort_requested: true });
     t.deepEqual([queue.extend(leased), queue.receive()], [[true], []]);
     const answer = end(queue, leased);
     if (/nack|release|postponement/.test(name)) t.deepEqual([answer, end(queue, leased)], [[true], [true]]);
-    t.like(queue.status(id), { outcome: 'aborted', abort_requested: false, ref: { attempts: 1 } });
+    like(t, queue.status(id), { outcome: 'aborted', abort_requested: false, ref: { attempts: 1 } });
     queue.replay();
     queue.tick(10);
     t.deepEqual([queue.drain(), queue.deadLetters()], [['a2'], []]);
@@ -82,11 +85,11 @@ for (const when of ['in time', 'after its lease has expired', 'after an abort th
     const settlement = { action: SettleAction.ACK, ids: [id], leases: [lease], ...result };
     const sends = [{ queue_uid: 2, queue: 'next', record: Buffer.from('receipt') }];
     for (const _ of [1, 2])
-      t.like(queue.apply('ack_with_sends', { settlement, send_counts: [1], sends }), { applied: [true] });
+      like(t, queue.apply('ack_with_sends', { settlement, send_counts: [1], sends }), { applied: [true] });
     const status = queue.status(id);
     t.deepEqual([status?.outcome, status?.result && queue.replica.read(status.result)], ['acknowledged', 'paid']);
     t.is(queue.partition.waiting_sends.count, 1);
-    t.like(queue.counts(), { acknowledged: 1, discarded: 0 });
+    like(t, queue.counts(), { acknowledged: 1, discarded: 0 });
     queue.update({}, TWO_GROUPS);
     t.deepEqual([queue.replay(), queue.drain(1), queue.drain(2)], [1, ['a'], ['a']]);
   });
@@ -150,7 +153,7 @@ test('an abort for all groups also applies to later ones if each group has abort
     queue.abort(id, 1);
     queue.update({}, [{ group_id: 1 }]);
     queue.abort(id);
-    if (delay_ms > 0) t.like(queue.counts(), { delayed: 0 });
+    if (delay_ms > 0) like(t, queue.counts(), { delayed: 0 });
     queue.update({}, [{ group_id: 1 }, { group_id: 3 }]);
     queue.tick(5);
     t.deepEqual(queue.drain(3), []);
@@ -246,7 +249,7 @@ test('the last message of a series runs, and the others name it', (t) => {
   const delayed = (body: string): Message => ({ body, ...replacing({ key: 'k', delay_ms: 10 }) });
   ids.push(...queue.send(['k2', 'k3', 'k4'].map(delayed)).ids);
   const last = ids.pop();
-  for (const id of ids) t.like(queue.status(id, 1), { state: 'settled', outcome: 'replaced', replaced_by: last });
+  for (const id of ids) like(t, queue.status(id, 1), { state: 'settled', outcome: 'replaced', replaced_by: last });
   queue.tick(10);
   t.deepEqual([queue.drain(1), queue.replay(1)], [['k0', 'k4'], 2]);
   queue.update({}, [...TWO_GROUPS, { group_id: 3 }]);
@@ -322,7 +325,7 @@ test("a message's own retry settings override the group's, also after a redrive 
     queue.advance(7);
     queue.receive();
     queue.tick(LEASE_MS);
-    t.like(queue.deadLetters(), [{ attempts: 2 }]);
+    like(t, queue.deadLetters(), [{ attempts: 2 }]);
     t.is(queue.partition.messages.count, 0);
     queue.redrive();
   }
@@ -374,7 +377,7 @@ test('concurrency limits the leases of a group, also those that an extension rev
   queue.update({ concurrency: 2 });
   queue.tick(5);
   t.deepEqual(queue.settle(expiring, { action: SettleAction.EXTEND, revives: true }), [false]);
-  t.like(queue.counts(), { in_flight: 1 });
+  like(t, queue.counts(), { in_flight: 1 });
 });
 
 test('with keep_results, a status has the times of the last attempt', (t) => {
@@ -383,10 +386,10 @@ test('with keep_results, a status has the times of the last attempt', (t) => {
   queue.nack(queue.receive(), { delay_ms: 0 });
   queue.advance(5);
   const leased = queue.receive();
-  t.like(queue.status(id), { started_ms: START_MS + 5, finished_ms: 0 });
+  like(t, queue.status(id), { started_ms: START_MS + 5, finished_ms: 0 });
   queue.advance(3);
   queue.ack(leased);
-  t.like(queue.status(id), { started_ms: START_MS + 5, finished_ms: START_MS + 8 });
+  like(t, queue.status(id), { started_ms: START_MS + 5, finished_ms: START_MS + 8 });
   queue.replay();
   t.is(queue.status(id)?.finished_ms, undefined);
 });
@@ -400,8 +403,8 @@ test('an abort keeps the start of a running attempt, but not that of an earlier 
   queue.advance(5);
   for (const id of [waiting, running]) queue.abort(id);
   queue.nack(leased);
-  t.like(queue.status(waiting), { started_ms: 0, finished_ms: START_MS + 5 });
-  t.like(queue.status(running), { started_ms: START_MS, finished_ms: START_MS + 5 });
+  like(t, queue.status(waiting), { started_ms: 0, finished_ms: START_MS + 5 });
+  like(t, queue.status(running), { started_ms: START_MS, finished_ms: START_MS + 5 });
 });
 
 test('a restore ends a running message that was aborted', (t) => {
@@ -435,7 +438,7 @@ test('a restore or a recovery that leaves out an ack keeps the later messages of
 });
 
 test('in random histories, no ended message starts, no key runs twice at once, and no row outlasts its message', (t) => {
-  for (let seed = 1; seed <= (process.env['PHXQUEUE_TEST_FULL'] ? 60 : 4); seed += 1) {
+  for (let seed = 1; seed <= (IS_SOAK ? 60 : 4); seed += 1) {
     let draws = seed * 1_000_000;
     const below = (end: number): number => (mix(++draws) >>> 0) % end;
     const pick = <Each>(list: readonly Each[]): Each | undefined => list[below(list.length || 1)];

@@ -6,6 +6,7 @@ import { DelayedMessages } from '../../../../../src/ts/store/named/replicated/le
 import { STATE_WEIGHTS } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import { REF_BYTES } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
 import { DueHeap } from '../../../../../src/ts/store/shared/due_heap.js';
+import { like } from '../../../../support/like.js';
 import { bodies } from './fixture.js';
 import { TWO_GROUPS } from './jobs.js';
 import { encoded, ONE_GROUP, refAt, SteppedQueue, upTo } from './stepped.js';
@@ -24,7 +25,7 @@ test('a send does not overtake a message that is due', (t) => {
 test('a message that is due at the time of its send is ready at once', (t) => {
   const queue = new SteppedQueue();
   queue.add('a', { delay_ms: 0 });
-  t.like(queue.counts(), { ready: 1, delayed: 0 });
+  like(t, queue.counts(), { ready: 1, delayed: 0 });
 });
 
 test('a message without a delay does not wait for due messages that its command has no steps for', (t) => {
@@ -32,13 +33,13 @@ test('a message without a delay does not wait for due messages that its command 
   queue.add('due', DELAYED);
   queue.advance(DELAY_MS);
   queue.withSteps(0, () => queue.add('plain'));
-  t.like(queue.counts(), { ready: 1, delayed: 1 });
+  like(t, queue.counts(), { ready: 1, delayed: 1 });
 });
 
 test('a delayed message that is rescheduled to the present is ready at once', (t) => {
   const queue = new SteppedQueue();
   queue.apply('reschedule', { id: queue.add('a', DELAYED), due_ms: queue.wall_ms });
-  t.like(queue.counts(), { ready: 1, delayed: 0 });
+  like(t, queue.counts(), { ready: 1, delayed: 0 });
 });
 
 /** A message that its worker has postponed, or else rejected. */
@@ -60,7 +61,7 @@ for (const [waiting_for, action] of Object.entries({ retry: SettleAction.NACK, d
     const { queue, id } = inBackoff(action);
     const due_ms = queue.wall_ms + 5 * DELAY_MS;
     t.is(queue.apply('reschedule', { id, due_ms }), 1);
-    t.like(queue.status(id), { state: 'delayed', waiting_for, due_ms });
+    like(t, queue.status(id), { state: 'delayed', waiting_for, due_ms });
   });
 }
 
@@ -92,7 +93,7 @@ test('a second purge does not count the delayed messages of the first', (t) => {
     queue.add(body, DELAYED);
     t.is(queue.apply('purge', {}), 1);
   }
-  t.like(queue.group().ledger.settled, { count: 2, bytes: 2 });
+  like(t, queue.group().ledger.settled, { count: 2, bytes: 2 });
 });
 
 test('a purge of the last group forgets which delayed messages it had purged before', (t) => {

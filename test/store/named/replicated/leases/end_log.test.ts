@@ -4,6 +4,7 @@ import { EndLog } from '../../../../../src/ts/store/named/replicated/leases/end_
 import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
 import { SectionReader, SectionWriter } from '../../../../../src/ts/store/shared/sections.js';
 import { countSurvivors } from '../../../../support/collector.js';
+import { like } from '../../../../support/like.js';
 
 /** Enough runs for three of the log's pages. */
 const MANY = 150;
@@ -64,7 +65,7 @@ test('frees a page once all of its ends are released', async (t) => {
 
 test('a search by time includes the ends of that time', (t) => {
   const log = logOf(3);
-  t.like([...log.from(log.numberAt(2), 1)], [{ ended_ms: 2 }, { ended_ms: 3 }]);
+  like(t, [...log.from(log.numberAt(2), 1)], [{ ended_ms: 2 }, { ended_ms: 3 }]);
 });
 
 test('a decoded log has the ends that were not released', (t) => {

@@ -9,6 +9,7 @@ import { encodePartitionCommand } from '../../../../../src/ts/store/named/replic
 import { digestOf, digestText, keyHash } from '../../../../../src/ts/store/named/replicated/leases/digests.js';
 import type { Level2Group } from '../../../../../src/ts/store/named/replicated/leases/level_2/level_2_group.js';
 import { GroupPartitions } from '../../../../../src/ts/store/named/replicated/leases/state.js';
+import { like } from '../../../../support/like.js';
 import { Replica, restoreFrom, START_MS, snapshotOf } from './fixture.js';
 
 const PATH = new URL('../../../../../../test/fixtures/named_queues_v1/sample.json', import.meta.url);
@@ -27,20 +28,20 @@ test('the stored commands give the state of the stored snapshot', (t) => {
 
 test('decodes the stored catalog', (t) => {
   const { catalog } = restoreFrom(SNAPSHOT).features(0);
-  t.like(catalog, { version: 3, cluster_id: 99, last_queue_uid: 3, count: 2 });
+  like(t, catalog, { version: 3, cluster_id: 99, last_queue_uid: 3, count: 2 });
   t.deepEqual([[...catalog.pending], [...catalog.last_partitions]], [['queue3'], [[1, 2 ** 30 + 3]]]);
-  t.like(catalog.get('queue1'), { nonce: 12_345, groups: [{ name: 'group1' }, { name: 'group2' }] });
+  like(t, catalog.get('queue1'), { nonce: 12_345, groups: [{ name: 'group1' }, { name: 'group2' }] });
   t.deepEqual(catalog.get('queue3')?.settings?.tags, [{ name: 'team', value: 'payments' }]);
 });
 
 test('decodes the stored partitions', (t) => {
   const log = applySample();
   const { partitions } = restoreFrom(SNAPSHOT).features(0);
-  t.like(partitions, { clock_ms: 15, wall_ms: START_MS + 15, cluster_id: 99, count: 3 });
+  like(t, partitions, { clock_ms: 15, wall_ms: START_MS + 15, cluster_id: 99, count: 3 });
   t.deepEqual([partitions.isClosed(2), partitions.copiedThrough(3)], [true, 12]);
   t.is(partitions.get(3, 2 ** 30 + 3).unconsumed_bytes, 'kept'.length);
   const partition = partitions.get(1, 2 ** 30 + 1);
-  t.like(partitionStats(partition, partitions.wall_ms), {
+  like(t, partitionStats(partition, partitions.wall_ms), {
     sent: 10,
     groups: [
       { ready: 4, in_flight: 1, delayed: 2, dead: 1, received: 6, acknowledged: 1, dead_lettered: 2, discarded: 1 },
@@ -50,7 +51,7 @@ test('decodes the stored partitions', (t) => {
   const { unsettled, redriven, dead, reasons, leases } = partition.group(1) as Level2Group;
   const texts = [partition.delayed.table, redriven, dead, reasons].map(({ first }) => first && log.read(first));
   t.deepEqual(texts, ['delayed', 'redriven', 'dead', 'declined']);
-  t.like(unsettled.leasedBy(digestText(digestOf('request'))), [
+  like(t, unsettled.leasedBy(digestText(digestOf('request'))), [
     {
       id: 6,
       ref: { key_hash: keyHash('a', 12_345) },

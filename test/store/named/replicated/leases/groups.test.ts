@@ -3,6 +3,7 @@ import test from 'ava';
 import type { Level2Group } from '../../../../../src/ts/store/named/replicated/leases/level_2/level_2_group.js';
 import type { MessageRef } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
 import { statusesOf } from '../../../../../src/ts/store/named/replicated/leases/status.js';
+import { like } from '../../../../support/like.js';
 import {
   bodies,
   keyed,
@@ -170,7 +171,7 @@ test('gives a message that is both replayed and redriven one lease at a time', (
   queue.apply('replay', { since_ms: 0 });
   queue.apply('dead_letters', { redrive: true, ids: [1] });
   t.deepEqual(queue.drain(), ['a']);
-  t.like(queue.counts(), { ready: 0, in_flight: 0 });
+  like(t, queue.counts(), { ready: 0, in_flight: 0 });
 });
 
 /** A queue whose first group has messages 1 to 7 in the states that their bodies name. */
@@ -190,7 +191,7 @@ test('counts the messages in each state', (t) => {
   const { queue } = inEveryState();
   queue.advance(40);
   const totals = { received: 5, acknowledged: 1, dead_lettered: 2, expired: 0, discarded: 0 };
-  t.like(queue.counts(), { ready: 2, in_flight: 1, delayed: 2, dead: 1, oldest_ready_age_ms: 40, ...totals });
+  like(t, queue.counts(), { ready: 2, in_flight: 1, delayed: 2, dead: 1, oldest_ready_age_ms: 40, ...totals });
   t.deepEqual([queue.partition.sent, queue.group().available(true)], [7, 2]);
 });
 
@@ -208,7 +209,7 @@ test('purges everything but the dead letters from the only group', (t) => {
   queue.advance(LEASE_MS);
   queue.send(['new']);
   t.deepEqual(queue.drain(), ['new']);
-  t.like(queue.counts(), { ready: 0, in_flight: 0, delayed: 0, dead: 1, discarded: 5 });
+  like(t, queue.counts(), { ready: 0, in_flight: 0, delayed: 0, dead: 1, discarded: 5 });
 });
 
 test('a purge leaves the other groups their messages, also the delayed ones', (t) => {
@@ -236,7 +237,7 @@ test('cancels a message in any state for all groups and for replays', (t) => {
   queue.advance(LEASE_MS);
   t.is(queue.apply('replay', { since_ms: 0 }), 0);
   t.deepEqual([queue.drain(1), queue.drain(2)], [[], []]);
-  t.like([queue.counts(1), queue.counts(2)], [{ ready: 0, delayed: 0, dead: 0, discarded: 5 }, { discarded: 7 }]);
+  like(t, [queue.counts(1), queue.counts(2)], [{ ready: 0, delayed: 0, dead: 0, discarded: 5 }, { discarded: 7 }]);
   t.is(queue.replica.machine.firstNeeded(0), Number.POSITIVE_INFINITY);
 });
 

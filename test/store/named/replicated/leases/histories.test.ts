@@ -14,7 +14,7 @@ import { TableId } from '../../../../../src/ts/store/named/replicated/leases/mes
 import { InstanceBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
 import { hasExpiredData, timeToNextTimer } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
 import { fc } from '../../../../support/seeded.js';
-import { IS_FULL } from '../../../../support/tiers.js';
+import { IS_SOAK } from '../../../../support/tiers.js';
 import { type Leased, level2Replica, NONCE, Replica, refusalOf, TestQueue } from './fixture.js';
 import { checkLanes, checkSelection } from './lane_model.js';
 
@@ -178,7 +178,7 @@ function check(actions: Record<string, Action>, run: (history: History, steps: (
     });
     run(history, prepared);
   });
-  fc.assert(property, { numRuns: IS_FULL ? 500 : 15 });
+  fc.assert(property, { numRuns: IS_SOAK ? 500 : 15 });
 }
 
 /** Checks the running totals against the contents of the tables, and each reference against the log. */

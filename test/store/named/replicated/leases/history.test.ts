@@ -10,6 +10,7 @@ import {
 } from '../../../../../src/ts/store/named/replicated/leases/history.js';
 import { END_PRECISION_MS, RECORD_OVERHEAD_BYTES } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
+import { like } from '../../../../support/like.js';
 import { level4Replica } from './fixture.js';
 import { TWO_GROUPS } from './jobs.js';
 import { SingleJobs } from './single_jobs.js';
@@ -47,7 +48,7 @@ test('the backlog of the last group does not lower the history while ticks relea
   queue.send(['settled', 'waiting']);
   queue.ack(queue.receive({ max: 1 }));
   queue.partition.configure({ ...queue.partition.queue, groups: [] });
-  t.like(historySum(queue.partition), { count: 1, bytes: 'settled'.length });
+  like(t, historySum(queue.partition), { count: 1, bytes: 'settled'.length });
 });
 
 test('a message is due to leave exactly history_ms after its recorded end', (t) => {

@@ -9,6 +9,7 @@ import { DEDUP_IDS_MAX } from '../../../../../src/ts/store/named/replicated/leas
 import { returnableRef } from '../../../../../src/ts/store/named/replicated/leases/returns.js';
 import { changeSchedule } from '../../../../../src/ts/store/named/replicated/schedules/apply.js';
 import { SCHEDULES_BYTES_MAX } from '../../../../../src/ts/store/named/replicated/schedules/state.js';
+import { like } from '../../../../support/like.js';
 import { ackWith, forwarded, waitingBodies } from '../../forwarding/fixture.js';
 import { definitionOf } from '../../schedules/fixture.js';
 import { numbered } from '../../shared_store.js';
@@ -154,7 +155,7 @@ for (const [dead_letter_queue, can_return] of [
 
 test('the status of a ready message names the pause of its group', (t) => {
   const queue = new Jobs({}, [{ group_id: 1, paused: true }]);
-  t.like(queue.status(queue.add('a')), { waiting_for: 'pause' });
+  like(t, queue.status(queue.add('a')), { waiting_for: 'pause' });
 });
 
 test('a snapshot keeps the leases that follow a page of settled ones', (t) => {

@@ -3,12 +3,13 @@ import test from 'ava';
 import { BATCH_BYTES_MAX } from '../../../../../src/ts/protocol/queues/limits.js';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { toPatch } from '../../../../../src/ts/protocol/queues/settings.js';
+import { like } from '../../../../support/like.js';
 import { bodies, keyed, LEASE_MS, START_MS, TestQueue } from './fixture.js';
 
 test('leases each message to one receive, in the order of sending', (t) => {
   const queue = new TestQueue();
   t.deepEqual(queue.send(['a', 'b', 'c']), { ids: [1, 2, 3], duplicates: [false, false, false] });
-  t.like(queue.receive({ max: 2 }), [
+  like(t, queue.receive({ max: 2 }), [
     { body: 'a', id: 1, lease: 1, attempt: 1, isolate: false, first_received_at_ms: START_MS },
     { body: 'b', id: 2, lease: 2, attempt: 1 },
   ]);
@@ -25,7 +26,7 @@ test('never delivers an acknowledged message again, and answers a repeated ack l
   t.deepEqual(queue.ack(leased), [true]);
   t.deepEqual([queue.nack(leased), queue.extend(leased), queue.release(leased)], [[false], [false], [false]]);
   t.deepEqual(queue.receive(), []);
-  t.like(queue.counts(), { acknowledged: 1, in_flight: 0 });
+  like(t, queue.counts(), { acknowledged: 1, in_flight: 0 });
 });
 
 test('delivers a message again at its deadline, with a new lease and its first receive time', (t) => {
@@ -35,7 +36,7 @@ test('delivers a message again at its deadline, with a new lease and its first r
   queue.advance(LEASE_MS - 1);
   t.deepEqual(queue.receive(), []);
   queue.advance(1);
-  t.like(queue.receive(), [{ id: 1, lease: 2, attempt: 2, first_received_at_ms: START_MS }]);
+  like(t, queue.receive(), [{ id: 1, lease: 2, attempt: 2, first_received_at_ms: START_MS }]);
 });
 
 test('takes the lease time from the receive, then from the group, then from the queue', (t) => {
@@ -67,7 +68,7 @@ test('treats the times of a command as no lower than those of earlier commands',
   queue.tick(5_000);
   queue.advance(-5_000);
   queue.send(['a']);
-  t.like(queue.receive(), [{ first_received_at_ms: START_MS + 5_000 }]);
+  like(t, queue.receive(), [{ first_received_at_ms: START_MS + 5_000 }]);
   t.is(queue.group().next_due_ms, 5_000 + LEASE_MS);
 });
 
@@ -77,7 +78,7 @@ test('accepts an ack after the lease has expired, but no nack, extension or rele
   const leased = queue.receive();
   queue.tick(LEASE_MS);
   t.deepEqual([queue.nack(leased), queue.extend(leased), queue.release(leased)], [[false], [false], [false]]);
-  t.like(queue.counts(), { ready: 1, in_flight: 0 });
+  like(t, queue.counts(), { ready: 1, in_flight: 0 });
   t.deepEqual(queue.ack(leased), [true]);
   t.deepEqual(queue.receive(), []);
 });
@@ -102,7 +103,7 @@ test('refuses a late ack once the message is a dead letter', (t) => {
   const leased = queue.receive();
   queue.tick(LEASE_MS);
   t.deepEqual(queue.ack(leased), [false]);
-  t.like(queue.counts(), { dead: 1, acknowledged: 0 });
+  like(t, queue.counts(), { dead: 1, acknowledged: 0 });
 });
 
 test('refuses an ack with a lease number that was never issued', (t) => {
@@ -125,7 +126,7 @@ test('extends a lease from the time of the extension', (t) => {
   queue.advance(49);
   t.deepEqual(queue.receive(), []);
   queue.advance(1);
-  t.like(queue.receive(), [{ attempt: 2 }]);
+  like(t, queue.receive(), [{ attempt: 2 }]);
 });
 
 test('counts no attempt for a released lease, and answers a repeated release like the first', (t) => {
@@ -134,9 +135,9 @@ test('counts no attempt for a released lease, and answers a repeated release lik
   const released = queue.receive();
   t.deepEqual(queue.release(released), [true]);
   queue.advance(10);
-  t.like(queue.receive(), [{ attempt: 1, lease: 2, first_received_at_ms: START_MS + 10 }]);
+  like(t, queue.receive(), [{ attempt: 1, lease: 2, first_received_at_ms: START_MS + 10 }]);
   t.deepEqual([queue.release(released), queue.ack(released)], [[true], [false]]);
-  t.like(queue.counts(), { in_flight: 1 });
+  like(t, queue.counts(), { in_flight: 1 });
 });
 
 test('answers a repeated nack like the first without failing the next delivery', (t) => {
@@ -146,7 +147,7 @@ test('answers a repeated nack like the first without failing the next delivery',
   queue.nack(failed, { delay_ms: 0 });
   queue.receive();
   t.deepEqual([queue.nack(failed), queue.ack(failed)], [[true], [false]]);
-  t.like(queue.counts(), { in_flight: 1, delayed: 0 });
+  like(t, queue.counts(), { in_flight: 1, delayed: 0 });
 });
 
 test('returns the same leases for a repeated request id, and restarts their time', (t) => {
@@ -171,7 +172,7 @@ test('a release of an undelivered reply takes effect only if its request has not
   t.deepEqual(queue.receive({ request_id: 'r' }), leased);
   t.deepEqual(queue.settle(lost, undelivered), [true, true]);
   t.deepEqual(queue.settle(leased, undelivered), [false, false]);
-  t.like(queue.counts(), { in_flight: 2 });
+  like(t, queue.counts(), { in_flight: 2 });
   t.deepEqual(queue.release(leased), [true, true]);
 });
 
@@ -207,7 +208,7 @@ test('delivers a message alone after two of its leases in a row have expired', (
   queue.send(['early', 'fatal']);
   for (const _ of [1, 2]) {
     const leased = queue.receive();
-    t.like(leased, [{ isolate: false }, { isolate: false }]);
+    like(t, leased, [{ isolate: false }, { isolate: false }]);
     queue.release(leased.slice(0, 1));
     queue.tick(LEASE_MS);
   }
@@ -215,10 +216,10 @@ test('delivers a message alone after two of its leases in a row have expired', (
   t.deepEqual(bodies(queue.receive()), ['early']);
   const isolated = queue.receive();
   t.deepEqual(bodies(isolated), ['fatal']);
-  t.like(isolated, [{ isolate: true, attempt: 3 }]);
+  like(t, isolated, [{ isolate: true, attempt: 3 }]);
   // A nack shows that the message does not kill its worker.
   queue.nack(isolated, { delay_ms: 0 });
-  t.like(queue.receive(), [{ body: 'fatal', isolate: false }, { body: 'late' }]);
+  like(t, queue.receive(), [{ body: 'fatal', isolate: false }, { body: 'late' }]);
 });
 
 test('limits the size of a reply, but always has space for one message', (t) => {

@@ -1,77 +1,17 @@
 /** The limits of leases/limits.ts, at their real sizes. */
 import test from 'ava';
 import { encodePartitionCommand } from '../../../../../src/ts/store/named/replicated/leases/command.js';
-import { DIGEST_BYTES } from '../../../../../src/ts/store/named/replicated/leases/digests.js';
 import {
-  DEDUP_IDS_MAX,
   DRAINING_LEASES_MAX,
   ENDED_LEASES_MAX,
   INSTANCE_STEPS_MAX,
   SEND_STATE_BYTES_MAX,
   STATE_BYTES_MAX,
   STEP_MESSAGES_MAX,
-  UNSETTLED_MAX,
 } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
-import { fullTest } from '../../../../support/tiers.js';
-import {
-  bodies,
-  keyed,
-  LEASE_MS,
-  level2Replica,
-  type Message,
-  Replica,
-  refusalOf,
-  START_MS,
-  TestQueue,
-} from './fixture.js';
-
-/** A queue with `count` copies of a message. It has no second replica, which would be too slow. */
-function largeQueue(
-  count: number,
-  message: Message = { body: 'm' },
-  settings = {},
-  replica = new Replica(),
-): TestQueue {
-  const queue = new TestQueue(settings, undefined, replica);
-  queue.replica.twin = null;
-  for (let left = count; left > 0; left -= 1_000) queue.send(Array(Math.min(left, 1_000)).fill(message));
-  return queue;
-}
-
-fullTest(
-  'at level 2, serves other keys behind a blocked key until UNSETTLED_MAX, and again once there is space',
-  (t) => {
-    const queue = largeQueue(UNSETTLED_MAX - 1, { body: 'a', key: 'a' }, {}, level2Replica());
-    queue.send(keyed('b1', 'c1'));
-    const leased = Array.from({ length: UNSETTLED_MAX / STEP_MESSAGES_MAX }, (_, round) => {
-      t.is(queue.group().unsettled.count, round * STEP_MESSAGES_MAX);
-      return queue.receive();
-    }).flat();
-    t.deepEqual(bodies(leased), ['a', 'b1']);
-    t.deepEqual([queue.receive(), queue.group().available(true)], [[], 0]);
-    t.like(queue.counts(), { ready: UNSETTLED_MAX - 1, in_flight: 2 });
-    queue.ack(leased.slice(1));
-    t.deepEqual(bodies(queue.receive()), ['c1']);
-  },
-);
-
-fullTest('refuses new dedup_ids at DEDUP_IDS_MAX, and forgets none early', (t) => {
-  const queue = largeQueue(0, undefined, { dedup_window_ms: 1_000 });
-  const send = (...ids: string[]) => queue.send(ids.map((dedup_id) => ({ body: 'm', dedup_id })));
-  send('oldest');
-  const filler = 'x'.repeat(DIGEST_BYTES);
-  for (let count = 2; count < DEDUP_IDS_MAX; count += 1) queue.partition.dedup.add(filler, 1, queue.wall_ms);
-  const before = queue.snapshot();
-  t.is(
-    refusalOf(() => send('one', 'two')),
-    'dedup_table_full',
-  );
-  t.true(queue.snapshot().equals(before));
-  t.deepEqual(send('one', 'oldest').duplicates, [false, true]);
-  t.deepEqual(queue.send(['without a dedup_id']).duplicates, [false]);
-  queue.advance(1_000);
-  t.deepEqual(send('two').duplicates, [false]);
-});
+import { like } from '../../../../support/like.js';
+import { bodies, LEASE_MS, level2Replica, refusalOf, START_MS, TestQueue } from './fixture.js';
+import { largeQueue } from './limits_setup.js';
 
 test('refuses sends at SEND_STATE_BYTES_MAX, but answers duplicates and delivers', (t) => {
   const queue = largeQueue(0);
@@ -106,7 +46,7 @@ test('at level 2, releases STEP_MESSAGES_MAX delayed messages per command, and l
   queue.send([{ body: 'a1', key: 'a', delay_ms: 10 }]);
   queue.advance(10);
   queue.send([{ body: 'a2', key: 'a', delay_ms: 0 }]);
-  t.like(queue.counts(), { ready: STEP_MESSAGES_MAX, delayed: 2 });
+  like(t, queue.counts(), { ready: STEP_MESSAGES_MAX, delayed: 2 });
   t.deepEqual(queue.drain().slice(STEP_MESSAGES_MAX), ['a1', 'a2']);
 });
 
@@ -115,7 +55,7 @@ test('at level 2, ends, redrives and expires STEP_MESSAGES_MAX messages per comm
   const queue = largeQueue(count, undefined, { max_attempts: 1 }, level2Replica());
   for (let left = count; left > 0; left -= 1_000) queue.receive();
   queue.tick(LEASE_MS);
-  t.like(queue.counts(), { dead: STEP_MESSAGES_MAX, in_flight: 1 });
+  like(t, queue.counts(), { dead: STEP_MESSAGES_MAX, in_flight: 1 });
   queue.tick();
   const redrive = { redrive: true, before: queue.partition.end_position };
   t.deepEqual([queue.apply('dead_letters', redrive), queue.apply('dead_letters', redrive)], [STEP_MESSAGES_MAX, 1]);
@@ -163,7 +103,7 @@ test('ends, redrives and expires INSTANCE_STEPS_MAX messages per instance', (t) 
   const queue = largeQueue(count, undefined, { max_attempts: 1 });
   for (let left = count; left > 0; left -= 1_000) queue.receive();
   queue.tick(LEASE_MS);
-  t.like(queue.counts(), { dead: INSTANCE_STEPS_MAX, in_flight: 1 });
+  like(t, queue.counts(), { dead: INSTANCE_STEPS_MAX, in_flight: 1 });
   queue.tick();
   const redrive = { redrive: true, before: queue.partition.end_position };
   t.deepEqual([queue.apply('dead_letters', redrive), queue.apply('dead_letters', redrive)], [INSTANCE_STEPS_MAX, 1]);
@@ -180,7 +120,7 @@ test('revokes the retries of a replayed group over several instances, and leases
   t.is(queue.group().unsettled.count, 2 * INSTANCE_STEPS_MAX);
   t.deepEqual(queue.receive(), []);
   queue.tick();
-  t.like(queue.receive({ max: 1 }), [{ id: 1, attempt: 1 }]);
+  like(t, queue.receive({ max: 1 }), [{ id: 1, attempt: 1 }]);
   t.is(queue.drain().length, count - 1);
 });
 

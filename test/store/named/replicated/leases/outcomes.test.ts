@@ -2,6 +2,7 @@
 import test from 'ava';
 import { ResultNote, SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { ERRORS_KEPT } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
+import { like } from '../../../../support/like.js';
 import { LEASE_MS } from './fixture.js';
 import { DAY_MS } from './jobs.js';
 import { SingleJobs } from './single_jobs.js';
@@ -61,9 +62,9 @@ test('a status says that an error had no space, also after the ack', (t) => {
   const queue = new SingleJobs();
   const id = queue.add('a');
   failWithoutSpace(queue);
-  t.like(queue.status(id), { state: 'ready', errors_omitted: true });
+  like(t, queue.status(id), { state: 'ready', errors_omitted: true });
   queue.drain();
-  t.like(queue.status(id), { outcome: 'acknowledged', errors_omitted: true });
+  like(t, queue.status(id), { outcome: 'acknowledged', errors_omitted: true });
 });
 
 test('a message whose errors were all stored has none omitted', (t) => {
@@ -71,7 +72,7 @@ test('a message whose errors were all stored has none omitted', (t) => {
   const id = queue.add('a');
   fail(queue, 'declined', true);
   queue.redrive();
-  t.like(queue.status(id), { errors_omitted: false });
+  like(t, queue.status(id), { errors_omitted: false });
 });
 
 test('a redrive keeps all errors of a dead letter', (t) => {
@@ -104,7 +105,7 @@ test('an acknowledged message has the number of its attempts', (t) => {
   const id = queue.add('a');
   fail(queue, 'declined');
   queue.drain();
-  t.like(queue.status(id), { outcome: 'acknowledged', ref: { attempts: 2 } });
+  like(t, queue.status(id), { outcome: 'acknowledged', ref: { attempts: 2 } });
 });
 
 test('a dead letter that has outlasted the history is acknowledged after its redrive', (t) => {
@@ -131,7 +132,7 @@ test('a result counts only if its note says that it is stored', (t) => {
   const queue = new SingleJobs();
   const id = queue.add('a');
   ackWithResult(queue, 'cut off', ResultNote.TOO_LARGE);
-  t.like(queue.status(id), { note: ResultNote.TOO_LARGE, result: null });
+  like(t, queue.status(id), { note: ResultNote.TOO_LARGE, result: null });
 });
 
 test('a result leaves the state with its message', (t) => {
@@ -157,5 +158,5 @@ test('errors and results are carried forward with their message', (t) => {
   ackWithResult(queue, 'paid');
   queue.carry();
   const instance = queue.replica.log.length;
-  t.like(queue.status(id), { result: { instance }, failures: [{ location: { instance } }] });
+  like(t, queue.status(id), { result: { instance }, failures: [{ location: { instance } }] });
 });

@@ -1,6 +1,7 @@
 /** A purge, and the messages that are not due yet. */
 import test from 'ava';
 import { scopedKeyHash, tenantHash } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
+import { like } from '../../../../support/like.js';
 import { bodies, level4Replica, NONCE, Replica } from './fixture.js';
 import { DAY_MS, Jobs, PENDING, replacing, TWO_GROUPS } from './jobs.js';
 
@@ -28,13 +29,13 @@ for (const [name, run] of Object.entries(PURGES)) {
     t.is(run(queue), 1);
     t.is(run(queue), 0, 'a second purge finds nothing');
     t.deepEqual(queue.outcomes(id), ['purged', undefined]);
-    t.like(queue.counts(1), { delayed: 0, discarded: 1 });
-    t.like(queue.counts(2), { delayed: 1, discarded: 0 });
+    like(t, queue.counts(1), { delayed: 0, discarded: 1 });
+    like(t, queue.counts(2), { delayed: 1, discarded: 0 });
     queue.tick(100);
     t.deepEqual(queue.drain(1), []);
     t.deepEqual(queue.drain(2), ['a']);
     t.deepEqual(queue.outcomes(id), ['purged', 'acknowledged']);
-    t.like(queue.counts(1), { ready: 0, discarded: 1 });
+    like(t, queue.counts(1), { ready: 0, discarded: 1 });
   });
 
   test(`a purge of ${name} in every group frees a delayed message`, (t) => {
@@ -43,7 +44,7 @@ for (const [name, run] of Object.entries(PURGES)) {
     for (const group_id of [1, 2]) run(queue, group_id);
     queue.tick();
     t.is(queue.partition.unconsumed_bytes, 0);
-    t.like(queue.counts(1), { discarded: 1 });
+    like(t, queue.counts(1), { discarded: 1 });
     queue.tick(2 * DAY_MS);
     t.is(queue.partition.control?.state_bytes, 0);
   });
@@ -96,7 +97,7 @@ for (const [name, change] of Object.entries(LATER_CHANGES)) {
     change(queue, id);
     queue.tick(100);
     t.deepEqual(queue.drain(), []);
-    t.like(queue.counts(), { discarded: 1 });
+    like(t, queue.counts(), { discarded: 1 });
     t.is(queue.partition.control?.purged_delays.state_bytes, 0);
   });
 }

@@ -1,6 +1,7 @@
 /** A worker that has not started a message releases its expired lease, while other leases come and go. */
 import test from 'ava';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
+import { like } from '../../../../support/like.js';
 import { keyed, LEASE_MS, type Leased } from './fixture.js';
 import { WorkflowJobs } from './workflow_jobs.js';
 
@@ -70,7 +71,7 @@ test('an expiry that is given back after a nack does not isolate the message', (
   const { queue, expired } = withExpiredLease();
   queue.nack([queue.next()], { delay_ms: 0 });
   t.true(releaseUnstarted(queue, expired));
-  t.like(queue.next(), { attempt: 2, isolate: false });
+  like(t, queue.next(), { attempt: 2, isolate: false });
 });
 
 test('an attempt that a step has already reset is not given back', (t) => {

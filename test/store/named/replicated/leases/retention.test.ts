@@ -3,6 +3,7 @@ import test from 'ava';
 import { historyBytes } from '../../../../../src/ts/store/named/replicated/leases/history.js';
 import { END_PRECISION_MS, RECORD_OVERHEAD_BYTES } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import { hasExpiredData } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
+import { like } from '../../../../support/like.js';
 import { bodies, keyed, level4Replica, START_MS, TestQueue } from './fixture.js';
 
 function replayAll(queue: TestQueue): string[] {
@@ -25,7 +26,7 @@ test('expires the unsettled messages and the backlog of each group after retenti
   t.false(hasExpiredData(queue.partition, queue));
   t.deepEqual(queue.ack(leased.slice(1, 2)), [false]);
   t.deepEqual([queue.drain(1), queue.drain(2)], [['a3'], ['a3']]);
-  t.like(queue.counts(), { expired: 4, dead: 1 });
+  like(t, queue.counts(), { expired: 4, dead: 1 });
 });
 
 test('counts retention_ms from the end of a delay, and again after a redrive', (t) => {

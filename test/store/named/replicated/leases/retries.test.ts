@@ -4,6 +4,7 @@ import { DELAY_MS_MAX } from '../../../../../src/ts/protocol/limits.js';
 import { DEFAULT_SETTINGS, toPatch } from '../../../../../src/ts/protocol/queues/settings.js';
 import { RefChunk } from '../../../../../src/ts/store/named/replicated/leases/ref_chunk.js';
 import { backoffMs } from '../../../../../src/ts/store/named/replicated/leases/settle.js';
+import { like } from '../../../../support/like.js';
 import { fc } from '../../../../support/seeded.js';
 import { bodies, keyed, LEASE_MS, TestQueue } from './fixture.js';
 
@@ -21,7 +22,7 @@ test('doubles the backoff with each failure up to backoff_max_ms', (t) => {
   const ranges = [100, 200, 400, 600, 600].map((shortest) => [shortest, 1.5 * shortest] as const);
   for (const [failures, [shortest, longest]] of ranges.entries()) {
     const leased = queue.receive();
-    t.like(leased, [{ attempt: failures + 1 }]);
+    like(t, leased, [{ attempt: failures + 1 }]);
     queue.nack(leased, { jitter_seed: failures });
     const wait_ms = queue.group().next_due_ms - queue.clock_ms;
     t.true(wait_ms >= shortest && wait_ms <= longest, `${wait_ms} ms after ${failures + 1} failures`);
@@ -57,7 +58,7 @@ test('retries at once and without end with zero backoff and unlimited attempts',
   const queue = new TestQueue({ backoff_min_ms: 0, max_attempts: 0 });
   queue.send(['a']);
   for (let failures = 0; failures < 70; failures += 1) queue.nack(queue.receive());
-  t.like(queue.receive(), [{ attempt: 71 }]);
+  like(t, queue.receive(), [{ attempt: 71 }]);
 });
 
 test('makes a message a dead letter with its last error after max_attempts', (t) => {
@@ -94,7 +95,7 @@ test("uses a group's own attempts and backoff", (t) => {
   );
   queue.send(['a']);
   for (const group_id of [1, 2]) queue.nack(queue.receive({ group_id }));
-  t.like([queue.counts(1), queue.counts(2)], [{ dead: 1 }, { dead: 0, delayed: 1 }]);
+  like(t, [queue.counts(1), queue.counts(2)], [{ dead: 1 }, { dead: 0, delayed: 1 }]);
   t.is(queue.group(2).next_due_ms, 7);
 });
 
@@ -105,7 +106,7 @@ test('redrives a message to the end of its key, for its own group, with its id a
   queue.nack(queue.receive(), { dead: true });
   t.is(queue.apply('dead_letters', { redrive: true, ids: [1] }), 1);
   queue.send(keyed('a3'));
-  t.like(queue.receive({ per_key: 3 }), [{ body: 'a2' }, { body: 'a1', id: 1, attempt: 1 }, { body: 'a3' }]);
+  like(t, queue.receive({ per_key: 3 }), [{ body: 'a2' }, { body: 'a1', id: 1, attempt: 1 }, { body: 'a3' }]);
   t.deepEqual(queue.drain(2), ['a3']);
   t.deepEqual([queue.deadLetters(), queue.group().reasons.count], [[], 0]);
 });

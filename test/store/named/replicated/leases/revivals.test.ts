@@ -1,6 +1,7 @@
 /** An extension that puts a message whose lease has expired in flight again. */
 import test from 'ava';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
+import { like } from '../../../../support/like.js';
 import { keyed, LEASE_MS, type Leased } from './fixture.js';
 import { ONE_GROUP, SteppedQueue } from './stepped.js';
 
@@ -20,7 +21,7 @@ test('a revived lease does not count towards isolating its message', (t) => {
   queue.add('a');
   revive(queue, expire(queue));
   queue.tick(LEASE_MS);
-  t.like(queue.receive(), [{ isolate: false }]);
+  like(t, queue.receive(), [{ isolate: false }]);
 });
 
 test('a worker that revives leases makes the earlier expiries of a running message harmless', (t) => {
@@ -29,7 +30,7 @@ test('a worker that revives leases makes the earlier expiries of a running messa
   expire(queue);
   revive(queue, queue.receive());
   queue.tick(LEASE_MS);
-  t.like(queue.receive(), [{ isolate: false }]);
+  like(t, queue.receive(), [{ isolate: false }]);
 });
 
 test('a lease is not revived while an earlier message of its key waits', (t) => {
@@ -52,7 +53,7 @@ test('a message that was taken back behind its key counts as delivered again onc
   const leased = expire(queue);
   queue.ack(leased.slice(0, 1));
   revive(queue, leased.slice(1));
-  t.like(queue.group().unsettled.get(2), { attempts: 1, first_received_ms: queue.wall_ms });
+  like(t, queue.group().unsettled.get(2), { attempts: 1, first_received_ms: queue.wall_ms });
 });
 
 test('at level 3, a revival behind a key counts its attempt although the message has expired before', (t) => {

@@ -1,6 +1,7 @@
 /** Sending: delays, the three kinds of deduplication, copies of a pub's items, and max_bytes. */
 import test from 'ava';
 import { timeToNextTimer } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
+import { like } from '../../../../support/like.js';
 import { bodies, refusalOf, TestQueue } from './fixture.js';
 
 /** Messages whose bodies name their sequence numbers. */
@@ -20,7 +21,7 @@ test('delivers delayed messages by due time and then in the order of sending, wi
     ['m2:2', 'm4:4', 'm3:3'],
   );
   queue.tick(100);
-  t.like(queue.counts(), { ready: 1, delayed: 0 });
+  like(t, queue.counts(), { ready: 1, delayed: 0 });
 });
 
 test('times delays by the wall clock alone, and makes a message with a past due time ready at once', (t) => {

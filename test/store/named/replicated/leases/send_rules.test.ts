@@ -11,6 +11,7 @@ import {
 } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import { freedBy } from '../../../../../src/ts/store/named/replicated/leases/replacements.js';
 import { GroupSequences, SEQUENCE_LIMITS } from '../../../../../src/ts/store/shared/producer_sequences.js';
+import { like } from '../../../../support/like.js';
 import { COMMAND_OFFSET, type Message, refusalOf, TestQueue } from './fixture.js';
 import { PENDING, replacing } from './jobs.js';
 import { ONE_GROUP, SteppedQueue, upTo } from './stepped.js';
@@ -229,7 +230,7 @@ for (const [lead_bytes, refusal] of [
     queue.add('123456');
     const replace = () => queue.add('5678', replacing());
     if (refusal === undefined) replace();
-    else t.like(t.throws(replace), { reason: refusal });
+    else like(t, t.throws(replace), { reason: refusal });
     t.is(queue.partition.unconsumed_bytes, 10);
   });
 }

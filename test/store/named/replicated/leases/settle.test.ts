@@ -5,6 +5,7 @@ import type { CommandContext } from '../../../../../src/ts/store/named/replicate
 import { NO_RECORD } from '../../../../../src/ts/store/named/replicated/leases/row_table.js';
 import { endDueTimers } from '../../../../../src/ts/store/named/replicated/leases/settle.js';
 import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
+import { like } from '../../../../support/like.js';
 import { bodies, keyed, LEASE_MS, type Leased, level2Replica, START_MS } from './fixture.js';
 import { SingleJobs } from './single_jobs.js';
 import { WorkflowJobs } from './workflow_jobs.js';
@@ -21,7 +22,7 @@ test('the late ack of an expired lease counts no further attempt', (t) => {
   const leased = queue.receive();
   queue.tick(LEASE_MS);
   queue.ack(leased);
-  t.like(queue.status(id), { outcome: 'acknowledged', ref: { attempts: 1 } });
+  like(t, queue.status(id), { outcome: 'acknowledged', ref: { attempts: 1 } });
 });
 
 test('the late ack of a message that was taken back behind its key counts that attempt', (t) => {
@@ -32,14 +33,14 @@ test('the late ack of a message that was taken back behind its key counts that a
   const leased = queue.receive({ per_key: 2 });
   queue.tick(LEASE_MS);
   queue.ack(leased);
-  t.like(queue.status(second.id), { outcome: 'acknowledged', ref: { attempts: 2 } });
+  like(t, queue.status(second.id), { outcome: 'acknowledged', ref: { attempts: 2 } });
 });
 
 test('an ack in time counts no further attempt', (t) => {
   const queue = new SingleJobs();
   const id = queue.add('a');
   queue.drain();
-  t.like(queue.status(id), { ref: { attempts: 1 } });
+  like(t, queue.status(id), { ref: { attempts: 1 } });
 });
 
 for (const action of ['NACK', 'EXTEND', 'RELEASE'] as const) {
@@ -75,14 +76,14 @@ test('a release with a time makes its message wait for a delay, and not for a re
   const queue = new SingleJobs();
   const id = queue.add('a');
   queue.settle(queue.receive(), { action: SettleAction.RELEASE, duration_ms: 500 });
-  t.like(queue.status(id), { state: 'delayed', waiting_for: 'delay', due_ms: START_MS + 500 });
+  like(t, queue.status(id), { state: 'delayed', waiting_for: 'delay', due_ms: START_MS + 500 });
 });
 
 test('a release with the time 0 makes its message ready', (t) => {
   const queue = new SingleJobs();
   const id = queue.add('a');
   queue.settle(queue.receive(), { action: SettleAction.RELEASE, duration_ms: 0 });
-  t.like(queue.status(id), { state: 'ready' });
+  like(t, queue.status(id), { state: 'ready' });
 });
 
 test('at level 2, a release ignores its time', (t) => {
@@ -98,7 +99,7 @@ test('a released retry keeps the time of its first delivery', (t) => {
   queue.nack(queue.receive(), { delay_ms: 0 });
   queue.release(queue.receive());
   queue.advance(500);
-  t.like(queue.receive(), [{ first_received_at_ms: START_MS }]);
+  like(t, queue.receive(), [{ first_received_at_ms: START_MS }]);
 });
 
 test('a message that becomes a dead letter ends the leases of the later ones of its key', (t) => {

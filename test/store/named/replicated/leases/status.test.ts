@@ -3,6 +3,7 @@ import test from 'ava';
 import { ResultNote, SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { StepKind } from '../../../../../src/ts/protocol/queues/workflows.js';
 import { statusOfDeadLetter } from '../../../../../src/ts/store/named/replicated/leases/status.js';
+import { like } from '../../../../support/like.js';
 import { keyed, level2Replica, level4Replica, Replica, START_MS } from './fixture.js';
 import { SingleJobs } from './single_jobs.js';
 import { WorkflowJobs } from './workflow_jobs.js';
@@ -40,7 +41,7 @@ test('a replayed message that no command has scheduled yet waits for a worker', 
   const id = queue.add('a');
   queue.drain();
   queue.group().rewind(0);
-  t.like(queue.status(id), { state: 'ready', waiting_for: 'worker' });
+  like(t, queue.status(id), { state: 'ready', waiting_for: 'worker' });
 });
 
 for (const level of [4, 5]) {
@@ -50,14 +51,14 @@ for (const level of [4, 5]) {
     const queue = start();
     const leased = queue.begin();
     queue.sleep(leased, 500);
-    t.like(queue.status(leased.id), { state: 'delayed', waiting_for: 'sleep', due_ms: START_MS + 500 });
+    like(t, queue.status(leased.id), { state: 'delayed', waiting_for: 'sleep', due_ms: START_MS + 500 });
   });
 
   test(`at level ${level}, a wait without a timeout is never due`, (t) => {
     const queue = start();
     const leased = queue.begin();
     queue.step(leased, { kind: StepKind.signal });
-    t.like(queue.status(leased.id), { state: 'delayed', waiting_for: 'signal', due_ms: undefined });
+    like(t, queue.status(leased.id), { state: 'delayed', waiting_for: 'signal', due_ms: undefined });
   });
 }
 
@@ -66,8 +67,8 @@ test('without groups, a message is ready unless the last group had settled it', 
   const [settled, waiting] = queue.send(['settled', 'waiting']).ids;
   queue.ack(queue.receive({ max: 1 }));
   queue.update({}, []);
-  t.like(queue.status(settled), { state: 'settled', outcome: 'unknown' });
-  t.like(queue.status(waiting), { state: 'ready', waiting_for: 'worker' });
+  like(t, queue.status(settled), { state: 'settled', outcome: 'unknown' });
+  like(t, queue.status(waiting), { state: 'ready', waiting_for: 'worker' });
 });
 
 test('without groups, an abort shows in its own message and gives no other id a status', (t) => {
@@ -83,7 +84,7 @@ test('a purged message has the attempts that have failed', (t) => {
   const id = queue.add('a');
   for (const _attempt of [1, 2]) queue.nack(queue.receive(), { delay_ms: 0 });
   queue.apply('purge', {});
-  t.like(queue.status(id), { outcome: 'purged', ref: { attempts: 2 }, failures: [{ attempt: 1 }, { attempt: 2 }] });
+  like(t, queue.status(id), { outcome: 'purged', ref: { attempts: 2 }, failures: [{ attempt: 1 }, { attempt: 2 }] });
 });
 
 test('a message that was purged in flight has that attempt too', (t) => {
@@ -92,7 +93,7 @@ test('a message that was purged in flight has that attempt too', (t) => {
   queue.nack(queue.receive(), { delay_ms: 0 });
   queue.receive();
   queue.apply('purge', {});
-  t.like(queue.status(id), { outcome: 'purged', ref: { attempts: 2 } });
+  like(t, queue.status(id), { outcome: 'purged', ref: { attempts: 2 } });
 });
 
 test('a message that is purged after its redrive is purged', (t) => {
@@ -125,13 +126,13 @@ function withReplayedDeadLetter() {
 
 test('a replayed dead letter has the outcome and the result of its replay', (t) => {
   const { queue, id } = withReplayedDeadLetter();
-  t.like(queue.status(id), { state: 'dead', outcome: 'acknowledged', note: ResultNote.STORED });
+  like(t, queue.status(id), { state: 'dead', outcome: 'acknowledged', note: ResultNote.STORED });
 });
 
 test('the list of dead letters does not show the result of a replay', (t) => {
   const group = withReplayedDeadLetter().queue.group();
   const statuses = Array.from(group.dead.from(0), (dead) => statusOfDeadLetter(group, dead));
-  t.like(statuses, [{ outcome: 'dead_lettered', result: null }]);
+  like(t, statuses, [{ outcome: 'dead_lettered', result: null }]);
 });
 
 test('with keep_results, a dead letter has the times of its last attempt', (t) => {
@@ -141,7 +142,7 @@ test('with keep_results, a dead letter has the times of its last attempt', (t) =
   const leased = queue.receive();
   queue.advance(20);
   queue.nack(leased, { dead: true });
-  t.like(queue.status(id), { started_ms: START_MS + 10, finished_ms: START_MS + 30 });
+  like(t, queue.status(id), { started_ms: START_MS + 10, finished_ms: START_MS + 30 });
 });
 
 test('an abort is requested while its message is in flight, and its reason stays afterwards', (t) => {
@@ -149,9 +150,9 @@ test('an abort is requested while its message is in flight, and its reason stays
   const id = queue.add('a');
   const leased = queue.receive();
   queue.abort(id, 0, 'refunded');
-  t.like(queue.status(id), { state: 'in_flight', abort_requested: true });
+  like(t, queue.status(id), { state: 'in_flight', abort_requested: true });
   queue.nack(leased);
-  t.like(queue.status(id), { outcome: 'aborted', abort_requested: false });
+  like(t, queue.status(id), { outcome: 'aborted', abort_requested: false });
   t.is(reasonOf(queue, id), 'refunded');
 });
 
@@ -160,8 +161,8 @@ test('an abort that a workflow catches is requested until the workflow has an ou
   const leased = queue.begin();
   queue.step(leased, { catches_abort: true });
   queue.abort(leased.id, 0, 'refunded');
-  t.like(queue.status(leased.id), { abort_requested: true });
+  like(t, queue.status(leased.id), { abort_requested: true });
   t.is(reasonOf(queue, leased.id), 'refunded');
   queue.nack([leased], { dead: true });
-  t.like(queue.status(leased.id), { outcome: 'dead_lettered', abort_requested: undefined });
+  like(t, queue.status(leased.id), { outcome: 'dead_lettered', abort_requested: undefined });
 });

@@ -7,6 +7,7 @@ import { LeaseNumbers, NACK_OF_ABORTED } from '../../../../../src/ts/store/named
 import { ENDED_LEASES_MAX, RECONCILED_READS_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import { RowTable } from '../../../../../src/ts/store/named/replicated/leases/row_table.js';
 import { Unsettled } from '../../../../../src/ts/store/named/replicated/leases/unsettled.js';
+import { like } from '../../../../support/like.js';
 import { encoded, refAt, SteppedQueue, upTo } from './stepped.js';
 
 const { IN_FLIGHT, BACKOFF } = DeliveryState;
@@ -66,11 +67,11 @@ test('the waits of level 4 are counted apart from the retries', (t) => {
   const unsettled = new Unsettled();
   const [retry, workflow] = [unsettled.add(refAt(1), BACKOFF, 10), unsettled.add(refAt(2), IN_FLIGHT, 10)];
   unsettled.suspend(workflow, 20);
-  t.like(unsettled, { retry_count: 1, suspended_count: 1 });
+  like(t, unsettled, { retry_count: 1, suspended_count: 1 });
   unsettled.remove(retry);
-  t.like(unsettled, { retry_count: 0, suspended_count: 1 });
+  like(t, unsettled, { retry_count: 0, suspended_count: 1 });
   unsettled.remove(workflow);
-  t.like(unsettled, { retry_count: 0, suspended_count: 0 });
+  like(t, unsettled, { retry_count: 0, suspended_count: 0 });
 });
 
 test('the next message of a key moves from the blocked to the ready ones when the first is removed', (t) => {
@@ -145,7 +146,7 @@ test('skipped lease numbers do not count as issued, and the earlier endings are 
   const leases = new LeaseNumbers();
   releaseLeases(leases, 2);
   leases.skipThrough(1_000);
-  t.like(leases, { issued: 2, last: 1_000, size: 0 });
+  like(t, leases, { issued: 2, last: 1_000, size: 0 });
 });
 
 test('a table of rows returns a row under the names of its columns', (t) => {

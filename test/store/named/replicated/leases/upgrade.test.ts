@@ -1,6 +1,7 @@
 /** A partition at feature level 2, and its conversion to level 3. */
 import test from 'ava';
 import { timeToNextTimer } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
+import { like } from '../../../../support/like.js';
 import { bodies, keyed, LEASE_MS } from './fixture.js';
 import { ONE_GROUP, SteppedQueue } from './stepped.js';
 
@@ -11,7 +12,7 @@ test('at level 2, a receive ends an expired lease without a tick', (t) => {
   queue.add('a');
   queue.receive();
   queue.advance(LEASE_MS);
-  t.like(queue.receive(), [{ body: 'a', attempt: 2 }]);
+  like(t, queue.receive(), [{ body: 'a', attempt: 2 }]);
 });
 
 test('at level 2, a tick ends an expired lease', (t) => {
@@ -19,7 +20,7 @@ test('at level 2, a tick ends an expired lease', (t) => {
   queue.add('a');
   queue.receive();
   queue.tick(LEASE_MS);
-  t.like(queue.counts(), { ready: 1, in_flight: 0 });
+  like(t, queue.counts(), { ready: 1, in_flight: 0 });
 });
 
 test('at level 2, a tick removes only the messages that the group has taken', (t) => {

@@ -1,6 +1,7 @@
 /** Messages that wait inside a worker: for their handlers, or for room for the sends of their acks. */
 import test from 'ava';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
+import { like } from '../../../../support/like.js';
 import { bodies, LEASE_MS, type Leased, level4Replica } from './fixture.js';
 import { Jobs } from './jobs.js';
 
@@ -23,13 +24,13 @@ function refuseAck(queue: Jobs, [first]: readonly Leased[]): void {
 test('the release of an unstarted message gives back the attempt of its expiry once', (t) => {
   const { queue, expired } = withExpiredLease();
   for (const _ of [1, 2]) t.deepEqual(queue.settle(expired, UNSTARTED), [true]);
-  t.like(queue.receive(), [{ attempt: 1 }]);
+  like(t, queue.receive(), [{ attempt: 1 }]);
 });
 
 test('a release of a message that may have started gives back no attempt after its expiry', (t) => {
   const { queue, expired } = withExpiredLease();
   t.deepEqual(queue.release(expired), [false]);
-  t.like(queue.receive(), [{ attempt: 2 }]);
+  like(t, queue.receive(), [{ attempt: 2 }]);
 });
 
 test('an unstarted message gets its attempt back once, although another worker holds it', (t) => {
@@ -37,7 +38,7 @@ test('an unstarted message gets its attempt back once, although another worker h
   const other = queue.receive();
   for (const _ of [1, 2]) t.deepEqual(queue.settle(expired, UNSTARTED), [true]);
   t.deepEqual(queue.nack(other, { delay_ms: 0 }), [true]);
-  t.like(queue.receive(), [{ attempt: 2 }]);
+  like(t, queue.receive(), [{ attempt: 2 }]);
 });
 
 test('a message that two workers have not started is not isolated, and has all its attempts', (t) => {
@@ -45,15 +46,15 @@ test('a message that two workers have not started is not isolated, and has all i
   const other = queue.receive();
   queue.tick(LEASE_MS);
   for (const leased of [expired, other]) queue.settle(leased, UNSTARTED);
-  t.like(queue.receive(), [{ attempt: 1, isolate: false }]);
+  like(t, queue.receive(), [{ attempt: 1, isolate: false }]);
 });
 
 test('an unstarted message stays a dead letter if its only attempt has expired, until a redrive', (t) => {
   const { queue, expired } = withExpiredLease({ max_attempts: 1 });
   t.deepEqual(queue.settle(expired, UNSTARTED), [false]);
-  t.like(queue.counts(), { dead: 1 });
+  like(t, queue.counts(), { dead: 1 });
   queue.redrive();
-  t.like(queue.receive(), [{ attempt: 1 }]);
+  like(t, queue.receive(), [{ attempt: 1 }]);
 });
 
 test('the last attempt of another worker stays the last', (t) => {
@@ -61,7 +62,7 @@ test('the last attempt of another worker stays the last', (t) => {
   const other = queue.receive();
   t.deepEqual(queue.settle(expired, UNSTARTED), [false]);
   queue.nack(other);
-  t.like(queue.counts(), { dead: 1 });
+  like(t, queue.counts(), { dead: 1 });
 });
 
 test('a message that was taken back behind its key gets no second attempt back', (t) => {

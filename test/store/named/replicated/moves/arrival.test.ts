@@ -6,6 +6,7 @@ import { Partition } from '../../../../../src/ts/store/named/replicated/leases/p
 import type { MoveStep } from '../../../../../src/ts/store/named/replicated/moves/apply.js';
 import { Arrival, stateChecksum } from '../../../../../src/ts/store/named/replicated/moves/arrival.js';
 import { SectionReader, SectionWriter } from '../../../../../src/ts/store/shared/sections.js';
+import { like } from '../../../../support/like.js';
 import { TestQueue } from '../leases/fixture.js';
 import { EPOCH, encodedState, MOVE, Target } from './fixture.js';
 
@@ -47,7 +48,7 @@ test('a target takes the records that follow its last one', (t) => {
 });
 
 test('a target counts the records that have arrived, and their size', (t) => {
-  t.like(withRecords().target.arrival?.records, { count: 2, record_bytes: 'firstsecond'.length });
+  like(t, withRecords().target.arrival?.records, { count: 2, record_bytes: 'firstsecond'.length });
 });
 
 test('a part of a state must begin where the last one has ended', (t) => {

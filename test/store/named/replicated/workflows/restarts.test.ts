@@ -7,6 +7,7 @@ import { INSTANCE_STEPS_MAX } from '../../../../../src/ts/store/named/replicated
 import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
 import { JOURNAL_POSITIONS } from '../../../../../src/ts/store/named/replicated/workflows/journal_rows.js';
 import { ENTRY_OVERHEAD_BYTES } from '../../../../../src/ts/store/named/replicated/workflows/journals.js';
+import { like } from '../../../../support/like.js';
 import { ackWith, forwarded } from '../../forwarding/fixture.js';
 import { keyed, level4Replica, refusalOf } from '../leases/fixture.js';
 import { Flows, Handler, joinEntry, recordOf } from './fixture.js';
@@ -38,7 +39,7 @@ test('a workflow that continues as new keeps only its carried value, and counts 
   flows.next().continueAsNew('7');
   t.is(flows.workflows.journals.rows.count, 1);
   t.is(replyBytes(flows, order.id), recordOf('', '7').length);
-  t.like(flows.next().step('a'), { entries: [{ rank: 1 }] });
+  like(t, flows.next().step('a'), { entries: [{ rank: 1 }] });
 });
 
 test('a workflow that continues as new gets all of its attempts again', (t) => {
@@ -381,7 +382,7 @@ for (const is_recorded of [true, false]) {
     order.die();
     flows.redriveFrom('quote');
     const second = flows.next();
-    t.like(second.step('fetch', '2'), { entries: [{ rank: 2 }] });
+    like(t, second.step('fetch', '2'), { entries: [{ rank: 2 }] });
     t.deepEqual(flows.delivered(order.id), ['start', 'run charge 1', 'run fetch 2']);
   });
 }

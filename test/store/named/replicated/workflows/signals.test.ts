@@ -5,6 +5,7 @@ import { JOURNAL_ENTRIES_MAX, UNREAD_SIGNALS_MAX } from '../../../../../src/ts/p
 import { hashOf } from '../../../../../src/ts/store/named/master/workflows/names.js';
 import { ENTRY_PLACES } from '../../../../../src/ts/store/named/replicated/workflows/journal_rows.js';
 import { endsWait } from '../../../../../src/ts/store/named/replicated/workflows/signals.js';
+import { like } from '../../../../support/like.js';
 import { level4Replica, refusalOf } from '../leases/fixture.js';
 import { TWO_GROUPS } from '../leases/jobs.js';
 import { Flows } from './fixture.js';
@@ -227,7 +228,7 @@ test('a backoff that is due comes before the gap of the wait beside it', (t) => 
   const { flows, id, order } = startFull();
   order.retry('mail', 0);
   flows.signal(id, 'go');
-  t.like(order.request('go', 'signal', { pending: ['mail'] }), { due: [0] });
+  like(t, order.request('go', 'signal', { pending: ['mail'] }), { due: [0] });
 });
 
 test('after 100 gaps, one further gap stands for all new names, and stops every wait', (t) => {

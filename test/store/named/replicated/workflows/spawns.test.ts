@@ -1,6 +1,7 @@
 /** The commands that count the outcomes of children in their parents' partition, and abort them in their own. */
 import test from 'ava';
 import { groupToAbort } from '../../../../../src/ts/store/named/replicated/workflows/spawns.js';
+import { like } from '../../../../support/like.js';
 import { TWO_GROUPS } from '../leases/jobs.js';
 import { Flows, joinEntry } from './fixture.js';
 
@@ -23,7 +24,7 @@ test('only the first outcome of a child is counted, with its failure and the siz
   const [good = 0, bad = 0] = order.spawn('parts', 3);
   t.is(flows.endChildren([good], { result: 'seven' }), 1);
   t.is(flows.endChildren([good, bad], { failed: true }), 1);
-  t.like(flows.workflows.parentOf(flows.group(), order.id), { acknowledged: 1, failed: 1, detail_bytes: 5 });
+  like(t, flows.workflows.parentOf(flows.group(), order.id), { acknowledged: 1, failed: 1, detail_bytes: 5 });
   t.is(flows.workflows.failed_child_count, 1);
 });
 

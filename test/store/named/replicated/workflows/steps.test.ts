@@ -7,6 +7,7 @@ import {
 } from '../../../../../src/ts/protocol/queues/limits.js';
 import { hashOf } from '../../../../../src/ts/store/named/master/workflows/names.js';
 import { bytesMaxAt } from '../../../../../src/ts/store/named/replicated/workflows/journal_writer.js';
+import { like } from '../../../../support/like.js';
 import { forwarded } from '../../forwarding/fixture.js';
 import { level4Replica, refusalOf } from '../leases/fixture.js';
 import { Flows, type Handler, recordOf } from './fixture.js';
@@ -135,9 +136,9 @@ test('a failure can take its place before the first entry', (t) => {
 test('a spawn may begin and end with an empty part, and a repeated part changes nothing', (t) => {
   const flows = new Flows();
   const order = flows.begin();
-  t.like(order.part('parts', 0), { is_new: true, entries: [{ total: 0, is_open: true }] });
-  t.like(order.part('parts', 2), { is_new: true, entries: [{ total: 2, is_open: true }] });
-  t.like(order.part('parts', 2), { is_new: false, entries: [{ total: 2, is_open: true }] });
+  like(t, order.part('parts', 0), { is_new: true, entries: [{ total: 0, is_open: true }] });
+  like(t, order.part('parts', 2), { is_new: true, entries: [{ total: 2, is_open: true }] });
+  like(t, order.part('parts', 2), { is_new: false, entries: [{ total: 2, is_open: true }] });
   order.part('parts', 0, { first_index: 2, done: true });
   t.deepEqual(flows.delivered(order.id), ['spawn parts 2']);
 });

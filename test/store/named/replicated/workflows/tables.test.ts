@@ -10,6 +10,7 @@ import { Journals } from '../../../../../src/ts/store/named/replicated/workflows
 import { KeptHistory } from '../../../../../src/ts/store/named/replicated/workflows/kept_history.js';
 import { PEER_BYTES, Spawned } from '../../../../../src/ts/store/named/replicated/workflows/spawned.js';
 import { SectionReader, SectionWriter } from '../../../../../src/ts/store/shared/sections.js';
+import { like } from '../../../../support/like.js';
 import { CHILDREN, Flows } from './fixture.js';
 
 const PARENTS = { queue_uid: 9, queue: 'parents', partition: 0 };
@@ -114,7 +115,7 @@ test('a journal counts with its rows and with a row of its own', (t) => {
 test('a signal is not taken for the entry at its place', (t) => {
   const { flows, order, journals } = startJournal();
   t.is(journals.entries.entryAt(flows.journal(order.id), 0), undefined);
-  t.like(journals.entries.entryAt(flows.journal(order.id), 1), { rank: 1 });
+  like(t, journals.entries.entryAt(flows.journal(order.id), 1), { rank: 1 });
 });
 
 test('the rows of a dropped journal are deleted within the budget of each sweep, and then nothing is left', (t) => {

@@ -4,6 +4,7 @@ import { StepKind } from '../../../../../src/ts/protocol/queues/workflows.js';
 import { hashOf } from '../../../../../src/ts/store/named/master/workflows/names.js';
 import { bytesMaxAt } from '../../../../../src/ts/store/named/replicated/workflows/journal_writer.js';
 import { ENTRY_OVERHEAD_BYTES } from '../../../../../src/ts/store/named/replicated/workflows/journals.js';
+import { like } from '../../../../support/like.js';
 import { level4Replica, refusalOf } from '../leases/fixture.js';
 import { TWO_GROUPS } from '../leases/jobs.js';
 import { Flows, type Handler, recordOf } from './fixture.js';
@@ -55,7 +56,7 @@ test('a second copy of a wait gets the first answer, and changes nothing', (t) =
   const flows = new Flows();
   const order = flows.begin();
   order.wait('over', 'sleep', { timeout_ms: 0 });
-  t.like(order.request('over', 'sleep', { timeout_ms: 0 }), { is_new: false, entries: [{ rank: 1 }] });
+  like(t, order.request('over', 'sleep', { timeout_ms: 0 }), { is_new: false, entries: [{ rank: 1 }] });
   order.wait('go', 'signal');
   t.is(order.wait('go', 'signal'), null);
 });

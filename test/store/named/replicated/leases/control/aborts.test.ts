@@ -1,6 +1,7 @@
 /** Aborts that meet redrives, replays, late acks and the aborts of other groups. */
 import test from 'ava';
 import { AfterFailure, StepKind } from '../../../../../../src/ts/protocol/queues/workflows.js';
+import { like } from '../../../../../support/like.js';
 import { bodies, keyed, LEASE_MS } from '../fixture.js';
 import { DAY_MS, Jobs, TWO_GROUPS } from '../jobs.js';
 import { beginWorkflow, withoutSteps } from './fixture.js';
@@ -31,7 +32,7 @@ test('the late ack of an aborted run does not take back the abort of a later run
   queue.receive();
   queue.abort(id);
   queue.ack(expired);
-  t.like(queue.status(id), { state: 'in_flight', abort_requested: true });
+  like(t, queue.status(id), { state: 'in_flight', abort_requested: true });
 });
 
 test('the late ack of an aborted message sets the time of its end', (t) => {

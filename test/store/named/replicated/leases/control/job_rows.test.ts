@@ -1,6 +1,7 @@
 /** What the rows of a single job mean, what they count, and when they go. */
 import test from 'ava';
 import { StepBudget } from '../../../../../../src/ts/store/named/replicated/leases/step_budget.js';
+import { like } from '../../../../../support/like.js';
 import { level4Replica } from '../fixture.js';
 import { DAY_MS, Jobs, TWO_GROUPS } from '../jobs.js';
 import { beginWorkflow, withoutSteps } from './fixture.js';
@@ -21,7 +22,7 @@ test('an attempt that begins without keep_results does not show the times of an 
   queue.nack(queue.receive(), { delay_ms: 0 });
   queue.update({ keep_results: false });
   queue.receive();
-  t.like(queue.status(id), { state: 'in_flight', started_ms: undefined });
+  like(t, queue.status(id), { state: 'in_flight', started_ms: undefined });
 });
 
 test('the times of an attempt count as state until their message leaves the history', (t) => {

@@ -8,7 +8,7 @@ import { KeyChains } from '../../../../../../src/ts/store/named/replicated/lease
 import { LaneLists } from '../../../../../../src/ts/store/named/replicated/leases/lanes/lane_lists.js';
 import type { MessageRef } from '../../../../../../src/ts/store/named/replicated/leases/message_ref.js';
 import { MessageTable } from '../../../../../../src/ts/store/named/replicated/leases/message_table.js';
-import { Random } from '../../../../../sim/random.js';
+import { Random } from '../../../../../support/random.js';
 import { refAt, upTo } from '../stepped.js';
 
 const KEY = 7;

@@ -1,6 +1,7 @@
 /** What a group records about the messages that leave it, and when it forgets that. */
 import test from 'ava';
 import { ResultNote, SettleAction } from '../../../../../../src/ts/protocol/queues/methods.js';
+import { like } from '../../../../../support/like.js';
 import { LEASE_MS, START_MS } from '../fixture.js';
 import { replacing, TWO_GROUPS } from '../jobs.js';
 import { ONE_GROUP, SteppedQueue } from '../stepped.js';
@@ -58,7 +59,7 @@ for (const [outcome, end] of Object.entries({
     const id = queue.add('a');
     queue.receive();
     end(queue);
-    t.like(queue.status(id), { outcome, ref: { attempts: 1 } });
+    like(t, queue.status(id), { outcome, ref: { attempts: 1 } });
   });
 
   test(`a redriven message that is ${outcome} shows as that, and not as a dead letter`, (t) => {
@@ -101,7 +102,7 @@ test('a second purge discards only the messages that have come since the first',
     queue.add(body);
     queue.apply('purge', {});
   }
-  t.like(queue.counts(), { ready: 0, discarded: 2 });
+  like(t, queue.counts(), { ready: 0, discarded: 2 });
 });
 
 test('a status has the error of each failed attempt', (t) => {

@@ -11,7 +11,7 @@ import {
 import { Tenant } from '../../../../../../src/ts/store/named/replicated/leases/lanes/tenant.js';
 import { TENANT_BURST_MS, TENANT_HEAD_START } from '../../../../../../src/ts/store/named/replicated/leases/limits.js';
 import { MessageTable } from '../../../../../../src/ts/store/named/replicated/leases/message_table.js';
-import { Random } from '../../../../../sim/random.js';
+import { Random } from '../../../../../support/random.js';
 import { encoded, upTo } from '../stepped.js';
 
 const NO_LIMITS: TenantLimits = { tenant_concurrency: 0, tenant_rate_per_s: 0 };

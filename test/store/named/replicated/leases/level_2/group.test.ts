@@ -4,6 +4,7 @@ import type { QueueSettings } from '../../../../../../src/ts/protocol/messages.j
 import { STEP_MESSAGES_MAX, UNSETTLED_MAX } from '../../../../../../src/ts/store/named/replicated/leases/limits.js';
 import { StepBudget } from '../../../../../../src/ts/store/named/replicated/leases/step_budget.js';
 import { SectionWriter } from '../../../../../../src/ts/store/shared/sections.js';
+import { like } from '../../../../../support/like.js';
 import { bodies, keyed, LEASE_MS, level2Replica, START_MS } from '../fixture.js';
 import { Jobs } from '../jobs.js';
 import { SingleJobs } from '../single_jobs.js';
@@ -52,14 +53,14 @@ test('a message in flight is not history after the deletion of its group', (t) =
   const id = queue.add('a');
   queue.receive();
   queue.update({}, []);
-  t.like(queue.status(id), { state: 'ready' });
+  like(t, queue.status(id), { state: 'ready' });
 });
 
 test('the first message of the backlog is ready', (t) => {
   const queue = start();
   const [, id] = queue.send(['a', 'b']).ids;
   queue.receive({ max: 1 });
-  t.like(queue.status(id), { state: 'ready', waiting_for: 'worker' });
+  like(t, queue.status(id), { state: 'ready', waiting_for: 'worker' });
 });
 
 test('a listing of the unsettled messages begins with that of its position', (t) => {
@@ -86,7 +87,7 @@ test('a restored replica knows how many leases of a message have expired', (t) =
     queue.receive();
     queue.tick(LEASE_MS);
   }
-  t.like(queue.receive(), [{ isolate: true }]);
+  like(t, queue.receive(), [{ isolate: true }]);
 });
 
 test('one lease passes at most STEP_MESSAGES_MAX messages of a blocked key', (t) => {
@@ -146,7 +147,7 @@ test('a message that was both redriven and replayed is in flight once', (t) => {
   const { queue } = withRedriven();
   queue.replay();
   t.deepEqual(bodies(queue.receive()), ['redriven']);
-  t.like(queue.counts(), { ready: 0, in_flight: 1 });
+  like(t, queue.counts(), { ready: 0, in_flight: 1 });
 });
 
 test('a purge discards the redriven messages and those in flight', (t) => {
@@ -186,7 +187,7 @@ for (const [place, leased] of [
   test(`the messages ${place} expire up to and including a time`, (t) => {
     const { count, queue } = expire(START_MS + 1, 100);
     t.is(count, 2);
-    t.like(queue.counts(), { expired: 2 });
+    like(t, queue.counts(), { expired: 2 });
     t.true(isBalanced(queue));
   });
 

@@ -2,6 +2,7 @@
 import test from 'ava';
 import { FEATURE_LEVEL_MAX } from '../../../../../../src/ts/common/feature_levels.js';
 import { SettleAction } from '../../../../../../src/ts/protocol/queues/methods.js';
+import { like } from '../../../../../support/like.js';
 import { bodies, LEASE_MS, level2Replica, START_MS } from '../fixture.js';
 import { DAY_MS, Jobs, TWO_GROUPS } from '../jobs.js';
 
@@ -73,7 +74,7 @@ test('a message keeps its attempts, its expired leases and the time of its first
     queue.tick(LEASE_MS);
   }
   upgrade(queue);
-  t.like(queue.receive(), [{ attempt: 3, isolate: true, first_received_at_ms: START_MS }]);
+  like(t, queue.receive(), [{ attempt: 3, isolate: true, first_received_at_ms: START_MS }]);
 });
 
 test('a request that was repeated still gets its leases, and a release of the first reply leaves them', (t) => {

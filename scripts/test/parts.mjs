@@ -1,0 +1,43 @@
+// Says when a test runs. The folder of its file decides, in test/ and in the Python client's tests/.
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+/** The root of the checkout. */
+export const ROOT = fileURLToPath(new URL('../..', import.meta.url));
+
+/** The parts of `npm run test:full`. `npm test` runs the first, and CI the first two. */
+export const PARTS = ['quick', 'system', 'long'];
+
+/** Returns one of `PARTS`, or `soak`, for a path within a folder of tests. */
+export function partOf(path) {
+  const folders = path.split('/').slice(0, -1);
+  if (folders.includes('soak')) return 'soak';
+  if (folders.includes('long')) return 'long';
+  if (folders.includes('smoke')) return 'quick';
+  return ['system', 'compat'].includes(folders[0]) ? 'system' : 'quick';
+}
+
+/** Lists the TypeScript test files by their paths in test/, without `.test.ts`. */
+export function testNames() {
+  const paths = readdirSync(join(ROOT, 'test'), { recursive: true });
+  return paths.flatMap((path) => /^(.+)\.test\.ts$/.exec(path)?.[1] ?? []).sort();
+}
+
+/** Lists the test files at or below some paths. It ends the process if a path has none. */
+export function testNamesIn(paths) {
+  const all = testNames();
+  const found = paths.flatMap((path) => {
+    const prefix = path.replace(/^(?:\.\/)?(?:dist\/)?test\/|\.test\.[jt]s$|\/$/g, '');
+    const names = all.filter((name) => name === prefix || name.startsWith(`${prefix}/`));
+    if (names.length > 0) return names;
+    console.error(`${path} is neither a test file nor a folder with one. An example is test/common.`);
+    return process.exit(2);
+  });
+  return [...new Set(found)];
+}
+
+/** The absolute path of a test file's compiled code. */
+export function compiledPath(name) {
+  return join(ROOT, 'dist', 'test', `${name}.test.js`);
+}

@@ -1,0 +1,91 @@
+// The checks that other programs make: the linters, mypy, pytest and cargo. Each resolves to a list of results.
+import { spawn } from 'node:child_process';
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { missingToolchain } from '../build_native.mjs';
+import { PYTHON } from '../python.mjs';
+import { partOf, ROOT } from './parts.mjs';
+
+const PYTHON_CLIENT = join(ROOT, 'clients', 'python');
+/** The crash exploration of all workloads but `recover`, and the test that plants bugs for it in the file layer. */
+const LONG_RUST_TESTS = ['append', 'rotate', 'compact', 'snapshot', 'mistakes_of_the_file_layer_are_found'];
+const FAILURE_LINES_MAX = 40;
+
+/** Runs Biome, and ruff if Python is installed. */
+export async function lint(has_python) {
+  const biome = join(ROOT, 'node_modules', '@biomejs', 'biome', 'bin', 'biome');
+  const checks = [await run('Biome', process.execPath, [biome, 'check', '.'])];
+  if (has_python) {
+    checks.push(await run('ruff check', PYTHON, ['-m', 'ruff', 'check']));
+    checks.push(await run('ruff format', PYTHON, ['-m', 'ruff', 'format', '--check']));
+  }
+  return checks.map((check) => resultOf(check, Number(check.status === 0)));
+}
+
+/** Checks the types of the Python client. */
+export async function mypy(env) {
+  const outcome = await run('mypy', PYTHON, ['-m', 'mypy'], env, PYTHON_CLIENT);
+  return [resultOf(outcome, Number(outcome.status === 0))];
+}
+
+/** Runs the Python client's tests of one part. */
+export async function pytest(part, env) {
+  const files = readdirSync(join(PYTHON_CLIENT, 'tests'), { recursive: true })
+    .filter((path) => /\btest_\w+\.py$/.test(path) && partOf(path) === part)
+    .map((path) => join('tests', path))
+    .sort();
+  if (files.length === 0) return [];
+  const outcome = await run(`pytest, ${part}`, PYTHON, ['-m', 'pytest', '--quiet', ...files], env, PYTHON_CLIENT);
+  const last_line = outcome.output.trim().split('\n').at(-1);
+  const count = (kind) => Number(new RegExp(`(\\d+) ${kind}`).exec(last_line)?.[1] ?? 0);
+  return [resultOf(outcome, count('passed'), count('failed') + count('error'))];
+}
+
+/** Runs the Rust tests of one part. The soak recovers from every disk image, and the other parts from a sample. */
+export async function cargo(part, env) {
+  if (part === 'system') return [];
+  const reason = missingToolchain();
+  if (reason !== null) {
+    console.log(`skipped the Rust tests: ${reason}`);
+    return [];
+  }
+  // The Node.js binding is excluded: it has no Rust tests, and its dependencies compile more slowly than the engine.
+  const args = ['test', '--locked', '--quiet', '--workspace', '--no-default-features', '--', '--exact'];
+  if (part === 'quick') args.push(...LONG_RUST_TESTS.flatMap((name) => ['--skip', name]));
+  if (part === 'long') args.push(...LONG_RUST_TESTS);
+  // Optimising pays off only for the long sweeps. The test profile keeps its assertions and overflow checks.
+  // A failure names its line without debug information, which slows the compiler down.
+  const profile = part === 'quick' ? { CARGO_PROFILE_TEST_DEBUG: 'false' } : { CARGO_PROFILE_TEST_OPT_LEVEL: '2' };
+  const size = { PHXQUEUE_TEST_FULL: part === 'soak' ? '1' : '0' };
+  const outcome = await run(`Rust, ${part}`, 'cargo', args, { ...env, ...profile, ...size, CARGO_INCREMENTAL: '0' });
+  let passed = 0;
+  let failed = 0;
+  for (const [, ok, bad] of outcome.output.matchAll(/(\d+) passed; (\d+) failed/g)) {
+    passed += Number(ok);
+    failed += Number(bad);
+  }
+  return [resultOf(outcome, passed, failed)];
+}
+
+/** A program that exits with an error counts as a failure, even if it names no failed test. */
+function resultOf({ title, status, output }, passed, failed = 0) {
+  if (status === 0) return { passed, failures: [] };
+  // A CI service may keep only the end of the log, so the summary repeats the end of the program's output.
+  const lines = output.trim().split('\n').slice(-FAILURE_LINES_MAX);
+  return { passed, failed: Math.max(failed, 1), failures: [[`  ✘ ${title}`, ...lines].join('\n      ')] };
+}
+
+/** Runs a program. It prints the output at the end, because the TypeScript tests may be printing meanwhile. */
+async function run(title, command, args, env = process.env, cwd = ROOT) {
+  const began_ms = performance.now();
+  const child = spawn(command, args, { cwd, env, stdio: ['ignore', 'pipe', 'pipe'] });
+  let output = '';
+  const append = (text) => {
+    output += text;
+  };
+  for (const stream of [child.stdout, child.stderr]) stream.setEncoding('utf8').on('data', append);
+  child.once('error', ({ message }) => append(message));
+  const status = await new Promise((resolve) => child.once('close', resolve));
+  console.log(`\n== ${title} (${((performance.now() - began_ms) / 1_000).toFixed(0)} s)\n${output}`);
+  return { title, status, output };
+}

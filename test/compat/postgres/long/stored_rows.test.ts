@@ -1,0 +1,17 @@
+/** The outbox and the inbox continue from the schemas and the rows that releases wrote. */
+import type * as sdk from '../../../../src/ts/client.js';
+import type * as postgres from '../../../../src/ts/postgres.js';
+import { serialPostgresTest } from '../../../postgres/fixture.js';
+import { importEntry } from '../../names/sdk.js';
+import { loadRelease } from '../../serve/released_programs.js';
+import { assertInbox, assertOutbox } from '../stored_rows_setup.js';
+
+for (const version of ['0.4.0', '0.5.0'] as const) {
+  serialPostgresTest(`the relay and the inbox of release ${version} work on the migrated schema`, async (t) => {
+    const { folder } = await loadRelease(t, version);
+    const { connect } = await importEntry<typeof sdk>(folder, 'phxqueue/client');
+    const release = { connect, ...(await importEntry<typeof postgres>(folder, 'phxqueue/postgres')) };
+    await assertOutbox(t, release, version, true);
+    await assertInbox(t, release, version, true);
+  });
+}

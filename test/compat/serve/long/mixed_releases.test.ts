@@ -1,0 +1,139 @@
+/** Runs nodes of each release in one cluster with nodes of this checkout, under traffic from the SDKs of both. */
+
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import test, { type ExecutionContext } from 'ava';
+import { PHXQUEUE } from '../../../../harness/serve_cluster.js';
+import { listNewStore, startJoining } from '../../../../harness/serve_stores.js';
+import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/feature_levels.js';
+import { open } from '../../../sdk/client/fixture.js';
+import { Orders, request, untilMembers } from '../../../serve/fixture.js';
+import { cli, untilStores, writeFolder } from '../../../serve/stores_fixture.js';
+import { like } from '../../../support/like.js';
+import { startCluster } from '../../../support/processes.js';
+import { assertEventually, until } from '../../../support/waiting.js';
+import { loadRelease, type Released, SERVE_RELEASES } from '../released_programs.js';
+
+const KEYS = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'];
+const SEND_PAUSE_MS = 20;
+/** The further messages of each key that must be handled after each restart. */
+const STEP_MESSAGES = 5;
+/** On a slow machine, sends outpace the worker. Each restart would then take longer than the one before. */
+const BACKLOG_MESSAGES_MAX = 50;
+
+async function assertRolls(t: ExecutionContext, released: Released, released_level: number): Promise<void> {
+  const cluster = await startCluster(t, { nodes: 0 });
+  for (let made = 0; made < 3; made += 1) (await cluster.newNode()).program = released.program;
+  const { nodes } = cluster;
+  const peers = nodes.map(({ address }) => address).join();
+  await Promise.all(nodes.map((node) => node.start(['--peers', peers, '--self', node.address]).ready()));
+  const client = await released.connect(cluster);
+  const queue = await client.createQueue<number>('orders', { partitions: 4, maxAttempts: 0, leaseMs: 10_000 });
+  // This SDK sends records, which a new node relays to the masters of the old ones.
+  const new_queue = (await open(t, cluster.urls)).queue<number>('orders');
+
+  // Each key's bodies count from 1. A redelivery may repeat the latest number, but no number may be skipped.
+  const accounts = KEYS.map((key) => ({ key, sent: 0, handled: 0 }));
+  const out_of_order: string[] = [];
+  const handle = ({ key, body }: { key: string | undefined; body: number }): void => {
+    const account = accounts.find((one) => one.key === key);
+    if (account && (body === account.handled || body === account.handled + 1)) account.handled = body;
+    else out_of_order.push(`${key}: ${body} after ${account?.handled}`);
+  };
+  for (const each of [queue, new_queue]) each.work(handle, { concurrency: KEYS.length / 2, onError: () => undefined });
+  let is_sending = true;
+  t.teardown(() => {
+    is_sending = false;
+  });
+  const sending = Promise.all(
+    accounts.map(async (account, at) => {
+      while (is_sending) {
+        if (account.sent - account.handled < BACKLOG_MESSAGES_MAX) {
+          await (at % 2 === 0 ? queue : new_queue).send(account.sent + 1, { key: account.key });
+          account.sent += 1;
+        }
+        await delay(SEND_PAUSE_MS);
+      }
+    }),
+  );
+  const progress = async (): Promise<void> => {
+    const goals = accounts.map((account) => ({ account, goal: account.sent + STEP_MESSAGES }));
+    const isDone = (): boolean =>
+      out_of_order.length > 0 || goals.every(({ account, goal }) => account.handled >= goal);
+    await Promise.race([sending, until('each key has advanced', isDone)]);
+    t.deepEqual(out_of_order, []);
+  };
+  const roll = async (program: string): Promise<void> => {
+    for (const node of nodes) {
+      // One node of each round crashes, so that the other release also reads a log that was not closed.
+      await (node === nodes[1] ? node.kill() : node.stop());
+      node.program = program;
+      await node.start().ready();
+      await untilMembers(nodes);
+      await progress();
+    }
+  };
+
+  await progress();
+  await roll(PHXQUEUE);
+  await roll(released.program);
+  await roll(PHXQUEUE);
+  const level = async (): Promise<unknown> =>
+    (await request<{ stores: { feature_level: number }[] }>(nodes, 'GET', '/v1/cluster')).stores[0]?.feature_level;
+  await assertEventually(t, level, released_level);
+  const raise = (): Promise<unknown> => request(nodes, 'POST', '/v1/cluster/upgrade', {}).then(level);
+  await assertEventually(t, raise, FEATURE_LEVEL_MAX);
+  await progress();
+
+  is_sending = false;
+  await sending;
+  await assertEventually(t, () => accounts.filter(({ sent, handled }) => handled !== sent), []);
+  t.deepEqual(out_of_order, []);
+  const sent = accounts.reduce((sum, account) => sum + account.sent, 0);
+  like(t, await queue.info(), { sent }, 'no retry stored a message twice');
+}
+
+for (const { version, level } of SERVE_RELEASES) {
+  test.serial(
+    `a rolling upgrade from ${version}, a rollback and a second upgrade lose and reorder nothing`,
+    async (t) => {
+      await assertRolls(t, await loadRelease(t, version), level);
+    },
+  );
+}
+
+for (const is_upgraded of [false, true]) {
+  const other = is_upgraded ? 'this release at level 3' : 'release 0.3.0';
+  test.serial(`the restores of 0.3.0 need no confirmation, beside a store of ${other}`, async (t) => {
+    const { program } = await loadRelease(t, '0.3.0');
+    const cluster = await startCluster(t, { nodes: 0 });
+    let first = Object.assign(await cluster.newNode(), { program });
+    await first.start(['--self', first.address, '--peers', first.address]).ready();
+    const { sent } = await Orders.create(cluster);
+    const [of_one, of_two] = [join(cluster.folder, 'one'), join(cluster.folder, 'two')];
+    await cli(first, 'backup', 'create', of_one).succeeded();
+    await listNewStore(cluster);
+    const second = Object.assign(cluster.node(1), { program });
+    await startJoining(second, first).ready();
+    await untilStores([first], [1, 2]);
+    await cli(first, 'backup', 'create', of_two).succeeded();
+    if (is_upgraded) {
+      await second.stop();
+      await Object.assign(second, { program: PHXQUEUE }).start().ready();
+    }
+    for (const command of [
+      ['recover', first.data],
+      ['backup', 'restore', of_two, '--store', '1', '--rejoin'],
+      ['backup', 'restore', of_one, '--rejoin'],
+      ['backup', 'restore', of_one],
+    ]) {
+      await first.kill();
+      first = await cluster.newNode();
+      await writeFolder(first, ...command);
+      await (command.at(-1) === of_one ? first.start([]) : startJoining(first, second)).ready();
+      // A script sends one request as soon as the node is ready.
+      const reply = await fetch(`${first.url}/v1/queues/orders`);
+      like(t, await reply.json(), { groups: [{ ready: Object.keys(sent).length }] }, command.join(' '));
+    }
+  });
+}

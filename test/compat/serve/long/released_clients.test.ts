@@ -1,0 +1,83 @@
+/** A release's conformance cases pass with its clients on a new node, and with the new clients on its node. */
+import { join, resolve } from 'node:path';
+import test, { type ExecutionContext } from 'ava';
+import { build, type Plugin } from 'esbuild';
+import { HAS_PYTHON, PYTHON } from '../../../../harness/python.js';
+import { errorMessage } from '../../../../src/ts/errors.js';
+import { open } from '../../../sdk/client/fixture.js';
+import { scratchFolder } from '../../../support/folders.js';
+import { startCluster } from '../../../support/processes.js';
+import { Driver } from '../../../system/clients/driver.js';
+import { readCases, runCase } from '../../../system/clients/runner.js';
+import { CURRENT } from '../../deployment.js';
+import { loadRelease } from '../released_programs.js';
+
+/** Cases mostly wait, so several run at once. */
+const LANES = 10;
+const DRIVERS = join('test', 'clients', 'drivers');
+
+/** Returns the command of a driver that uses the client of the release in a folder. */
+type DriverCommand = (t: ExecutionContext, release: string) => Promise<string[]>;
+
+/** A build has no compiled tests, so this compiles the driver, and leads its imports to the built SDK. */
+const nodeDriver: DriverCommand = async (t, release) => {
+  const outfile = join(scratchFolder(t), 'driver.mjs');
+  const built_sdk: Plugin = {
+    name: 'built SDK',
+    setup: ({ onResolve }) =>
+      onResolve({ filter: /\/src\/ts\// }, ({ path }) => ({
+        path: resolve(release, 'dist', DRIVERS, path),
+        external: true,
+      })),
+  };
+  const entryPoints = [join(release, DRIVERS, 'node.ts')];
+  await build({ entryPoints, outfile, bundle: true, platform: 'node', format: 'esm', plugins: [built_sdk] });
+  return [process.execPath, outfile, 'stream'];
+};
+
+const pythonDriver: DriverCommand = async (_, release) => {
+  const path = `PYTHONPATH=${join(release, 'clients', 'python', 'src')}`;
+  return ['env', path, PYTHON, '-B', join(release, DRIVERS, 'python_sync.py')];
+};
+
+async function assertConforms(
+  t: ExecutionContext,
+  commandOf: DriverCommand,
+  version: '0.4.0' | '0.5.0',
+  released: 'client' | 'node',
+): Promise<void> {
+  const { folder, program } = await loadRelease(t, version);
+  const node = await (await startCluster(t, { nodes: 0 })).newNode();
+  if (released === 'node') node.program = program;
+  await node.start([]).ready();
+  const { url } = node;
+  const server = { url, client: await open(t, url, { transport: 'http' }) };
+  const driver = new Driver(await commandOf(t, released === 'client' ? folder : CURRENT));
+  t.teardown(() => driver.stop());
+  const cases = readCases(join(folder, 'test', 'clients', 'cases'));
+  t.true(cases.some(({ title }) => title.startsWith('workflows:')));
+  t.log(`${cases.length} cases`);
+  const failures: string[] = [];
+  const runLane = async (): Promise<void> => {
+    for (let next = cases.shift(); next !== undefined; next = cases.shift()) {
+      const { title } = next;
+      await runCase(server, driver, next).catch((error: unknown) => failures.push(`${title}: ${errorMessage(error)}`));
+    }
+  };
+  await Promise.all(Array.from({ length: LANES }, runLane));
+  t.deepEqual(failures, []);
+}
+
+for (const [client, commandOf, declare] of [
+  ['SDK', nodeDriver, test.serial],
+  ['Python client', pythonDriver, HAS_PYTHON ? test.serial : test.serial.skip],
+] as const) {
+  for (const version of ['0.4.0', '0.5.0'] as const) {
+    declare(`the ${client} of release ${version} passes its conformance cases on a new node`, (t) =>
+      assertConforms(t, commandOf, version, 'client'),
+    );
+  }
+  declare(`the new ${client} passes the conformance cases of release 0.5.0 on a node of that release`, (t) =>
+    assertConforms(t, commandOf, '0.5.0', 'node'),
+  );
+}

@@ -1,0 +1,373 @@
+/** Deliberate bugs in named queues. The simulator must catch each one, and must name the rule that it breaks. */
+import type { Mutant } from '../../support/mutants.js';
+
+const SCHEDULER = 'store/named/replicated/leases/lanes/scheduler.js';
+const OUTCOMES = 'store/named/replicated/leases/outcomes.js';
+const GROUP_CONTROL = 'store/named/replicated/leases/control/group_control.js';
+const RETURNS = 'store/named/replicated/leases/returns.js';
+
+const AGREED_CLOCK = 'paxos/clocks/agreed_clock.js';
+
+export const MUTANTS: readonly Mutant[] = [
+  {
+    name: 'a master follows its own clock',
+    violation: /expired early:/,
+    seeds: { sim_queues: 6 },
+    changes: [{ file: AGREED_CLOCK, from: "if (this.#source === 'own')", to: 'if (true)' }],
+  },
+  {
+    name: 'a master follows its own clock while no majority agrees',
+    violation: /delivered early:|dedup_id stored twice:/,
+    seeds: { sim_queues: 8 },
+    changes: [{ file: AGREED_CLOCK, from: 'this.#lacksNewPeers(now_ms)', to: 'true' }],
+  },
+  {
+    name: 'a master notices a step of its clock only at the next comparison',
+    violation: /dedup_id forgotten early:/,
+    seeds: { sim_queues: 6 },
+    changes: [
+      { file: AGREED_CLOCK, from: ' || Math.abs(wall_ms - now_ms - this.#own.first_offset_ms) > STEP_MS', to: '' },
+    ],
+  },
+  {
+    name: 'the catalog keeps no record of its changes',
+    violation: /change applied twice:/,
+    seeds: { sim_queues: 19 },
+    changes: [{ file: 'store/named/replicated/catalog/feature.js', from: 'changes.add(change);', to: '' }],
+  },
+  {
+    name: 'a partition keeps no record of a purge, replay, redrive or drop',
+    violation: /change applied twice: \w+(Group|Messages)/,
+    seeds: { sim_queues: 3 },
+    changes: [{ file: 'store/named/replicated/changes/records.js', from: 'this.add(done);', to: '' }],
+  },
+  {
+    name: 'an expired lease counts as acknowledged',
+    violation: /lost message:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'store/named/replicated/leases/settle.js',
+        from: 'unsettled.setState(leased, DeliveryState.WAITING);',
+        to: "group.settle(leased, 'acknowledged'); continue;",
+      },
+    ],
+  },
+  {
+    name: 'an extension does not move the deadline',
+    violation: /two leases of a message:/,
+    seeds: { sim_queues: 2 },
+    changes: [
+      { file: 'store/named/replicated/leases/settle.js', from: 'now.clock_ms + lease_ms', to: 'delivery.due_ms' },
+    ],
+  },
+  {
+    name: 'the clock of a new master is ahead, which ends the running leases',
+    violation: /two leases of a message:/,
+    seeds: { sim_queues: 15 },
+    changes: [
+      {
+        file: 'store/named/context.js',
+        from: 'applied(this.state(paxos_group).clock_ms, stamped_by)',
+        to: 'applied(this.state(paxos_group).clock_ms + 60_000, stamped_by)',
+      },
+    ],
+  },
+  {
+    name: 'a message may follow one of its key that another receive holds',
+    violation: /two leases of a key:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'store/named/replicated/leases/lanes/lane_group.js',
+        from: 'if (!this.unsettled.setSuccessor(key_hash, next) && next !== 0)',
+        to: 'if (next !== 0)',
+      },
+    ],
+  },
+  {
+    name: 'a message that waits for a retry does not block its key',
+    violation: /key out of order:/,
+    seeds: { sim_queues: 4 },
+    changes: [
+      {
+        file: 'store/named/replicated/leases/lanes/lane_group.js',
+        from: "if (to === 'ready')",
+        to: `const successor = to === 'backoff' ? this.unsettled.successorOf(delivery.ref.key_hash) : 0;
+          if (successor !== 0) this.unblocked(successor);
+          if (to === 'ready')`,
+      },
+    ],
+  },
+  {
+    name: 'the scheduler ignores priorities between tenants',
+    violation: /priority passed over:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: SCHEDULER, from: '(other.lane?.priority ?? 0) - (one.lane?.priority ?? 0) ||', to: '' }],
+  },
+  {
+    name: 'an urgent message overtakes an earlier one of its key',
+    violation: /key out of order:|two leases of a key:/,
+    seeds: { sim_queues: 3 },
+    changes: [
+      {
+        file: 'store/named/replicated/leases/lanes/lane_group.js',
+        from: 'if (!is_blocked)',
+        to: 'if (!is_blocked || lane % 16 === (9 ^ 4))',
+      },
+    ],
+  },
+  {
+    name: 'a tenant may have one message more in flight than its limit',
+    violation: /tenant concurrency exceeded:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: SCHEDULER, from: 'in_flight >= this.#concurrency', to: 'in_flight > this.#concurrency' }],
+  },
+  {
+    name: "a lease does not count against its tenant's rate",
+    violation: /tenant rate exceeded:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: SCHEDULER, from: 'if (this.#interval_ms > 0)', to: 'if (false)' }],
+  },
+  {
+    name: 'the tenant that was served last goes first',
+    violation: /tenant starved:/,
+    seeds: { sim_queues: 2 },
+    changes: [{ file: SCHEDULER, from: 'one.served - other.served ||\n', to: 'other.served - one.served ||\n' }],
+  },
+  {
+    name: 'a late ack is answered but not applied',
+    violation: /acknowledged message returned:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'store/named/replicated/leases/settle.js',
+        from: 'if (!isAcknowledgeable(delivery)',
+        to: 'if (delivery.state !== DeliveryState.IN_FLIGHT) return true; if (!isAcknowledgeable(delivery)',
+      },
+    ],
+  },
+  {
+    name: 'a dedup_id is compared only with those of the same send',
+    violation: /dedup_id (stored twice|forgotten early):/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'store/named/replicated/leases/append.js',
+        from: 'dedup.find(digest, wall_ms - settings.dedup_window_ms) ?? ',
+        to: '',
+      },
+    ],
+  },
+  {
+    name: "a partition ignores the producer's sequence numbers",
+    violation: /retried send stored twice:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: 'store/named/replicated/leases/append.js', from: 'cursorOf?.(sequence)', to: 'undefined' }],
+  },
+  {
+    name: 'a dead-letter queue forgets what its sources have forwarded',
+    violation: /dead letter stored twice:/,
+    seeds: { sim_queues: 8 },
+    changes: [
+      { file: 'store/named/replicated/leases/append.js', from: 'partition.sources.get(send.source)', to: 'undefined' },
+    ],
+  },
+  {
+    name: 'the forwarder removes waiting sends that were not in its batch',
+    violation: /send of an ack lost:/,
+    seeds: { sim_queues: 3 },
+    changes: [
+      {
+        file: 'store/named/replicated/forwarding/waiting_sends.js',
+        from: 'refs.removeBefore(number + 1)',
+        to: 'refs.clear()',
+      },
+    ],
+  },
+  {
+    name: 'a target forgets which waiting sends it has stored',
+    violation: /send of an ack stored twice:/,
+    seeds: { sim_queues: 2 },
+    changes: [
+      {
+        file: 'store/named/replicated/leases/append.js',
+        from: 'partition.sources.get(send.source)',
+        to: "(send.source.endsWith('/0') ? undefined : partition.sources.get(send.source))",
+      },
+    ],
+  },
+  {
+    name: 'the master sends the messages of an ack whose lease has ended',
+    violation: /send without its ack:/,
+    seeds: { sim_queues: 3 },
+    changes: [
+      {
+        file: 'store/named/master/forwarding/waiting_send_methods.js',
+        from: 'isOpen(index) && has_space',
+        to: 'has_space',
+      },
+      {
+        file: 'store/named/replicated/leases/settle.js',
+        from: 'return group.leases.endingOf(lease) === action;',
+        to: 'return group.leases.endingOf(lease) === action || (admitAck?.(index, undefined), false);',
+      },
+    ],
+  },
+  {
+    name: 'a receipt of an earlier delivery settles a later one',
+    violation: /stale receipt accepted:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      { file: 'store/named/replicated/leases/settle.js', from: 'delivery?.lease !== lease', to: '!delivery?.lease' },
+    ],
+  },
+  {
+    name: 'a message survives the expiry of its last lease',
+    violation: /too many attempts:/,
+    seeds: { sim_queues: 3 },
+    changes: [{ file: 'store/named/replicated/leases/settle.js', from: 'isExhausted(group, leased)', to: 'false' }],
+  },
+  {
+    name: 'a restored checkpoint forgets when messages were first received',
+    violation: /has a different snapshot/,
+    seeds: { sim_queues: 3 },
+    changes: [
+      {
+        file: 'store/named/replicated/leases/unsettled.js',
+        from: 'for (const row of this.#rows.decode(reader))',
+        to: 'for (const row of this.#rows.decode(reader)) if ((new Delivery(this.#rows, row).first_received_ms = 0) === 0)',
+      },
+    ],
+  },
+  {
+    name: 'a purged message counts as acknowledged',
+    violation: /false outcome:/,
+    seeds: { sim_queues: 5 },
+    changes: [
+      {
+        file: 'store/named/replicated/leases/status.js',
+        from: 'bulk[outcome].has(first.position)',
+        to: 'bulk[outcome].has(0)',
+      },
+    ],
+  },
+  {
+    name: 'an error is recorded under the next attempt',
+    violation: /false errors:/,
+    seeds: { sim_queues: 3 },
+    changes: [{ file: OUTCOMES, from: 'attempt: row.attempt,', to: 'attempt: row.attempt + 1,' }],
+  },
+  {
+    name: 'the result of a first attempt is not kept',
+    violation: /result lost or changed:/,
+    seeds: { sim_queues: 2 },
+    changes: [{ file: OUTCOMES, from: ' || result.note !== ResultNote.NONE', to: '' }],
+  },
+  {
+    name: "a message that leaves the history takes the next one's result with it",
+    violation: /result lost or changed:/,
+    seeds: { sim_queues: 5 },
+    changes: [{ file: OUTCOMES, from: 'table.remove(id);', to: 'table.remove(id); table.remove(id + 1);' }],
+  },
+  {
+    name: 'a queue forgets which dead letters have come back',
+    violation: /returned twice:/,
+    seeds: { sim_queues: 3 },
+    changes: [
+      {
+        file: 'store/named/replicated/leases/append.js',
+        from: 'partition.sources.get(send.source)',
+        to: '(send.returned ? undefined : partition.sources.get(send.source))',
+      },
+    ],
+  },
+  {
+    name: 'a dead letter that is returned also stays in the dead-letter queue',
+    violation: /returned twice:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: RETURNS, from: 'partition.cancel(id);', to: 'if (id % 2 === 0) partition.cancel(id);' }],
+  },
+  {
+    name: 'a finished return also removes the returns that have not been sent',
+    violation: /lost on the way back:/,
+    seeds: { sim_queues: 2 },
+    changes: [{ file: RETURNS, from: ' && ref.position < command.sent_before', to: '' }],
+  },
+  {
+    name: 'a run is sent by one command, and its schedule advanced by the next',
+    violation: /run sent twice:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'store/named/master/schedules/run_sender.js',
+        from: 'await this.#send(partition, schedule, command);',
+        to: `await this.#send(partition, schedule, { ...command, next_ms: due_ms, run: { ...run, missed: 0 } });
+          await this.#context.apply(targetOf(partition), 'schedule', { ...command, run: { due_ms, missed } });`,
+      },
+    ],
+  },
+  {
+    name: 'a run applies although its schedule has advanced',
+    test_file: 'test/store/named/schedules/runs.test.js',
+    changes: [
+      { file: 'store/named/replicated/schedules/apply.js', from: 'run.due_ms !== schedule.next_ms', to: 'false' },
+    ],
+  },
+  {
+    name: 'a run that a full queue refuses is not counted',
+    violation: /runs not accounted for:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: 'store/named/master/schedules/run_sender.js', from: 'missed + 1', to: 'missed' }],
+  },
+  {
+    name: 'an aborted message is retried after a nack or an expiry',
+    violation: /aborted message started:/,
+    seeds: { sim_queues: 2 },
+    changes: [{ file: GROUP_CONTROL, from: 'ids.push(each.id);', to: 'continue;' }],
+  },
+  {
+    name: 'the late ack of an aborted message is answered, but its sends are dropped',
+    violation: /ack lost:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      { file: 'store/named/replicated/leases/settle.js', from: 'admitAck?.(index, undefined) === false', to: 'false' },
+    ],
+  },
+  {
+    name: 'a replacement ends the new message together with the old one',
+    violation: /update never ran:/,
+    seeds: { sim_queues: 3 },
+    changes: [
+      {
+        file: 'store/named/replicated/leases/append.js',
+        from: 'replaced.push(earlier.id);',
+        to: 'replaced.push(earlier.id, id);',
+      },
+    ],
+  },
+  {
+    name: 'a group may have one message more in flight than its concurrency',
+    violation: /(?<!tenant )concurrency exceeded:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'store/named/replicated/leases/lanes/lane_group.js',
+        from: 'group_id) - this.unsettled.taken_slots',
+        to: 'group_id) + 1 - this.unsettled.taken_slots',
+      },
+    ],
+  },
+  {
+    name: "a master takes a subscription's limit as further credit",
+    violation: /limit exceeded:/,
+    seeds: { sim_queues: 3 },
+    changes: [
+      {
+        file: 'store/named/master/subscriptions/subscription.js',
+        from: 'this.#limit - this.#delivered',
+        to: 'this.#limit',
+      },
+    ],
+  },
+];

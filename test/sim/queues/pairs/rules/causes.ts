@@ -1,0 +1,191 @@
+/** Nothing ends or repeats without a cause, and every operation has the effect that the manual gives it. */
+import { hasFeature } from '../../../../../src/ts/common/feature_levels.js';
+import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
+import { tenantOf } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
+import type { Operation } from '../coverage.js';
+import type { Change, Observer } from '../observer.js';
+import { describe, type Job, messageOf, placeOf } from '../view.js';
+
+/** A reason for a job to end. Work that takes several commands, or that a limit may refuse, is not `certain`. */
+interface Cause {
+  readonly operation: Operation;
+  readonly outcome: string;
+  readonly certain: boolean;
+}
+
+/** Whether a command is for the group of a job. */
+export function isFor({ command }: Change, { group }: Job): boolean {
+  return command.group_id === 0 || command.group_id === group.entry.group_id;
+}
+
+/** Whether a command is a replay that covers a job. */
+export function replays(change: Change, job: Job): boolean {
+  const { status, is_aborted, group, partition } = job;
+  const { replay } = change.command;
+  // The command may first convert a partition of level 2, which returns the groups' redriven messages to the table.
+  const original = job.original ?? change.after.get(job.name)?.original;
+  if (!replay || !isFor(change, job) || !original || original.time_ms < replay.since_ms) return false;
+  if (change.now.level < 4 && partition.shared?.redriven.has(original.position)) return false;
+  // A new group inherits the aborts that were for all groups.
+  return !is_aborted && status?.outcome !== 'replaced' && !group.control?.aborted.has(original.position);
+}
+
+/** Why a command may end an open job. */
+export function causesOfEnd(change: Change, job: Job, { facts, contents }: Observer): Cause[] {
+  const { command, now, partition, stored } = change;
+  const { id, status, content, copies, group } = job;
+  const causes: Cause[] = [];
+  const add = (applies: unknown, operation: Operation, outcome: string, certain = false): void => {
+    if (applies)
+      causes.push({ operation, outcome: job.is_aborted && operation !== 'ack' ? 'aborted' : outcome, certain });
+  };
+  if (!isFor(change, job) || status === undefined) return causes;
+  const settlement = (command.settle ?? command.ack_with_sends)?.settlement;
+  const action = settlement?.leases.includes(job.lease) ? settlement.action : undefined;
+  const is_running = status.state === 'in_flight';
+  const has_timed_out = is_running && (status.due_ms ?? 0) <= now.clock_ms;
+  const is_last = status.ref.attempts >= group.settings.max_attempts;
+  add(action === SettleAction.ACK, 'ack', 'acknowledged', is_running);
+  add(
+    action === SettleAction.NACK && is_running && (settlement?.dead || is_last),
+    'dead letter',
+    'dead_lettered',
+    true,
+  );
+  add(has_timed_out && is_last, 'dead letter', 'dead_lettered');
+  const { purge, purge_matching: filter } = command;
+  const matches =
+    filter?.tenant_hash === tenantOf(status.ref.lane) && [0, status.ref.key_hash].includes(filter.key_hash);
+  const covers_delayed = partition.groups.size === 1 || hasFeature(now.level, 'purge_of_delayed');
+  add((purge || matches) && (job.is_due || covers_delayed), 'purge', 'purged', !filter);
+  add(command.cancel === id, 'cancel', 'purged', true);
+  add(command.returns?.take.includes(id) && !is_running, 'redrive', 'purged');
+  add(command.abort?.id === id && !is_running, 'abort', 'aborted', true);
+  add(job.is_aborted || (command.abort_children?.ids.includes(id) && !is_running), 'abort', 'aborted');
+  const has_successor = content.series !== '' && [...stored.values()].some(({ series }) => series === content.series);
+  add(
+    has_successor && !facts.last('leased', messageOf(job)),
+    'replace',
+    'replaced',
+    has_successor && isNewest(change, job, contents),
+  );
+  const { retention_ms } = partition.settings;
+  // A workflow that has woken has the time of that, but its retention counts from its send.
+  const aging = job.journal.length > 0 && job.original ? [job.original, ...copies] : copies;
+  add(
+    command.tick && retention_ms > 0 && aging.some(({ time_ms }) => time_ms + retention_ms <= now.wall_ms),
+    'expiry',
+    'expired',
+  );
+  return causes;
+}
+
+/** Compares each job before and after a command. */
+export function checkCauses(change: Change, observer: Observer): void {
+  const { before, after, partition, command, stored } = change;
+  for (const [name, was] of before) {
+    if (!partition.groups.has(was.group.entry.group_id)) continue;
+    const is = after.get(name);
+    if (was.is_open) checkEnd(change, was, is, observer);
+    else checkSettled(change, was, is, observer);
+    checkRepeat(change, was, is, observer);
+    if (command.cancel === was.id) observer.check(!is?.status, 'a cancelled message has no status', was);
+    if (command.abort?.id === was.id && isFor(change, was) && was.is_open)
+      observer.check(is?.is_aborted, 'an abort marks its message', was);
+    if (command.move === undefined) continue;
+    observer.check(describe(was) === describe(is), 'a move changes no message', was);
+    if (command.move.step === 'activate' && was.partition.queue_id !== partition.queue_id) observer.meet('move', was);
+  }
+  for (const [name, is] of after) {
+    if (returns(change, is)) observer.facts.add('leased', messageOf(is));
+    if (before.has(name) || command.install || command.returns) continue;
+    const is_new = stored.has(is.id) && !command.send?.returned;
+    if (is_new) observer.check(is.is_open || is.status?.outcome === 'replaced', 'every group gets a new message', is);
+    else if (replays(change, is)) observer.check(is.is_open, 'a replay delivers its message', is);
+    else observer.check(!is.is_open || returns(change, is), 'nothing repeats without a cause', is);
+  }
+}
+
+function checkEnd(change: Change, was: Job, is: Job | undefined, observer: Observer): void {
+  const causes = causesOfEnd(change, was, observer);
+  if (is?.is_open) {
+    // A worker settles only one of the copies that a redrive and a replay have left.
+    const has_copy = is.copies.length < was.copies.length && !change.command.purge;
+    for (const { operation, certain } of causes)
+      observer.check(!certain || has_copy, `${operation} ends its message`, was);
+    return;
+  }
+  observer.check(causes.length > 0, 'nothing ends without a cause', was);
+  const shown = is?.status?.outcome ?? 'unknown';
+  // If a second copy is discarded, the status may keep the outcome of the first.
+  const is_copy =
+    was.partition.shared?.first_copies.hasCopy(was.id) || was.copies[0]?.position !== was.original?.position;
+  const cause = causes.find(
+    ({ outcome }) =>
+      outcome === shown ||
+      shown === 'unknown' ||
+      is?.dead_letters ||
+      (is_copy && ['purged', 'expired'].includes(outcome)),
+  );
+  observer.check(cause, 'the outcome names the cause', is ?? was);
+  if (cause === undefined) return;
+  // No message that has sent something can be replaced, but its replacement can be a waiting send.
+  observer.meet(
+    cause.outcome === 'aborted' ? 'abort' : cause.operation,
+    was,
+    change.command.send?.source ? 'waiting sends' : undefined,
+  );
+  if (cause.outcome === 'aborted') observer.facts.add('aborted_lease', was.name, was.lease);
+}
+
+function checkSettled(change: Change, was: Job, is: Job | undefined, observer: Observer): void {
+  const [earlier, outcome] = [was.status?.outcome, is?.status?.outcome];
+  if (earlier === outcome || outcome === undefined || outcome === 'unknown' || was.dead_letters > 0) return;
+  // Once the original has left the history, the status is that of a redriven copy.
+  if (was.original?.position !== is?.original?.position) return;
+  const settlement = (change.command.settle ?? change.command.ack_with_sends)?.settlement;
+  const is_late_ack =
+    outcome === 'acknowledged' &&
+    observer.facts.all('aborted_lease', was.name).some((lease) => settlement?.leases.includes(Number(lease)));
+  // A replacement also reaches the groups that have purged or skipped the message.
+  observer.check(
+    is_late_ack || (outcome === 'replaced' && !observer.facts.last('leased', messageOf(was))),
+    'an outcome stays',
+    `${was.name} was ${earlier}, and is ${outcome}`,
+  );
+}
+
+function checkRepeat(change: Change, was: Job, is: Job | undefined, observer: Observer): void {
+  const { dead_letters, cancel, returns: taking } = change.command;
+  const has_left = (is?.dead_letters ?? 0) < was.dead_letters;
+  const is_selected =
+    dead_letters && isFor(change, was) && (dead_letters.before > 0 || dead_letters.ids.includes(was.id));
+  observer.check(
+    !has_left || is_selected || cancel === was.id || taking?.take.includes(was.id),
+    'a dead letter stays',
+    was,
+  );
+  const is_redriven =
+    (has_left && dead_letters?.redrive) || (returns(change, was) && was.status?.outcome !== 'replaced');
+
+  const has_grown = (is?.is_open && !was.is_open) || (was.is_due && (is?.copies.length ?? 0) > was.copies.length);
+  if (is_redriven || replays(change, was)) {
+    const operation = is_redriven ? 'redrive' : 'replay';
+    observer.check(is?.is_open, `a ${operation} delivers its message`, was);
+    if (has_grown || was.status?.state !== is?.status?.state) observer.meet(operation, was);
+  } else observer.check(!has_grown, 'nothing repeats without a cause', was);
+}
+
+/** Whether a command brings a job back from the dead-letter queue. */
+function returns({ command: { send }, stored }: Change, { id, group }: Job): boolean {
+  const { ids = [], group_ids = [] } = send?.returned ?? {};
+  return stored.has(id) && ids.some((each, at) => each === id && group_ids[at] === group.entry.group_id);
+}
+
+/** Whether a job was the last of its series before a command. */
+function isNewest({ stored, partition }: Change, { content }: Job, contents: Observer['contents']): boolean {
+  const series = [...contents].filter(
+    ([name, each]) => name.startsWith(placeOf(partition)) && each.series === content.series,
+  );
+  return series.findLast(([, each]) => ![...stored.values()].includes(each))?.[1] === content;
+}

@@ -1,0 +1,84 @@
+/** Deliberate bugs in workflows. The simulator must name the rule that each one breaks. */
+import type { Mutant } from '../../../support/mutants.js';
+
+const FOLDER = 'store/named/replicated/workflows';
+const [STEPS, SPAWNS, WAITS] = [`${FOLDER}/steps.js`, `${FOLDER}/spawns.js`, `${FOLDER}/waits.js`];
+const RESTORES = 'test/sim/queues/workflows/restores.test.js';
+
+export const WORKFLOW_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'the last value of a step wins',
+    violation: /step changed:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      { file: STEPS, from: 'if (!earlier.is_open ||', to: 'if ((!earlier.is_open && kind !== StepKind.run) ||' },
+    ],
+  },
+  {
+    name: 'a spawn stores the messages of an earlier part again',
+    violation: /child stored twice:/,
+    seeds: { sim_queues: 2 },
+    changes: [{ file: STEPS, from: 'command.sends.slice(stored - first_index)', to: 'command.sends' }],
+  },
+  {
+    name: 'a spawn drops the send of its third child',
+    violation: /child never stored:/,
+    seeds: { sim_queues: 2 },
+    changes: [
+      {
+        file: SPAWNS,
+        from: 'journal.parent ||= first_number;',
+        to: "waiting_sends.drop({ queue: '', numbers: [first_number + 2] }); journal.parent ||= first_number;",
+      },
+    ],
+  },
+  {
+    name: 'the outcome of a child in any group counts',
+    violation: /join ended early:/,
+    seeds: { sim_queues: 2 },
+    changes: [
+      {
+        file: 'store/named/replicated/workflows/state.js',
+        from: 'child?.group_id === group.entry.group_id',
+        to: 'child !== undefined',
+      },
+    ],
+  },
+  {
+    name: 'a repeated join counts the children again',
+    violation: /join ended twice:/,
+    seeds: { sim_queues: 4 },
+    changes: [
+      { file: WAITS, from: 'if (finished.length > 0)', to: 'if (finished.length > 0 && kind !== StepKind.join)' },
+    ],
+  },
+  {
+    name: 'a last child that fails does not wake its parent',
+    violation: /join never ended:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: SPAWNS, from: 'if (endsWait(', to: 'if (!failed && endsWait(' }],
+  },
+  {
+    name: 'a wait ignores a signal that came before it',
+    violation: /signal lost:/,
+    seeds: { sim_queues: 2 },
+    changes: [{ file: WAITS, from: 'isUnread(each) &&', to: '(entry || is_any) && isUnread(each) &&' }],
+  },
+  {
+    name: 'a restore leaves out the outcomes of children between its cuts',
+    test_file: RESTORES,
+    changes: [{ file: 'store/backup/two_cuts.js', from: 'content.children_ended ?? ', to: '' }],
+  },
+  {
+    name: 'a restore leaves out the signals between its cuts',
+    test_file: RESTORES,
+    changes: [{ file: 'store/backup/two_cuts.js', from: ' ?? content.signal', to: '' }],
+  },
+  {
+    name: 'a restored partition repeats the numbers of its children',
+    test_file: RESTORES,
+    changes: [
+      { file: 'store/named/replicated/forwarding/waiting_sends.js', from: 'this.#owner.end_position', to: '0' },
+    ],
+  },
+];

@@ -1,0 +1,163 @@
+/** Runs a campaign: a range of seeds, spread over several worker processes. */
+import { type ChildProcess, fork } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { optimizationOption } from '../../../src/ts/ops/early_optimization.js';
+import type { Job, Report } from './jobs.js';
+
+/** Seeds that are multiples of this number run twice, on any worker. Both runs must produce the same trace. */
+export const REPLAY_EVERY = 50;
+
+/** How long a test waits for the next seed. A limit on all seeds together would depend on the machine's speed. */
+export const SEED_TIMEOUT_MS = 10 * 60_000;
+
+/** A worker's functions run this many times as long as usual before V8 optimizes them. */
+const OPTIMIZATION_DELAY_FACTOR = 8;
+
+/** The seeds to run, and callbacks for their results. */
+export interface CampaignOptions {
+  /**
+   * The module of the worker processes, which chooses the scenario.
+   * @default worker.ts of this folder
+   */
+  readonly worker?: URL;
+  readonly from: number;
+  readonly count: number;
+  readonly faults_ms: number;
+  readonly processes: number;
+  /**
+   * Whether some seeds run twice, as `REPLAY_EVERY` says.
+   * @default true
+   */
+  readonly replays?: boolean;
+  /** Stops after the first failure. */
+  readonly bail: boolean;
+  readonly onFailure: (seed: number, message: string) => void;
+  readonly onProgress: (done: number, failed: number) => void;
+}
+
+/** Totals over the seeds of a campaign. */
+export interface CampaignResult {
+  readonly seeds: number;
+  readonly failed: number;
+  readonly replayed: number;
+  readonly events: number;
+  readonly acknowledged: number;
+  readonly simulated_ms: number;
+  /** Trace hashes by seed. */
+  readonly hashes: ReadonlyMap<number, string>;
+  /** How often each rare code path was taken, by its label in rare_paths.ts. */
+  readonly reached: ReadonlyMap<string, number>;
+}
+
+/** Runs the seeds. A failing seed is reported through `onFailure` and does not reject the promise. */
+export function runCampaign(options: CampaignOptions): Promise<CampaignResult> {
+  return new Campaign(options).run();
+}
+
+class Campaign {
+  readonly #options: CampaignOptions;
+  readonly #jobs: Job[] = [];
+  readonly #hashes = new Map<number, string>();
+  readonly #reached = new Map<string, number>();
+  #seeds = 0;
+  #failed = 0;
+  #replayed = 0;
+  #events = 0;
+  #acknowledged = 0;
+  #simulated_ms = 0;
+
+  constructor(options: CampaignOptions) {
+    this.#options = options;
+    const { from, count, faults_ms, replays = true } = options;
+    for (let seed = from; seed < from + count; seed += 1) {
+      this.#jobs.push({ seed, faults_ms });
+      if (replays && seed % REPLAY_EVERY === 0) this.#jobs.push({ seed, faults_ms });
+    }
+  }
+
+  async run(): Promise<CampaignResult> {
+    const processes = Math.min(this.#options.processes, this.#jobs.length);
+    await Promise.all(Array.from({ length: processes }, () => this.#work()));
+    return {
+      seeds: this.#seeds,
+      failed: this.#failed,
+      replayed: this.#replayed,
+      events: this.#events,
+      acknowledged: this.#acknowledged,
+      simulated_ms: this.#simulated_ms,
+      hashes: this.#hashes,
+      reached: this.#reached,
+    };
+  }
+
+  async #work(): Promise<void> {
+    const worker = fileURLToPath(this.#options.worker ?? new URL('worker.js', import.meta.url));
+    const child = fork(worker, { execArgv: [...workerFlags(), ...process.execArgv] });
+    try {
+      for (let job = this.#jobs.shift(); job !== undefined; job = this.#jobs.shift()) {
+        const report = await runJob(child, job);
+        this.#recordReport(report);
+        if (report.failure !== null && (this.#options.bail || child.exitCode !== null)) this.#jobs.length = 0;
+      }
+    } finally {
+      child.kill();
+    }
+  }
+
+  #recordReport(report: Report): void {
+    const { seed } = report;
+    if (report.failure !== null) {
+      this.#fail(seed, report.failure);
+      this.#seeds += 1;
+      return;
+    }
+    const { result, reached } = report;
+    const known = this.#hashes.get(seed);
+    if (known !== undefined) {
+      this.#replayed += 1;
+      if (known !== result.trace_hash) this.#fail(seed, 'two runs of the seed produced different traces');
+      return;
+    }
+    this.#hashes.set(seed, result.trace_hash);
+    this.#seeds += 1;
+    this.#events += result.events;
+    this.#acknowledged += result.acknowledged;
+    this.#simulated_ms += result.simulated_ms;
+    for (const [name, times] of reached) this.#reached.set(name, (this.#reached.get(name) ?? 0) + times);
+    this.#options.onProgress(this.#seeds, this.#failed);
+  }
+
+  #fail(seed: number, message: string): void {
+    this.#failed += 1;
+    this.#options.onFailure(seed, message);
+  }
+}
+
+/**
+ * The V8 flags of a worker. A seed spreads its time over thousands of functions and allocates hundreds of megabytes.
+ * With the defaults, the threads of the compiler and the garbage collector use a quarter to half of the CPU time.
+ */
+function workerFlags(): string[] {
+  const option = optimizationOption(process.versions.v8);
+  return [
+    '--min-semi-space-size=64',
+    '--max-semi-space-size=64',
+    '--initial-old-space-size=256',
+    '--no-parallel-scavenge',
+    ...(option === undefined ? [] : [`${option.name}=${option.usual * OPTIMIZATION_DELAY_FACTOR}`]),
+  ];
+}
+
+function runJob(child: ChildProcess, job: Job): Promise<Report> {
+  return new Promise((resolve) => {
+    const onExit = (code: number | null, signal: string | null): void => {
+      resolve({ seed: job.seed, failure: `the worker process exited with ${code ?? signal}` });
+    };
+    child.once('exit', onExit);
+    child.once('message', (report: Report) => {
+      child.off('exit', onExit);
+      resolve(report);
+    });
+    child.send(job);
+  });
+}

@@ -1,0 +1,17 @@
+/** What push.test.ts shares with its long cases. */
+import type { ExecutionContext } from 'ava';
+import { startVirtual } from '../../support/virtual_store.js';
+
+export const SECRET = `whsec_${'A'.repeat(32)}`;
+export const credentials = { headers: [{ name: 'x-token', value: 'hidden-value' }] };
+export const PUSH = { url: 'http://127.0.0.1:1/', concurrency: 1, timeout_ms: 1, credentials };
+
+export async function start(t: ExecutionContext, level = 3) {
+  const virtual = startVirtual(t);
+  const { store, client, run } = virtual;
+  store.log.level = level;
+  await run(client.catalog.createQueue('jobs'));
+  const setPush = (fields: object = {}, queue = 'jobs', group = 'default') =>
+    run(client.catalog.setPush({ queue, group, push: { ...PUSH, ...fields }, random_secret: SECRET }));
+  return { ...virtual, setPush };
+}

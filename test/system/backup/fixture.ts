@@ -1,0 +1,142 @@
+/** Helpers of the backup tests: the commands of the runbook, and requests with an API key. */
+import { readFileSync } from 'node:fs';
+import { dirname, resolve } from 'node:path';
+import type { ServeProcess } from '../../../harness/serve_cluster.js';
+import { assert } from '../../../src/ts/errors.js';
+import { Transport } from '../../../src/ts/sdk/transport/transport.js';
+import { PHXQUEUE, Run, type RunOptions } from '../../support/processes.js';
+import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
+
+/** A backup of version 1. Its queue `orders` has the messages that `sample.test.ts` lists. */
+export const SAMPLE = resolve('test/fixtures/backup_v1/sample.backup');
+const SHOWN_CLUSTER_ID = '01b93a2f6d00c41e77a9';
+
+/** A command of the runbook. */
+export interface Step {
+  /** The machine in the prompt; empty if it does not matter. */
+  readonly machine: string;
+  readonly command: string;
+  readonly output: string;
+}
+
+/** The commands in one section of a page about backups. */
+export function runbook(heading: string, page = 'docs/operations/backup.md'): Step[] {
+  const sections = readFileSync(page, 'utf8').split(/^## /m);
+  const section = sections.find((text) => text.startsWith(`${heading}\n`)) ?? '';
+  const sessions = [...section.matchAll(/^```console\n(.*?)^```/gms)].map(([, text]) => text).join('');
+  const steps = [...sessions.matchAll(/^(\w*)\$ (.+)\n((?:(?!\w*\$ ).*\n)*)/gm)];
+  assert(steps.length > 0, `the section "${heading}" has commands`);
+  return steps.map(([, machine = '', command = '', output = '']) => ({ machine, command, output }));
+}
+
+/** Runs the commands of the runbook in a shell, with the cluster id that an earlier one has printed. */
+export class Operator {
+  cluster_id = '';
+
+  start(command: string, { env, ...options }: RunOptions = {}): Run {
+    const PATH = `${dirname(PHXQUEUE)}:${process.env['PATH']}`;
+    const line = `exec ${command.replace(SHOWN_CLUSTER_ID, this.cluster_id)}`;
+    return new Run('sh', ['-c', line], { env: { PATH, ...env }, ...options });
+  }
+
+  async run(command: string, options?: RunOptions): Promise<Run> {
+    const run = await this.start(command, options).succeeded();
+    this.cluster_id = /--cluster-id (\w+)/.exec(run.stdout)?.[1] ?? this.cluster_id;
+    return run;
+  }
+}
+
+/** A message as `receive` returns it. */
+export interface Received {
+  readonly id: string;
+  readonly receipt: string;
+  readonly key: string;
+  readonly body: string;
+  readonly attempt: number;
+}
+
+/** Calls the HTTP API of some nodes, and repeats each request until one of them answers. */
+export class Api {
+  readonly #transport: Transport;
+  #receives = 0;
+
+  constructor(nodes: readonly Pick<ServeProcess, 'url'>[], apiKey?: string) {
+    this.#transport = new Transport(
+      nodes.map(({ url }) => url),
+      { apiKey, timeoutMs: TEST_TIMEOUT_MS },
+    );
+  }
+
+  /** `path` is below /v1/queues/. */
+  call<Reply>(method: string, path: string, body?: object): Promise<Reply> {
+    return this.#transport.request<Reply>(method, `/v1/queues/${path}`, { body, repeatable: true });
+  }
+
+  /** Sends messages whose key is the first letter of their body and whose `dedup_id` is the body. Returns their ids. */
+  async send(queue: string, ...bodies: string[]): Promise<string[]> {
+    const messages = bodies.map((body) => ({ body, key: body.slice(0, 1), dedup_id: body }));
+    let ids: string[] = [];
+    await until('the messages are stored', async () => {
+      const { results } = await this.call<{ results: { id?: string }[] }>('POST', `${queue}/messages`, { messages });
+      ids = results.flatMap(({ id }) => id ?? []);
+      return ids.length === bodies.length;
+    });
+    return ids;
+  }
+
+  async receive(queue: string, fields: object = {}): Promise<Received[]> {
+    this.#receives += 1;
+    const body = { max: 1_000, request_id: `${process.hrtime.bigint()}-${this.#receives}`, ...fields };
+    return (await this.call<{ messages: Received[] }>('POST', `${queue}/receive`, body)).messages;
+  }
+
+  /** Leases all ready messages. One receive does not reach every partition. */
+  async receiveAll(queue: string): Promise<Received[]> {
+    const messages: Received[] = [];
+    await until('all messages are leased', async () => {
+      messages.push(...(await this.receive(queue, { lease_ms: 600_000 })));
+      return (await this.counts(queue)).ready === 0;
+    });
+    return messages;
+  }
+
+  /** Resolves to `ok` or the error code of each message. */
+  async settle(queue: string, action: string, messages: readonly Received[], fields: object = {}): Promise<string[]> {
+    if (messages.length === 0) return [];
+    const body = { receipts: messages.map(({ receipt }) => receipt), ...fields };
+    const { results } = await this.call<{ results: { error?: { code: string } }[] }>(
+      'POST',
+      `${queue}/${action}`,
+      body,
+    );
+    return results.map(({ error }) => error?.code ?? 'ok');
+  }
+
+  async counts(queue: string): Promise<Record<'ready' | 'in_flight' | 'delayed' | 'dead', number>> {
+    const [group] = (await this.call<{ groups: Awaited<ReturnType<Api['counts']>>[] }>('GET', queue)).groups;
+    assert(group !== undefined, 'the queue has a group');
+    return group;
+  }
+
+  /** Consumes until nothing is ready. Resolves to the messages in the order of their delivery. */
+  async drain(queue: string): Promise<Received[]> {
+    const drained: Received[] = [];
+    await until(`${queue} is empty`, async () => {
+      const messages = await this.receive(queue, { per_key: 250 });
+      drained.push(...messages);
+      await this.settle(queue, 'ack', messages);
+      const { ready, in_flight } = await this.counts(queue);
+      return ready + in_flight === 0;
+    });
+    return drained;
+  }
+
+  close(): void {
+    this.#transport.close();
+  }
+}
+
+/** The bodies of messages. */
+export function bodiesOf(messages: readonly { readonly body: string }[]): string[] {
+  return messages.map(({ body }) => body);
+}

@@ -1,0 +1,18 @@
+/** Runs campaigns, and shows that they can fail. `PHXQUEUE_TEST_FAULTS` changes the length of each long one. */
+import test from 'ava';
+import { mutatedFiles } from '../../support/mutants.js';
+import { campaign, campaignTest, IGNORED_LEASE } from './campaign_setup.js';
+
+campaignTest(
+  test.serial,
+  'three nodes keep their guarantees through partitions, a power cut, disk faults and a wrong clock',
+  async (t) => {
+    const { violations, effects } = await campaign(t, ['--short']);
+    t.deepEqual(violations, []);
+    t.true((effects['packets dropped'] ?? 0) > 0, 'the partitions have dropped packets');
+  },
+);
+
+test('the mutant of the lease applies to the compiled code', (t) => {
+  t.notThrows(() => mutatedFiles(IGNORED_LEASE));
+});

@@ -1,0 +1,57 @@
+/** Runs campaigns, and shows that they can fail. `PHXQUEUE_TEST_FAULTS` changes the length of each long one. */
+import { join } from 'node:path';
+import test, { type ExecutionContext } from 'ava';
+import { POSTGRES } from '../../../../harness/postgres.js';
+import { HAS_PYTHON } from '../../../../harness/python.js';
+import { releaseBuild } from '../../../compat/release_build.js';
+import { scratchFolder } from '../../../support/folders.js';
+import { copyProject } from '../../../support/mutants.js';
+import { campaign, campaignTest, IGNORED_LEASE, TIMEOUT_MS } from '../campaign_setup.js';
+
+const FAULTS = process.env['PHXQUEUE_TEST_FAULTS'] ?? '100';
+
+/** Runs a campaign that must fail, and deletes its logs. */
+async function violations(t: ExecutionContext, args: readonly string[]): Promise<string> {
+  return (await campaign(t, ['--short', ...args], { TMPDIR: scratchFolder(t) })).violations.join('\n');
+}
+
+async function assertClean(t: ExecutionContext, args: readonly string[]): Promise<void> {
+  const report = await campaign(t, ['--faults', FAULTS, ...args]);
+  t.log(JSON.stringify(report, null, 1));
+  t.deepEqual(report.violations, []);
+  t.deepEqual(report.logged_errors, []);
+}
+
+// The long campaign has parts, because two cores cannot carry all workloads at once.
+campaignTest(test.serial, `one store keeps its guarantees through an upgrade and ${FAULTS} faults`, async (t) => {
+  t.timeout(TIMEOUT_MS);
+  const released = join(await releaseBuild('0.4.0'), 'bin', 'phxqueue');
+  const workloads = ['dead_letter_queue', 'sagas', 'priorities'];
+  await assertClean(t, ['--one-store', '--upgrade-from', released, '--workloads', ...workloads]);
+});
+
+campaignTest(test.serial, `orders, deduplication and delays keep their guarantees through ${FAULTS} faults`, (t) =>
+  assertClean(t, ['--one-store', '--workloads', 'orders', 'dedup', 'delays']),
+);
+
+campaignTest(
+  test.serial,
+  `moves, backups, the outbox and Python keep their guarantees through ${FAULTS} faults`,
+  (t) => {
+    const optional = [...(POSTGRES === undefined ? [] : ['payments']), ...(HAS_PYTHON ? ['python_sends'] : [])];
+    return assertClean(t, ['--small-second-store', '--workloads', 'backups', 'moves', ...optional]);
+  },
+);
+
+campaignTest(test.serial, 'a campaign catches a log that skips its sync', async (t) => {
+  // The kernel may write some data back by itself. The nodes then notice their loss, and refuse to vote.
+  t.regex(
+    await violations(t, ['--skip-syncs', '--faults', '3', '--kinds', 'power cut of all nodes']),
+    /probe.* is (?:lost|missing)|voters have empty, stale or damaged data folders/,
+  );
+});
+
+campaignTest(test.serial, 'a campaign catches a master that ignores its lease', async (t) => {
+  const program = join(copyProject(t, IGNORED_LEASE), 'bin', 'phxqueue');
+  t.regex(await violations(t, ['--program', program, '--faults', '30', '--kinds', 'isolated node']), /stale read/);
+});

@@ -1,0 +1,32 @@
+/** What commands.test.ts shares with its long cases. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { ExecutionContext } from 'ava';
+import { withPreloads } from '../../../../harness/server_process.js';
+import { shareGateway } from '../../../gateway/fixture.js';
+import { scratchFolder } from '../../../support/folders.js';
+import { PHXQUEUE, Run, type RunOptions } from '../../../support/processes.js';
+
+export const api = shareGateway();
+export const MIB = 1024 * 1024;
+
+/** Starts a command whose arguments have no spaces. */
+export function start(line: string, { env, ...options }: RunOptions = {}): Run {
+  return new Run(PHXQUEUE, line.split(' '), { env: { PHXQUEUE_URL: api.url, ...env }, ...options });
+}
+
+export const cli = (line: string, options?: RunOptions): Promise<Run> => start(line, options).succeeded();
+export const counts = async (queue: string) => (await api.call('GET', `/v1/queues/${queue}/groups/default`)).body;
+
+export async function queueWith(bodies: readonly string[], settings: object = {}): Promise<string> {
+  const queue = await api.newQueue(settings);
+  await api.call('POST', `/v1/queues/${queue}/messages`, { messages: bodies.map((body) => ({ body, key: 'k' })) });
+  return queue;
+}
+
+/** Returns the environment in which the program takes its pipes for a terminal. */
+export function terminal(t: ExecutionContext): NodeJS.ProcessEnv {
+  const path = join(scratchFolder(t), 'terminal.cjs');
+  writeFileSync(path, 'for (const name of ["stdin", "stdout", "stderr"]) process[name].isTTY = true;');
+  return withPreloads(`--require "${path}"`);
+}

@@ -1,0 +1,65 @@
+// A command does what it was asked, or says that it did not.
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test from 'ava';
+import { scratchFolder } from '../../../support/folders.js';
+import { like } from '../../../support/like.js';
+import { api, cli, send } from './effects_setup.js';
+import { failNextMessage } from './fixture.js';
+
+test.serial('a schedule takes its body from standard input', async (t) => {
+  const queue = await api.newQueue();
+  const { json } = await cli(`schedule create ${queue} nightly - --every 1h --json`, { input: Buffer.of(0xff, 1) });
+  t.is(json[0].message.body_base64, '/wE=');
+});
+
+test.serial('a command warns of the flags that it ignores, but not of those that it collects', async (t) => {
+  const queue = await api.newQueue();
+  const id = await send(queue);
+  const peeked = await cli(`peek ${queue} --id other --id ${id} --limit 5`);
+  t.deepEqual(peeked.stderr.trim().split('\n'), [
+    'warning: --id is given twice, so its earlier value is ignored',
+    'warning: --limit is ignored, because --id shows one message',
+  ]);
+  const created = await cli(
+    'queue create flags --group a --group b --tag x=1 --tag y=1 --tag x=2 --stores 9 --stores 1',
+  );
+  t.deepEqual(created.stderr.trim().split('\n'), [
+    'warning: "x" is given twice, so its earlier value is ignored',
+    'warning: --stores is given twice, so its earlier value is ignored',
+  ]);
+});
+
+test.serial('a drop warns if some of its ids are no dead letters, and says how many it dropped', async (t) => {
+  const queue = await api.newQueue();
+  const ids = [await send(queue), await send(queue)];
+  await failNextMessage(api.url, queue, 'default');
+  const run = await cli(`dead-letters drop ${queue} ${ids.join(' ')}`);
+  like(t, run, { status: 0, stdout: 'Dropped 1 dead letter.\n' });
+  t.regex(run.stderr, /1 of the 2 ids selected no dead letter/);
+});
+
+test.serial('an abort warns if the message had already ended', async (t) => {
+  const queue = await api.newQueue();
+  const id = await send(queue);
+  await failNextMessage(api.url, queue, 'default');
+  const run = await cli(`message abort ${queue} ${id}`);
+  t.is(run.status, 0);
+  t.regex(run.stderr, /nothing was aborted/);
+});
+
+test.serial('a resumption covers what its list names, and reports what has been deleted', async (t) => {
+  const queue = await api.newQueue({ groups: ['listed', 'other'] });
+  const path = `/v1/queues/${queue}`;
+  await api.call('PUT', `${path}/schedules/nightly`, { every_ms: 3_600_000, message: { body: 'a' } });
+  for (const each of ['groups/listed', 'groups/other', 'schedules/nightly'])
+    await api.call('POST', `${path}/${each}/pause`);
+  const file = join(scratchFolder(t), 'paused.json');
+  const named = (...names: string[]) => names.map((name) => ({ queue, name }));
+  writeFileSync(file, JSON.stringify({ format: 1, pushes: named('listed'), schedules: named('gone', 'nightly') }));
+  const run = await cli(`backup resume ${file} ${file}`);
+  like(t, run, { status: 0, stdout: 'Resumed 1 pushing group and 1 schedule.\n' });
+  t.regex(run.stderr, /"gone" of queue .* no longer exists/);
+  like(t, (await api.call('GET', path)).body.groups, [{ paused: false }, { paused: true }]);
+  t.false((await api.call('GET', `${path}/schedules/nightly`)).body.paused);
+});

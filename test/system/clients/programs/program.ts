@@ -1,0 +1,128 @@
+/** Generates the handlers that the workers of this folder interpret. docs/internals/client-conformance.md has the format. */
+import type { Random } from '../../../support/random.js';
+
+/** How an action ends: `always` and `sometimes` throw a plain error, and `finally` a `NonRetryableError`. */
+export type Failing = 'never' | 'sometimes' | 'always' | 'finally';
+
+/** A call of a step. */
+export type StepStatement = { readonly name: string } & (
+  | { op: 'run'; ms: number; fails: Failing; retry?: number; timeout_ms?: number }
+  | { op: 'sleep' | 'sleep_until' | 'wait_for'; ms: number }
+  | { op: 'wait_for_any'; ms: number; signals: readonly string[] }
+  | { op: 'spawn'; count: number }
+  | { op: 'join'; spawn?: string }
+  | { op: 'invoke'; body: number }
+);
+
+/** A part of a handler, which gives an integer. */
+export type Statement =
+  | StepStatement
+  | { op: 'loop'; times: number; body: Block }
+  | { op: 'if'; even: Block; odd: Block }
+  | { op: 'try'; body: Block; rescue: Block }
+  | { op: 'all' | 'race' | 'settle'; branches: readonly Block[] };
+
+/** Statements that run in order. */
+export type Block = readonly Statement[];
+
+/** The body of a message. The handler runs the statements once in each round, with `continueAsNew` between the rounds. */
+export interface Program {
+  readonly statements: Block;
+  readonly rounds: number;
+}
+
+/** A line that a worker prints. */
+export interface WorkerEvent {
+  readonly event: 'ready' | 'call' | 'value' | 'error' | 'begin' | 'success' | 'stopped' | 'problem';
+  readonly id: string;
+  /** Identifies one call of the handler. */
+  readonly run: string;
+  readonly round: number;
+  readonly step: string;
+  readonly value?: number;
+  readonly final?: boolean;
+  readonly error?: readonly unknown[];
+  /** The idempotency key of a `begin`, and the code of a `problem`. */
+  readonly key?: string;
+  readonly code?: string | null;
+}
+
+/** The options of a worker, as its last argument has them. */
+export interface WorkerOptions {
+  readonly concurrency: number;
+  readonly timeout_ms: number;
+  readonly on_abort?: 'throw';
+}
+
+/** What the programs may use. */
+export interface Dialect {
+  /** Concurrent branches, which the blocking Python client lacks. */
+  readonly has_branches: boolean;
+  /** The calls and options that release 0.5.0 has added, and the failures that only it can record. */
+  readonly has_new_calls: boolean;
+}
+
+/** The time limit of the workers. A few actions exceed it, and many chains of steps do. */
+export const HANDLER_TIMEOUT_MS = 500;
+/** The signals that `wait_for_any` chooses from. */
+export const SIGNALS = ['a', 'b', 'c'];
+const DEPTH_MAX = 3;
+/** A program gets no further nested statement once it has this many steps. */
+const STEPS_MAX = 10;
+
+/** Returns a program in which no two sleeps, joins or waits for signals overlap. */
+export function generateProgram(random: Random, { has_branches, has_new_calls }: Dialect): Program {
+  let steps = 0;
+  const newName = (): string => `s${++steps}`;
+  const isNew = (probability: number): boolean => has_new_calls && random.chance(probability);
+
+  function run(may_fail: boolean): Statement {
+    const lasting: Failing[] = may_fail ? ['finally', has_new_calls ? 'always' : 'finally'] : [];
+    const fails = random.pick<Failing>(['never', 'never', 'never', 'sometimes', ...lasting]);
+    const ms = isNew(0.04) ? 1.5 * HANDLER_TIMEOUT_MS : random.pick([0, 5, 30, 120]);
+    const options = { ...(isNew(0.4) && { retry: random.integer(1, 3) }), ...(isNew(0.15) && { timeout_ms: 20 }) };
+    return { op: 'run', name: newName(), ms, fails, ...options };
+  }
+
+  function wait(): Statement[] {
+    const [name, ms] = [newName(), random.pick([0, 10, 80])];
+    if (random.chance(0.25)) {
+      const join = { op: 'join', name: newName(), ...(isNew(0.5) && { spawn: name }) } as const;
+      return [{ op: 'spawn', name, count: random.integer(0, 3) }, join];
+    }
+    if (isNew(0.4)) return [{ op: 'wait_for_any', name, ms, signals: SIGNALS.slice(random.integer(0, 2)) }];
+    return [{ op: isNew(0.25) ? 'sleep_until' : random.pick(['sleep', 'wait_for'] as const), name, ms }];
+  }
+
+  function block(depth: number, may_wait: boolean, may_fail: boolean): Statement[] {
+    const length = depth === 0 ? random.integer(3, 5) : random.integer(1, 2);
+    return Array.from({ length }).flatMap(() => statements(depth, may_wait, may_fail));
+  }
+
+  function statements(depth: number, may_wait: boolean, may_fail: boolean): Statement[] {
+    const inner = (): Block => block(depth + 1, may_wait, may_fail);
+    if (depth === DEPTH_MAX || steps >= STEPS_MAX || random.chance(depth === 0 ? 0.3 : 0.55)) {
+      if (may_wait && random.chance(0.45)) return wait();
+      if (isNew(0.15)) return [{ op: 'invoke', name: newName(), body: may_fail && random.chance(0.3) ? -1 : 7 }];
+      return [run(may_fail)];
+    }
+    // Only workers of this release keep the winner of a race.
+    const races = has_new_calls ? (['race', 'race', 'all'] as const) : [];
+    const op = random.pick([
+      'loop',
+      'if',
+      'try',
+      'try',
+      ...(has_branches ? (['settle', ...races] as const) : []),
+    ] as const);
+    if (op === 'loop') return [{ op, times: 2, body: inner() }];
+    if (op === 'if') return [{ op, even: inner(), odd: inner() }];
+    if (op === 'try') return [{ op, body: block(depth + 1, may_wait, true), rescue: inner() }];
+    // The branches of `all` and `race` may outlive the statement.
+    const branch = (_: unknown, at: number): Block =>
+      block(depth + 1, may_wait && has_new_calls && op === 'settle' && at === 0, may_fail);
+    return [{ op, branches: Array.from({ length: random.integer(2, 3) }, branch) }];
+  }
+
+  return { statements: block(0, true, random.chance(0.1)), rounds: isNew(0.2) ? 2 : 1 };
+}

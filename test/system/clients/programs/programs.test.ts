@@ -1,0 +1,40 @@
+/** Generated handlers keep the rules of workflows in every client, through wakes, stops, kills and a full disk. */
+import test from 'ava';
+import { findDifferentPaths, findRepeatedActions, type SeenEvent } from './checker.js';
+
+const process_of_test: SeenEvent['process'] = { was_killed: false };
+
+/** Converts lines such as "call a" and "value a 1" to the events of one run. */
+function eventsOf(run: string, lines: string, process = process_of_test): SeenEvent[] {
+  return lines.split(', ').map((line) => {
+    const [event, step = '', value] = line.split(' ');
+    const outcome = event === 'error' ? { final: true, error: [value] } : value ? { value: Number(value) } : {};
+    return { event: event as SeenEvent['event'], id: 'm', round: 1, run, step, process, ...outcome };
+  });
+}
+
+test('the checker notices another winner of a race, and a caught failure that a later run does not see', (t) => {
+  const paths = (first: string, second: string) =>
+    findDifferentPaths([...eventsOf('1', first), ...eventsOf('2', second)]);
+  t.is(paths('call a, call b, value b 1', 'call a, call b, value a 1').length, 1);
+  t.is(paths('call a, error a x, call b, begin b', 'call a, value a 1').length, 1);
+  t.is(paths('call a, error a x', 'call a, value a 1').length, 0);
+});
+
+test('the checker notices a repeated action, unless its worker was killed before the record', (t) => {
+  const repeats = (first: string, was_killed: boolean) =>
+    findRepeatedActions([...eventsOf('1', first, { was_killed }), ...eventsOf('2', 'begin a')]).length;
+  t.is(repeats('begin a, success a', false), 1);
+  t.is(repeats('begin a, success a', true), 0);
+  t.is(repeats('begin a, success a, value a 1', true), 1);
+});
+
+test('the checker lets only a worker of release 0.4.0 repeat an action that began after its handler had failed', (t) => {
+  const repeats = (first: string, is_old: boolean) => {
+    const failed_run = eventsOf('1', first, { was_killed: false, is_old }).map((each) => ({ ...each, final: false }));
+    return findRepeatedActions([...failed_run, ...eventsOf('2', 'begin a')]).length;
+  };
+  t.is(repeats('error b x, begin a, success a', true), 0);
+  t.is(repeats('error b x, begin a, success a', false), 1);
+  t.is(repeats('begin a, error b x, success a', true), 1);
+});

@@ -1,0 +1,83 @@
+/** Generated handlers keep the rules of workflows in every client, through wakes, stops, kills and a full disk. */
+import { join, resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import test, { type ExecutionContext } from 'ava';
+import { HAS_PYTHON, PYTHON } from '../../../../../harness/python.js';
+import type * as Testing from '../../../../../src/ts/testing.js';
+import { releaseBuild } from '../../../../compat/release_build.js';
+import { sharedServer } from '../../../../support/processes.js';
+import { SEED } from '../../../../support/seeded.js';
+import { TEST_TIMEOUT_MS } from '../../../../support/waiting.js';
+import { type Report, runCampaign } from '../campaign.js';
+import { findDifferentPaths, findDifferentValues, findRepeatedActions } from '../checker.js';
+
+const SIZE = { waves: 18, wave_size: 10 };
+/** The reasons for which a program may become a dead letter: its own failures, its time limits and killed workers. */
+const EXPECTED_REASON = /planned failure|did not finish within|lease.*expired|abort/;
+const PYTHON_WORKER = 'test/system/clients/programs/worker.py';
+
+const nodeWorker = (checkout: string): string[] => [
+  process.execPath,
+  'dist/test/system/clients/programs/worker.js',
+  pathToFileURL(join(checkout, 'dist', 'src', 'ts', 'client.js')).href,
+];
+
+const CLIENTS = [
+  { name: 'Node', command: nodeWorker(resolve('.')), has_branches: true },
+  { name: 'Python asyncio', command: [PYTHON, PYTHON_WORKER, 'async'], has_branches: true },
+  { name: 'Python sync', command: [PYTHON, PYTHON_WORKER, 'sync'], has_branches: false },
+];
+
+const url = await sharedServer();
+
+function assertCommonRules(t: ExecutionContext, { events, statuses }: Report): void {
+  const count = (wanted: string): number => events.filter(({ event }) => event === wanted).length;
+  const runs = new Set(events.map(({ run }) => run)).size - 1;
+  t.log(`${statuses.length} programs, ${runs} runs, ${count('begin')} actions, ${count('error')} errors`);
+  t.true(runs > statuses.length, 'some handlers have run again');
+  t.deepEqual(findDifferentValues(events), []);
+  t.deepEqual(findRepeatedActions(events), []);
+  const unexpected = statuses.filter(({ state, reason = '' }) => state === 'dead' && !EXPECTED_REASON.test(reason));
+  t.deepEqual(unexpected, []);
+}
+
+for (const { name, command, has_branches } of CLIENTS) {
+  const can_run = command[0] !== PYTHON || HAS_PYTHON;
+  const declare = can_run ? test.serial : test.serial.skip;
+  declare(`${name}: every run takes the same path, and only a kill repeats an action that has succeeded`, async (t) => {
+    t.timeout(5 * TEST_TIMEOUT_MS);
+    const plan = { seed: SEED, commands: [command, command], has_branches, has_new_calls: true, ...SIZE } as const;
+    const report = await runCampaign(t, url, plan);
+    t.deepEqual(findDifferentPaths(report.events), []);
+    assertCommonRules(t, report);
+  });
+}
+
+test.serial('workers of release 0.4.0 and of this one share a group, and see the same values', async (t) => {
+  t.timeout(10 * TEST_TIMEOUT_MS);
+  const commands = [nodeWorker(resolve('.')), nodeWorker(await releaseBuild('0.4.0'))] as const;
+  const dialect = { has_branches: true, has_new_calls: false };
+  const report = await runCampaign(t, url, {
+    seed: SEED,
+    commands,
+    is_second_old: true,
+    ...dialect,
+    ...SIZE,
+    waves: 9,
+  });
+  assertCommonRules(t, report);
+  const has_refused = report.events.some(({ error }) => String(error?.[1]).includes('is recorded as a failure'));
+  t.true(has_refused, 'the old worker has met a recorded failure, and has not taken it for a value');
+});
+
+test.serial('programs without new calls run against a node of release 0.4.0', async (t) => {
+  t.timeout(10 * TEST_TIMEOUT_MS);
+  const testing = join(await releaseBuild('0.4.0'), 'dist', 'src', 'ts', 'testing.js');
+  const { startServer }: typeof Testing = await import(pathToFileURL(testing).href);
+  const server = await startServer();
+  t.teardown(server.stop);
+  const worker = nodeWorker(resolve('.'));
+  const dialect = { has_branches: true, has_new_calls: false };
+  const plan = { seed: SEED, commands: [worker, worker], waves: 3, wave_size: 10, ...dialect } as const;
+  assertCommonRules(t, await runCampaign(t, server.url, plan));
+});

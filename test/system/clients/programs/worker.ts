@@ -1,0 +1,151 @@
+/** Interprets generated programs. Its arguments are the SDK's module, a URL, two queues and its options as JSON. */
+import { randomInt } from 'node:crypto';
+import { writeSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
+import type * as Sdk from '../../../../src/ts/client.js';
+import type { Block, Program, Statement, StepStatement, WorkerEvent, WorkerOptions } from './program.js';
+
+const [, , module = '', url = '', queue = '', children_queue = '', options_json = ''] = process.argv;
+const options: WorkerOptions = JSON.parse(options_json);
+const { connect, NonRetryableError }: typeof Sdk = await import(module);
+const client = await connect(url, { logger: { debug() {}, info() {}, warn() {}, error() {} } });
+const children = client.queue<number, number, number>(children_queue);
+let runs = 0;
+
+/** A killed process must not have kept a line in a buffer. */
+function print(event: Partial<WorkerEvent>): void {
+  for (;;) {
+    try {
+      return void writeSync(1, `${JSON.stringify(event)}\n`);
+    } catch (error) {
+      if (Object(error).code !== 'EAGAIN') throw error;
+    }
+  }
+}
+
+/** One call of the handler. */
+class Run {
+  readonly #message: Sdk.Message<Program>;
+  readonly #labels: Pick<WorkerEvent, 'id' | 'run' | 'round'>;
+  readonly #branches: Promise<number>[] = [];
+  #fail: (error: unknown) => void = () => undefined;
+
+  constructor(message: Sdk.Message<Program>) {
+    this.#message = message;
+    this.#labels = { id: message.id, run: `${process.pid}-${++runs}`, round: message.step.carried?.round ?? 1 };
+  }
+
+  /** An error that is not final ends the whole handler at once, because a handler may catch only final ones. */
+  start(): Promise<number> {
+    return new Promise((resolve, reject) => {
+      this.#fail = reject;
+      this.#main().then(resolve, reject);
+    });
+  }
+
+  async #main(): Promise<number> {
+    const { body, step } = this.#message;
+    const { round } = this.#labels;
+    const last = await this.#block(body.statements, '', step.carried?.last ?? 0);
+    while (this.#branches.length > 0) await Promise.allSettled(this.#branches.splice(0));
+    return round < body.rounds ? step.continueAsNew({ round: round + 1, last }) : last;
+  }
+
+  async #block(block: Block, suffix: string, first: number): Promise<number> {
+    let last = first;
+    for (const statement of block) last = await this.#statement(statement, suffix, last);
+    return last;
+  }
+
+  async #statement(statement: Statement, suffix: string, last: number): Promise<number> {
+    if ('name' in statement) return this.#observe(statement, suffix, last);
+    if (statement.op === 'if') return this.#block(last % 2 === 0 ? statement.even : statement.odd, suffix, last);
+    if (statement.op === 'try') {
+      const rescue = (error: Error) => this.#block(statement.rescue, suffix, error.message.length);
+      return this.#block(statement.body, suffix, last).catch(rescue);
+    }
+    if (statement.op === 'loop') {
+      let value = last;
+      for (let at = 0; at < statement.times; at += 1)
+        value = await this.#block(statement.body, `${suffix}.${at}`, value);
+      return value;
+    }
+    const branches = statement.branches.map((branch) => this.#block(branch, suffix, last));
+    this.#branches.push(...branches);
+    if (statement.op === 'race') return Promise.race(branches);
+    if (statement.op === 'settle') {
+      const failed = (await Promise.allSettled(branches)).find((each) => each.status === 'rejected');
+      if (failed !== undefined) throw failed.reason;
+    }
+    return (await Promise.all(branches)).reduce((sum, value) => sum + value, 0);
+  }
+
+  async #observe(statement: StepStatement, suffix: string, last: number): Promise<number> {
+    const labels = { step: statement.name + suffix, ...this.#labels };
+    print({ event: 'call', ...labels });
+    try {
+      const value = await this.#call(statement, suffix, last);
+      print({ event: 'value', value, ...labels });
+      return value;
+    } catch (error) {
+      const { name, message, code = null } = Object(error);
+      const final = error instanceof NonRetryableError || this.#message.lastAttempt;
+      print({ event: 'error', final, error: [name, message, code], ...labels });
+      if (final) throw error;
+      this.#fail(error);
+      return new Promise(() => undefined);
+    }
+  }
+
+  async #call(statement: StepStatement, suffix: string, last: number): Promise<number> {
+    const { step } = this.#message;
+    const name = statement.name + suffix;
+    switch (statement.op) {
+      case 'run': {
+        const retry = statement.retry && { maxAttempts: statement.retry, backoffMinMs: 1, backoffMaxMs: 20 };
+        const action = (context: Sdk.StepContext) => this.#act(statement, name, context);
+        return step.run(name, action, { retry: retry || undefined, timeoutMs: statement.timeout_ms });
+      }
+      case 'sleep':
+        return step.sleep(name, statement.ms).then(() => last);
+      case 'sleep_until':
+        return step.sleepUntil(name, Date.now() + statement.ms).then(() => last);
+      case 'wait_for':
+        return (await step.waitFor<number>(name, { timeoutMs: statement.ms })) ?? -1;
+      case 'wait_for_any':
+        return (await step.waitForAny<number>(name, statement.signals, { timeoutMs: statement.ms }))?.value ?? -1;
+      case 'spawn':
+        return step.spawn(name, children, Array(statement.count).fill({ body: 1 }));
+      case 'join':
+        return (await step.join(name, statement.spawn ? { spawn: statement.spawn + suffix } : {})).acknowledged;
+      case 'invoke':
+        return step.invoke(name, children, statement.body);
+    }
+  }
+
+  async #act({ ms, fails }: StepStatement & { op: 'run' }, step: string, context: Sdk.StepContext): Promise<number> {
+    print({ event: 'begin', step, key: context.idempotencyKey, ...this.#labels });
+    // These choices must differ between runs and processes, so they have no seed.
+    await delay((randomInt(1_000) * ms) / 1_000);
+    const problem = `planned failure ${randomInt(100, 1_000)}`;
+    if (fails === 'finally') throw new NonRetryableError(problem);
+    if (fails === 'always' || (fails === 'sometimes' && randomInt(2) === 0)) {
+      throw Object.assign(new Error(problem), { code: 'E_TEST' });
+    }
+    // Release 0.4.0 gives an action no signal.
+    const { aborted, reason } = context.signal ?? this.#message.signal;
+    if (!aborted || reason.code === 'abort_requested') print({ event: 'success', step, ...this.#labels });
+    return randomInt(1_000);
+  }
+}
+
+// The test's end closes this pipe, so that no worker outlives it.
+process.stdin.on('end', () => process.exit(1)).resume();
+process.once('SIGTERM', () => client.close({ timeoutMs: 20_000 }).then(() => process.exit(0)));
+client.queue<Program>(queue).work((message) => new Run(message).start(), {
+  concurrency: options.concurrency,
+  timeoutMs: options.timeout_ms,
+  onError: (error, message) => print({ event: 'problem', id: message?.id ?? '', code: Object(error).code ?? null }),
+  ...(options.on_abort && { onAbort: options.on_abort }),
+});
+print({ event: 'ready' });

@@ -1,0 +1,248 @@
+/** Runs the cases in cases/ against a driver. docs/internals/client-conformance.md describes their steps. */
+import { createHash, randomUUID } from 'node:crypto';
+import { readdirSync, readFileSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
+import { inspect, isDeepStrictEqual } from 'node:util';
+import { parse } from 'yaml';
+import { bytesCodec, type Client, type Queue, textCodec } from '../../../src/ts/client.js';
+import { errorMessage } from '../../../src/ts/errors.js';
+import { all, range } from '../../sdk/client/fixture.js';
+import { FaultProxy } from '../../support/proxy.js';
+import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
+import type { Driver, Json, Outcome } from './driver.js';
+
+const FOLDER = 'test/system/clients/cases';
+const POLL_MS_MAX = 250;
+/** The server converts a lease's end from another clock for each status, so `due_at` also varies without an extension. */
+const EXTENSION_MS_MIN = 1_000;
+/** With these settings, no lease expires and no call gives up unless a case asks for it. */
+const QUEUE_SETTINGS = { lease_ms: 10 * TEST_TIMEOUT_MS, backoff_min_ms: 0, backoff_max_ms: 0 };
+const CLIENT_OPTIONS = { urls: ['a'], timeout_ms: TEST_TIMEOUT_MS, failover_ms: TEST_TIMEOUT_MS };
+
+/** One case. `$q` and `$other` in it stand for the names of its queues. */
+export interface Case {
+  readonly title: string;
+  /** The settings of each queue that exists at the start. By default there is only `q`. */
+  readonly queues?: Record<string, object>;
+  /** The options of `connect`, or false if the case connects by itself. `urls` names the proxies `a` and `b`. */
+  readonly connect?: object | false;
+  readonly steps: readonly Json[];
+}
+
+/** The server of a run, and a Node client that bypasses the proxies. */
+export interface Server {
+  readonly url: string;
+  readonly client: Client;
+}
+
+/** Reads all cases of a folder. Each title begins with the name of its file. */
+export function readCases(folder = FOLDER): Case[] {
+  return readdirSync(folder).flatMap((file) =>
+    parse(readFileSync(`${folder}/${file}`, 'utf8')).map((each: Case) => ({
+      ...each,
+      title: `${file.replace('.yml', '')}: ${each.title}`,
+    })),
+  );
+}
+
+/** Rejects with an error that names the first step that has failed. Resolves to whether the client used a WebSocket. */
+export async function runCase(server: Server, driver: Driver, given: Case): Promise<boolean> {
+  const name = randomUUID();
+  const text = JSON.stringify(given).replace(/\$(q|other)\b/g, `$1-${name}`);
+  const { queues = { q: {} }, connect = {}, steps }: Case = JSON.parse(text);
+  const proxies = { a: await FaultProxy.start(server.url), b: await FaultProxy.start(server.url) };
+  const run = new CaseRun(server, driver, name, proxies);
+  const setup = Object.entries(queues).map(([queue, settings]) => ({
+    http: `PUT /v1/queues/${queue}-${name}`,
+    body: { ...QUEUE_SETTINGS, ...settings },
+  }));
+  try {
+    for (const step of [
+      ...setup,
+      ...(connect === false ? [] : [{ call: 'connect', retry: true, ...connect }]),
+      ...steps,
+    ]) {
+      await run.step(step).catch((error) => {
+        throw new Error(`${JSON.stringify(step)}: ${errorMessage(error)}`);
+      });
+    }
+    return proxies.a.has_upgraded || proxies.b.has_upgraded;
+  } finally {
+    await Promise.all(Object.values(proxies).map((proxy) => proxy.set('down')));
+    await driver.call(name, { call: 'close', timeout_ms: 0 });
+    for (const proxy of Object.values(proxies)) proxy.close();
+  }
+}
+
+class CaseRun {
+  readonly #server: Server;
+  readonly #driver: Driver;
+  readonly #name: string;
+  readonly #proxies: Record<string, FaultProxy>;
+  /** The calls that have a name, with their outcomes once they have ended. */
+  readonly #started = new Map<string, Outcome[]>();
+  /** The ids of the messages that `put` has sent, by body. */
+  readonly #ids = new Map<Json, string>();
+
+  constructor(server: Server, driver: Driver, name: string, proxies: Record<string, FaultProxy>) {
+    this.#server = server;
+    this.#driver = driver;
+    this.#name = name;
+    this.#proxies = proxies;
+  }
+
+  /** Runs one step. Its first key is its kind. */
+  async step(step: Json): Promise<unknown> {
+    const [kind, value]: [string, Json] = Object.entries(step)[0] ?? ['', undefined];
+    const queue = step.queue ?? `q-${this.#name}`;
+    const path = `/v1/queues/${queue}`;
+    const events = this.#driver.eventsOf(this.#name);
+    const status = async (): Promise<Json> =>
+      (await this.#http(`GET ${path}/messages/${this.#ids.get(value)}`)).groups[0];
+    switch (kind) {
+      case 'call':
+        return step.retry ? this.#callUntilSuccess({ queue, ...step }) : this.#call({ queue, ...step });
+      case 'await':
+        return this.#await(value, step);
+      case 'running':
+        return check(this.#started.get(value), [undefined]);
+      case 'proxy':
+        return this.#proxy(value, step);
+      case 'put':
+        for (const { body, ...options } of value.map((each: Json) =>
+          each?.body === undefined ? { body: each } : each,
+        )) {
+          const content = step.codec === 'bytes' ? Buffer.from(body, 'base64') : body;
+          this.#ids.set(body, (await this.#queue(queue, step.codec).send(content, options)).id);
+        }
+        return;
+      case 'http':
+        return step.until ? eventually(() => this.#http(value), step.until) : this.#http(value, step.body);
+      case 'status':
+        return eventually(status, step.until);
+      case 'extended': {
+        const due_ms = Date.parse((await status()).due_at);
+        return eventually(async () => Date.parse((await status()).due_at) >= due_ms + EXTENSION_MS_MIN, true);
+      }
+      case 'stored':
+        return check(await this.#stored(queue, step.codec), value);
+      case 'ordered':
+        return checkOrder(
+          value === 'stored' ? await all(this.#queue(queue).peek()) : events.flatMap(({ start }) => start ?? []),
+          step,
+        );
+      case 'events': {
+        const lines = (): string[] => events.map(describeEvent).filter((line) => line.startsWith(step.only ?? ''));
+        await eventually(() => lines().length >= value.length, true).catch(() => undefined);
+        const seen = step.at_least ? lines().slice(0, value.length) : lines();
+        return step.any_order ? check(seen.sort(), [...value].sort()) : check(seen, value);
+      }
+      case 'received':
+        return check(events.find(({ start }) => start !== undefined)?.start, value);
+      case 'idempotency_keys':
+        for (const [at, { name, idempotency_key }] of events.flatMap(({ run }) => run ?? []).entries()) {
+          const version = step.versions?.[at] ? `${step.versions[at]}\n` : '';
+          const hash = createHash('sha256').update(`${version}${this.#ids.get(value)}\ndefault\n${name}`);
+          check(idempotency_key, hash.digest('hex').slice(0, 32));
+        }
+        return;
+      case 'sleep':
+        return delay(value);
+      default:
+        throw new Error('unknown step');
+    }
+  }
+
+  async #call({ as: name = 'last', returns, fails, count, keys, retry: _, ...command }: Json): Promise<void> {
+    if (command.call === 'connect') {
+      const { urls, ...options } = { ...CLIENT_OPTIONS, ...command };
+      command = { ...options, urls: urls.map((url: string) => this.#proxies[url]?.url ?? url) };
+    }
+    if (this.#ids.has(command.message)) command.message = this.#ids.get(command.message);
+    if (command.body?.bytes !== undefined) command.body = 'x'.repeat(command.body.bytes);
+    const numbered = (body: number): object => ({ ...command, body, options: { key: `key-${body % keys}` } });
+    const commands = count === undefined ? [command] : range(count).map(numbered);
+    const outcomes: Outcome[] = Array(commands.length).fill(undefined);
+    this.#started.set(name, outcomes);
+    for (const [at, each] of commands.entries()) {
+      void this.#driver.call(this.#name, each).then((outcome) => outcomes.splice(at, 1, outcome));
+    }
+    if (name === 'last') await this.#await(name, { returns, fails });
+  }
+
+  /** A call with a short time limit may fail on a slow machine, also where the case has no fault. */
+  async #callUntilSuccess(step: Json): Promise<void> {
+    await eventually(() => this.#call(step).then(() => 'done', errorMessage), 'done');
+  }
+
+  async #await(name: string, { returns, fails }: Outcome): Promise<void> {
+    const outcomes = this.#started.get(name) ?? [{ fails: 'no such call' }];
+    await eventually(() => outcomes.every((outcome) => outcome !== undefined), true);
+    for (const outcome of outcomes) check(outcome, returns === undefined ? { fails } : { returns });
+  }
+
+  async #proxy(name: string, { set, cut, holds, refused }: Json): Promise<void> {
+    const proxy = this.#proxies[name];
+    if (proxy === undefined) throw new Error('unknown proxy');
+    if (holds !== undefined) await eventually(() => proxy.holds(holds), true);
+    if (refused !== undefined) await eventually(() => proxy.refused >= refused, true);
+    if (cut !== undefined) proxy.cut(cut === 'midway');
+    if (set !== undefined) await proxy.set(set);
+  }
+
+  #queue(name: string, codec?: 'bytes' | 'text'): Queue<Json> {
+    return this.#server.client.queue<Json>(name, { codec: codec && { bytes: bytesCodec, text: textCodec }[codec] });
+  }
+
+  /** The ready messages, as Node's SDK decodes them. */
+  async #stored(queue: string, codec?: 'bytes' | 'text'): Promise<Json[]> {
+    const bodies = (await all(this.#queue(queue, codec).peek())).map(({ body }) => body);
+    return codec === 'bytes' ? bodies.map((body) => body.toString('base64')) : bodies;
+  }
+
+  async #http(request: string, body?: object): Promise<Json> {
+    const [method = '', path] = request.split(' ');
+    const reply = await fetch(this.#server.url + path, { method, body: body ? JSON.stringify(body) : null });
+    const text = await reply.text();
+    if (!reply.ok) throw new Error(text);
+    return JSON.parse(text || '{}');
+  }
+}
+
+/** Names an event as the cases do, such as `start BODY ATTEMPT`, `end BODY`, `step NAME VALUE` or `error CODE`. */
+function describeEvent(event: Json): string {
+  if (event.start !== undefined) return `start ${event.start.body} ${event.start.attempt}`;
+  if (event.run !== undefined) return `run ${event.run.name}`;
+  if (event.step !== undefined) return `step ${event.step.name} ${JSON.stringify(event.step.value)}`;
+  return Object.entries(event).flat().join(' ');
+}
+
+/** Checks that the numbers below `count` each occur once, and ascend within each key. */
+function checkOrder(messages: readonly Json[], { count, keys }: Json): void {
+  const byKey = (bodies: number[]): number[][] =>
+    range(keys).map((key) => bodies.filter((body) => body % keys === key));
+  check(byKey(messages.map(({ body }) => body)), byKey(range(count)));
+}
+
+/** Objects may have further fields, lists must have the same length, and `~text` matches a string that has the text. */
+function matches(actual: Json, expected: Json): boolean {
+  if (typeof expected === 'string' && expected.startsWith('~')) return String(actual).includes(expected.slice(1));
+  if (typeof expected !== 'object' || expected === null) return isDeepStrictEqual(actual, expected);
+  if (typeof actual !== 'object' || actual === null) return false;
+  if (Array.isArray(expected) && actual.length !== expected.length) return false;
+  return Object.entries(expected).every(([name, value]) => matches(actual[name], value));
+}
+
+function check(actual: Json, expected: Json): void {
+  if (!matches(actual, expected)) throw new Error(`got ${inspect(actual, { depth: 6, breakLength: 120 })}`);
+}
+
+async function eventually(read: () => Json, expected: Json): Promise<void> {
+  const deadline_ms = performance.now() + TEST_TIMEOUT_MS;
+  let actual = await read();
+  for (let poll_ms = 10; !matches(actual, expected) && performance.now() < deadline_ms; poll_ms *= 2) {
+    await delay(Math.min(poll_ms, POLL_MS_MAX));
+    actual = await read();
+  }
+  check(actual, expected);
+}

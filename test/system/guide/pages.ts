@@ -1,0 +1,44 @@
+/** Says which test runs the examples of each guide. */
+import { readdirSync } from 'node:fs';
+
+/** A page whose examples need more than a server. */
+interface OwnTests {
+  /** The languages of the blocks that the tests run, in their order on the page. */
+  readonly blocks: string;
+  readonly tests: readonly string[];
+}
+
+/** The pages that have tests of their own. coverage.test.ts fails if one of them gets a further block. */
+export const OWN_TESTS: Readonly<Record<string, OwnTests>> = {
+  // The first block is `npm start`, which test/system/package/long/installs.test.ts runs in a fresh clone.
+  'docs/getting-started.md': { blocks: 'console js js text sh', tests: ['test/system/guide/first_steps.test.ts'] },
+  'docs/guide/cli.md': { blocks: `${'console '.repeat(7)}sh`, tests: ['test/system/cli/phxqueue/guide.test.ts'] },
+  'docs/guide/django.md': {
+    blocks: 'python python python python sh python sh python python',
+    tests: ['clients/python/tests/django_app/test_django_example.py', 'test/system/guide/long/django.test.ts'],
+  },
+  'docs/guide/nestjs.md': { blocks: 'ts ts ts sh ts', tests: ['test/system/guide/long/frameworks.test.ts'] },
+  'docs/guide/payments.md': {
+    blocks: 'console ts console ts ts ts ts ts',
+    tests: ['test/system/postgres/shop_cases.ts'],
+  },
+  'docs/guide/python.md': { blocks: 'sh python python python python', tests: ['test/system/clients/python.test.ts'] },
+  'docs/guide/python-worker.md': {
+    blocks: 'python sh sh sh sh yaml',
+    tests: ['test/system/clients/python_pool.test.ts'],
+  },
+  'docs/guide/python-workflows.md': {
+    blocks: 'python python python',
+    tests: ['clients/python/tests/test_workflow_guide.py'],
+  },
+  'docs/guide/sqs.md': { blocks: 'sh python js python sh', tests: ['test/system/gateway/sqs/long/python.test.ts'] },
+  'docs/guide/tracing.md': { blocks: 'ts text', tests: ['test/system/guide/long/frameworks.test.ts'] },
+  'docs/guide/workflow-recipes.md': { blocks: 'ts ts ts ts', tests: ['test/sdk/workflows/calls.test.ts'] },
+};
+
+/** Lists all other guides. programs.test.ts runs their examples, and types.test.ts compiles them. */
+export function sdkGuides(): string[] {
+  return readdirSync('docs/guide')
+    .map((name) => `docs/guide/${name}`)
+    .filter((page) => !(page in OWN_TESTS));
+}

@@ -1,0 +1,215 @@
+/** Connections that the application has left in a transaction, and clients that stop reading. */
+import { Socket } from 'node:net';
+import type { ExecutionContext } from 'ava';
+import type pg from 'pg';
+import { takeConnection } from '../../../src/ts/postgres/connections.js';
+import { inbox, outbox } from '../../../src/ts/postgres.js';
+import {
+  countRows,
+  countWarnings,
+  installedPool,
+  newDatabase,
+  openPool,
+  postgresTest,
+  receiveOne,
+  startRelay,
+  untilRelayed,
+} from '../../postgres/fixture.js';
+import { gate, newName, open, SETTINGS } from '../../sdk/client/fixture.js';
+import { like } from '../../support/like.js';
+import { until } from '../../support/waiting.js';
+
+/** The SQL for a text that exceeds the buffers of a loopback connection. */
+const LARGE_TEXT = "repeat('x', 8000000)";
+const SESSIONS = 'pg_stat_activity where datname = current_database()';
+
+/** Returns a connection to its pool without ending its transaction. */
+async function leaveOpen(pool: pg.Pool, statement = 'insert into bookings values (0)'): Promise<pg.PoolClient> {
+  const tx = await pool.connect();
+  await tx.query('begin');
+  await tx.query(statement).catch(() => tx.query('select').catch(() => undefined));
+  tx.release();
+  return tx;
+}
+
+/** Opens a pool whose connections stop reading, like those of a frozen process, once they have sent `text`. */
+function freezingPool(t: ExecutionContext, database: string, text: string, config?: pg.PoolConfig) {
+  const frozen: Socket[] = [];
+  const stream = (): Socket => {
+    const socket = new Socket();
+    // `connect` restores the method `write`.
+    return socket.once('connect', () => {
+      const write = socket.write.bind(socket);
+      socket.write = (data: Buffer): boolean => {
+        if (frozen.length === 0 && data.includes(text)) frozen.push(socket.pause());
+        return write(data);
+      };
+    });
+  };
+  const pool = openPool(t, database, { stream, ...config });
+  const disconnect = (): void => void frozen[0]?.destroy();
+  t.teardown(disconnect);
+  return { pool, disconnect };
+}
+
+/** Waits until a session is blocked in sending a reply, and counts its locks on rows, tables and advisory keys. */
+async function locksOfBlockedSession(pool: pg.Pool): Promise<number> {
+  const blocked = `${SESSIONS} and wait_event = 'ClientWrite'`;
+  await until('a reply is blocked', async () => (await countRows(pool, blocked)) > 0);
+  return countRows(pool, `pg_locks where locktype <> 'virtualxid' and pid in (select pid from ${blocked})`);
+}
+
+/** Declares the tests. `url` is that of the PhxQueue server. */
+export function connectionCases(url: string): void {
+  async function setUp(t: ExecutionContext) {
+    const [database, client] = [await newDatabase(), await open(t, url)];
+    const admin = await installedPool(t, database);
+    await admin.query('create table bookings (number integer)');
+    return { database, client, admin, queue: await client.createQueue<number>(newName(), SETTINGS) };
+  }
+
+  postgresTest('a transaction that was left open in the pool is rolled back, and not used', async (t) => {
+    const warnings = countWarnings(t, 'open transaction');
+    const { database, client, admin, queue } = await setUp(t);
+    const pool = openPool(t, database);
+    const countOpen = () => countRows(admin, `${SESSIONS} and state like 'idle in transaction%'`);
+    await outbox.send(admin, queue, 1);
+    await leaveOpen(pool);
+    const { relay } = startRelay(t, pool, client);
+    await untilRelayed(admin);
+    await relay.close();
+    t.true(warnings() > 0);
+
+    const message = await receiveOne(queue);
+    await leaveOpen(pool);
+    await inbox.once(pool, (_, tx) => tx.query('insert into bookings values (1)'))(message);
+    t.deepEqual((await admin.query('select number from bookings')).rows, [{ number: 1 }]);
+    await until('no transaction is open', async () => (await countOpen()) === 0);
+  });
+
+  postgresTest('an open transaction is also found if it has failed, has just begun, or pg is older', async (t) => {
+    const { database, admin } = await setUp(t);
+    const pool = openPool(t, database, { max: 1 });
+    const hideStatus = (tx: pg.PoolClient) => Object.defineProperty(tx, 'getTransactionStatus', { value: undefined });
+    let closed = 0;
+    pool.on('release', (is_closed) => {
+      if (is_closed) closed += 1;
+    });
+    const take = async () => (await takeConnection(pool)).release();
+    const ways = [
+      () => leaveOpen(pool, 'select 1 / 0'),
+      () => leaveOpen(pool, 'select 1 / 0').then(hideStatus),
+      () => leaveOpen(pool).then(hideStatus),
+      () => pool.connect().then((tx) => [tx.query('begin'), tx.release()]),
+    ];
+    for (const [at, leave] of ways.entries()) {
+      await leave();
+      await take();
+      t.is(closed, at + 1);
+    }
+    hideStatus(await pool.connect()).release();
+    await take();
+    t.is(closed, ways.length, 'a connection without a transaction stays open');
+    t.is(await countRows(admin, 'bookings'), 0);
+  });
+
+  postgresTest('a call fails if the pool opens a transaction on every new connection', async (t) => {
+    const pool = openPool(t, await newDatabase()).on('connect', (tx) => void tx.query('begin'));
+    await t.throwsAsync(takeConnection(pool), { message: /open transaction/ });
+  });
+
+  postgresTest("a single call joins the caller's transaction on a pool of one connection", async (t) => {
+    const pool = openPool(t, await newDatabase(), { max: 1 });
+    await pool.query('begin isolation level serializable; create table bookings (number integer)');
+    await outbox.install(pool);
+    await outbox.send(pool, 'orders', 1);
+    like(t, await outbox.status(pool), [{ waiting: 1 }]);
+    t.is(await countRows(pool, 'bookings'), 0);
+    await pool.query('rollback');
+    t.is(await countRows(pool, "pg_namespace where nspname = 'phxqueue'"), 0);
+  });
+
+  postgresTest(
+    'the relay and the inbox work on a client that prepares each query with values, as pg-native does',
+    async (t) => {
+      const { database, client, admin, queue } = await setUp(t);
+      const pool = openPool(t, database).on('connect', (tx) => {
+        const query = tx.query.bind(tx) as (config: object, values?: unknown[]) => unknown;
+        const asNative = (config: pg.QueryConfig, values?: unknown[]) =>
+          query(config.values ? { queryMode: 'extended', ...config } : config, values);
+        Object.assign(tx, { query: asNative, getTransactionStatus: undefined });
+      });
+      await outbox.install(pool);
+      await outbox.send(admin, queue, 1);
+      startRelay(t, pool, client);
+      await inbox.once(pool, (_, tx) => tx.query('insert into bookings values (1)'))(await receiveOne(queue));
+      t.is(await countRows(admin, 'bookings'), 1);
+    },
+  );
+
+  postgresTest('a relay that freezes while it receives a batch holds no lock', async (t) => {
+    const { database, client, admin, queue } = await setUp(t);
+    const insert = `insert into phxqueue.outbox (queue, message) values ($1, json_build_object('body', ${LARGE_TEXT}))`;
+    await admin.query(insert, [queue.name]);
+    const { pool, disconnect } = freezingPool(t, database, 'next_batch');
+    startRelay(t, pool, client);
+    t.teardown(disconnect);
+    t.is(await locksOfBlockedSession(admin), 0);
+  });
+
+  postgresTest('a worker that freezes while it receives follow-ups holds no lock', async (t) => {
+    const { database, admin, queue } = await setUp(t);
+    const insert = `insert into phxqueue.follow_ups (message_id, from_queue, group_name, queue, message, expires_at)
+      values ('a', $1, 'default', $1, json_build_object('body', ${LARGE_TEXT}), now())`;
+    await admin.query(insert, [queue.name]);
+    queue.work(inbox.once(freezingPool(t, database, 'next_follow_ups').pool, () => undefined));
+    t.is(await locksOfBlockedSession(admin), 0);
+  });
+
+  postgresTest('a worker that freezes while it receives the result of an earlier delivery holds no lock', async (t) => {
+    const { database, admin, queue } = await setUp(t);
+    const { id } = await queue.send(1);
+    const insert = `insert into phxqueue.inbox (message_id, queue, group_name, expires_at, ack)
+      values ($1, $2, 'default', 'infinity', json_build_object('result', ${LARGE_TEXT}))`;
+    await admin.query(insert, [id, queue.name]);
+    const { pool, disconnect } = freezingPool(t, database, 'set expires_at = expires_at');
+    const handling = t.throwsAsync(inbox.once(pool, () => undefined)(await receiveOne(queue)));
+    t.is(await locksOfBlockedSession(admin), 0);
+    disconnect();
+    await handling;
+  });
+
+  postgresTest("the limit for an idle transaction also ends one that is blocked in a handler's reply", async (t) => {
+    const { database, admin, queue } = await setUp(t);
+    await queue.send(1);
+    const message = await receiveOne(queue);
+    const options = '-c idle_in_transaction_session_timeout=2s';
+    const { pool, disconnect } = freezingPool(t, database, LARGE_TEXT, { options });
+    const started = gate();
+    const freeze = inbox.once(pool, (_, tx) => {
+      started.open();
+      return tx.query(`select ${LARGE_TEXT}`);
+    });
+    const handling = t.throwsAsync(freeze(message));
+    await Promise.race([started.opened, handling]);
+    await inbox.once(admin, (_, tx) => tx.query('insert into bookings values (1)'))(message);
+    t.is(await countRows(admin, 'bookings'), 1);
+    disconnect();
+    await handling;
+  });
+
+  postgresTest('the inbox leaves no setting on a connection, and keeps the TCP limit of the application', async (t) => {
+    const { database, queue } = await setUp(t);
+    const select = "select current_setting('tcp_user_timeout') as ms, current_setting('phxqueue.reply', true) as reply";
+    for (const own_ms of ['0', '70000']) {
+      const options = `-c idle_in_transaction_session_timeout=1min -c tcp_user_timeout=${own_ms}`;
+      const pool = openPool(t, database, { options, max: 1 });
+      await queue.send(1);
+      const message = await receiveOne(queue);
+      const handle = inbox.once(pool, async (_, tx) => (await tx.query(select)).rows[0].ms);
+      t.is(await handle(message), own_ms === '0' ? '60000' : own_ms);
+      await handle(message);
+      t.deepEqual((await pool.query(select)).rows, [{ ms: own_ms, reply: '' }]);
+    }
+  });
+}

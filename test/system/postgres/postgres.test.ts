@@ -1,0 +1,35 @@
+/** The quick tests of the outbox, the inbox and the shop. They are one file, so that they share their two servers. */
+import { sharedServer } from '../../support/processes.js';
+import { clusterCases } from './cluster_cases.js';
+import { connectionCases } from './connection_cases.js';
+import { disturbanceCases } from './disturbance_cases.js';
+import { followUpCases } from './follow_up_cases.js';
+import { inboxCases } from './inbox_cases.js';
+import { optionCases } from './option_cases.js';
+import { outboxCases } from './outbox_cases.js';
+import { relayCases } from './relay_cases.js';
+import { schemaCases } from './schema_cases.js';
+import { scopeCases } from './scope_cases.js';
+import { shopCases } from './shop_cases.js';
+import { statementCases } from './statement_cases.js';
+import { statementProperties } from './statement_properties.js';
+import { timeLimitCases } from './time_limit_cases.js';
+
+const url = await sharedServer();
+for (const declare of [
+  schemaCases,
+  outboxCases,
+  optionCases,
+  relayCases,
+  inboxCases,
+  statementCases,
+  statementProperties,
+  scopeCases,
+  followUpCases,
+  clusterCases,
+  disturbanceCases,
+  timeLimitCases,
+  connectionCases,
+  shopCases,
+])
+  declare(url);

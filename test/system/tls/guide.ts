@@ -1,0 +1,21 @@
+/** Reads and runs the TLS examples of the manual. */
+import { readFileSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { assert } from '../../../src/ts/errors.js';
+import { PHXQUEUE, Run } from '../../support/processes.js';
+
+const PAGES = ['docs/operations/tls.md', 'docs/from-files/security.md'].map((page) => readFileSync(page, 'utf8'));
+const BLOCKS = [...PAGES.join('').matchAll(/^ *```\w+\n(.*?)^ *```/gms)];
+
+/** Returns the code block that contains a text. */
+export function example(text: string): string {
+  const [block, other] = BLOCKS.map(([, code = '']) => code).filter((code) => code.includes(text));
+  assert(block !== undefined && other === undefined, `exactly one example must contain "${text}"`);
+  return block;
+}
+
+/** Runs shell commands in a folder, and rejects if one of them fails. */
+export function shell(cwd: string, script: string): Promise<Run> {
+  const env = { PATH: `${dirname(PHXQUEUE)}:${process.env['PATH']}` };
+  return new Run('sh', ['-ec', script], { cwd, env }).succeeded();
+}

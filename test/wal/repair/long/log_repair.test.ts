@@ -1,0 +1,2 @@
+// Tests the correction of flipped bits when a log is opened, with both engines on real files.
+
