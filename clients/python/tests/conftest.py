@@ -1,13 +1,15 @@
 """One real server for all tests. It needs a built checkout."""
 
-import contextlib
+import asyncio
+import json
+import threading
 import uuid
 
 import pytest
-from pools import Pools
 from support import PATIENT, TIMEOUT_MS
 
 import phxqueue
+from phxqueue import _transport
 
 pytest_plugins = ["flows", "phxqueue.testing"]
 
@@ -32,6 +34,21 @@ def queue(client):
 
 
 @pytest.fixture
-def pools(url, client, tmp_path):
-    with contextlib.closing(Pools(url, client, tmp_path)) as pools:
-        yield pools
+def sends(monkeypatch):
+    """Records the send requests, and holds them while `sends.gate` is clear."""
+
+    class Sends(list):
+        gate = threading.Event()
+
+    requests, send = Sends(), _transport._Server.send
+
+    async def record(server, attempt):
+        if attempt.method == "POST" and attempt.path.endswith("/messages"):
+            requests.append(json.loads(attempt.body))
+            while not requests.gate.is_set():
+                await asyncio.sleep(0.01)
+        return await send(server, attempt)
+
+    monkeypatch.setattr(_transport._Server, "send", record)
+    yield requests
+    requests.gate.set()

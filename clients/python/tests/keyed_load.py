@@ -1,4 +1,7 @@
-"""Sends and handles numbered messages until standard input ends. test/system/clients/python.test.ts kills nodes meanwhile."""
+"""Sends and handles numbered messages until standard input ends.
+
+test/system/clients/long/python.test.ts kills nodes meanwhile.
+"""
 
 import sys
 import threading

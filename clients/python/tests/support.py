@@ -1,11 +1,9 @@
 """Helpers of the tests."""
 
 import asyncio
-import os
 import time
 from datetime import datetime
-
-import pytest
+from pathlib import Path
 
 import phxqueue
 
@@ -14,7 +12,8 @@ TIMEOUT_MS = 120_000
 TIMEOUT_S = TIMEOUT_MS / 1000
 PATIENT = {"timeout_ms": TIMEOUT_MS, "failover_ms": TIMEOUT_MS}
 
-full_tier = pytest.mark.skipif(os.environ.get("PHXQUEUE_TEST_FULL") != "1", reason="the full tier runs the slow tests")
+ROOT = Path(__file__).parents[3]
+DJANGO_EXAMPLE = ROOT / "examples/django_shop"
 
 
 def until(holds):

@@ -4,40 +4,17 @@ import asyncio
 import enum
 import gc
 import inspect
-import json
 import pickle
-import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 from types import SimpleNamespace
 
 import pytest
-from support import PATIENT, TIMEOUT_MS, full_tier, run_async, status, stored, until
+from support import PATIENT, TIMEOUT_MS, run_async, status, stored, until
 
 import phxqueue
-from phxqueue import PhxQueueError, _io, _producer_id, _transport
-
-
-@pytest.fixture
-def sends(monkeypatch):
-    """Records the send requests, and holds them while `sends.gate` is clear."""
-
-    class Sends(list):
-        gate = threading.Event()
-
-    requests, send = Sends(), _transport._Server.send
-
-    async def record(server, attempt):
-        if attempt.method == "POST" and attempt.path.endswith("/messages"):
-            requests.append(json.loads(attempt.body))
-            while not requests.gate.is_set():
-                await asyncio.sleep(0.01)
-        return await send(server, attempt)
-
-    monkeypatch.setattr(_transport._Server, "send", record)
-    yield requests
-    requests.gate.set()
+from phxqueue import PhxQueueError, _io, _producer_id
 
 
 def flush_io():
@@ -85,26 +62,6 @@ def test_a_send_that_is_cancelled_before_its_request_is_not_sent(url, client, qu
 
     run_async(url, queue, cancel_one)
     assert stored(client, queue) == ["1", "3"]
-
-
-@full_tier
-def test_unfinished_sends_fill_the_buffer_of_their_queue_only(url, client, queue, sends):
-    large = "x" * 1_000_000
-
-    async def overfill(queue):
-        text = queue._client.queue(queue.name, codec=phxqueue.TEXT)
-        filling = asyncio.create_task(text.send_batch([{"body": large}] * 270))
-        await asyncio.sleep(0)
-        with pytest.raises(PhxQueueError, match="buffer_full"):
-            await queue.send(1)
-        filling.cancel()
-        await asyncio.wait([filling])
-        sends.gate.set()
-        await queue._client.queue(other.name).send(2)
-
-    other = client.create_queue(f"{queue.name}-other")
-    run_async(url, queue, overfill)
-    assert stored(client, other) == ["2"]
 
 
 def test_a_send_without_await_warns_and_names_the_method(url, client, queue):

@@ -15,7 +15,7 @@ export const OWN_TESTS: Readonly<Record<string, OwnTests>> = {
   'docs/guide/cli.md': { blocks: `${'console '.repeat(7)}sh`, tests: ['test/system/cli/phxqueue/guide.test.ts'] },
   'docs/guide/django.md': {
     blocks: 'python python python python sh python sh python python',
-    tests: ['clients/python/tests/django_app/test_django_example.py', 'test/system/guide/long/django.test.ts'],
+    tests: ['clients/python/tests/test_django_guide.py', 'test/system/guide/long/django.test.ts'],
   },
   'docs/guide/nestjs.md': { blocks: 'ts ts ts sh ts', tests: ['test/system/guide/long/frameworks.test.ts'] },
   'docs/guide/payments.md': {

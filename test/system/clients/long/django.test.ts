@@ -30,11 +30,8 @@ async function runInstalled(t: ExecutionContext, base: string, packages: readonl
   const wanted = [resolve('clients/python'), '-r', resolve('examples/django_shop/requirements.txt'), ...packages];
   const pip = ['-m', 'pip', '--python', python, 'install', '--no-compile'];
   await new Run(PYTHON, [...pip, ...wanted, 'pytest', 'pydantic'], { cwd }).succeeded();
-  const pytest = ['-m', 'pytest', '--quiet', '-p', 'no:cacheprovider', 'tests/django_app'];
-  const { stdout } = await new Run(python, pytest, {
-    cwd: 'clients/python',
-    env: { PHXQUEUE_TEST_FULL: '1' },
-  }).succeeded();
+  const pytest = ['-m', 'pytest', '--quiet', '-p', 'no:cacheprovider', 'tests/system/django_app'];
+  const { stdout } = await new Run(python, pytest, { cwd: 'clients/python' }).succeeded();
   t.regex(stdout, /\d{3} passed/);
 }
 

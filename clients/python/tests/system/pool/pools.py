@@ -71,3 +71,7 @@ def is_running(pid):
     except ProcessLookupError:
         return False
     return True
+
+
+def result(queue, sent, **options):
+    return queue.result(sent.id, timeout_ms=TIMEOUT_MS, **options)

@@ -1,53 +1,15 @@
 """Programs that fork, exit without closing, get a signal, or patch the standard library."""
 
 import signal
-import subprocess
 import sys
-import textwrap
 import threading
 import time
 
 import pytest
-from support import TIMEOUT_MS, TIMEOUT_S, full_tier, status, stored, until
+from processes_setup import GEVENT
+from support import TIMEOUT_S, status, stored, until
 
 import phxqueue
-
-PRELUDE = f"""
-import asyncio, multiprocessing, os, signal, sys, threading, time, warnings
-import phxqueue
-warnings.filterwarnings("ignore", ".*use of fork")
-# A shell starts background jobs with SIGINT ignored.
-signal.signal(signal.SIGINT, signal.default_int_handler)
-url, name = sys.argv[1:]
-limits = dict(timeout_ms={TIMEOUT_MS}, failover_ms={TIMEOUT_MS})
-
-def wait_for_line(message):
-    print("started", flush=True)
-    os.read(0, 1)
-"""
-
-
-@pytest.fixture
-def start(url, queue):
-    programs = []
-
-    def start(code, patches=""):
-        # A host name needs a thread for its lookup, which Python may refuse while it exits.
-        command = [
-            sys.executable,
-            "-c",
-            patches + PRELUDE + textwrap.dedent(code),
-            url.replace("127.0.0.1", "localhost"),
-            queue.name,
-        ]
-        pipe = subprocess.PIPE
-        programs.append(subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True))
-        return programs[-1]
-
-    yield start
-    for program in programs:
-        with program:
-            program.kill()
 
 
 def test_forked_processes_use_their_own_producer_ids_and_leave_the_parent_working(start, client, queue):
@@ -77,26 +39,6 @@ def test_forked_processes_use_their_own_producer_ids_and_leave_the_parent_workin
     """)
     assert program.communicate(timeout=TIMEOUT_S) == ("closed\nclosed\n", "")
     assert stored(client, queue) == ['"a"', '"b"', '"after"']
-
-
-@full_tier
-def test_a_handler_can_fork_a_pool_whose_processes_send(start, client, queue):
-    queue.send("job")
-    program = start("""
-        def send(number):
-            return queue.send(number, delay_ms=3_600_000).id
-
-        def handle(message):
-            with multiprocessing.get_context("fork").Pool(2) as pool:
-                print(len(set(pool.map(send, range(10)))))
-            client.close()
-
-        with phxqueue.connect(url, **limits) as client:
-            queue = client.queue(name)
-            queue.work(handle).join()
-    """)
-    assert program.communicate(timeout=TIMEOUT_S) == ("10\n", "")
-    assert queue.info()["sent"] == 11
 
 
 def test_a_program_that_exits_without_close_finishes_its_handler_and_releases_the_rest(start, queue):
@@ -208,9 +150,6 @@ def test_a_blocking_call_on_the_thread_of_the_client_fails_instead_of_hanging(st
     assert program.communicate(timeout=TIMEOUT_S) == ("", "")
 
 
-GEVENT = "from gevent import monkey; monkey.patch_all()"
-
-
 def test_under_gevent_no_other_greenlet_sees_the_event_loop_of_the_client(start):
     # Django refuses queries wherever a loop seems to run.
     program = start(
@@ -239,51 +178,6 @@ def test_under_gevent_no_other_greenlet_sees_the_event_loop_of_the_client(start)
         GEVENT,
     )
     assert program.communicate(timeout=TIMEOUT_S) == ("{None}\n", "")
-
-
-@full_tier
-def test_under_gevent_asyncio_works_and_a_forked_process_runs_no_worker_of_its_parent(start):
-    program = start(
-        """
-        async def send():
-            async with phxqueue.connect_async(url, **limits) as client:
-                return await client.queue(name).send(0)
-
-        asyncio.run(send())
-        with phxqueue.connect(url, **limits) as client:
-            queue = client.queue(name)
-            queue.work(lambda _: os.getpid())
-            if os.fork() == 0:
-                results = {queue.result(queue.send(number).id, timeout_ms=None) for number in range(5)}
-                print(results == {os.getppid()}, flush=True)
-                os._exit(0)
-            os.waitpid(-1, 0)
-        """,
-        GEVENT,
-    )
-    assert program.communicate(timeout=TIMEOUT_S) == ("True\n", "")
-
-
-@full_tier
-@pytest.mark.parametrize(
-    "patches",
-    ["from gevent import monkey; monkey.patch_all(thread=False)", "import time; time.monotonic = lambda: 1.0"],
-)
-def test_time_limits_and_workers_work_under_patches_that_precede_the_import(start, patches):
-    program = start(
-        """
-        with phxqueue.connect(url, **limits) as client:
-            queue = client.queue(name)
-            try:
-                queue.result(queue.send(0).id, timeout_ms=50)
-            except phxqueue.PhxQueueError as error:
-                print(error.code)
-            queue.work(lambda message: message.body)
-            print([queue.result(queue.send(number).id, timeout_ms=None) for number in (1, 2)])
-        """,
-        patches,
-    )
-    assert program.communicate(timeout=TIMEOUT_S) == ("timeout\n[1, 2]\n", "")
 
 
 def test_time_limits_pass_while_a_test_has_frozen_the_clock(start):
@@ -366,17 +260,3 @@ def test_a_child_of_multiprocessing_closes_its_client_after_its_threads_and_fina
     assert "worker.join() keeps a program running" in program.stderr.readline()
     assert program.communicate("\n", timeout=TIMEOUT_S) == ("started\n", "")
     assert [status(queue, sent)["state"] for sent in (received, handled)] == ["ready", "settled"]
-
-
-@full_tier
-def test_a_spawned_child_of_multiprocessing_and_its_parent_can_send_in_their_exit_handlers(start, client, queue):
-    program = start("""
-        import atexit
-        atexit.register(lambda: queue.send(2))
-        code = "import atexit, phxqueue; atexit.register(phxqueue.connect(url, **limits).queue(name).send, 1)"
-        names = dict(url=url, name=name, limits=limits)
-        multiprocessing.get_context("spawn").Process(target=exec, args=(code, names)).start()
-        queue = phxqueue.connect(url, **limits).queue(name)
-    """)
-    assert program.communicate(timeout=TIMEOUT_S) == ("", "")
-    assert stored(client, queue) == ["1", "2"]

@@ -1,4 +1,4 @@
-"""What a pool does about handlers that hang. In these queues, a healthy message that loses an attempt is dead."""
+"""The slow tests of handlers that hang. In these queues, a healthy message that loses an attempt is dead."""
 
 import os
 import signal
@@ -6,41 +6,11 @@ import subprocess
 import time
 
 import pytest
-from pools import is_running
-from support import TIMEOUT_MS, TIMEOUT_S, full_tier, status, until, until_extended, until_state
-
-LIMITS = ("--timeout-ms=2000", "--kill-after-ms=500", "--concurrency=10")
-LONG_GRACE = ("--timeout-ms=1000", f"--kill-after-ms={10 * TIMEOUT_MS}", "--concurrency=10")
+from pool_hangs_setup import LIMITS, hook_of
+from pools import is_running, result
+from support import TIMEOUT_MS, TIMEOUT_S, status, until, until_extended, until_state
 
 
-def result(queue, sent):
-    return queue.result(sent.id, timeout_ms=TIMEOUT_MS)
-
-
-def hook_of(pools, sent):
-    [call] = until(lambda: pools.events("dead letter", sent))
-    return call
-
-
-def test_a_handler_that_holds_the_gil_is_found_among_others_and_only_its_message_fails(pools):
-    pools.start(*LIMITS)
-    neighbour, pid = pools.run(pools.patient, "wait")
-    culprit, _ = pools.run(pools.blocking, "hold the GIL")
-    # The server answers a receive that the frozen process cannot read.
-    unread = pools.awaiting.send("a")
-    until(lambda: not is_running(pid))
-    pools.open_gate()
-    assert result(pools.patient, neighbour) != pid
-    assert result(pools.awaiting, unread) != pid
-    assert "handler_timeout" in until_state(pools.blocking, culprit, "dead")["reason"]
-    assert "cannot tell which handler has hung" in pools.log
-    assert len(pools.events("start", culprit)) == 2
-    hook = hook_of(pools, culprit)
-    assert (hook["body"], hook["code"]) == ("hold the GIL", "handler_timeout")
-    assert pools.stop() == 0
-
-
-@full_tier
 @pytest.mark.parametrize("body", ["hang", "hang in a task"])
 def test_a_handler_that_blocks_the_event_loop_does_not_time_the_others_out(pools, body):
     queue = pools.awaiting
@@ -55,20 +25,6 @@ def test_a_handler_that_blocks_the_event_loop_does_not_time_the_others_out(pools
     assert len(pools.events("start", culprit)) == (1 if body == "hang" else 2)
 
 
-def test_after_a_timeout_a_new_process_receives_while_the_old_one_lets_its_handlers_finish(pools):
-    pools.start(*LONG_GRACE)
-    neighbour, pid = pools.run(pools.patient, "wait")
-    culprit, _ = pools.run(pools.blocking, "clean up")
-    until_state(pools.blocking, culprit, "dead")
-    assert result(pools.patient, pools.patient.send("a")) != pid
-    pools.open_gate()
-    assert result(pools.patient, neighbour) == pid
-    until(lambda: not is_running(pid))
-    assert len(pools.events("cleaned up", culprit)) == 1
-    assert hook_of(pools, culprit)["pid"] == pid
-
-
-@full_tier
 def test_after_the_grace_period_the_process_is_killed_and_its_other_messages_are_released(pools):
     pools.start(*LIMITS)
     neighbour, pid = pools.run(pools.patient, "wait")
@@ -78,7 +34,6 @@ def test_after_the_grace_period_the_process_is_killed_and_its_other_messages_are
     assert "run alone" not in pools.log
 
 
-@full_tier
 def test_a_handler_that_ends_when_it_is_cancelled_gets_no_process_killed(pools):
     pools.start(*LIMITS)
     neighbour, pid = pools.run(pools.patient, "wait")
@@ -89,7 +44,6 @@ def test_a_handler_that_ends_when_it_is_cancelled_gets_no_process_killed(pools):
     assert result(pools.patient, neighbour) == pid
 
 
-@full_tier
 def test_the_parent_keeps_the_leases_and_the_time_of_handlers_while_another_holds_the_gil(pools):
     pools.start("--lease-ms=3000", "--timeout-ms=3000", f"--kill-after-ms={TIMEOUT_MS}")
     neighbour, pid = pools.run(pools.blocking, "wait")
@@ -105,7 +59,6 @@ def test_the_parent_keeps_the_leases_and_the_time_of_handlers_while_another_hold
     assert len(pools.events("start")) == 3
 
 
-@full_tier
 def test_one_signal_ends_a_pool_whose_handler_holds_the_gil(pools):
     pools.start(*LIMITS)
     culprit, _ = pools.run(pools.blocking, "hold the GIL")
@@ -114,7 +67,6 @@ def test_one_signal_ends_a_pool_whose_handler_holds_the_gil(pools):
     assert f"on_dead_letter has not ended for the message {culprit.id}" in pools.log
 
 
-@full_tier
 def test_the_stop_timeout_releases_the_message_of_a_frozen_process(pools):
     pools.start("--stop-timeout-ms=0")
     sent, _ = pools.run(pools.patient, "hold the GIL")
@@ -122,7 +74,6 @@ def test_the_stop_timeout_releases_the_message_of_a_frozen_process(pools):
     assert status(pools.patient, sent)["state"] == "ready"
 
 
-@full_tier
 def test_a_process_that_hangs_outside_of_its_handlers_is_replaced(pools):
     pools.start(*LIMITS)
     pid = result(pools.blocking, pools.blocking.send("a"))
@@ -130,7 +81,6 @@ def test_a_process_that_hangs_outside_of_its_handlers_is_replaced(pools):
     assert result(pools.blocking, pools.blocking.send("a")) != pid
 
 
-@full_tier
 @pytest.mark.parametrize("kind", ["blocking", "awaiting"])
 def test_a_process_whose_hook_hangs_is_replaced_and_the_hook_is_not_repeated(pools, kind):
     queue = getattr(pools, kind)
@@ -142,7 +92,6 @@ def test_a_process_whose_hook_hangs_is_replaced_and_the_hook_is_not_repeated(poo
     assert hook_of(pools, sent)["pid"] == pid
 
 
-@full_tier
 def test_a_process_that_holds_the_gil_does_not_outlive_a_parent_that_is_killed(pools):
     pool = pools.start()
     _, pid = pools.run(pools.patient, "hold the GIL")
@@ -153,11 +102,3 @@ def test_a_process_that_holds_the_gil_does_not_outlive_a_parent_that_is_killed(p
     except subprocess.TimeoutExpired:
         os.killpg(pid, signal.SIGKILL)
         raise
-
-
-def test_a_crash_gives_back_the_messages_that_have_not_started_and_leaves_the_others_to_their_leases(pools):
-    first, second = pools.blocking.send_batch({"body": body, "key": "k"} for body in ("crash", "a"))
-    pools.start("--per-key=2", "--concurrency=2")
-    until(lambda: "ended with signal 9" in pools.log)
-    assert status(pools.blocking, first)["state"] == "in_flight"
-    assert status(pools.blocking, second)["state"] == "ready"

@@ -1,17 +1,13 @@
 """The project in examples/django_shop, copied out of the checkout and run as its guide says."""
 
-import re
 import shutil
 import signal
 import socket
-from pathlib import Path
 
 import pytest
 from postgres_server import connect, drop_connections
-from support import full_tier, until
+from support import DJANGO_EXAMPLE, until
 
-ROOT = Path(__file__).parents[4]
-EXAMPLE = ROOT / "examples/django_shop"
 ORDERS = 1_000
 
 # It runs in `manage.py shell`, and goes through the views.
@@ -38,13 +34,12 @@ print(total, "dead letters:", web.get("/backlog").json()["dead"])
 @pytest.fixture
 def manage(start, admin, tmp_path):
     """Returns a function that starts manage.py of the copy, for the database `shop`."""
-    folder = shutil.copytree(EXAMPLE, tmp_path / "django_shop")
+    folder = shutil.copytree(DJANGO_EXAMPLE, tmp_path / "django_shop")
     admin.execute("create database shop")
     yield lambda *arguments, **env: start("manage.py", *arguments, cwd=folder, DJANGO_SETTINGS_MODULE=None, **env)
     admin.execute("drop database shop with (force)")
 
 
-@full_tier
 def test_each_order_is_booked_once_while_the_database_drops_all_connections_twice(manage, postgres):
     assert manage("migrate").wait() == 0
     assert manage("shell", "-c", CUSTOMER).wait() == 0
@@ -76,18 +71,9 @@ def test_each_order_is_booked_once_while_the_database_drops_all_connections_twic
     assert pool.wait() == 0
 
 
-@full_tier
 def test_the_tests_of_the_example_pass_without_a_server(manage):
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         assert (tests := manage("test", PHXQUEUE_URL=f"http://127.0.0.1:{closed.getsockname()[1]}")).wait() == 0
     assert "Ran 4 tests" in tests.output.read_text()
     assert manage("makemigrations", "--check").wait() == 0
-
-
-def test_the_guide_quotes_the_example():
-    blocks = re.findall(
-        r"^```python\n# (shop/\S+)\n(.*?)^```", (ROOT / "docs/guide/django.md").read_text(), re.M | re.S
-    )
-    assert len(blocks) >= 6
-    assert [(name, code) for name, code in blocks if code not in (EXAMPLE / name).read_text()] == []

@@ -9,7 +9,7 @@ import signal
 import time
 
 import pytest
-from support import full_tier, status, until
+from support import status, until
 
 HEALTHY = ["a", "work", "work"]
 # These handlers return, but burden their process.
@@ -32,7 +32,6 @@ def choose_messages(pools, generator, rounds):
     return messages
 
 
-@full_tier
 @pytest.mark.parametrize(
     ("seed", "rounds"), [(int(seed), 2)] if (seed := os.environ.get("PHXQUEUE_POOL_SEED")) else SEEDS
 )

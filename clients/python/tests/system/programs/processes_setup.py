@@ -1,0 +1,3 @@
+"""Helpers for the tests of whole programs."""
+
+GEVENT = "from gevent import monkey; monkey.patch_all()"

@@ -1,0 +1,27 @@
+"""The files that give a pool its API key and its certificate authorities."""
+
+import pytest
+
+from phxqueue import PhxQueueError
+from phxqueue._pool.files import read_authorities, read_key
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("text", ["key\r\n", '"key"\n', "# the workers\nkey # until May\n"])
+def test_a_key_file_may_have_the_forms_that_the_command_line_accepts(tmp_path, text, encoding):
+    (tmp_path / "key").write_bytes(text.encode(encoding))
+    assert read_key(str(tmp_path / "key")) == "key"
+
+
+@pytest.mark.parametrize("read", [read_key, read_authorities])
+def test_a_file_that_is_missing_is_refused(tmp_path, read):
+    with pytest.raises(PhxQueueError, match="cannot read"):
+        read(str(tmp_path / "file"))
+
+
+def test_an_empty_file_means_no_key_but_is_refused_as_authorities(tmp_path, caplog):
+    (tmp_path / "file").touch()
+    assert read_key(str(tmp_path / "file")) == ""
+    assert "is empty" in caplog.text
+    with pytest.raises(PhxQueueError, match="no valid certificate"):
+        read_authorities(str(tmp_path / "file"))
