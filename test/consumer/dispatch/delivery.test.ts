@@ -350,10 +350,12 @@ test('with on_error hold, frees the concurrency slot and the batch handler while
     return seen.has(needs[text] ?? text) ? 'OK' : 'ERROR';
   };
   const batch: BatchHandler = async (items) => items.map((item) => outcomeOf(textOf(item), item.count + 1));
+  // On a stalled event loop, the pauses of two retries can end before the next item has had its turn.
+  const queue_infos = [fastPollingQueue(1, '0'), fastPollingQueue(2, '1', { count: 7 })];
   const { consumer, store } = await createConsumer(
     t,
     async (item, { attempt }) => outcomeOf(textOf(item), attempt),
-    { ...WITH_RETRIES, topic: { batch_limit: 2 } },
+    { ...WITH_RETRIES, queue_infos, topic: { batch_limit: 2 } },
     { on_error: 'hold', handlers_concurrent_max: 1, batch_handlers: { 2: batch } },
   );
   const forBatch = (text: string, uin: bigint) => {
