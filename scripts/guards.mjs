@@ -7,11 +7,13 @@ import { fileURLToPath } from 'node:url';
 import { Command } from 'commander';
 import { installPython, PYTHON } from './python.mjs';
 import { collectCoverage, guardsOf } from './test/coverage.mjs';
+import { partOf, testNames } from './test/parts.mjs';
 import { runFiles } from './test/pool.mjs';
 
 const FOLDERS = ['store/named', 'paxos', 'gateway', 'sdk', 'postgres'];
 /** The name under which `--tests` selects the Python client's tests, which start nodes too. */
 const PYTEST = 'pytest';
+const CI_PARTS = ['quick', 'system'];
 const TEXT_MAX = 160;
 
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -21,7 +23,7 @@ const COMPILED = join(root, 'dist', 'src', 'ts');
 const SAVED = join(root, 'target', 'guards.json');
 
 const command = new Command('npm run guards --')
-  .description('Lists the guards that no quick test takes. Run `npm run build` first.')
+  .description('Lists the guards that no test of CI takes. Run `npm run build` first.')
   .argument('[folders...]', 'folders in src/ts', FOLDERS)
   .option('--tests <regex>', `runs only the tests whose path in test/ matches; "${PYTEST}" names the Python tests`, '')
   .option('--add', 'also counts the guards that earlier runs have taken')
@@ -33,7 +35,9 @@ for (const folder of folders) {
   if (!existsSync(join(COMPILED, folder))) command.error(`dist/src/ts has no folder ${folder}; is the checkout built?`);
 }
 if (options.saved && !existsSync(SAVED)) command.error('no run has been saved; leave out --saved');
-const tests = [...namesIn(join(root, 'test'), '.test.ts'), PYTEST].filter((name) => name.match(options.tests));
+const tests = [...testNames().filter((name) => CI_PARTS.includes(partOf(name))), PYTEST].filter((name) =>
+  name.match(options.tests),
+);
 if (tests.length === 0) command.error(`no test matches ${options.tests}`);
 
 // Exiting deletes the reports of an interrupted run.
@@ -85,7 +89,7 @@ async function pytest(env) {
   }
   const cwd = join(root, 'clients', 'python');
   const [status] = await once(
-    spawn(PYTHON, ['-m', 'pytest', '--quiet'], { cwd, env, stdio: ['ignore', 2, 2] }),
+    spawn(PYTHON, ['-m', 'pytest', '--quiet', '--ignore-glob=*/long'], { cwd, env, stdio: ['ignore', 2, 2] }),
     'exit',
   );
   return Number(status !== 0);

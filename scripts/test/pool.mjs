@@ -52,9 +52,11 @@ const NEEDS_IDLE_MACHINE = /needs an idle machine/;
  * @param {{env: object, silence_ms: number, other_work?: Promise<unknown>, print?: (text: string) => void}} options A
  *   file fails if it reports nothing for `silence_ms`, unless one of its tests has set a longer timeout. The files that
  *   need an idle machine run one at a time, after all others and after `other_work`.
+ * @param {{done_titles?: string[], until_ms?: number}} resumption The tests to leave out, and the time after which no
+ *   further serial test starts. The report has the `titles` of the tests that have ended, and counts the `unfinished` ones.
  */
-export async function runFiles(files, { env, silence_ms, other_work, print = console.log }) {
-  const report = { passed: 0, skipped: 0, failures: [], times: [] };
+export async function runFiles(files, { env, silence_ms, other_work, print = console.log }, resumption = {}) {
+  const report = { passed: 0, skipped: 0, unfinished: 0, titles: [], failures: [], times: [] };
   const jobs = files.map((file) => {
     const sources = [...sourcesOf(file).values()];
     const is_alone = sources.some((text) => NEEDS_OWN_PROCESS.test(text));
@@ -73,7 +75,7 @@ export async function runFiles(files, { env, silence_ms, other_work, print = con
     let worker = is_alone ? undefined : spare.pop();
     // A process can also end between two files, if the earlier one has left something behind.
     if (worker === undefined || worker.has_failed) worker = new Worker(env, flags, report, print);
-    const rss_bytes = await worker.run(file, name, silence_ms);
+    const rss_bytes = await worker.run({ file, ...resumption }, name, silence_ms);
     report.times.push({ name, time_ms: performance.now() - began_ms });
     if (is_alone || worker.has_failed || rss_bytes > RSS_BYTES_MAX) await worker.end();
     else spare.push(worker);
@@ -135,7 +137,7 @@ class Worker {
   }
 
   /** Resolves to the size of the process once the file has ended, or to undefined if the process has ended. */
-  async run(file, name, silence_ms) {
+  async run(job, name, silence_ms) {
     this.#names.push(name);
     const pending = new Set();
     let is_finished = false;
@@ -149,7 +151,10 @@ class Worker {
     const idle = new Promise((resolve) => {
       this.#onEvent = ({ type, title, skip, period = 0, rss_bytes }) => {
         if (type === 'selected-test' && !skip) pending.add(title);
-        if (type === 'test-passed' || type === 'test-failed') pending.delete(title);
+        if (type === 'test-passed' || type === 'test-failed') {
+          pending.delete(title);
+          this.#report.titles.push(title);
+        }
         if (type === 'finished') is_finished = true;
         if (type === 'idle') resolve(rss_bytes);
         deadline_ms = Math.max(is_finished ? 0 : deadline_ms, performance.now() + silence_ms + period);
@@ -158,9 +163,10 @@ class Worker {
       };
     });
     this.#onEvent({});
-    this.#child.send(file);
+    this.#child.send(job);
     const rss_bytes = await Promise.race([idle, this.#exited]);
     this.#onEvent = () => undefined;
+    this.#report.unfinished += pending.size;
     clearTimeout(timer);
     return rss_bytes;
   }

@@ -16,16 +16,18 @@ process.on('unhandledRejection', (reason, promise) => unhandled.set(promise, rea
 process.on('rejectionHandled', (promise) => unhandled.delete(promise));
 process.on('uncaughtException', crash);
 process.on('disconnect', () => process.exit());
-process.on('message', (file) => run(file).catch(crash));
+process.on('message', (job) => run(job).catch(crash));
 
-async function run(file) {
+async function run({ file, done_titles = [], until_ms }) {
   // An earlier file may have opened a data folder, which changes the umask of the whole process.
   process.umask(umask);
-  const runner = new Runner({ file, projectDir: process.cwd() });
+  const match = done_titles.map((title) => `!${title.replaceAll('*', '\\*')}`);
+  const runner = new Runner({ file, match, projectDir: process.cwd() });
   let declared = 0;
   runner.on('stateChange', ({ type, title, duration, logs, skip, period, err }) => {
     if (type === 'declared-test') declared += 1;
     else process.send({ type, title, duration, logs, skip, period, text: err && describe(err) });
+    if ((type === 'test-passed' || type === 'test-failed') && Date.now() >= until_ms) runner.interrupt();
   });
   runner.on('error', crash);
   const finished = runner.once('finish');

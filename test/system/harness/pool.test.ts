@@ -16,7 +16,7 @@ const isFile = (number: number): string =>
   `test('file', (t) => t.is((globalThis.files = (globalThis.files ?? 0) + 1), ${number}));`;
 
 /** Runs one test file for each text. The files can import `count` from a helper that adds 1 to it. */
-async function run(t: ExecutionContext, texts: readonly string[], options: object = {}) {
+async function run(t: ExecutionContext, texts: readonly string[], options: object = {}, resumption: object = {}) {
   const folder = mkdtempSync(resolve('dist/test/system/harness/pool-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   writeFileSync(join(folder, 'helper.js'), 'let calls = 0; export const count = () => ++calls;');
@@ -25,12 +25,16 @@ async function run(t: ExecutionContext, texts: readonly string[], options: objec
     writeFileSync(file, `import test from 'ava';\nimport { count } from './helper.js';\n${text}`);
     return file;
   });
-  const report: { passed: number; skipped: number; failures: string[] } = await runFiles(files, {
-    env: process.env,
-    silence_ms: TEST_TIMEOUT_MS,
-    print: () => undefined,
-    ...options,
-  });
+  const report: { passed: number; skipped: number; failures: string[] } = await runFiles(
+    files,
+    {
+      env: process.env,
+      silence_ms: TEST_TIMEOUT_MS,
+      print: () => undefined,
+      ...options,
+    },
+    resumption,
+  );
   return report;
 }
 
@@ -98,3 +102,12 @@ test.serial('fails a file that does not end', async (t) => {
   });
   t.regex(failures.join(), /left a server|timed out/);
 });
+
+test.serial(
+  'a file starts no test after the time limit, and a later run leaves out those that have ended',
+  async (t) => {
+    const text = "for (const title of ['a*', 'ab', 'c']) test.serial(title, (t) => t.pass());";
+    like(t, await run(t, [text], {}, { until_ms: 0 }), { titles: ['a*'], unfinished: 2, failures: [] });
+    like(t, await run(t, [text], {}, { done_titles: ['a*'] }), { titles: ['ab', 'c'], unfinished: 0, failures: [] });
+  },
+);

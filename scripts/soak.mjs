@@ -1,0 +1,107 @@
+// `npm run soak`: runs the searches until all have ended or the time is over. The next run on the same code continues.
+import { spawnSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { installPython } from './python.mjs';
+import { compiledPath, partOf, ROOT, testNames, testNamesIn } from './test/parts.mjs';
+import { runFiles } from './test/pool.mjs';
+import { cargo } from './test/programs.mjs';
+import { environmentOf, installAndBuild } from './test/setup.mjs';
+
+const USAGE = 'usage: npm run soak -- [--minutes LIMIT] [--restart] [--no-build] [FILE or FOLDER in test/ ...]';
+const OPTIONS = { minutes: { type: 'string' }, restart: { type: 'boolean' }, 'no-build': { type: 'boolean' } };
+const PROGRESS_FILE = join(ROOT, 'target', 'soak.json');
+const RUST = 'the Rust tests';
+/** The progress is saved after this many ordinary files, and within a search after the first test beyond this time. */
+const FILES_PER_STEP = 12;
+const STEP_MS = 60_000;
+
+const { values, positionals: paths } = readArguments();
+const all = paths.length === 0 ? testNames() : testNamesIn(paths);
+const searches = all.filter((name) => partOf(name) === 'soak');
+// These files also run elsewhere. Here they draw random seeds, try more cases, and use the shipped log and programs.
+const ordinary = all.filter((name) => ['quick', 'system'].includes(partOf(name)));
+const wanted = [...ordinary, ...searches, ...(paths.length === 0 ? [RUST] : [])];
+if (wanted.length === 0) refuse('these tests search nothing. They run with: npm run test:full');
+
+if (!values['no-build']) await installAndBuild();
+const python_missing = installPython();
+if (python_missing !== null) console.log(`skipped the tests of the Python client: ${python_missing}`);
+const end_ms = Date.now() + 60_000 * Number(values.minutes ?? Number.POSITIVE_INFINITY);
+const options = { env: await environmentOf('soak'), silence_ms: 60 * 60_000 };
+const progress = loadProgress();
+// The searches take turns, so that a short soak tries some of each.
+while (unfinished(wanted).length > 0 && hasTime()) {
+  for (const name of unfinished(searches)) if (hasTime()) await continueSearch(name);
+  const files = unfinished(ordinary).slice(0, FILES_PER_STEP);
+  if (!hasTime()) break;
+  if (files.length > 0) record(files, [await runFiles(files.map(compiledPath), options)]);
+  else if (unfinished(wanted).includes(RUST)) record([RUST], await cargo('soak', options.env));
+}
+printSummary();
+
+function readArguments() {
+  try {
+    const parsed = parseArgs({ options: OPTIONS, allowPositionals: true });
+    return Number(parsed.values.minutes ?? 1) > 0 ? parsed : refuse('--minutes must be a positive number');
+  } catch ({ message }) {
+    return refuse(message);
+  }
+}
+
+function refuse(problem) {
+  console.error(`${problem}\n${USAGE}`);
+  process.exit(2);
+}
+
+function hasTime() {
+  return Date.now() < end_ms;
+}
+
+function unfinished(names) {
+  return names.filter((name) => !progress.finished.includes(name));
+}
+
+/** Results hold for the code that produced them, so another commit or an edit of a tracked file starts afresh. */
+function loadProgress() {
+  const git = (...args) => spawnSync('git', args, { cwd: ROOT, maxBuffer: 2 ** 30 }).stdout ?? '';
+  const code = createHash('sha256').update(git('rev-parse', 'HEAD')).update(git('diff', 'HEAD')).digest('hex');
+  const saved = existsSync(PROGRESS_FILE) && !values.restart ? JSON.parse(readFileSync(PROGRESS_FILE, 'utf8')) : {};
+  return saved.code === code ? saved : { code, finished: [], titles: {}, passed: 0, skipped: 0, failures: [] };
+}
+
+async function continueSearch(name) {
+  const done_titles = progress.titles[name] ?? [];
+  const until_ms = Math.min(end_ms, Date.now() + STEP_MS);
+  const report = await runFiles([compiledPath(name)], options, { done_titles, until_ms });
+  progress.titles[name] = [...done_titles, ...report.titles];
+  // A file that ends no test has crashed or hung, which the report has as a failure.
+  const is_over = report.unfinished === 0 || report.titles.length === 0;
+  record(is_over ? [name] : [], [{ ...report, skipped: is_over ? report.skipped : 0 }]);
+}
+
+function record(finished, results) {
+  progress.finished.push(...finished);
+  for (const { passed, skipped = 0, failures } of results) {
+    progress.passed += passed;
+    progress.skipped += skipped;
+    progress.failures.push(...failures);
+  }
+  mkdirSync(dirname(PROGRESS_FILE), { recursive: true });
+  writeFileSync(`${PROGRESS_FILE}.new`, JSON.stringify(progress));
+  renameSync(`${PROGRESS_FILE}.new`, PROGRESS_FILE);
+}
+
+/** The summary covers the earlier runs too, so that a resumed soak hides no failure. */
+function printSummary() {
+  const { passed, skipped, failures } = progress;
+  const left = unfinished(wanted).length;
+  if (failures.length > 0) console.log(`\n== Failures\n${failures.join('\n\n')}`);
+  if (left === 0) console.log('\nThese searches have ended. --restart repeats them.');
+  else
+    console.log(`\nThe time is over, with ${left} of ${wanted.length} files unfinished. The same command continues.`);
+  console.log(`${skipped} skipped\n${passed} passed, ${failures.length} failed`);
+  process.exitCode = failures.length === 0 ? 0 : 1;
+}

@@ -1,0 +1,21 @@
+import { pathToFileURL } from 'node:url';
+import test from 'ava';
+
+const { partOf, testNamesIn } = await import(pathToFileURL('scripts/test/parts.mjs').href);
+
+for (const [part, paths] of Object.entries({
+  quick: ['tidy', 'store/long', 'store/system/a', 'cli/compat/a', 'system/smoke/failover'],
+  system: ['system/serve/stores', 'compat/public_names', 'system/test_pool.py'],
+  long: ['store/long/restart', 'system/cluster/long/minority', 'compat/long/rolling_upgrade'],
+  soak: ['sim/soak/seeds', 'system/campaign/soak/campaign'],
+})) {
+  test(`the folders decide which files belong to the part ${part}`, (t) => {
+    for (const path of paths) t.is(partOf(path), part, path);
+  });
+}
+
+test('a path selects its file or its folder, and no other that starts with the same letters', (t) => {
+  t.deepEqual(testNamesIn(['test/tidy.test.ts', 'dist/test/tidy.test.js', 'tidy']), ['tidy']);
+  const folders = testNamesIn(['./test/lock/']).map((name: string) => name.split('/')[0]);
+  t.deepEqual([...new Set(folders)], ['lock']);
+});
