@@ -57,6 +57,21 @@ checkoutTest('tests generate their cases from the seed in test/support/seeded.ts
   );
 });
 
+checkoutTest('tests compare partly with test/support/like.ts, which notices the extra elements of a list', (t) => {
+  const files = trackedFiles().filter(({ path }) => path.startsWith('test/') && path !== 'test/support/like.ts');
+  t.deepEqual(
+    offences(files, (line) => /\.like\(/.test(line)),
+    [],
+  );
+});
+
+checkoutTest('the folders of test/ mirror those of the source', (t) => {
+  const foldersIn = (pattern: RegExp) => new Set(trackedPaths().flatMap((path) => pattern.exec(path)?.[1] ?? []));
+  const sources = foldersIn(/^src\/ts\/(\w+)\//);
+  const others = [...foldersIn(/^test\/(\w+)\//)].filter((folder) => !sources.has(folder));
+  t.deepEqual(others, ['compat', 'fixtures', 'sim', 'support', 'system']);
+});
+
 checkoutTest('the lock file names no registry', (t) => {
   t.notRegex(readFileSync('package-lock.json', 'utf8'), /"resolved"/);
 });

@@ -50,7 +50,7 @@ test('equal states give equal snapshots, regardless of purging and restoring', a
   const purged = tableWithKeys(100);
   for (const table of [original, restored, purged]) {
     table.apply({ kind: CommandKind.time, ...stamp(1_060) });
-    if (table === purged) t.true(table.purge(1_000) >= 0);
+    if (table === purged) table.purge(1_000);
     // These two keys have expired, but are not necessarily purged.
     put(table, 'key 3 ü', Buffer.from('again'), 10_000, 3_000);
     put(table, 'key 4 ü', Buffer.from('again'), 10_000, 3_000);

@@ -33,12 +33,12 @@ export function postgresTest(title: string, run: Run): void {
   declareTest(title, (t) => inLane(() => run(t)), test);
 }
 
-/** Declares a serial test that needs PostgreSQL, and runs only under `npm run test:full`. `missing` skips it. */
+/** Declares a serial test that needs PostgreSQL. `missing` skips it. */
 export function serialPostgresTest(title: string, run: Run, missing?: string): void {
   declareTest(title, run, test.serial, missing);
 }
 
-/** Declares a test of the full tier that needs PgBouncer. */
+/** Declares a serial test that needs PgBouncer. */
 export function poolerTest(title: string, run: Run): void {
   serialPostgresTest(title, run, PGBOUNCER === undefined ? 'PgBouncer' : undefined);
 }

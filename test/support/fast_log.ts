@@ -10,7 +10,7 @@ import { IS_SOAK } from './tiers.js';
 const ZEROS = Buffer.alloc(2 ** 20);
 
 /**
- * Like `openLog`, but in the quick tier the portable engine gets sparse segments and skips its syncs. The files have the
+ * Like `openLog`, but outside the soak the portable engine gets sparse segments and skips its syncs. The files have the
  * same contents, and only a power cut would show the difference. A real log first writes and syncs 64 MiB of zeros.
  */
 export const openFastLog: typeof openLog = ({ engine, ...options }) =>

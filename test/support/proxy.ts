@@ -9,14 +9,19 @@ export type ProxyMode = 'pass' | 'hold_replies' | 'freeze' | 'down' | 'bad_gatew
 const BAD_GATEWAY = 'HTTP/1.1 502 Bad Gateway\r\ncontent-type: text/html\r\nconnection: close\r\n\r\n<h1>502</h1>';
 
 /** One connection of a client, and the bytes that wait in it. */
-interface Link {
+export interface Link {
   readonly client: Socket;
   readonly server: Socket;
   readonly requests: Buffer[];
   readonly replies: Buffer[];
+  /** While this is set, the connection passes nothing, not even its end. */
+  is_frozen?: boolean;
 }
 
-/** Forwards the connections to its `url` to a server on loopback. */
+/** Sees each piece of traffic, and returns the bytes that may pass. */
+export type TrafficFilter = (link: Link, direction: 'requests' | 'replies', bytes: Buffer) => Buffer | undefined;
+
+/** Forwards the connections to its `url` to a server of the test. */
 export class FaultProxy {
   /** The connections that the proxy has refused or answered itself. */
   refused = 0;
@@ -24,21 +29,23 @@ export class FaultProxy {
   has_upgraded = false;
   readonly #listener = createServer({ noDelay: true }, (client) => this.#accept(client));
   readonly #links = new Set<Link>();
-  readonly #port: number;
+  readonly #target: URL;
+  readonly #filter: TrafficFilter;
   #mode: ProxyMode = 'pass';
 
-  private constructor(target: string) {
-    this.#port = Number(new URL(target).port);
+  private constructor(target: string, filter: TrafficFilter) {
+    this.#target = new URL(target);
+    this.#filter = filter;
   }
 
-  static async start(target: string): Promise<FaultProxy> {
-    const proxy = new FaultProxy(target);
+  static async start(target: string, filter: TrafficFilter = (_link, _direction, bytes) => bytes): Promise<FaultProxy> {
+    const proxy = new FaultProxy(target, filter);
     await once(proxy.#listener.listen(0, '127.0.0.1'), 'listening');
     return proxy;
   }
 
   get url(): string {
-    return `http://127.0.0.1:${(this.#listener.address() as AddressInfo).port}`;
+    return `${this.#target.protocol}//127.0.0.1:${(this.#listener.address() as AddressInfo).port}`;
   }
 
   /** Whether any bytes wait in this direction. */
@@ -83,29 +90,32 @@ export class FaultProxy {
       else client.once('data', () => client.end(BAD_GATEWAY));
       return;
     }
-    const server = connect({ host: '127.0.0.1', port: this.#port, noDelay: true }).on('error', () => undefined);
+    const { hostname: host, port } = this.#target;
+    const server = connect({ host, port: Number(port), noDelay: true }).on('error', () => undefined);
     const link: Link = { client, server, requests: [], replies: [] };
     const flush = (): void => this.#flush(link);
     this.#links.add(link);
     server.on('close', flush);
     server.on('data', (bytes: Buffer) => {
       this.has_upgraded ||= bytes.subarray(0, 12).toString() === 'HTTP/1.1 101';
-      link.replies.push(bytes);
-      flush();
+      this.#take(link, 'replies', bytes);
     });
-    client.on('data', (bytes: Buffer) => {
-      link.requests.push(bytes);
-      flush();
-    });
+    client.on('data', (bytes: Buffer) => this.#take(link, 'requests', bytes));
     client.on('close', () => {
       if (link.requests.length === 0) flush();
     });
   }
 
+  #take(link: Link, direction: 'requests' | 'replies', bytes: Buffer): void {
+    const passed = this.#filter(link, direction, bytes);
+    if (passed !== undefined) link[direction].push(passed);
+    this.#flush(link);
+  }
+
   /** Forwards what the mode allows. A close waits like the bytes before it. */
   #flush(link: Link): void {
     const { client, server, requests, replies } = link;
-    if (this.#mode === 'freeze' || !this.#links.has(link)) return;
+    if (this.#mode === 'freeze' || link.is_frozen || !this.#links.has(link)) return;
     const has_requests = requests.length > 0;
     if (has_requests) server.write(Buffer.concat(requests.splice(0)));
     if (this.#mode === 'hold_replies') return;

@@ -9,7 +9,7 @@ const chosen = process.env['PHXQUEUE_TEST_SEED'];
 if (chosen !== undefined && !/^\d{1,9}$/.test(chosen))
   throw new Error(`PHXQUEUE_TEST_SEED must be a whole number of at most 9 digits, not "${chosen}"`);
 
-/** Fixed under `npm test`, and random for each test file in the full tier. `PHXQUEUE_TEST_SEED` overrides both. */
+/** Random for each test file of the soak, and otherwise fixed. `PHXQUEUE_TEST_SEED` overrides both. */
 export const SEED: number = Number(chosen ?? (IS_SOAK ? randomInt(10 ** 9) : 1));
 
 if (IS_SOAK) console.error(`${basename(test.meta.file)} uses PHXQUEUE_TEST_SEED=${SEED}`);

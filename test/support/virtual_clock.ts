@@ -8,10 +8,18 @@ const RECEIVE_WAIT_MS_MAX = 120_000;
 export class VirtualClock implements Environment {
   /** The wall clock's lead over the monotonic clock. Change it to set the wall clock. */
   wall_offset_ms = 1_800_000_000_000;
-  #now_ms = 0;
+  #now_ms: number;
   #seed = 1;
   #held = 0;
   readonly #timers: { readonly at_ms: number; readonly run: () => void }[] = [];
+
+  constructor(start_ms = 0) {
+    this.#now_ms = start_ms;
+  }
+
+  get timer_count() {
+    return this.#timers.length;
+  }
 
   monotonic_ms() {
     return this.#now_ms;
@@ -56,7 +64,22 @@ export class VirtualClock implements Environment {
   }
 
   async advance(duration_ms: number) {
-    await this.#run(this.#now_ms + duration_ms, () => false);
+    await this.advanceTo(this.#now_ms + duration_ms);
+  }
+
+  async advanceTo(end_ms: number) {
+    await this.#run(end_ms, () => false);
+  }
+
+  /** Like `advance`, for code that uses no promises. */
+  advanceSync(duration_ms: number) {
+    const end_ms = this.#now_ms + duration_ms;
+    while (this.#fireNext(end_ms));
+  }
+
+  /** Fires every pending timer now. The timers that those start stay pending. */
+  fireAll() {
+    for (const { run } of this.#timers.splice(0)) run();
   }
 
   /** Like `advance`, but stops as soon as the condition holds. */
@@ -85,11 +108,17 @@ export class VirtualClock implements Environment {
       do await nextTurn();
       while (this.#held > 0);
       if (isDone()) return true;
-      const [timer] = this.#timers;
-      this.#now_ms = Math.min(end_ms, timer?.at_ms ?? end_ms);
-      if (timer === undefined || timer.at_ms > end_ms) return false;
-      this.#timers.shift();
-      timer.run();
+      if (!this.#fireNext(end_ms)) return false;
     }
+  }
+
+  /** Moves to the next timer and fires it, or moves to `end_ms` and returns false. */
+  #fireNext(end_ms: number) {
+    const [timer] = this.#timers;
+    this.#now_ms = Math.min(end_ms, timer?.at_ms ?? end_ms);
+    if (timer === undefined || timer.at_ms > end_ms) return false;
+    this.#timers.shift();
+    timer.run();
+    return true;
   }
 }

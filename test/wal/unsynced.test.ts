@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import test from 'ava';
 import { MARKS_NAME, type MarksRecord, readMarks } from '../../src/ts/wal/format/marks.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
+import { VirtualClock } from '../support/virtual_clock.js';
 import { untilFound } from '../support/waiting.js';
 import { append, engines, entriesOf, entry, folderInMemory, identity, open, state, text } from './fixture.js';
-import { Timers } from './timers.js';
 import { VolatileFiles } from './volatile_files.js';
 
 const SEGMENT_BYTES = 8192;
@@ -37,12 +37,12 @@ for (const engine of engines) {
 
 test('a power cut loses only unsynced records of the newest segment and reports no damage', async (t) => {
   const files = new VolatileFiles();
-  const timers = new Timers();
+  const timers = new VirtualClock();
   const options = { folder: '/log', identity, segment_bytes: SEGMENT_BYTES };
-  const log = await openPortable({ ...options, sync: false }, { files, later: timers.later });
+  const log = await openPortable({ ...options, sync: false }, { files, later: timers.after.bind(timers) });
   for (let instance = 1; instance <= 8; instance++) {
     await append(log, entry(1, instance, Buffer.alloc(1000, `${instance};`)), state(1, 0, String(instance)));
-    timers.runAll();
+    timers.fireAll();
     await log.settled();
   }
   const left = await openPortable(options, { files: files.copy('synced') });

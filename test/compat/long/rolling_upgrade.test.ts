@@ -1,7 +1,4 @@
-/**
- * Servers and clients of release 0.1.0 and of this checkout in one cluster. These tests run only in `npm run
- * test:full`.
- */
+/** Servers and clients of release 0.1.0 and of this checkout in one cluster. */
 import { rename, rm } from 'node:fs/promises';
 import test, { type ExecutionContext } from 'ava';
 import { UINT64_MAX } from '../../../src/ts/protocol/limits.js';

@@ -1,4 +1,4 @@
-/** Gives the tests of the full tier the program and the SDK of a release that has `phxqueue serve`. */
+/** Gives the long tests the program and the SDK of a release that has `phxqueue serve`. */
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { ExecutionContext } from 'ava';

@@ -9,7 +9,7 @@ import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js'
 import { IS_SOAK } from '../../support/tiers.js';
 import { applyValue, digestOf, digestOfResults, logsFile, operationsIn, type RecordedLog } from './recorded_logs.js';
 
-/** Only the full tier finds the exact instance of a difference. */
+/** Only the soak finds the exact instance of a difference. */
 const INSTANCES_PER_SNAPSHOT = IS_SOAK ? 1 : 8;
 
 function readLogs(file: string): RecordedLog[] {

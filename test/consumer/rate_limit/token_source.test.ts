@@ -4,9 +4,10 @@
  */
 import { setMaxListeners } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
+import { sleep } from '../../../src/ts/common/environment.js';
 import { TokenBucket } from '../../../src/ts/common/token_bucket.js';
 import { type TokenAnswer, TokenSource } from '../../../src/ts/consumer/rate_limit/token_source.js';
-import { VirtualTime } from '../../support/virtual_time.js';
+import { VirtualClock } from '../../support/virtual_clock.js';
 
 const MINUTE_MS = 60_000;
 const LIMIT_PER_MIN = 600;
@@ -18,7 +19,7 @@ const BACKLOG = 50;
  * Simulates several processes under one limit, in virtual time. The store is a token bucket that answers after 1 ms.
  */
 class Cluster {
-  readonly time = new VirtualTime();
+  readonly time = new VirtualClock();
   readonly handled_at_ms: number[] = [];
   readonly handled: number[] = [];
   #bucket = new TokenBucket(LIMIT_PER_MIN, 0);
@@ -27,7 +28,7 @@ class Cluster {
 
   /** Simulates a new master, which starts with a new bucket. */
   failOver(): void {
-    this.#bucket = new TokenBucket(LIMIT_PER_MIN, this.time.now_ms);
+    this.#bucket = new TokenBucket(LIMIT_PER_MIN, this.time.monotonic_ms());
   }
 
   source(share = 1 / PROCESSES): TokenSource {
@@ -35,16 +36,16 @@ class Cluster {
       limit_per_min: LIMIT_PER_MIN,
       share,
       request: async (wanted): Promise<TokenAnswer> => {
-        await this.time.pause(1);
+        await sleep(this.time, 1);
         if (this.answer !== 'tokens') return this.answer;
-        return this.#bucket.take(wanted, LIMIT_PER_MIN, this.time.now_ms);
+        return this.#bucket.take(wanted, LIMIT_PER_MIN, this.time.monotonic_ms());
       },
       random: () => {
         this.#seed = (this.#seed * 48_271) % 2_147_483_647;
         return this.#seed / 2_147_483_647;
       },
-      now_ms: () => this.time.now_ms,
-      pause: (wait_ms) => this.time.pause(wait_ms),
+      now_ms: () => this.time.monotonic_ms(),
+      pause: (wait_ms) => sleep(this.time, wait_ms),
     });
   }
 
@@ -62,9 +63,9 @@ class Cluster {
 
   async #handle(process: number, source: TokenSource, signal: AbortSignal, gap_ms: number): Promise<void> {
     while (await source.take(1, signal)) {
-      this.handled_at_ms.push(this.time.now_ms);
+      this.handled_at_ms.push(this.time.monotonic_ms());
       this.handled[process] = (this.handled[process] ?? 0) + 1;
-      if (gap_ms > 0) await this.time.pause(gap_ms);
+      if (gap_ms > 0) await sleep(this.time, gap_ms);
     }
   }
 
@@ -94,7 +95,7 @@ test('meets the limit under even load, and gives each process a fair share', asy
   const cluster = new Cluster();
   const { signal } = new AbortController();
   for (let process = 0; process < PROCESSES; process += 1) cluster.busy(process, signal);
-  await cluster.time.runUntil(END_MS);
+  await cluster.time.advanceTo(END_MS);
   assertExact(t, cluster, END_MS);
   t.true(Math.min(...cluster.handled) > Math.max(...cluster.handled) / 2);
 });
@@ -104,7 +105,7 @@ test('lets one busy process use the tokens that the others leave', async (t) => 
   const { signal } = new AbortController();
   cluster.busy(0, signal);
   for (let process = 1; process < PROCESSES; process += 1) cluster.idle(process, 1_500, signal);
-  await cluster.time.runUntil(END_MS);
+  await cluster.time.advanceTo(END_MS);
   assertExact(t, cluster, END_MS);
 });
 
@@ -114,11 +115,11 @@ test('meets the limit while processes leave and join', async (t) => {
   for (let process = 0; process < PROCESSES; process += 1) {
     cluster.busy(process, process < 2 ? dies.signal : stays.signal);
   }
-  await cluster.time.runUntil(END_MS / 3);
+  await cluster.time.advanceTo(END_MS / 3);
   dies.abort();
-  await cluster.time.runUntil((END_MS * 2) / 3);
+  await cluster.time.advanceTo((END_MS * 2) / 3);
   cluster.busy(PROCESSES, stays.signal);
-  await cluster.time.runUntil(END_MS);
+  await cluster.time.advanceTo(END_MS);
   assertExact(t, cluster, END_MS);
   t.true((cluster.handled[PROCESSES] ?? 0) > 50);
 });
@@ -128,7 +129,7 @@ test('meets the limit across failovers', async (t) => {
   const { signal } = new AbortController();
   for (let process = 0; process < PROCESSES; process += 1) cluster.busy(process, signal);
   for (let end_ms = 5_000; end_ms <= END_MS; end_ms += 5_000) {
-    await cluster.time.runUntil(end_ms);
+    await cluster.time.advanceTo(end_ms);
     cluster.failOver();
   }
   assertExact(t, cluster, END_MS);
@@ -139,7 +140,7 @@ test('divides the limit evenly if the store does not support tokens', async (t) 
   cluster.answer = 'unsupported';
   const { signal } = new AbortController();
   for (let process = 0; process < PROCESSES; process += 1) cluster.busy(process, signal);
-  await cluster.time.runUntil(END_MS);
+  await cluster.time.advanceTo(END_MS);
   assertExact(t, cluster, END_MS);
 });
 
@@ -147,33 +148,33 @@ test('falls back to the fixed share during a long outage, and returns to the sto
   const cluster = new Cluster();
   const { signal } = new AbortController();
   cluster.busy(0, signal);
-  await cluster.time.runUntil(MINUTE_MS);
+  await cluster.time.advanceTo(MINUTE_MS);
   cluster.answer = 'unavailable';
-  await cluster.time.runUntil(MINUTE_MS + 4_000);
+  await cluster.time.advanceTo(MINUTE_MS + 4_000);
   t.is(cluster.minuteFrom(MINUTE_MS + 1_000), 0);
-  await cluster.time.runUntil(3 * MINUTE_MS);
+  await cluster.time.advanceTo(3 * MINUTE_MS);
   t.true(Math.abs(cluster.minuteFrom(2 * MINUTE_MS) - LIMIT_PER_MIN / PROCESSES) <= 5);
   cluster.answer = 'tokens';
-  await cluster.time.runUntil(4 * MINUTE_MS + 2_000);
+  await cluster.time.advanceTo(4 * MINUTE_MS + 2_000);
   t.true(cluster.minuteFrom(3 * MINUTE_MS + 2_000) >= LIMIT_PER_MIN * 0.95);
 });
 
 test('meets a very low limit to within two items', async (t) => {
-  const time = new VirtualTime();
+  const time = new VirtualClock();
   const bucket = new TokenBucket(6, 0);
   let handled = 0;
   const source = new TokenSource({
     limit_per_min: 6,
     share: 1,
-    request: async (wanted) => bucket.take(wanted, 6, time.now_ms),
-    now_ms: () => time.now_ms,
-    pause: (wait_ms) => time.pause(wait_ms),
+    request: async (wanted) => bucket.take(wanted, 6, time.monotonic_ms()),
+    now_ms: () => time.monotonic_ms(),
+    pause: (wait_ms) => sleep(time, wait_ms),
   });
   const { signal } = new AbortController();
   void (async () => {
     while (await source.take(1, signal)) handled += 1;
   })();
-  await time.runUntil(10 * MINUTE_MS);
+  await time.advanceTo(10 * MINUTE_MS);
   t.true(handled >= 58 && handled <= 60, `${handled}`);
 });
 
@@ -186,7 +187,7 @@ test('grants nothing to an aborted caller, and does not let it block the others'
   const second = source.take(1, signal);
   stop.abort();
   t.false(await first);
-  await cluster.time.runUntil(1_000);
+  await cluster.time.advanceTo(1_000);
   t.true(await second);
   t.false(await source.take(1, stop.signal));
 });

@@ -86,7 +86,7 @@ class Trial implements Subject {
         like(this.#t, reply.body, refusal, what);
       } else if (!refusals.includes(refusalOf(reply) ?? ''))
         this.#t.deepEqual(this.#answerOf(reply), this.#first_answer, what);
-      // Reading the state takes most of the time, so the quick tier checks the copy and the retry together.
+      // Reading the state takes most of the time, so a usual run checks the copy and the retry together.
       if (is_retry || IS_SOAK) this.#t.deepEqual(await this.#readState(), before, what);
     }
   }

@@ -133,7 +133,7 @@ test.serial('every route refuses every key without its right, and nothing change
     } else {
       for (const [who, secret] of Object.entries(invalid)) await expect(who, secret, [401]);
       for (const { right, pattern, secret } of keys) {
-        // For a right that cannot suffice, the quick tier tries only the two patterns that match most directly.
+        // For a right that cannot suffice, a usual run tries only the two patterns that match most directly.
         if (!IS_SOAK && !shouldAllow(endpoint, right, '*') && pattern !== '*' && pattern !== QUEUE) continue;
         // The unknown parameter stops a permitted request after the access check.
         if (shouldAllow(endpoint, right, pattern)) await expect(`a ${right}:${pattern}`, secret, [400], '?unknown=1');

@@ -1,12 +1,12 @@
 import test from 'ava';
 import { MastershipEvents } from '../../../src/ts/paxos/driver/mastership_events.js';
-import { Clock } from './clock.js';
+import { VirtualClock } from '../../support/virtual_clock.js';
 
 const follower = (leader: number | null) => ({ role: 'follower', leader, isMaster: () => false }) as const;
 const leader = (has_lease: boolean) => ({ role: 'leader', leader: 1, isMaster: () => has_lease }) as const;
 
 function watch() {
-  const clock = new Clock();
+  const clock = new VirtualClock(1_000);
   const events = new MastershipEvents(2, clock);
   let calls = 0;
   events.subscribe(() => {
@@ -15,7 +15,8 @@ function watch() {
   /** The number of notifications since the last call. */
   const take = (): number => {
     const before = calls;
-    clock.advance(0);
+    // A timer without a delay takes one millisecond.
+    clock.advanceSync(1);
     return calls - before;
   };
   return { events, take };

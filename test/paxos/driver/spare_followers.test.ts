@@ -2,12 +2,12 @@
 import test from 'ava';
 import type { Message } from '../../../src/ts/paxos/core/types.js';
 import { SpareFollowers } from '../../../src/ts/paxos/driver/spare_followers.js';
+import { VirtualClock } from '../../support/virtual_clock.js';
 import { acceptAt, heartbeatAt } from '../core/probe.js';
-import { Clock } from './clock.js';
 
 /** Follower 3 has accepted instance 1 after it was chosen. */
 function afterLateAnswer(responsive = [1, 2, 3]) {
-  const clock = new Clock();
+  const clock = new VirtualClock(1_000);
   const queued: string[] = [];
   const flushed: string[] = [];
   const flush = (): void => void flushed.push(...queued.splice(0));
@@ -38,7 +38,7 @@ test('a follower that answers late gets its batch together with a new value afte
   const { clock, core, propose } = afterLateAnswer();
   t.deepEqual(propose(2), ['2 to 2']);
   core.chosen_through = 2;
-  clock.advance(20);
+  clock.advanceSync(20);
   t.deepEqual(propose(3), ['3 to 2', '2 to 3', '3 to 3']);
   t.is(clock.timer_count, 0);
 });
@@ -47,9 +47,9 @@ test('a chosen value waits for 25 ms at most', (t) => {
   const { clock, core, flushed, propose } = afterLateAnswer();
   propose(2);
   core.chosen_through = 2;
-  clock.advance(24);
+  clock.advanceSync(24);
   t.deepEqual(flushed, []);
-  clock.advance(1);
+  clock.advanceSync(1);
   t.deepEqual(flushed, ['2 to 3']);
 });
 
@@ -62,9 +62,9 @@ test('a large value and a heartbeat each release the batch', (t) => {
 
 test('on a quiet group, the followers compete for one value a second', (t) => {
   const { clock, propose } = afterLateAnswer();
-  clock.advance(1_000);
+  clock.advanceSync(1_000);
   t.deepEqual(propose(2), ['2 to 2', '2 to 3']);
-  clock.advance(100);
+  clock.advanceSync(100);
   t.deepEqual(propose(3), ['3 to 2']);
 });
 
@@ -72,16 +72,16 @@ test('a value that is not chosen in 5 ms releases a batch of chosen ones', (t) =
   const { clock, core, flushed, propose } = afterLateAnswer();
   propose(2);
   core.chosen_through = 2;
-  clock.advance(10);
+  clock.advanceSync(10);
   propose(3);
-  clock.advance(5);
+  clock.advanceSync(5);
   t.deepEqual(flushed, ['2 to 3', '3 to 3']);
 });
 
 test('the loss of the prompt follower delays one value by 5 ms, and no later one', (t) => {
   const { clock, spares, core, flushed, propose } = afterLateAnswer();
   propose(2);
-  clock.advance(5);
+  clock.advanceSync(5);
   t.deepEqual(flushed.splice(0), ['2 to 3']);
   t.deepEqual(propose(3), ['3 to 2']);
   spares.onAccepted(core, 3, 2);

@@ -4,20 +4,20 @@
  */
 import test from 'ava';
 import { Ticks } from '../../../src/ts/paxos/driver/ticks.js';
-import { Clock } from './clock.js';
+import { VirtualClock } from '../../support/virtual_clock.js';
 
 const GROUPS = 3;
 
 /** Starts ticks for three groups. After each of its ticks, a group is idle for its entry in `quiet_for_ms`. */
 function startTicks(quiet_for_ms: readonly number[]): {
-  readonly clock: Clock;
+  readonly clock: VirtualClock;
   readonly ticks: Ticks;
   readonly fired: { readonly at_ms: number; readonly groups: readonly number[] }[];
 } {
-  const clock = new Clock();
+  const clock = new VirtualClock(1_000);
   const fired: { readonly at_ms: number; readonly groups: readonly number[] }[] = [];
   const ticks: Ticks = new Ticks(GROUPS, clock, () => {
-    const { now_ms } = clock;
+    const now_ms = clock.monotonic_ms();
     const groups = [...ticks.due(now_ms)];
     fired.push({ at_ms: now_ms, groups });
     for (const group of groups) ticks.update(group, now_ms + (quiet_for_ms[group] ?? 0), now_ms);
@@ -28,7 +28,7 @@ function startTicks(quiet_for_ms: readonly number[]): {
 
 test('ticks each group at its own deadline, without ticking the others', (t) => {
   const { clock, fired } = startTicks([60, 70, 1_000]);
-  clock.advance(200);
+  clock.advanceSync(200);
   const [first, ...later] = fired;
   t.deepEqual(first?.groups, [0, 1, 2]);
   const begun_ms = first?.at_ms ?? 0;
@@ -45,34 +45,34 @@ test('ticks each group at its own deadline, without ticking the others', (t) => 
 
 test('ticks the node periodically while all groups are idle', (t) => {
   const { clock, fired } = startTicks([10_000, 10_000, 10_000]);
-  clock.advance(1_100);
+  clock.advanceSync(1_100);
   t.true(fired.length >= 10 && fired.length <= 12);
   t.deepEqual(new Set(fired.slice(1).flatMap(({ groups }) => groups)), new Set());
 });
 
 test('ticks a group within 25 ms after it becomes busy, using one timer', (t) => {
   const { clock, ticks, fired } = startTicks([10_000, 10_000, 10_000]);
-  clock.advance(30);
+  clock.advanceSync(30);
   fired.splice(0);
-  const began_ms = clock.now_ms;
-  for (let step = 0; step < 50; step += 1) ticks.update(1, Number.NEGATIVE_INFINITY, clock.now_ms);
+  const began_ms = clock.monotonic_ms();
+  for (let step = 0; step < 50; step += 1) ticks.update(1, Number.NEGATIVE_INFINITY, clock.monotonic_ms());
   t.is(clock.timer_count, 1);
-  clock.advance(50);
+  clock.advanceSync(50);
   t.deepEqual(fired[0], { at_ms: began_ms + 25, groups: [1] });
 });
 
 test('ticks a group whose deadline stays in the past no more often than a busy group', (t) => {
   const { clock, fired } = startTicks([-5, 10_000, 10_000]);
-  clock.advance(1_000);
+  clock.advanceSync(1_000);
   t.true(fired.length <= 40);
 });
 
 test('stop cancels the timer and ends the ticks', (t) => {
   const { clock, ticks, fired } = startTicks([30, 30, 30]);
-  clock.advance(100);
+  clock.advanceSync(100);
   const { length } = fired;
   ticks.stop();
-  clock.advance(1_000);
+  clock.advanceSync(1_000);
   t.is(fired.length, length);
   t.is(clock.timer_count, 0);
 });

@@ -223,7 +223,7 @@ for (let seed = SEED; seed < SEED + QUEUES; seed += 1) {
           .filter((job) => isSelected(job, options))
           .sort(options.state === 'settled' ? byEnd : byPlace);
         const expected = (options.order === 'desc' ? selected.reverse() : selected).map(({ id }) => id);
-        // The quick tier takes one size, and leaves out most listings that must be empty.
+        // A usual run takes one size, and leaves out most listings that must be empty.
         if (!IS_SOAK && expected.length === 0 && random.chance(0.8)) continue;
         for (const limit of IS_SOAK ? PAGE_SIZES : [random.pick(PAGE_SIZES)])
           t.deepEqual(await list(options, limit), expected, JSON.stringify({ limit, ...options }));

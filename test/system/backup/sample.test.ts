@@ -19,7 +19,7 @@ import { IS_SOAK } from '../../support/tiers.js';
 import { SAMPLE } from './fixture.js';
 
 const BYTES = readFileSync(SAMPLE);
-/** The quick tier damages only some of the bytes. */
+/** A usual run damages only some of the bytes. */
 const STRIDE = IS_SOAK ? 1 : 37;
 
 const verify = (...chunks: Uint8Array[]) => verifyBackup(Readable.from(chunks));

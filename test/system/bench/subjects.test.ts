@@ -1,5 +1,5 @@
 // Tests the cluster benchmarks: checks the JSON of short runs against docs/internals/benchmarks.md, and tests the
-// command line and the helpers separately. The quick tier runs only `enqueue`, as a smoke test.
+// command line and the helpers separately. This file runs `enqueue`, and long/ has the others.
 import { spawnSync } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { readFileSync } from 'node:fs';

@@ -1,10 +1,9 @@
-/** Runs campaigns, and shows that they can fail. `PHXQUEUE_TEST_FAULTS` changes the length of each long one. */
+/** Runs the short campaign. */
 import test from 'ava';
 import { mutatedFiles } from '../../support/mutants.js';
 import { campaign, campaignTest, IGNORED_LEASE } from './campaign_setup.js';
 
 campaignTest(
-  test.serial,
   'three nodes keep their guarantees through partitions, a power cut, disk faults and a wrong clock',
   async (t) => {
     const { violations, effects } = await campaign(t, ['--short']);

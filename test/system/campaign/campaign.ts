@@ -7,6 +7,7 @@ import { type Client, connect } from '../../../src/ts/client.js';
 import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/feature_levels.js';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import type { ClusterJson, ReconciliationJson, UpgradeJson } from '../../../src/ts/gateway/cluster/schemas.js';
+import { FaultProxy } from '../../support/proxy.js';
 import { Random } from '../../support/random.js';
 import { type Cluster, startCluster } from './cluster.js';
 import { Deliveries } from './deliveries.js';
@@ -15,7 +16,6 @@ import type { Findings } from './findings.js';
 import { Load } from './load.js';
 import type { LongestGaps } from './probe/gaps.js';
 import { Probe } from './probe/probe.js';
-import { startProxy } from './proxy.js';
 import { stretched } from './slowdown.js';
 import { startWorkers } from './workers/process.js';
 import { type Context, eventually, PATIENT } from './workload.js';
@@ -114,7 +114,7 @@ async function connectClients(
 ) {
   const needs_postgres = workloads.some(({ name }) => name === 'payments');
   const postgres = needs_postgres ? await PostgresServer.start({ fsync: 'off' }) : undefined;
-  const proxies = await Promise.all(nodes.map(({ url }) => startProxy(url)));
+  const proxies = await Promise.all(nodes.map(({ url }) => FaultProxy.start(url)));
   const urls = proxies.map(({ url }) => url);
   const { apiKey, tls } = credentials;
   const options = { apiKey, tls, failoverMs: stretched(FAILOVER_MS), logger: SILENT_LOGGER, ...PATIENT };

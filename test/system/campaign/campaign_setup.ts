@@ -20,12 +20,8 @@ export const IGNORED_LEASE: Mutant = {
 };
 
 /** Declares a test, or a skipped one whose title says what this machine lacks. */
-export function campaignTest(
-  declare: typeof test.serial,
-  title: string,
-  body: (t: ExecutionContext) => Promise<void>,
-): void {
-  if (SKIP_REASON === undefined) declare(title, body);
+export function campaignTest(title: string, body: (t: ExecutionContext) => Promise<void>): void {
+  if (SKIP_REASON === undefined) test.serial(title, body);
   else test.skip(`${title}: ${SKIP_REASON}`, body);
 }
 

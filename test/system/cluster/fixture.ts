@@ -11,7 +11,6 @@ import { DeliveryLedger } from '../../../harness/delivery_ledger.js';
 import { KeyedLoad } from '../../../harness/keyed_load.js';
 import { LocalCluster, type LocalClusterOptions } from '../../../harness/local_cluster.js';
 import { Producer } from '../../../src/ts/producer/producer.js';
-import { IS_SOAK } from '../../support/tiers.js';
 import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS } from '../../support/waiting.js';
 
 /** How long the consumers may take to deliver all items after the last fault. */
@@ -32,8 +31,6 @@ export interface Deployment {
 }
 
 interface LoadOptions {
-  /** The minimum pause between two items of a key. The full test tier ignores it. */
-  readonly pause_ms?: number;
   /** The number of keys in the load. The default is 50. */
   readonly keys?: number;
   /** Whether the producer retries an Add whose outcome is unknown. */
@@ -58,7 +55,7 @@ export async function deploy(
 export async function prepare(
   t: ExecutionContext,
   options: Omit<LocalClusterOptions, 'folder'> = {},
-  { pause_ms = 0, keys = KEYS, retry_unknown = false }: LoadOptions = {},
+  { keys = KEYS, retry_unknown = false }: LoadOptions = {},
 ): Promise<Deployment> {
   const folder = await mkdtemp(join(tmpdir(), 'phxqueue-cluster-'));
   const ledger = new DeliveryLedger(options.consumer_groups);
@@ -80,13 +77,8 @@ export async function prepare(
     ...LONG_PRODUCER_TIMEOUTS,
   });
   t.teardown(() => producer.close());
-  const load = new KeyedLoad({ producer, ledger, keys, pause_ms: loadPauseMs(pause_ms) });
+  const load = new KeyedLoad({ producer, ledger, keys, pause_ms: 0 });
   return { cluster, ledger, load, producer };
-}
-
-/** Returns the pause between two items of a key. It is 0 in the full tier, so that faults happen at full load. */
-export function loadPauseMs(pause_ms: number): number {
-  return IS_SOAK ? 0 : pause_ms;
 }
 
 /** Prints the last lines of each store's log, because a failure may not be reproducible. */

@@ -8,7 +8,7 @@ import { IS_SOAK } from '../../support/tiers.js';
 import { linksOf } from '../guide/markdown.js';
 
 const manifest = JSON.parse(readFileSync('package.json', 'utf8'));
-// npm takes 20 s of CPU time for its list, so the quick tier expands the manifest itself.
+// npm takes 20 s of CPU time for its list, so a usual run expands the manifest itself.
 const packed = new Set(IS_SOAK ? await listedByNpm() : listedByManifest());
 
 async function listedByNpm(): Promise<string[]> {

@@ -57,7 +57,7 @@ export function onPath(name: string): string | undefined {
   return paths.find((path) => existsSync(path));
 }
 
-/** Declares a test of the full tier, which is skipped unless this is Linux x64 and the programs are on the PATH. */
+/** Declares a serial test, which is skipped unless this is Linux x64 and the programs are on the PATH. */
 export function testWith(programs: string[], title: string, body: (t: ExecutionContext) => Promise<void>): void {
   const missing = programs.filter((name) => onPath(name) === undefined);
   if (process.platform !== 'linux' || process.arch !== 'x64') missing.push('Linux x64');

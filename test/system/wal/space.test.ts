@@ -10,14 +10,14 @@ import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { isLackOfSpace } from '../../../src/ts/wal/files.js';
 import { NodeFiles } from '../../../src/ts/wal/node_files.js';
 import { openPortable } from '../../../src/ts/wal/portable.js';
+import { VirtualClock } from '../../support/virtual_clock.js';
 import { FailingFiles } from '../../wal/failing_files.js';
 import { append, engines, entry, identity, open, state, temporaryFolder, text } from '../../wal/fixture.js';
-import { Timers } from '../../wal/timers.js';
 
 interface FullLog {
   readonly log: LogEngine;
   readonly files: FailingFiles;
-  readonly timers: Timers;
+  readonly timers: VirtualClock;
   /** Number of entries in group 1, starting at instance 1. */
   readonly entries: number;
 }
@@ -25,9 +25,12 @@ interface FullLog {
 /** Fills a log until it reports `low_on_space`. Its newest segment still has some capacity. */
 async function fullLog(t: ExecutionContext): Promise<FullLog> {
   const files = new FailingFiles();
-  const timers = new Timers();
+  const timers = new VirtualClock();
   const folder = join(temporaryFolder(t), 'log');
-  const log = await openPortable({ folder, identity, segment_bytes: 8192 }, { files, later: timers.later });
+  const log = await openPortable(
+    { folder, identity, segment_bytes: 8192 },
+    { files, later: timers.after.bind(timers) },
+  );
   t.teardown(() => log.close());
   // `settled` waits for the log's pending writes and background maintenance.
   await log.settled();
@@ -78,11 +81,11 @@ test('accepts appends that fit into the newest segment, and refuses others with 
 
 test('accepts appends again when space returns', async (t) => {
   const { log, files, timers, entries } = await fullLog(t);
-  timers.runAll();
+  timers.fireAll();
   await log.settled();
   t.true(log.low_on_space, 'the retry fails too');
   files.setFull(false);
-  timers.runAll();
+  timers.fireAll();
   await log.settled();
   t.false(log.low_on_space);
   for (let instance = entries + 1; instance <= entries + 20; instance++) {
@@ -95,7 +98,7 @@ test('keeps reporting low space while it retries', async (t) => {
   const { log, files, timers } = await fullLog(t);
   const seen: boolean[] = [];
   files.onCreate = () => seen.push(log.low_on_space);
-  timers.runAll();
+  timers.fireAll();
   await log.settled();
   t.deepEqual(seen, [true]);
 });
@@ -117,7 +120,7 @@ test('truncation frees space on a full disk by recycling dead segments', async (
 test('close fails the appends that are waiting for disk space', async (t) => {
   const files = new FailingFiles();
   const folder = join(temporaryFolder(t), 'log');
-  const log = await openPortable({ folder, identity, segment_bytes: 8192 }, { files, later: new Timers().later });
+  const log = await openPortable({ folder, identity, segment_bytes: 8192 }, { files, later: () => () => undefined });
   files.setFull(true);
   // Append in one turn, before the log can find out that there is no space for a third segment.
   const outcomes: string[] = [];
@@ -153,27 +156,27 @@ async function fillAndClose(log: LogEngine, appends: number): Promise<number> {
 
 test('opens a sealed log on a full disk, and resumes when there is space', async (t) => {
   const files = new FailingFiles();
-  const timers = new Timers();
+  const timers = new VirtualClock();
   const folder = join(temporaryFolder(t), 'log');
   const options = { folder, identity, segment_bytes: 8192 };
-  const first = await openPortable(options, { files, later: timers.later });
+  const first = await openPortable(options, { files, later: timers.after.bind(timers) });
   await first.settled();
   files.setFull(true);
   const durable = await fillAndClose(first, 12);
   t.true(durable >= 6 && durable < 12);
   // Open twice, to check that the marks file (the list of segments) written by the first open is valid for the second.
   for (let opening = 1; opening <= 2; opening++) {
-    const log = await openPortable(options, { files, later: timers.later });
+    const log = await openPortable(options, { files, later: timers.after.bind(timers) });
     t.true(log.low_on_space);
     t.deepEqual(log.recovery.corrupt, []);
     t.is((await log.readRange(1, 1, 100, 1e9)).length, durable);
     t.throws(() => log.append([state(1, 0, 'a promise')], () => t.fail()), { code: 'LOG_FULL' });
     await log.close();
   }
-  const log = await openPortable(options, { files, later: timers.later });
+  const log = await openPortable(options, { files, later: timers.after.bind(timers) });
   t.teardown(() => log.close());
   files.setFull(false);
-  timers.runAll();
+  timers.fireAll();
   await log.settled();
   t.false(log.low_on_space);
   await append(log, entry(1, durable + 1, Buffer.alloc(1000, durable + 1)));
@@ -189,7 +192,7 @@ test('needs space to open a sealed log whose newest segment is missing', async (
   const files = new FailingFiles();
   const folder = join(temporaryFolder(t), 'log');
   const options = { folder, identity, segment_bytes: 8192 };
-  const first = await openPortable(options, { files, later: new Timers().later });
+  const first = await openPortable(options, { files, later: () => () => undefined });
   await first.settled();
   files.setFull(true);
   await fillAndClose(first, 12);

@@ -3,9 +3,9 @@ import { type LogEngine, type LogRecord, RecordKind } from '../../../src/ts/wal/
 import type { LogFiles } from '../../../src/ts/wal/files.js';
 import { openPortable } from '../../../src/ts/wal/portable.js';
 import { Random } from '../../support/random.js';
+import { VirtualClock } from '../../support/virtual_clock.js';
 import { identity } from '../fixture.js';
 import type { DiskState, SimDisk } from '../sim_disk.js';
-import { Timers } from '../timers.js';
 import { checkFound, History, type HistoryState, readAll } from './history.js';
 import { type SimCall, SimFiles, type SimFilesOptions } from './sim_files.js';
 
@@ -61,7 +61,7 @@ export class Harness {
   private readonly options: HarnessOptions;
   private readonly random: Random;
   private files: SimFiles;
-  private timers = new Timers();
+  private timers = new VirtualClock();
   private opened: LogEngine | null = null;
   private kills = 0;
   private seen = '';
@@ -90,10 +90,10 @@ export class Harness {
   /** Opens the log as a new process, and checks its content against the history. */
   async open(): Promise<void> {
     this.files = this.newFiles();
-    this.timers = new Timers();
+    this.timers = new VirtualClock();
     const { segment_bytes, wrap } = this.options;
     const files = wrap?.(this.files) ?? this.files;
-    const environment = { files, clock_ms: () => 0, later: this.timers.later };
+    const environment = { files, clock_ms: () => 0, later: this.timers.after.bind(this.timers) };
     this.opened = await openPortable({ folder: FOLDER, identity, segment_bytes }, environment);
     const state = this.history.state();
     this.history.reopened(checkFound(state, await readAll(this.opened, state)));
@@ -131,7 +131,7 @@ export class Harness {
    * Fires the log's timers, which update its marks file (its record of the durable position) and retry on a full disk.
    */
   passTime(): void {
-    this.timers.runAll();
+    this.timers.fireAll();
   }
 
   async close(): Promise<void> {

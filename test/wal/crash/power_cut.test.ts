@@ -1,7 +1,7 @@
 // This folder tests the log against power cuts, kills and failing I/O. This file cuts the power at each file operation
 // of five workloads on a simulated disk (sim_disk.ts defines the fault model). After each crash, every acknowledged
-// append must be present, no record may be invented, and the log must accept appends. The quick tier samples the
-// possible disk images; the full tier checks all of them.
+// append must be present, no record may be invented, and the log must accept appends. A usual run samples the
+// possible disk images; the soak checks all of them.
 import test from 'ava';
 import { IS_SOAK } from '../../support/tiers.js';
 import { BROKEN_FILES } from './broken_files.js';
@@ -47,7 +47,6 @@ test('the workloads succeed under random interleavings of file operations', asyn
 });
 
 for (const broken of BROKEN_FILES) {
-  // These test the exploration itself, so the quick tier takes only the first.
   test(`detects the injected bug: ${broken.name}`, async (t) => {
     const failures: string[] = [];
     for (const workload of WORKLOADS) {

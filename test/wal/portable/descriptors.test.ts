@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import test from 'ava';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { openPortable } from '../../../src/ts/wal/portable.js';
+import { VirtualClock } from '../../support/virtual_clock.js';
 import { FailingFiles } from '../failing_files.js';
 import { append, engines, entry, folderInMemory, identity, open, temporaryFolder } from '../fixture.js';
-import { Timers } from '../timers.js';
 
 const SEGMENT_BYTES = 8192;
 /** Mirrors the constant in segment_file.ts. */
@@ -68,16 +68,19 @@ for (const engine of engines) {
 
 test('reports low space while descriptors are exhausted, and recovers afterwards', async (t) => {
   const files = new FailingFiles();
-  const timers = new Timers();
+  const timers = new VirtualClock();
   const folder = join(temporaryFolder(t), 'log');
-  const log = await openPortable({ folder, identity, segment_bytes: SEGMENT_BYTES }, { files, later: timers.later });
+  const log = await openPortable(
+    { folder, identity, segment_bytes: SEGMENT_BYTES },
+    { files, later: timers.after.bind(timers) },
+  );
   t.teardown(() => log.close());
   await log.settled();
   files.open_max = files.open_files;
   await fill(log, 1, 4);
   t.true(log.low_on_space);
   files.open_max = Number.POSITIVE_INFINITY;
-  timers.runAll();
+  timers.fireAll();
   await log.settled();
   t.false(log.low_on_space);
   await fill(log, 5, 9);
@@ -90,7 +93,7 @@ test('reports low space while descriptors are exhausted, and recovers afterwards
   t.is(log.stats().disk_bytes, SEGMENT_BYTES * (2 + 2));
   files.open_max = Number.POSITIVE_INFINITY;
   const creations = files.calls.filter((call) => call === 'create').length;
-  timers.runAll();
+  timers.fireAll();
   await log.settled();
   t.false(log.low_on_space);
   t.is(files.calls.filter((call) => call === 'create').length, creations);

@@ -1,6 +1,6 @@
 /**
  * Compares `HttpReader` with the parser of Node.js. However the input is split, both must find the same requests,
- * except that `HttpReader` may refuse more under a rule in `STRICTER`. The full tier runs 40 times as many
+ * except that `HttpReader` may refuse more under a rule in `STRICTER`. The soak runs 40 times as many
  * cases.
  */
 import test from 'ava';

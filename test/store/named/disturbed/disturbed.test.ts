@@ -27,7 +27,7 @@ type Name = keyof typeof DISTURBANCES;
 type Case = readonly [title: string, disturbance: Disturbance, aim: Aim];
 
 const NAMES = Object.keys(DISTURBANCES) as Name[];
-/** The disturbances that share a trial in the quick tier. */
+/** The disturbances that share a trial in a usual run. */
 const COPIES: Name[] = [
   'a request arrives twice',
   'a request arrives again after the end',
@@ -61,7 +61,7 @@ function atEachStep(name: Name, steps: readonly Step[], first = 0): Case[] {
     ]);
 }
 
-/** The full tier has every case. In the quick tier, the disturbances take turns from one operation to the next. */
+/** The soak has every case. In a usual run, the disturbances take turns from one operation to the next. */
 function casesOf({ steps: all, length, begun_at }: Trial, turn: number): Case[] {
   const steps = all.slice(0, length);
   const isRecurring = (name: Name): boolean => 'is_recurring' in DISTURBANCES[name];

@@ -1,5 +1,5 @@
 // Tests the cluster benchmarks: checks the JSON of short runs against docs/internals/benchmarks.md, and tests the
-// command line and the helpers separately. The quick tier runs only `enqueue`, as a smoke test.
+// command line and the helpers separately.
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';

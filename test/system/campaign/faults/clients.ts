@@ -24,7 +24,15 @@ export const CLIENT_FAULTS: readonly Fault[] = [
     kind: 'cut connections',
     weight: 3,
     async inject({ proxies, random }) {
-      await Promise.all(proxies.map((proxy) => proxy.cut(random.between(200, 800))));
+      // The clients then repeat requests that have taken effect.
+      await Promise.all(
+        proxies.map(async (proxy) => {
+          await proxy.set('hold_replies');
+          await delay(random.between(200, 800));
+          proxy.cut();
+          await proxy.set('pass');
+        }),
+      );
     },
   },
   {

@@ -1,8 +1,9 @@
 /** What all faults share. */
+
+import type { FaultProxy } from '../../../support/proxy.js';
 import type { Random } from '../../../support/random.js';
 import type { Cluster } from '../cluster.js';
 import type { Node } from '../node.js';
-import type { CuttingProxy } from '../proxy.js';
 import type { Store } from '../store.js';
 import type { WorkerProcess } from '../workers/process.js';
 
@@ -15,7 +16,7 @@ export interface Scene {
   readonly random: Random;
   /** Whether this is the short campaign, which must end soon on any machine. */
   readonly is_short: boolean;
-  readonly proxies: readonly CuttingProxy[];
+  readonly proxies: readonly FaultProxy[];
   readonly workers: readonly WorkerProcess[];
   /**
    * Keeps the fault in place for a time in this range, and then until the store has confirmed a new send, unless it has

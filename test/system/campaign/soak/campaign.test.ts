@@ -1,6 +1,6 @@
 /** Runs campaigns, and shows that they can fail. `PHXQUEUE_TEST_FAULTS` changes the length of each long one. */
 import { join } from 'node:path';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { POSTGRES } from '../../../../harness/postgres.js';
 import { HAS_PYTHON } from '../../../../harness/python.js';
 import { releaseBuild } from '../../../compat/release_build.js';
@@ -9,6 +9,7 @@ import { copyProject } from '../../../support/mutants.js';
 import { campaign, campaignTest, IGNORED_LEASE, TIMEOUT_MS } from '../campaign_setup.js';
 
 const FAULTS = process.env['PHXQUEUE_TEST_FAULTS'] ?? '100';
+const LOSS = /probe.* is (?:lost|missing)/;
 
 /** Runs a campaign that must fail, and deletes its logs. */
 async function violations(t: ExecutionContext, args: readonly string[]): Promise<string> {
@@ -23,35 +24,34 @@ async function assertClean(t: ExecutionContext, args: readonly string[]): Promis
 }
 
 // The long campaign has parts, because two cores cannot carry all workloads at once.
-campaignTest(test.serial, `one store keeps its guarantees through an upgrade and ${FAULTS} faults`, async (t) => {
+campaignTest(`one store keeps its guarantees through an upgrade and ${FAULTS} faults`, async (t) => {
   t.timeout(TIMEOUT_MS);
   const released = join(await releaseBuild('0.4.0'), 'bin', 'phxqueue');
   const workloads = ['dead_letter_queue', 'sagas', 'priorities'];
   await assertClean(t, ['--one-store', '--upgrade-from', released, '--workloads', ...workloads]);
 });
 
-campaignTest(test.serial, `orders, deduplication and delays keep their guarantees through ${FAULTS} faults`, (t) =>
+campaignTest(`orders, deduplication and delays keep their guarantees through ${FAULTS} faults`, (t) =>
   assertClean(t, ['--one-store', '--workloads', 'orders', 'dedup', 'delays']),
 );
 
-campaignTest(
-  test.serial,
-  `moves, backups, the outbox and Python keep their guarantees through ${FAULTS} faults`,
-  (t) => {
-    const optional = [...(POSTGRES === undefined ? [] : ['payments']), ...(HAS_PYTHON ? ['python_sends'] : [])];
-    return assertClean(t, ['--small-second-store', '--workloads', 'backups', 'moves', ...optional]);
-  },
-);
-
-campaignTest(test.serial, 'a campaign catches a log that skips its sync', async (t) => {
-  // The kernel may write some data back by itself. The nodes then notice their loss, and refuse to vote.
-  t.regex(
-    await violations(t, ['--skip-syncs', '--faults', '3', '--kinds', 'power cut of all nodes']),
-    /probe.* is (?:lost|missing)|voters have empty, stale or damaged data folders/,
-  );
+campaignTest(`moves, backups, the outbox and Python keep their guarantees through ${FAULTS} faults`, (t) => {
+  const optional = [...(POSTGRES === undefined ? [] : ['payments']), ...(HAS_PYTHON ? ['python_sends'] : [])];
+  return assertClean(t, ['--small-second-store', '--workloads', 'backups', 'moves', ...optional]);
 });
 
-campaignTest(test.serial, 'a campaign catches a master that ignores its lease', async (t) => {
+campaignTest('a campaign catches a log that skips its sync', async (t) => {
+  // The kernel may write some data back by itself. The nodes then notice their loss and refuse to vote, which does not
+  // show that the probe would find a lost message.
+  let found = '';
+  for (let tries = 0; tries < 5 && !LOSS.test(found); tries += 1) {
+    if (tries > 0) t.regex(found, /voters have empty, stale or damaged data folders/);
+    found = await violations(t, ['--skip-syncs', '--faults', '3', '--kinds', 'power cut of all nodes']);
+  }
+  t.regex(found, LOSS);
+});
+
+campaignTest('a campaign catches a master that ignores its lease', async (t) => {
   const program = join(copyProject(t, IGNORED_LEASE), 'bin', 'phxqueue');
   t.regex(await violations(t, ['--program', program, '--faults', '30', '--kinds', 'isolated node']), /stale read/);
 });

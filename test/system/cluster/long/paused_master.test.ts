@@ -18,7 +18,7 @@ const OTHER_CONSUMER_GROUP = 2;
 test.serial('a paused master is replaced, and does not act as master when it resumes', async (t) => {
   // Prevents leadership from returning to the paused replica during the test.
   const topic = { store_adjust_master_rate_time_interval_s: 600 };
-  const deployment = await deploy(t, { lease_ms: LEASE_MS, topic }, { pause_ms: 100 });
+  const deployment = await deploy(t, { lease_ms: LEASE_MS, topic });
   // `ledger` compares the items acknowledged to the producer with the items that consumers received.
   const { cluster, ledger, load } = deployment;
   const client = new RpcClient();

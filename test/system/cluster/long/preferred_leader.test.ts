@@ -4,7 +4,6 @@ import { assertBalanced, deploy, SETTLE_WITHIN_MS, waitForLeaders } from '../fix
 
 const GROUPS = 6;
 const ITEMS_BEFORE = 500;
-const PAUSE_MS = 100;
 /** Long enough that no master's lease expires on a busy machine. */
 const LEASE_MS = 2_000;
 
@@ -14,7 +13,7 @@ test.serial(
     const topic = { ...LENIENT_PROPOSE_LIMITS, store_adjust_master_rate_time_interval_s: 1 };
     const options = { groups: GROUPS, lease_ms: LEASE_MS, topic };
     // `ledger` compares the items acknowledged to the producer with the items that consumers received.
-    const { cluster, ledger, load } = await deploy(t, options, { pause_ms: PAUSE_MS });
+    const { cluster, ledger, load } = await deploy(t, options);
     t.true(await waitForLeaders(cluster, GROUPS, (group) => group % 3), 'the preferred leaders lead');
     const stop_load = new AbortController();
     const running = load.run(Number.MAX_SAFE_INTEGER, stop_load.signal);

@@ -1,4 +1,4 @@
-/** Checks in the full tier that the console's requests and pages stay small when the cluster is large. */
+/** Checks that the console's requests and pages stay small when the cluster is large. */
 import { apiAt, browserTest, serve, Tab } from '../fixture.js';
 
 const QUEUES = 1_000;

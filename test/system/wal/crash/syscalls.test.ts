@@ -1,6 +1,6 @@
 // Acknowledged appends must survive a kill or a failure at any system call. strace kills the appender (a child process
 // that appends to a log) at the N-th call of a kind, or fails that call. Both engines then check the log, and the next
-// appender continues in the same folder. The quick tier runs one engine with one N and one error per call.
+// appender continues in the same folder. Outside the soak, each call gets one N and one error.
 import { cpSync, existsSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';

@@ -1,12 +1,5 @@
-// Installs the tarball of `npm run pack:prebuilt`, and runs each of its addons on its own C library and processor.
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import test from 'ava';
-import { addonPlatform } from '../../../src/ts/wal/native_binding.js';
-
-const project = mkdtempSync(join(tmpdir(), 'phxqueue-prebuilt-'));
-test.after.always(() => rmSync(project, { recursive: true }));
+import { addonPlatform } from '../../src/ts/wal/native_binding.js';
 
 test('the loader chooses the addon by the C library that the process has mapped', (t) => {
   const suffixFor = (path: string): string =>

@@ -1,14 +1,14 @@
 /** Messages that wait inside a worker before their handlers start. The tests are serial, because some block the process. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import type { Message } from '../../../src/ts/client.js';
-import { like } from '../../support/like.js';
-import { nodeInProcess } from '../../support/node.js';
-import { assertEventually, until } from '../../support/waiting.js';
-import { fakeServer, problem } from './fake_server.js';
-import { gate, newName, open, SETTINGS } from './fixture.js';
+import type { Message } from '../../../../src/ts/client.js';
+import { fakeServer, problem } from '../../../sdk/client/fake_server.js';
+import { gate, newName, open, SETTINGS } from '../../../sdk/client/fixture.js';
+import { like } from '../../../support/like.js';
+import { sharedServer } from '../../../support/processes.js';
+import { assertEventually, until } from '../../../support/waiting.js';
 
-const url = await nodeInProcess();
+const url = await sharedServer();
 /** Longer than a message may wait before the worker asks the server about it. */
 const WAIT_MS = 150;
 

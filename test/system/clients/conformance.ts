@@ -1,0 +1,79 @@
+/** Runs every conformance case against every client, and shows that the cases notice a defect in a client. */
+import test from 'ava';
+import { HAS_PYTHON, PYTHON } from '../../../harness/python.js';
+import { connect } from '../../../src/ts/client.js';
+import { lanes } from '../../support/lanes.js';
+import { sharedServer } from '../../support/processes.js';
+import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
+import { Driver } from './driver.js';
+import { type Case, readCases, runCase } from './runner.js';
+
+/** Cases mostly wait, so several run at once. */
+const inLane = lanes(10);
+const python = (file: string, ...args: string[]): string[] => [PYTHON, `test/system/clients/drivers/${file}`, ...args];
+const node = (transport: string): string[] => [process.execPath, 'dist/test/system/clients/drivers/node.js', transport];
+
+/** The second driver of each client shares most code with the first, so CI gives it only some cases. */
+const DRIVERS: readonly { name: string; command: readonly string[]; quick_cases: RegExp }[] = [
+  { name: 'Node over the stream', command: node('stream'), quick_cases: /./ },
+  { name: 'Node over HTTP', command: node('http'), quick_cases: /^(?:leases|shutdown):/ },
+  { name: 'Python sync', command: python('python_sync.py'), quick_cases: /./ },
+  { name: 'Python asyncio', command: python('python_async.py'), quick_cases: /^(?:leases|shutdown):/ },
+];
+
+/** Each defect of python_broken.py, with the case that must notice it and the step at which it does. */
+const DEFECTS: readonly { defect: string; title: string; step: RegExp; is_quick?: boolean }[] = [
+  { defect: 'new_producer_id', title: 'a send whose reply is dropped', step: /^\{"stored"/, is_quick: true },
+  { defect: 'new_request_id', title: 'close releases a delivery whose reply', step: /^\{"status":"b"/ },
+  { defect: 'newest_send_first', title: 'sends keep the order of each key through', step: /^\{"ordered"/ },
+  { defect: 'no_extension', title: 'a handler that outlasts its lease', step: /^\{"events".*lease_lost/ },
+  { defect: 'no_isolation', title: 'a message whose last two leases expired', step: /^\{"events"/ },
+  { defect: 'impatient_close', title: 'close waits for a running handler', step: /^\{"(?:running|events)"/ },
+  { defect: 'first_url_only', title: 'connect skips a URL that is down', step: /^\{"call":"connect"/ },
+  { defect: 'certain_errors', title: 'a send whose reply never comes', step: /^\{"call":"send","body":"b"/ },
+];
+
+const url = await sharedServer();
+const patient = { timeoutMs: TEST_TIMEOUT_MS, failoverMs: TEST_TIMEOUT_MS };
+const server = connect(url, { transport: 'http', ...patient }).then((client) => ({ url, client }));
+const cases = readCases();
+
+/** Runs a case once a lane is free. */
+function run(driver: () => Driver, each: Case): Promise<boolean> {
+  return inLane(async () => runCase(await server, driver(), each));
+}
+
+/** Returns a function that starts the driver when the first case needs it. */
+function lazyDriver(command: readonly string[]): () => Driver {
+  let driver: Driver | undefined;
+  test.after.always(() => driver?.stop());
+  return () => {
+    driver ??= new Driver(command);
+    return driver;
+  };
+}
+
+/** Declares either the cases that CI runs, or all others. */
+export function testConformance(are_quick: boolean): void {
+  for (const { name, command, quick_cases } of DRIVERS) {
+    const driver = lazyDriver(command);
+    const declare = command[0] !== PYTHON || HAS_PYTHON ? test : test.skip;
+    for (const each of cases.filter(({ title }) => quick_cases.test(title) === are_quick)) {
+      declare(`${name}, ${each.title}`, async (t) => {
+        const has_used_stream = await run(driver, each);
+        if (each.title.startsWith('retries:')) t.is(has_used_stream, command.includes('stream'));
+        t.is(driver().stderr, '');
+      });
+    }
+  }
+
+  for (const { defect, title, step } of DEFECTS.filter(({ is_quick = false }) => is_quick === are_quick)) {
+    const driver = lazyDriver(python('python_broken.py', defect));
+    const declare = HAS_PYTHON ? test : test.skip;
+    declare(`the suite fails a client with the defect ${defect}`, async (t) => {
+      const each = cases.find((candidate) => candidate.title.includes(title));
+      if (each === undefined) return t.fail(`no case has the title ${title}`);
+      await t.throwsAsync(run(driver, each), { message: step });
+    });
+  }
+}
