@@ -1,5 +1,10 @@
 /** Deliberate bugs in the Paxos core that both simulators must detect. */
-import type { Change, Mutant } from './mutants.js';
+import type { Change, PlantedMutant } from './mutants.js';
+
+/** Two values were chosen for an instance. The checker may notice that first, or the core's own assertion. */
+export const TWO_VALUES = /instance \d+ has two values|only one value may be chosen for an instance/;
+/** A lease outlasts its grants. The replica simulator sees only the second master that results. */
+export const UNSAFE_LEASE = /longer than the grants of a majority|both serve as master/;
 
 const NO_ASSERTION: Change = {
   file: 'paxos/core/acceptor.js',
@@ -7,10 +12,11 @@ const NO_ASSERTION: Change = {
   to: '',
 };
 
-export const CORE_MUTANTS: readonly Mutant[] = [
+/** The bugs for both the core simulator and the replica simulator. */
+export const CORE_MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'an acceptance is sent before it is durable',
-    seeds: { sim: 33, sim_core: 235 },
+    violation: TWO_VALUES,
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -21,7 +27,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a promise is sent before it is durable',
-    seeds: { sim: 3, sim_core: 218 },
+    violation: TWO_VALUES,
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -33,7 +39,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'ballots below the promise are accepted',
-    seeds: { sim: 2, sim_core: 21 },
+    violation: TWO_VALUES,
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -45,7 +51,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a promise omits the accepted values',
-    seeds: { sim: 1, sim_core: 2 },
+    violation: TWO_VALUES,
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -56,7 +62,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a promise omits the first value above the commit index',
-    seeds: { sim: 1, sim_core: 1 },
+    violation: TWO_VALUES,
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -67,12 +73,12 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the value of the lowest ballot is proposed again',
-    seeds: { sim: 3, sim_core: 116 },
+    violation: TWO_VALUES,
     changes: [{ file: 'paxos/core/leader.js', from: 'entry.ballot > rival.ballot', to: 'entry.ballot < rival.ballot' }],
   },
   {
     name: 'accepted values are replaced by no-ops',
-    seeds: { sim: 1, sim_core: 1 },
+    violation: TWO_VALUES,
     changes: [
       {
         file: 'paxos/core/leader.js',
@@ -83,7 +89,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a minority counts as a quorum',
-    seeds: { sim: 2, sim_core: 1 },
+    violation: TWO_VALUES,
     changes: [
       {
         file: 'paxos/core/members.js',
@@ -94,12 +100,12 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a restart forgets the promise',
-    seeds: { sim: 2, sim_core: 121 },
+    violation: TWO_VALUES,
     changes: [{ file: 'paxos/core/state.js', from: 'this.promised = restored.promised;', to: 'this.promised = 0;' }],
   },
   {
     name: 'a grant does not block votes for other candidates',
-    seeds: { sim: 2, sim_core: 1 },
+    violation: UNSAFE_LEASE,
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -110,12 +116,12 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a restart forgets the grants',
-    seeds: { sim: 10, sim_core: 2 },
+    violation: UNSAFE_LEASE,
     changes: [{ file: 'paxos/core/state.js', from: 'until_ms: now_ms + wait_ms', to: 'until_ms: now_ms - 1' }],
   },
   {
     name: 'the lease is measured from the reply instead of the heartbeat',
-    seeds: { sim: 6, sim_core: 1 },
+    violation: UNSAFE_LEASE,
     changes: [
       {
         file: 'paxos/core/lease.js',
@@ -126,22 +132,22 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a lease survives a clock jump',
-    seeds: { sim: 61, sim_core: 9 },
+    violation: UNSAFE_LEASE,
     changes: [{ file: 'paxos/core/lease.js', from: 'leader.granted.clear();', to: '' }],
   },
   {
     name: 'grants for heartbeats sent before a clock jump count',
-    seeds: { sim: 14, sim_core: 7 },
+    violation: UNSAFE_LEASE,
     changes: [{ file: 'paxos/core/state.js', from: 'if (sent_at_ms <= leader.clock_jumped_at_ms)', to: 'if (false)' }],
   },
   {
     name: 'a new master serves before it has applied the values of earlier leaders',
-    seeds: { sim: 1, sim_core: 1 },
+    violation: /master \d+ has applied \d+, but \d+ was acknowledged/,
     changes: [{ file: 'paxos/core/group.js', from: 'this.applied_through >= state.role.barrier', to: 'true' }],
   },
   {
     name: 'a commit index covers values of any ballot',
-    seeds: { sim: 2, sim_core: 2 },
+    violation: TWO_VALUES,
     changes: [
       {
         file: 'paxos/core/learner.js',
@@ -152,17 +158,17 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'values are applied before they are durable locally',
-    seeds: { sim: 3, sim_core: 1 },
+    violation: /applied instance \d+ is not on disk|instance \d+ is missing from the log|has two values/,
     changes: [{ file: 'paxos/core/learner.js', from: 'if (!entry.durable)\n            return;', to: '' }],
   },
   {
     name: 'a proposer mistakes any value at its instance for its own',
-    seeds: { sim: 2, sim_core: 1 },
+    violation: /proposal \d+ is not in instance/,
     changes: [{ file: 'paxos/core/learner.js', from: 'pending.origin === originOf(value)', to: 'true' }],
   },
   {
     name: 'chosen instances are skipped',
-    seeds: { sim: 6, sim_core: 10 },
+    violation: TWO_VALUES,
     changes: [
       {
         file: 'paxos/core/learner.js',

@@ -1,3 +1,5 @@
+import { createHash } from 'node:crypto';
+
 /** A seeded pseudo-random generator (mulberry32). It is a simulation's only source of randomness. */
 export class Random {
   #state: number;
@@ -39,4 +41,20 @@ export class Random {
     if (item === undefined) throw new RangeError('cannot pick from an empty list');
     return item;
   }
+}
+
+/** Returns the generator with a name. Draws from one generator do not shift those from another. */
+export type Generators = (name: string) => Random;
+
+/** Creates the generators of a run. Each depends only on the seed and its name. */
+export function generatorsOf(seed: number): Generators {
+  const generators = new Map<string, Random>();
+  return (name) => {
+    let random = generators.get(name);
+    if (random === undefined) {
+      random = new Random(createHash('sha256').update(`${seed} ${name}`).digest().readUInt32LE());
+      generators.set(name, random);
+    }
+    return random;
+  };
 }

@@ -2,19 +2,19 @@
  * Deliberate bugs, as patches to the compiled Paxos core. The simulator must detect each of them; otherwise a passing
  * run would prove little about the real core.
  */
-import { CORE_MUTANTS } from '../../support/core_mutants.js';
-import type { Mutant } from '../../support/mutants.js';
+import { CORE_MUTANTS, TWO_VALUES, UNSAFE_LEASE } from '../../support/core_mutants.js';
+import type { PlantedMutant } from '../../support/mutants.js';
 
-export const MUTANTS: readonly Mutant[] = [
+export const MUTANTS: readonly PlantedMutant[] = [
   ...CORE_MUTANTS,
   {
     name: 'a leader that transfers the leadership keeps its lease',
-    seeds: { sim_core: 1 },
+    violation: UNSAFE_LEASE,
     changes: [{ file: 'paxos/core/lease.js', from: 'stepDown(state);', to: '' }],
   },
   {
     name: 'the ballot of a take_over message is not checked',
-    seeds: { sim_core: 1 },
+    violation: UNSAFE_LEASE,
     changes: [
       {
         file: 'paxos/core/transfer.js',
@@ -26,12 +26,12 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a new configuration takes effect at once',
-    seeds: { sim_core: 7 },
+    violation: TWO_VALUES,
     changes: [{ file: 'paxos/core/members.js', from: 'from: instance + MEMBERS_DELAY', to: 'from: instance + 1' }],
   },
   {
     name: 'phase 1 counts only the newest configuration',
-    seeds: { sim_core: 1 },
+    violation: TWO_VALUES,
     changes: [
       {
         file: 'paxos/core/members.js',
@@ -47,7 +47,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'acceptances of learners count',
-    seeds: { sim_core: 6 },
+    violation: TWO_VALUES,
     changes: [
       {
         file: 'paxos/core/leader.js',
@@ -58,7 +58,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the newest configuration decides all instances',
-    seeds: { sim_core: 61 },
+    violation: TWO_VALUES,
     changes: [
       {
         file: 'paxos/core/leader.js',
@@ -69,7 +69,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a leader does not ask new members for their promises',
-    seeds: { sim_core: 98 },
+    violation: TWO_VALUES,
     changes: [
       {
         file: 'paxos/core/members_change.js',
@@ -85,12 +85,12 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'checksum chains are not compared',
-    seeds: { sim_core: 65 },
+    violation: /no convergence .* corrupted/,
     changes: [{ file: 'paxos/core/divergence.js', from: 'if (own === theirs.chain) {', to: 'if (true) {' }],
   },
   {
     name: 'a snapshot does not drop the entries that it covers',
-    seeds: { sim_core: 1 },
+    violation: /a snapshot must replace all entries that it covers/,
     changes: [
       {
         file: 'paxos/core/snapshot.js',
@@ -101,7 +101,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a longer lease is granted before its length is on disk',
-    seeds: { sim_core: 1 },
+    violation: /but a restart would wait only/,
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -112,22 +112,22 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the length on disk is lowered while a longer grant is active',
-    seeds: { sim_core: 2 },
+    violation: /but a restart would wait only/,
     changes: [{ file: 'paxos/core/acceptor.js', from: 'if (state.grant.until_ms <= until_ms)', to: 'if (true)' }],
   },
   {
     name: 'longer leases are still granted after the length on disk was lowered',
-    seeds: { sim_core: 2 },
+    violation: /but a restart would wait only/,
     changes: [{ file: 'paxos/core/acceptor.js', from: 'state.longest_grant_ms = lease_ms;', to: '' }],
   },
   {
     name: 'a shortened grant counts in full',
-    seeds: { sim_core: 11 },
+    violation: UNSAFE_LEASE,
     changes: [{ file: 'paxos/core/lease.js', from: 'message.shortened_to_ms ?? requested_ms', to: 'requested_ms' }],
   },
   {
     name: 'a grant counts with the length of a later heartbeat',
-    seeds: { sim_core: 1 },
+    violation: UNSAFE_LEASE,
     changes: [
       {
         file: 'paxos/core/lease.js',
@@ -138,12 +138,12 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a longer lease has no extra margin for clock drift',
-    seeds: { sim_core: 11 },
+    violation: UNSAFE_LEASE,
     changes: [{ file: 'paxos/core/lease_length.js', from: 'DRIFT_MAX = 0.1', to: 'DRIFT_MAX = 0' }],
   },
   {
     name: 'a non-voting replica votes',
-    seeds: { sim_core: 10 },
+    violation: TWO_VALUES,
     changes: [{ file: 'paxos/core/state.js', from: 'this.voting = config.voting;', to: 'this.voting = true;' }],
   },
 ];

@@ -5,7 +5,7 @@ import { Group } from '../../../src/ts/paxos/core/group.js';
 import { NO_ID } from '../../../src/ts/paxos/core/member_ids.js';
 import { type Configuration, initialConfiguration } from '../../../src/ts/paxos/core/members.js';
 import type { CoreOptions, Effect, Input, Message } from '../../../src/ts/paxos/core/types.js';
-import { Random } from '../../support/random.js';
+import { type Generators, generatorsOf } from '../../support/random.js';
 import { Timeline } from '../replica/timeline.js';
 import { Checker, proposalOf, Violation } from './checker.js';
 import { ClusterView } from './cluster_view.js';
@@ -33,10 +33,7 @@ const PROPOSE_TIMEOUT_MS = 1_500;
 const ELECTION_MS = 20_000;
 const RETURN_CHANCE = 0.7;
 
-/**
- * From this seed on, the limits are tiny, the cluster may start with one voter, and removed replicas return. The mutants
- * name earlier seeds.
- */
+/** From this seed on, the limits are tiny, the cluster may start with one voter, and removed replicas return. */
 export const FIRST_WIDE_SEED = 251;
 
 /** The parameters of one run. */
@@ -52,6 +49,7 @@ export interface SimulationResult {
   readonly seed: number;
   readonly trace_hash: string;
   readonly events: number;
+  readonly simulated_ms: number;
   readonly proposed: number;
   readonly acknowledged: number;
   readonly reads: number;
@@ -66,7 +64,7 @@ export interface SimulationResult {
  */
 export class Simulation {
   readonly #options: SimulationOptions;
-  readonly #random: Random;
+  readonly #random: Generators;
   readonly #timeline = new Timeline();
   readonly #checker: Checker;
   readonly #cluster = new ClusterView();
@@ -85,9 +83,9 @@ export class Simulation {
 
   constructor(options: SimulationOptions) {
     this.#options = options;
-    this.#random = new Random(options.seed);
+    this.#random = generatorsOf(options.seed);
     this.#checker = new Checker(() => this.#timeline.now_ms);
-    const random = this.#random;
+    const random = this.#random('plan');
     this.#faults = drawFaults(random);
     this.#is_wide = options.seed >= FIRST_WIDE_SEED;
     this.#core = { ...coreOptions(this.#faults, random), ...(this.#is_wide && smallLimits(random)) };
@@ -95,10 +93,12 @@ export class Simulation {
     this.#initial_configuration = initialConfiguration(
       Array.from({ length: count }, (_, index) => ({ ...memberOf(index + 1), role: 'voter' })),
     );
-    this.#operator = new Operator(random, this.#faults.wipe_mean_ms === Number.POSITIVE_INFINITY ? 2 : 3, (id) =>
-      this.#addReplica(id),
+    this.#operator = new Operator(
+      this.#random('operator'),
+      this.#faults.wipe_mean_ms === Number.POSITIVE_INFINITY ? 2 : 3,
+      (id) => this.#addReplica(id),
     );
-    this.#partitions = new Partitions(random);
+    this.#partitions = new Partitions(this.#random('partitions'));
   }
 
   /** Runs both phases. Throws a `Violation` if an invariant is broken. */
@@ -115,14 +115,25 @@ export class Simulation {
       seed: this.#options.seed,
       trace_hash: this.#hash.digest('hex'),
       events: this.#timeline.events,
+      simulated_ms: this.#timeline.now_ms,
       ...this.#checker.counts,
       reached: this.#reached,
     };
   }
 
   #addReplica(id: number): Replica {
-    const disk = new SimDisk(this.#timeline, this.#random, drawDiskFaults(this.#random), this.#initial_configuration);
-    const replica = new Replica(id, disk, this.#random.between(0.98, 1.02), this.#random.between(0, 1e6));
+    const disk = new SimDisk(
+      this.#timeline,
+      this.#random(`disk ${id}`),
+      drawDiskFaults(this.#random('replicas')),
+      this.#initial_configuration,
+    );
+    const replica = new Replica(
+      id,
+      disk,
+      this.#random('replicas').between(0.98, 1.02),
+      this.#random('replicas').between(0, 1e6),
+    );
     this.#cluster.replicas.push(replica);
     this.#start(replica);
     return replica;
@@ -150,7 +161,7 @@ export class Simulation {
    */
   #maybeCorrupt(replica: Replica): void {
     if (this.#healing || replica.epoch === 0 || !this.#cluster.canLoseDisk) return;
-    if (!this.#random.chance(this.#faults.corruption)) return;
+    if (!this.#random('corruption').chance(this.#faults.corruption)) return;
     this.#markReached('a restart reads a corrupt value');
     replica.corrupted = true;
     this.#ever_corrupted.add(replica.id);
@@ -172,7 +183,7 @@ export class Simulation {
   #tick(replica: Replica, epoch: number): void {
     if (replica.epoch !== epoch) return;
     this.#step(replica, { type: 'tick' });
-    this.#timeline.after(TICK_MS * this.#random.between(0.9, 1.2), () => this.#tick(replica, epoch));
+    this.#timeline.after(TICK_MS * this.#random('timers').between(0.9, 1.2), () => this.#tick(replica, epoch));
   }
 
   #clock(replica: Replica): number {
@@ -225,9 +236,9 @@ export class Simulation {
       this.#markReached('a replica that diverged stops');
       for (const each of this.#cluster.active.filter(({ corrupted }) => corrupted)) {
         each.corrupted = false;
-        this.#crashFor(each, this.#random.wait(1_000));
+        this.#crashFor(each, this.#random('corruption').wait(1_000));
       }
-      this.#crashFor(replica, this.#random.wait(1_000));
+      this.#crashFor(replica, this.#random('corruption').wait(1_000));
       return [];
     }
   }
@@ -261,7 +272,8 @@ export class Simulation {
         this.#partitionMembers(replica);
         break;
       case 'removed':
-        if (this.#is_wide && this.#random.chance(RETURN_CHANCE)) this.#timeline.after(0, () => this.#rejoin(replica));
+        if (this.#is_wide && this.#random('members').chance(RETURN_CHANCE))
+          this.#timeline.after(0, () => this.#rejoin(replica));
         else this.#decommission(replica);
         break;
       case 'serve_snapshot':
@@ -303,18 +315,22 @@ export class Simulation {
     if (this.#healing) return false;
     const { power_cut_after_acknowledgement } = this.#faults;
     if (effect.type === 'apply' && (effect.proposals?.length ?? 0) > 0) {
-      if (!this.#random.chance(power_cut_after_acknowledgement)) return false;
+      if (!this.#random('crashes after messages').chance(power_cut_after_acknowledgement)) return false;
       this.#markReached('all replicas crash after an acknowledgement');
-      for (const each of this.#cluster.replicas) this.#crashFor(each, this.#random.wait(1_000));
+      for (const each of this.#cluster.replicas)
+        this.#crashFor(each, this.#random('crashes after messages').wait(1_000));
       return true;
     }
     if (effect.type !== 'send') return false;
     const { type } = effect.message;
     if (type === 'pre_vote') this.#restartBeforeVote(effect.to);
-    if (!this.#random.chance(crashProbability(this.#faults, type))) return false;
+    if (!this.#random('crashes after messages').chance(crashProbability(this.#faults, type))) return false;
     this.#markReached(`a crash after: ${type}`);
-    this.#crashFor(replica, this.#random.wait(this.#random.pick([5, 1_000])));
-    if (type === 'promise' && this.#random.chance(0.5)) this.#cutOff(effect.to);
+    this.#crashFor(
+      replica,
+      this.#random('crashes after messages').wait(this.#random('crashes after messages').pick([5, 1_000])),
+    );
+    if (type === 'promise' && this.#random('crashes after messages').chance(0.5)) this.#cutOff(effect.to);
     return true;
   }
 
@@ -325,7 +341,7 @@ export class Simulation {
 
   #send(from: number, to: number, message: Message): void {
     if (this.#partitions.blocks(from, to)) return;
-    for (const delay_ms of deliveryDelays(this.#faults, this.#random, message.type, this.#healing)) {
+    for (const delay_ms of deliveryDelays(this.#faults, this.#random('network'), message.type, this.#healing)) {
       this.#timeline.after(delay_ms, () => {
         this.#trace(`${from} to ${to} ${message.type}`);
         const replica = this.#cluster.replicas.find(({ id }) => id === to);
@@ -336,7 +352,7 @@ export class Simulation {
 
   #sendSnapshot(from: Replica, to: number): void {
     const snapshot = from.disk.base;
-    const delay_ms = this.#random.wait(this.#random.pick([5, 200]));
+    const delay_ms = this.#random('network').wait(this.#random('network').pick([5, 200]));
     this.#timeline.after(delay_ms, () => {
       const replica = this.#cluster.replicas.find(({ id }) => id === to);
       const { through } = snapshot;
@@ -385,9 +401,9 @@ export class Simulation {
   }
 
   #scheduleClients(): void {
-    this.#timeline.after(this.#random.wait(this.#faults.propose_mean_ms), () => {
-      const burst = this.#random.chance(0.05) ? 50 : 1;
-      const replica = this.#random.pick(this.#cluster.active);
+    this.#timeline.after(this.#random('workload').wait(this.#faults.propose_mean_ms), () => {
+      const burst = this.#random('workload').chance(0.05) ? 50 : 1;
+      const replica = this.#random('workload').pick(this.#cluster.active);
       for (let count = 0; count < burst; count += 1) this.#propose(replica);
       this.#step(replica, { type: 'flush' });
       this.#scheduleClients();
@@ -405,19 +421,21 @@ export class Simulation {
 
   #scheduleFaults(): void {
     this.#repeat(this.#faults.change_mean_ms, () => this.#changeMembers());
-    this.#repeat(this.#faults.checkpoint_mean_ms, () => this.#checkpoint(this.#random.pick(this.#cluster.active)));
-    this.#repeat(this.#faults.wipe_mean_ms, () => this.#wipe(this.#random.pick(this.#cluster.active)));
+    this.#repeat(this.#faults.checkpoint_mean_ms, () =>
+      this.#checkpoint(this.#random('faults').pick(this.#cluster.active)),
+    );
+    this.#repeat(this.#faults.wipe_mean_ms, () => this.#wipe(this.#random('faults').pick(this.#cluster.active)));
     this.#repeat(this.#faults.transfer_mean_ms, () => this.#transfer());
     this.#repeat(this.#faults.crash_mean_ms, () => this.#crashSome());
     this.#repeat(this.#faults.partition_mean_ms, () => this.#partition());
-    this.#repeat(this.#faults.pause_mean_ms, () => this.#pause(this.#random.pick(this.#cluster.active)));
+    this.#repeat(this.#faults.pause_mean_ms, () => this.#pause(this.#random('faults').pick(this.#cluster.active)));
     this.#repeat(this.#faults.starvation_mean_ms, () => this.#starve());
-    this.#repeat(this.#faults.suspend_mean_ms, () => this.#suspend(this.#random.pick(this.#cluster.active)));
+    this.#repeat(this.#faults.suspend_mean_ms, () => this.#suspend(this.#random('faults').pick(this.#cluster.active)));
   }
 
   #repeat(mean_ms: number, act: () => void): void {
     if (!Number.isFinite(mean_ms)) return;
-    this.#timeline.after(this.#random.wait(mean_ms), () => {
+    this.#timeline.after(this.#random('fault times').wait(mean_ms), () => {
       if (this.#healing) return;
       act();
       this.#repeat(mean_ms, act);
@@ -428,13 +446,13 @@ export class Simulation {
   #transfer(): void {
     const leader = this.#cluster.leader;
     if (leader === undefined) return;
-    const to = this.#random.chance(0.7) ? null : this.#random.pick(this.#cluster.active).id;
+    const to = this.#random('transfers').chance(0.7) ? null : this.#random('transfers').pick(this.#cluster.active).id;
     this.#step(leader, { type: 'transfer', to });
   }
 
   /** Requests a membership change, sometimes two at once. */
   #changeMembers(): void {
-    for (let count = this.#random.chance(0.1) ? 2 : 1; count > 0; count -= 1) {
+    for (let count = this.#random('members').chance(0.1) ? 2 : 1; count > 0; count -= 1) {
       const leader = this.#cluster.leader;
       const newest = leader?.group?.configurations.at(-1);
       const change = newest === undefined ? null : this.#operator.next(newest, this.#cluster.replicas);
@@ -452,10 +470,10 @@ export class Simulation {
    * change.
    */
   #isolateBriefly(): void {
-    if (this.#healing || !this.#random.chance(this.#faults.partition_after_change)) return;
-    const { id } = this.#random.pick(this.#cluster.active);
+    if (this.#healing || !this.#random('members').chance(this.#faults.partition_after_change)) return;
+    const { id } = this.#random('members').pick(this.#cluster.active);
     this.#partitions.between(this.#cluster.active, new Set([id]));
-    this.#timeline.after(this.#random.wait(this.#faults.latency_ms * 4), () => this.#partitions.heal());
+    this.#timeline.after(this.#random('members').wait(this.#faults.latency_ms * 4), () => this.#partitions.heal());
   }
 
   /** Takes a checkpoint and trims the applied entries from the log. */
@@ -478,14 +496,14 @@ export class Simulation {
     this.#crash(replica);
     replica.wiped = true;
     replica.disk.wipe(this.#initial_configuration);
-    this.#timeline.after(this.#random.wait(300), () => this.#restart(replica));
+    this.#timeline.after(this.#random('faults').wait(300), () => this.#restart(replica));
   }
 
   #crashSome(): void {
-    const all = this.#random.chance(0.1);
+    const all = this.#random('faults').chance(0.1);
     if (all) this.#markReached('all replicas crash at once');
-    for (const replica of all ? this.#cluster.active : [this.#random.pick(this.#cluster.active)]) {
-      this.#crashFor(replica, this.#random.wait(1_000));
+    for (const replica of all ? this.#cluster.active : [this.#random('faults').pick(this.#cluster.active)]) {
+      this.#crashFor(replica, this.#random('faults').wait(1_000));
     }
   }
 
@@ -509,7 +527,7 @@ export class Simulation {
    */
   #restartBeforeVote(id: number): void {
     const replica = this.#cluster.active.find((each) => each.id === id);
-    if (replica === undefined || !this.#random.chance(RESTART_BEFORE_VOTE)) return;
+    if (replica === undefined || !this.#random('crashes after messages').chance(RESTART_BEFORE_VOTE)) return;
     this.#markReached('a replica restarts before it is asked for its vote');
     this.#crashFor(replica, 0);
   }
@@ -521,18 +539,20 @@ export class Simulation {
   #cutOff(candidate: number): void {
     this.#markReached('a candidate is cut off from its acceptors');
     this.#partitions.between(this.#cluster.active, new Set([candidate]));
-    this.#timeline.after(this.#random.between(0.5, 2) * this.#faults.lease_ms, () => this.#partitions.heal());
+    this.#timeline.after(this.#random('crashes after messages').between(0.5, 2) * this.#faults.lease_ms, () =>
+      this.#partitions.heal(),
+    );
   }
 
   /** During a membership change, briefly cuts the leader and the leaving or joining members off from all others. */
   #partitionMembers(replica: Replica): void {
-    if (this.#healing || !this.#random.chance(this.#faults.partition_after_change)) return;
-    const some = this.#cluster.sideOf(replica, this.#random.pick(['leaving', 'joining'] as const));
-    this.#timeline.after(this.#random.wait(this.#faults.latency_ms * 4), () => {
+    if (this.#healing || !this.#random('members').chance(this.#faults.partition_after_change)) return;
+    const some = this.#cluster.sideOf(replica, this.#random('members').pick(['leaving', 'joining'] as const));
+    this.#timeline.after(this.#random('members').wait(this.#faults.latency_ms * 4), () => {
       if (this.#healing) return;
       this.#markReached('old members are cut off from new ones');
       this.#partitions.between(this.#cluster.active, some);
-      this.#timeline.after(this.#random.between(300, 1_500), () => this.#partitions.heal());
+      this.#timeline.after(this.#random('members').between(300, 1_500), () => this.#partitions.heal());
       this.#trace(`blocked: ${this.#partitions}`);
     });
   }
@@ -540,13 +560,14 @@ export class Simulation {
   /** Stalls replicas repeatedly, which makes their leases grow. */
   #starve(): void {
     for (let stall = 0; stall < STALLS_PER_STARVATION; stall += 1) {
-      this.#timeline.after(this.#random.between(0, 2_000), () => {
-        if (!this.#healing) this.#pause(this.#random.pick(this.#cluster.active), this.#random.between(100, 500));
+      this.#timeline.after(this.#random('faults').between(0, 2_000), () => {
+        if (!this.#healing)
+          this.#pause(this.#random('faults').pick(this.#cluster.active), this.#random('faults').between(100, 500));
       });
     }
   }
 
-  #pause(replica: Replica, length_ms = this.#random.wait(500)): void {
+  #pause(replica: Replica, length_ms = this.#random('faults').wait(500)): void {
     replica.paused_since_ms ??= this.#timeline.now_ms;
     replica.paused_until_ms = this.#timeline.now_ms + length_ms;
     this.#trace(`${replica.id} pauses for ${length_ms.toFixed(0)} ms`);

@@ -14,7 +14,7 @@ const CONTENTS = ['leases', 'backoffs', 'dead letters', 'delayed messages', 'wai
 /** Returns the crashes and kinds of state that a campaign did not reach. */
 export function neverReached(reached: ReadonlyMap<string, number>): string[] {
   const crashes = ROLES.flatMap((role) => STEPS.map((step) => `the ${role}'s master crashes after: ${step}`));
-  return [...crashes, ...CONTENTS.map((each) => `a partition arrives with ${each}`)].filter(
+  return ['a partition arrives', ...crashes, ...CONTENTS.map((each) => `a partition arrives with ${each}`)].filter(
     (name) => !reached.get(name),
   );
 }
@@ -32,8 +32,8 @@ export class MoveRules {
 
   constructor(world: World) {
     this.#world = world;
-    this.#crash_chance = world.random.pick([0, 0.02, 0.08]);
-    this.#aimed_step = world.random.pick(STEPS);
+    this.#crash_chance = world.random('crashes in moves').pick([0, 0.02, 0.08]);
+    this.#aimed_step = world.random('crashes in moves').pick(STEPS);
   }
 
   applied(replica: Replica, group: number, instance: number, commands: readonly Command[]): void {
@@ -95,11 +95,12 @@ export class MoveRules {
     }
     const moves = [...store.features(0).catalog.moves.by_id.values()];
     const move = recorded ?? moves.find((each) => [each.from_number, each.to_number].includes(content?.queue_id ?? 0));
-    if (move === undefined || !world.strikes(step === this.#aimed_step ? 1 : this.#crash_chance)) return;
+    if (move === undefined || !world.strikes('crashes in moves', step === this.#aimed_step ? 1 : this.#crash_chance))
+      return;
     if (step === this.#aimed_step) this.#aimed_step = null;
-    const role = world.random.pick(ROLES);
+    const role = world.random('crashes in moves').pick(ROLES);
     const victim = { source: move.from_number, target: move.to_number, catalog: 0 }[role] % world.plan.groups;
-    world.timeline.after(world.random.wait(1), () => {
+    world.timeline.after(world.random('crashes in moves').wait(1), () => {
       const machine = world.machines.find(({ process }) => process?.leads(victim));
       if (world.healing || machine === undefined) return;
       world.sometimes(`the ${role}'s master crashes after: ${step}`);

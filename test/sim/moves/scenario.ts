@@ -16,8 +16,6 @@ import type { Scenario } from '../replica/scenario.js';
 import type { World } from '../replica/world.js';
 import { MoveRules } from './rules.js';
 
-/** The module of a campaign's worker processes. */
-export const WORKER = new URL('worker.js', import.meta.url);
 const STORES = [1, 2, 3];
 
 /** Runs named queues and moves in a `Simulation`. */
@@ -65,7 +63,7 @@ class MovingApplication extends QueueApplication {
 
 /** Moves any queue of the run, and cancels or forces some of the moves. */
 async function moveQueues(client: Client): Promise<void> {
-  const { random } = client.world;
+  const { random } = client;
   const { catalog, moves } = client.queues;
   for (;;) {
     await client.sleep(random.wait(100));

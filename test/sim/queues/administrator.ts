@@ -16,7 +16,7 @@ export async function createQueues(client: Client): Promise<void> {
 
 /** Changes queues, groups and dead letters at random. */
 export async function administer(client: Client): Promise<void> {
-  const { random } = client.world;
+  const { random } = client;
   while (client.alive) {
     await client.sleep(random.wait(ACTION_MEAN_MS));
     const queue = random.pick(client.history.queues);
@@ -60,12 +60,12 @@ function create(client: Client, queue: QueueSpec): Promise<boolean> {
 /** A second update soon after the first one undoes it, which a late copy of the first must not reverse. */
 const update: Action = async (client, queue) => {
   await updateOnce(client, queue);
-  if (client.world.random.chance(0.5)) await updateOnce(client, queue);
+  if (client.random.chance(0.5)) await updateOnce(client, queue);
 };
 
 /** Each update sets a tag that no other has, by which replica_check.ts recognises it. */
 async function updateOnce(client: Client, queue: QueueSpec): Promise<void> {
-  const { random } = client.world;
+  const { random } = client;
   queue.updates += 1;
   const tags = [{ name: 'update', value: String(queue.updates) }];
   const forwarding =
@@ -78,12 +78,12 @@ async function updateOnce(client: Client, queue: QueueSpec): Promise<void> {
 const pause: Action = async (client, queue, group) => {
   const { catalog } = client.queues;
   await change(client, queue, group, 'a group is paused', catalog.setPaused(queue.name, group, true, client.options()));
-  await client.sleep(client.world.random.wait(150));
+  await client.sleep(client.random.wait(150));
   await change(client, queue, group, 'a group is resumed', catalog.setPaused(queue.name, group, false));
 };
 
 const changeExtraGroup: Action = async (client, queue) => {
-  const { random } = client.world;
+  const { random } = client;
   const { catalog } = client.queues;
   if (queue.has_extra_group && random.chance(0.6)) {
     const deleting = (): Promise<void> => catalog.deleteGroup(queue.name, EXTRA_GROUP, client.options());
@@ -99,13 +99,13 @@ const changeExtraGroup: Action = async (client, queue) => {
 const recreate: Action = async (client, queue) => {
   const deleting = (): Promise<void> => client.queues.catalog.deleteQueue(queue.name, client.options());
   await intervene(client, { kind: 'delete', queue, group: null, ids: null }, deleting);
-  await client.sleep(client.world.random.wait(100));
+  await client.sleep(client.random.wait(100));
   await create(client, queue);
 };
 
 /** Selecting all dead letters suspends rules for all messages, so only the disrupted queue allows it. */
 const removeDeadLetters: Action = async (client, queue, group) => {
-  const { random } = client.world;
+  const { random } = client;
   const letters = (await listDeadLetters(client, queue, group)) ?? [];
   if (letters.length === 0) return;
   const all = queue.name === 'disrupted' && random.chance(0.5);
@@ -117,14 +117,14 @@ const removeDeadLetters: Action = async (client, queue, group) => {
 };
 
 const replay: Action = (client, queue, group) => {
-  const since_ms = client.world.random.pick([0, client.environment.wall_ms() - 1_000]);
+  const since_ms = client.random.pick([0, client.environment.wall_ms() - 1_000]);
   return intervene(client, { kind: 'replay', queue, group, ids: null }, () =>
     client.queues.admin.replay(queue.name, group, since_ms, client.options()),
   );
 };
 
 const purge: Action = (client, queue, group) => {
-  const { random } = client.world;
+  const { random } = client;
   if (random.chance(0.5)) {
     const filter = { tenant: random.pick(queue.tenants), key: random.pick(['', ...queue.keys]) };
     if (filter.tenant === '') filter.key ||= 'k0';
@@ -139,10 +139,10 @@ const purge: Action = (client, queue, group) => {
 };
 
 const cancel: Action = async (client, queue) => {
-  const { history, world, queues } = client;
+  const { history, queues } = client;
   const recent = [...history.stored.values()].filter((each) => each.queue === queue).slice(-5);
   if (recent.length === 0) return;
-  const { id } = world.random.pick(recent);
+  const { id } = client.random.pick(recent);
   const finding = queues.admin.findMessage(queue.name, id, client.options());
   const found = await client.attempt(queue, null, finding, 'message_not_found');
   if (found !== null) history.observe(queue, found);

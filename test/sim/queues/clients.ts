@@ -7,6 +7,7 @@ import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import type { RpcReply } from '../../../src/ts/rpc/client/call.js';
 import type { CallOptions } from '../../../src/ts/store_client/queues/connection.js';
 import { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
+import type { Random } from '../../support/random.js';
 import { WALL_START_MS } from '../replica/faults.js';
 import type { World } from '../replica/world.js';
 import { type History, NEVER } from './history.js';
@@ -45,6 +46,8 @@ export class Client implements Peer {
   readonly name: string;
   readonly replica_id = null;
   readonly world: World;
+  /** The choices of this process's program. */
+  readonly random: Random;
   readonly history: History;
   readonly environment: Environment;
   readonly queues: QueueClient;
@@ -57,7 +60,9 @@ export class Client implements Peer {
 
   constructor(name: string, rpc: SimRpc, history: History) {
     const { world } = history;
-    const { timeline, random } = world;
+    const { timeline } = world;
+    const random = world.random(name);
+    this.random = random;
     this.name = name;
     this.world = world;
     this.history = history;
@@ -74,7 +79,8 @@ export class Client implements Peer {
           is_cancelled = true;
         };
       },
-      random: () => random.integer(0, 2 ** 48 - 2),
+      // Two generators may overlap, so all ids come from one.
+      random: () => world.random('ids').integer(0, 2 ** 48 - 2),
     };
     const { environment } = this;
     const node = random.chance(OWN_STORE_CHANCE) ? random.pick(world.machines) : undefined;
@@ -82,7 +88,10 @@ export class Client implements Peer {
       topology: () => rpc.topology,
       rpc: rpc.clientOf(this),
       ownStore: node && (() => rpc.ownStoreOf(this, node.id)),
-      budget: { hasTime: () => !world.strikes(BUSY_TURN_CHANCE), defer: (task) => environment.after(1, task) },
+      budget: {
+        hasTime: () => !world.strikes('busy turns', BUSY_TURN_CHANCE),
+        defer: (task) => environment.after(1, task),
+      },
       environment,
     });
   }
@@ -120,7 +129,7 @@ export class Client implements Peer {
 
   /** Draws the options of an operation. A short time limit leaves some outcomes unknown. */
   options(): CallOptions {
-    return { timeout_ms: this.world.random.pick([200, 1_000, 1_000, 4_000]) };
+    return { timeout_ms: this.random.pick([200, 1_000, 1_000, 4_000]) };
   }
 
   /** Resolves to the result of an operation, or to null if it fails for a reason that the workload explains. */
@@ -157,18 +166,22 @@ export class Clients {
   readonly #history: History;
   readonly #crash_mean_ms: number;
   readonly #started: Client[] = [];
+  readonly #counts = new Map<string, number>();
   #has_stopped = false;
 
   constructor(world: World, rpc: SimRpc, history: History) {
     this.#world = world;
     this.#rpc = rpc;
     this.#history = history;
-    this.#crash_mean_ms = world.random.pick([2_000, 6_000, 30_000]);
+    this.#crash_mean_ms = world.random('client crashes').pick([2_000, 6_000, 30_000]);
   }
 
   /** Runs a program once, in a new process that does not crash. */
   run(role: string, program: Program): Client {
-    const client = new Client(`${role} ${this.#started.length + 1}`, this.#rpc, this.#history);
+    // The name selects the generator, so it must not depend on the processes of other roles.
+    const count = (this.#counts.get(role) ?? 0) + 1;
+    this.#counts.set(role, count);
+    const client = new Client(`${role} ${count}`, this.#rpc, this.#history);
     this.#started.push(client);
     program(client).catch((cause: unknown) => {
       this.#world.report(new Error(`${client.name} failed unexpectedly`, { cause }));
@@ -178,7 +191,8 @@ export class Clients {
 
   /** Runs a program until the faults end. Its process crashes at random times, and a new one replaces it. */
   keepRunning(role: string, program: Program): void {
-    const { timeline, random } = this.#world;
+    const { timeline } = this.#world;
+    const random = this.#world.random(`crashes of ${role}`);
     if (this.#has_stopped) return;
     const client = this.run(role, program);
     timeline.after(random.wait(this.#crash_mean_ms), () => {

@@ -21,8 +21,7 @@ const UNCONFIRMED_CHANCE = 0.3;
 
 /** Receives messages and settles them in every possible way. */
 export async function consume(client: Client): Promise<void> {
-  const { world, history } = client;
-  const { random } = world;
+  const { history, random } = client;
   let count = 0;
   while (client.alive) {
     const queue = anyQueue(history.queues, random);
@@ -48,7 +47,8 @@ export async function receive(client: Client, request: Receive, options: Receive
   let needs_confirmation = false;
   const onLeases = ({ confirm }: NewLeases): void => {
     needs_confirmation = confirm !== undefined;
-    if (needs_confirmation && world.strikes(UNCONFIRMED_CHANCE)) world.sometimes('a lease stays unconfirmed');
+    if (needs_confirmation && world.strikes('confirmations', UNCONFIRMED_CHANCE))
+      world.sometimes('a lease stays unconfirmed');
     else confirm?.();
   };
   const receiving = client.queues.receive(queue.name, { group, per_key, onLeases, ...options });
@@ -111,8 +111,7 @@ function mayHaveRefusedAck({ settlements }: Delivery): boolean {
 
 /** Makes a plain receive, one that it may abort, or one that it repeats under the same request id. */
 async function receiveSomehow(client: Client, request: Receive, request_id: string): Promise<Delivery[]> {
-  const { world, environment } = client;
-  const { random } = world;
+  const { world, environment, random } = client;
   const options: ReceiveOptions = {
     max: random.pick([1, 3, 8]),
     wait_ms: random.pick([0, 200, 600]),
@@ -136,8 +135,7 @@ async function receiveSomehow(client: Client, request: Receive, request_id: stri
 
 /** Works on the messages of one reply, and settles them in some way. */
 export async function handle(client: Client, deliveries: readonly Delivery[]): Promise<void> {
-  const { world, history } = client;
-  const { random } = world;
+  const { world, history, random } = client;
   const { message, group_id, lease, lease_ms } = random.pick(deliveries);
   const stale = history.deliveries.filter(
     (each) => each.message === message && each.group_id === group_id && each.lease < lease,
@@ -164,7 +162,7 @@ export async function handle(client: Client, deliveries: readonly Delivery[]): P
 
 /** Fails the first of some messages. The others fail too, are released, or are acknowledged regardless. */
 async function giveUp(client: Client, deliveries: readonly Delivery[]): Promise<void> {
-  const { random } = client.world;
+  const { random } = client;
   if (deliveries.length === 0) return;
   if (random.chance(0.2)) return settle(client, 'release', deliveries, { delay_ms: random.pick([0, 0, 300]) });
   const failed = random.chance(0.5) ? deliveries.length : 1;

@@ -27,7 +27,7 @@ export class ControlledQueue {
   readonly #recent: string[] = [];
 
   constructor(history: History) {
-    const { random } = history.world;
+    const random = history.world.random('controls');
     const partitions = random.integer(1, 2);
     this.#settings = { partitions, concurrency: partitions + random.integer(0, 2), keep_results: random.chance(0.5) };
     this.rules = new ControlRules(history, this.#settings.concurrency);
@@ -37,7 +37,7 @@ export class ControlledQueue {
     const repeat = (role: string, step: (client: Client) => Promise<unknown>): void =>
       clients.keepRunning(role, async (client) => {
         while (client.alive) {
-          await client.sleep(client.world.random.wait(STEP_MEAN_MS));
+          await client.sleep(client.random.wait(STEP_MEAN_MS));
           await unlessPassing(step(client));
         }
       });
@@ -81,7 +81,7 @@ export class ControlledQueue {
   }
 
   async #send(client: Client): Promise<void> {
-    const { random } = client.world;
+    const { random } = client;
     const messages = Array.from({ length: random.pick([1, 1, 3]) }, () => drawJob(random));
     const began_ms = client.history.now_ms;
     const results = await client.queues.send(JOBS, messages, client.options());
@@ -94,14 +94,14 @@ export class ControlledQueue {
   }
 
   async #abortRecent(client: Client): Promise<void> {
-    const { random } = client.world;
+    const { random } = client;
     await client.sleep(random.wait(2 * STEP_MEAN_MS));
     if (this.#recent.length > 0) await this.#abort(client, random.pick(this.#recent.slice(-4)), random.pick(GROUPS));
   }
 
   /** Aborts a message in a group, or in all. */
   async #abort(client: Client, id: string, group: string): Promise<void> {
-    const scope = client.world.random.chance(0.5) ? { group } : {};
+    const scope = client.random.chance(0.5) ? { group } : {};
     const groups = scope.group === undefined ? GROUPS : [group];
     client.trace(`begins to abort the job ${id} in ${groups}`);
     this.rules.aborting(id, groups);
@@ -115,7 +115,7 @@ export class ControlledQueue {
   }
 
   async #work(client: Client): Promise<void> {
-    const { random } = client.world;
+    const { random } = client;
     const group = random.pick(GROUPS);
     const options = { group, max: random.pick([1, 3]), wait_ms: random.pick([0, 200]), ...client.options() };
     const messages = await client.queues.receive(JOBS, options);
@@ -124,8 +124,7 @@ export class ControlledQueue {
 
   /** Settles a message at most once, and sometimes after its lease has expired. */
   async #handle(client: Client, group: string, message: ReceivedMessage): Promise<void> {
-    const { queues, world } = client;
-    const { random } = world;
+    const { queues, random } = client;
     const { id, receipt } = message;
     client.trace(`gets the job ${id} in ${group}, attempt ${message.attempt}`);
     this.rules.received(group, message);

@@ -10,8 +10,7 @@ import { anyQueue } from './queues.js';
 const SEND_CHANCE = 0.2;
 
 /** The messages of a delivery's ack. The first ack draws them, and every later one repeats them. */
-export function followUpsOf({ world, history, name }: Client, delivery: Delivery): AckSend[] {
-  const { random } = world;
+export function followUpsOf({ history, name, random }: Client, delivery: Delivery): AckSend[] {
   const batch = history.sent.length;
   const draw = (): Sent => {
     const [serial, queue] = [history.sent.length, anyQueue(history.queues, random)];

@@ -1,5 +1,5 @@
 /** Deliberate bugs in named queues. The simulator must catch each one, and must name the rule that it breaks. */
-import type { Mutant } from '../../support/mutants.js';
+import type { PlantedMutant } from '../../support/mutants.js';
 
 const SCHEDULER = 'store/named/replicated/leases/lanes/scheduler.js';
 const OUTCOMES = 'store/named/replicated/leases/outcomes.js';
@@ -8,23 +8,20 @@ const RETURNS = 'store/named/replicated/leases/returns.js';
 
 const AGREED_CLOCK = 'paxos/clocks/agreed_clock.js';
 
-export const MUTANTS: readonly Mutant[] = [
+export const MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'a master follows its own clock',
     violation: /expired early:/,
-    seeds: { sim_queues: 6 },
     changes: [{ file: AGREED_CLOCK, from: "if (this.#source === 'own')", to: 'if (true)' }],
   },
   {
     name: 'a master follows its own clock while no majority agrees',
     violation: /delivered early:|dedup_id stored twice:/,
-    seeds: { sim_queues: 8 },
     changes: [{ file: AGREED_CLOCK, from: 'this.#lacksNewPeers(now_ms)', to: 'true' }],
   },
   {
     name: 'a master notices a step of its clock only at the next comparison',
     violation: /dedup_id forgotten early:/,
-    seeds: { sim_queues: 6 },
     changes: [
       { file: AGREED_CLOCK, from: ' || Math.abs(wall_ms - now_ms - this.#own.first_offset_ms) > STEP_MS', to: '' },
     ],
@@ -32,19 +29,16 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the catalog keeps no record of its changes',
     violation: /change applied twice:/,
-    seeds: { sim_queues: 19 },
     changes: [{ file: 'store/named/replicated/catalog/feature.js', from: 'changes.add(change);', to: '' }],
   },
   {
     name: 'a partition keeps no record of a purge, replay, redrive or drop',
     violation: /change applied twice: \w+(Group|Messages)/,
-    seeds: { sim_queues: 3 },
     changes: [{ file: 'store/named/replicated/changes/records.js', from: 'this.add(done);', to: '' }],
   },
   {
     name: 'an expired lease counts as acknowledged',
     violation: /lost message:/,
-    seeds: { sim_queues: 1 },
     changes: [
       {
         file: 'store/named/replicated/leases/settle.js',
@@ -56,7 +50,6 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'an extension does not move the deadline',
     violation: /two leases of a message:/,
-    seeds: { sim_queues: 2 },
     changes: [
       { file: 'store/named/replicated/leases/settle.js', from: 'now.clock_ms + lease_ms', to: 'delivery.due_ms' },
     ],
@@ -64,7 +57,6 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the clock of a new master is ahead, which ends the running leases',
     violation: /two leases of a message:/,
-    seeds: { sim_queues: 15 },
     changes: [
       {
         file: 'store/named/context.js',
@@ -76,7 +68,6 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a message may follow one of its key that another receive holds',
     violation: /two leases of a key:/,
-    seeds: { sim_queues: 1 },
     changes: [
       {
         file: 'store/named/replicated/leases/lanes/lane_group.js',
@@ -88,7 +79,6 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a message that waits for a retry does not block its key',
     violation: /key out of order:/,
-    seeds: { sim_queues: 4 },
     changes: [
       {
         file: 'store/named/replicated/leases/lanes/lane_group.js',
@@ -102,13 +92,11 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the scheduler ignores priorities between tenants',
     violation: /priority passed over:/,
-    seeds: { sim_queues: 1 },
     changes: [{ file: SCHEDULER, from: '(other.lane?.priority ?? 0) - (one.lane?.priority ?? 0) ||', to: '' }],
   },
   {
     name: 'an urgent message overtakes an earlier one of its key',
     violation: /key out of order:|two leases of a key:/,
-    seeds: { sim_queues: 3 },
     changes: [
       {
         file: 'store/named/replicated/leases/lanes/lane_group.js',
@@ -120,25 +108,21 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a tenant may have one message more in flight than its limit',
     violation: /tenant concurrency exceeded:/,
-    seeds: { sim_queues: 1 },
     changes: [{ file: SCHEDULER, from: 'in_flight >= this.#concurrency', to: 'in_flight > this.#concurrency' }],
   },
   {
     name: "a lease does not count against its tenant's rate",
     violation: /tenant rate exceeded:/,
-    seeds: { sim_queues: 1 },
     changes: [{ file: SCHEDULER, from: 'if (this.#interval_ms > 0)', to: 'if (false)' }],
   },
   {
     name: 'the tenant that was served last goes first',
     violation: /tenant starved:/,
-    seeds: { sim_queues: 2 },
     changes: [{ file: SCHEDULER, from: 'one.served - other.served ||\n', to: 'other.served - one.served ||\n' }],
   },
   {
     name: 'a late ack is answered but not applied',
     violation: /acknowledged message returned:/,
-    seeds: { sim_queues: 1 },
     changes: [
       {
         file: 'store/named/replicated/leases/settle.js',
@@ -150,7 +134,6 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a dedup_id is compared only with those of the same send',
     violation: /dedup_id (stored twice|forgotten early):/,
-    seeds: { sim_queues: 1 },
     changes: [
       {
         file: 'store/named/replicated/leases/append.js',
@@ -162,13 +145,11 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "a partition ignores the producer's sequence numbers",
     violation: /retried send stored twice:/,
-    seeds: { sim_queues: 1 },
     changes: [{ file: 'store/named/replicated/leases/append.js', from: 'cursorOf?.(sequence)', to: 'undefined' }],
   },
   {
     name: 'a dead-letter queue forgets what its sources have forwarded',
     violation: /dead letter stored twice:/,
-    seeds: { sim_queues: 8 },
     changes: [
       { file: 'store/named/replicated/leases/append.js', from: 'partition.sources.get(send.source)', to: 'undefined' },
     ],
@@ -176,7 +157,6 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the forwarder removes waiting sends that were not in its batch',
     violation: /send of an ack lost:/,
-    seeds: { sim_queues: 3 },
     changes: [
       {
         file: 'store/named/replicated/forwarding/waiting_sends.js',
@@ -188,7 +168,6 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a target forgets which waiting sends it has stored',
     violation: /send of an ack stored twice:/,
-    seeds: { sim_queues: 2 },
     changes: [
       {
         file: 'store/named/replicated/leases/append.js',
@@ -200,7 +179,6 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the master sends the messages of an ack whose lease has ended',
     violation: /send without its ack:/,
-    seeds: { sim_queues: 3 },
     changes: [
       {
         file: 'store/named/master/forwarding/waiting_send_methods.js',
@@ -217,7 +195,6 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a receipt of an earlier delivery settles a later one',
     violation: /stale receipt accepted:/,
-    seeds: { sim_queues: 1 },
     changes: [
       { file: 'store/named/replicated/leases/settle.js', from: 'delivery?.lease !== lease', to: '!delivery?.lease' },
     ],
@@ -225,13 +202,11 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a message survives the expiry of its last lease',
     violation: /too many attempts:/,
-    seeds: { sim_queues: 3 },
     changes: [{ file: 'store/named/replicated/leases/settle.js', from: 'isExhausted(group, leased)', to: 'false' }],
   },
   {
     name: 'a restored checkpoint forgets when messages were first received',
     violation: /has a different snapshot/,
-    seeds: { sim_queues: 3 },
     changes: [
       {
         file: 'store/named/replicated/leases/unsettled.js',
@@ -243,7 +218,6 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a purged message counts as acknowledged',
     violation: /false outcome:/,
-    seeds: { sim_queues: 5 },
     changes: [
       {
         file: 'store/named/replicated/leases/status.js',
@@ -255,25 +229,21 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'an error is recorded under the next attempt',
     violation: /false errors:/,
-    seeds: { sim_queues: 3 },
     changes: [{ file: OUTCOMES, from: 'attempt: row.attempt,', to: 'attempt: row.attempt + 1,' }],
   },
   {
     name: 'the result of a first attempt is not kept',
     violation: /result lost or changed:/,
-    seeds: { sim_queues: 2 },
     changes: [{ file: OUTCOMES, from: ' || result.note !== ResultNote.NONE', to: '' }],
   },
   {
     name: "a message that leaves the history takes the next one's result with it",
     violation: /result lost or changed:/,
-    seeds: { sim_queues: 5 },
     changes: [{ file: OUTCOMES, from: 'table.remove(id);', to: 'table.remove(id); table.remove(id + 1);' }],
   },
   {
     name: 'a queue forgets which dead letters have come back',
     violation: /returned twice:/,
-    seeds: { sim_queues: 3 },
     changes: [
       {
         file: 'store/named/replicated/leases/append.js',
@@ -285,19 +255,16 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a dead letter that is returned also stays in the dead-letter queue',
     violation: /returned twice:/,
-    seeds: { sim_queues: 1 },
     changes: [{ file: RETURNS, from: 'partition.cancel(id);', to: 'if (id % 2 === 0) partition.cancel(id);' }],
   },
   {
     name: 'a finished return also removes the returns that have not been sent',
     violation: /lost on the way back:/,
-    seeds: { sim_queues: 2 },
     changes: [{ file: RETURNS, from: ' && ref.position < command.sent_before', to: '' }],
   },
   {
     name: 'a run is sent by one command, and its schedule advanced by the next',
     violation: /run sent twice:/,
-    seeds: { sim_queues: 1 },
     changes: [
       {
         file: 'store/named/master/schedules/run_sender.js',
@@ -309,6 +276,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a run applies although its schedule has advanced',
+    violation: /a second copy of a step has no effect/,
     test_file: 'test/store/named/schedules/runs.test.js',
     changes: [
       { file: 'store/named/replicated/schedules/apply.js', from: 'run.due_ms !== schedule.next_ms', to: 'false' },
@@ -317,19 +285,16 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a run that a full queue refuses is not counted',
     violation: /runs not accounted for:/,
-    seeds: { sim_queues: 1 },
     changes: [{ file: 'store/named/master/schedules/run_sender.js', from: 'missed + 1', to: 'missed' }],
   },
   {
     name: 'an aborted message is retried after a nack or an expiry',
     violation: /aborted message started:/,
-    seeds: { sim_queues: 2 },
     changes: [{ file: GROUP_CONTROL, from: 'ids.push(each.id);', to: 'continue;' }],
   },
   {
     name: 'the late ack of an aborted message is answered, but its sends are dropped',
     violation: /ack lost:/,
-    seeds: { sim_queues: 1 },
     changes: [
       { file: 'store/named/replicated/leases/settle.js', from: 'admitAck?.(index, undefined) === false', to: 'false' },
     ],
@@ -337,7 +302,6 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a replacement ends the new message together with the old one',
     violation: /update never ran:/,
-    seeds: { sim_queues: 3 },
     changes: [
       {
         file: 'store/named/replicated/leases/append.js',
@@ -349,7 +313,6 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a group may have one message more in flight than its concurrency',
     violation: /(?<!tenant )concurrency exceeded:/,
-    seeds: { sim_queues: 1 },
     changes: [
       {
         file: 'store/named/replicated/leases/lanes/lane_group.js',
@@ -361,7 +324,6 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "a master takes a subscription's limit as further credit",
     violation: /limit exceeded:/,
-    seeds: { sim_queues: 3 },
     changes: [
       {
         file: 'store/named/master/subscriptions/subscription.js',

@@ -25,7 +25,7 @@ export class ReturningQueue {
   readonly #acks = new Map<string, Map<string, boolean>>();
 
   constructor(history: History) {
-    const { random } = history.world;
+    const random = history.world.random('returns');
     this.#history = history;
     this.#has_chain = history.world.seed >= FIRST_SMALL_SEED && history.world.seed % 2 === 0;
     this.#settings = [SOURCE, TARGET].map(() => ({
@@ -38,7 +38,7 @@ export class ReturningQueue {
     const repeat = (role: string, step: (client: Client) => Promise<unknown>): void =>
       clients.keepRunning(role, async (client) => {
         while (client.alive) {
-          await client.sleep(client.world.random.wait(STEP_MEAN_MS));
+          await client.sleep(client.random.wait(STEP_MEAN_MS));
           await unlessPassing(step(client), 'queue_in_use');
         }
       });
@@ -47,7 +47,7 @@ export class ReturningQueue {
       repeat('refunder', (each) => this.#sendAndWork(each));
       repeat('operator', (each) => this.#redrive(each));
       repeat('operator', (each) =>
-        each.world.random.chance(0.5) ? this.#redrive(each) : this.#work(each, TARGET, 'a', 0.5),
+        each.random.chance(0.5) ? this.#redrive(each) : this.#work(each, TARGET, 'a', 0.5),
       );
     });
   }
@@ -104,11 +104,11 @@ export class ReturningQueue {
   }
 
   async #work(client: Client, queue: string, group: string, ack_chance: number): Promise<void> {
-    const { queues, world } = client;
+    const { queues } = client;
     const messages = await queues.receive(queue, { group, max: ack_chance === 1 ? 100 : 3, ...client.options() });
     const receipts = messages.map(({ receipt }) => receipt);
     if (messages.length === 0) return;
-    if (!world.random.chance(ack_chance))
+    if (!client.random.chance(ack_chance))
       return void (await queues.leases.nack(queue, receipts, { reason: 'declined', ...client.options() }));
     const acks = messages.map(({ id, origin, receipt }) => {
       const name = origin === undefined ? `${id} ${group}` : `${origin.id} ${origin.group}`;
@@ -123,7 +123,7 @@ export class ReturningQueue {
 
   async #redrive(client: Client, is_complete = false): Promise<number> {
     const { catalog, status } = client.queues;
-    const { random } = client.world;
+    const { random } = client;
     let from_last = 0;
     if (this.#has_chain && (is_complete || random.chance(0.5))) {
       from_last = await status.returnDeadLetters(

@@ -85,7 +85,8 @@ export class SimRpc {
   readonly #serving = new Map<Call, Listener>();
 
   constructor(world: World, nemesis: Nemesis, store_ids: readonly number[]) {
-    const { random, machines } = world;
+    const { machines } = world;
+    const random = world.random('rpc');
     const rate = (high: number): number => (random.chance(0.6) ? random.between(0, high) : 0);
     this.#world = world;
     this.#nemesis = nemesis;
@@ -197,12 +198,12 @@ export class SimRpc {
     this.#transmit(call, from.replica_id, to, () => this.#arrive(call));
     const chance = this.#faults.duplicate * (from.replica_id === null ? 1 : REPLICA_DUPLICATE_FACTOR);
     const is_change = METHOD_ENTRIES.get(method)?.kind === 'change';
-    if (method === 'Watch' || !world.strikes(is_change ? CHANGE_DUPLICATE_CHANCE : chance)) return;
+    if (method === 'Watch' || !world.strikes('rpc', is_change ? CHANGE_DUPLICATE_CHANCE : chance)) return;
     from.onDoubt?.();
     world.sometimes(is_change ? 'an administrative request arrives twice' : 'a request arrives twice');
-    const delay_mean_ms = is_change ? world.random.pick(CHANGE_DELAYS_MEAN_MS) : this.#faults.delay_mean_ms;
+    const delay_mean_ms = is_change ? world.random('rpc').pick(CHANGE_DELAYS_MEAN_MS) : this.#faults.delay_mean_ms;
     const copy = new Call(from, to, method, body, () => undefined);
-    world.timeline.after(world.random.wait(delay_mean_ms), () => {
+    world.timeline.after(world.random('rpc').wait(delay_mean_ms), () => {
       if (!world.healing) this.#arrive(copy);
     });
   }
@@ -211,12 +212,12 @@ export class SimRpc {
   #transmit(call: Call, from: number | null, to: number | null, onArrival: () => void): void {
     const world = this.#world;
     const { loss, delay, delay_mean_ms } = this.#faults;
-    if (world.strikes(loss) || (from !== null && to !== null && world.network.isBlocked(from, to))) {
+    if (world.strikes('rpc', loss) || (from !== null && to !== null && world.network.isBlocked(from, to))) {
       this.#lose(call);
       return;
     }
-    const is_late = world.strikes(delay);
-    world.timeline.after(world.random.wait(is_late ? delay_mean_ms : LATENCY_MEAN_MS), () => {
+    const is_late = world.strikes('rpc', delay);
+    world.timeline.after(world.random('rpc').wait(is_late ? delay_mean_ms : LATENCY_MEAN_MS), () => {
       // A request from before the healing must not change a queue that has been drained.
       if (is_late && world.healing) this.#lose(call);
       else onArrival();
@@ -250,7 +251,8 @@ export class SimRpc {
   }
 
   #lose(call: Call): void {
-    const { random, timeline, healing } = this.#world;
+    const { timeline, healing } = this.#world;
+    const random = this.#world.random('rpc');
     if (!healing && !random.chance(RESET_CHANCE)) return;
     timeline.after(random.wait(LATENCY_MEAN_MS), () => call.end(new PhxError('RPC_IO', 'the connection broke')));
   }

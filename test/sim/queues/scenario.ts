@@ -1,5 +1,5 @@
 /**
- * This folder holds the simulator of named queues. It runs the production service on the replicas of ../sim, under all
+ * This folder holds the simulator of named queues. It runs the production service on the replicas of ../replica, under all
  * of their faults, and production clients on a faulty RPC network. The clients record what they observe (history.ts).
  * After healing, a client drains all queues, and checker.ts judges the record. This file assembles the parts.
  */
@@ -34,11 +34,6 @@ import { Statuses } from './statuses.js';
 import { StreamWorker } from './subscribers.js';
 import { TimedQueue } from './timed.js';
 import { reporterOf, SimulatedWorkflows } from './workflows/simulated.js';
-
-/** The default length of the phase with faults. */
-export const FAULTS_S = 6;
-/** The module of a campaign's worker processes. */
-export const WORKER = new URL('worker.js', import.meta.url);
 
 /** Runs named queues in a `Simulation`. */
 export const QUEUES_SCENARIO: Scenario = {
@@ -76,19 +71,19 @@ export class QueueApplication implements Application {
   constructor(world: World, nemesis: Nemesis, store_ids: readonly number[] = [1]) {
     this.#world = world;
     this.#rpc = new SimRpc(world, nemesis, store_ids);
-    this.#history = new History(world, drawQueues(world.random));
+    this.#history = new History(world, drawQueues(world.random('settings')));
     this.#clients = new Clients(world, this.#rpc, this.#history);
-    this.#settings = drawServerSettings(world.random, world.seed);
+    this.#settings = drawServerSettings(world.random('settings'), world.seed);
     this.#replicas = new ReplicaCheck(world);
     this.#lanes = new LaneRules(this.#history);
     this.#scheduled = new ScheduledQueue(this.#history);
     this.#returning = new ReturningQueue(this.#history);
     this.#controlled = new ControlledQueue(this.#history);
     this.#workflows = new SimulatedWorkflows(this.#history);
-    this.#conversations = new Conversations(world.random, reporterOf(this.#history));
+    this.#conversations = new Conversations(world.random('conversations'), reporterOf(this.#history));
     this.#statuses = new Statuses(this.#history);
     this.#timed = new TimedQueue(this.#history);
-    this.#is_prepared = world.random.chance(EARLY_FAULTS_CHANCE);
+    this.#is_prepared = world.random('settings').chance(EARLY_FAULTS_CHANCE);
   }
 
   protected get clients(): Clients {
@@ -97,7 +92,7 @@ export class QueueApplication implements Application {
 
   start(): void {
     const clients = this.#clients;
-    const consumers = this.#world.random.integer(2, 4);
+    const consumers = this.#world.random('settings').integer(2, 4);
     this.#scheduled.start(clients);
     this.#returning.start(clients);
     this.#timed.start(clients);

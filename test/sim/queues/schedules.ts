@@ -35,7 +35,7 @@ export class ScheduledQueue {
   readonly #settings: { readonly partitions: number; readonly max_bytes: number };
 
   constructor(history: History) {
-    const { random } = history.world;
+    const random = history.world.random('schedules');
     this.#history = history;
     const partitions = random.integer(1, 3);
     this.#settings = { partitions, max_bytes: random.pick([0, 0, 600 * partitions]) };
@@ -139,14 +139,14 @@ export class ScheduledQueue {
   }
 
   /** Only the body varies, which gives the schedule a new version and must not move its runs. */
-  #definition({ world }: Client, name: string): ScheduleDefinition {
+  #definition(client: Client, name: string): ScheduleDefinition {
     const fields = this.#fields.get(name);
-    const body = Buffer.from(world.random.pick(['one', 'other']));
+    const body = Buffer.from(client.random.pick(['one', 'other']));
     return definitionOf(name, { ...fields, message: { body, ...fields?.message } });
   }
 
   async #administer(client: Client): Promise<void> {
-    const { random } = client.world;
+    const { random } = client;
     const { schedules } = client.queues;
     while (client.alive) {
       await client.sleep(random.wait(250));
@@ -162,7 +162,7 @@ export class ScheduledQueue {
   async #work(client: Client): Promise<void> {
     while (client.alive) {
       await this.#receive(client, 500);
-      await client.sleep(client.world.random.wait(400));
+      await client.sleep(client.random.wait(400));
     }
   }
 

@@ -18,14 +18,13 @@ const RECORDS_CHANCE = 0.6;
 
 /** Sends messages. It either overlaps its sends, or numbers them itself and repeats them. */
 export async function produce(client: Client): Promise<void> {
-  if (client.world.random.chance(0.5)) return sendRepeatedly(client, BigInt(client.environment.random() + 1));
+  if (client.random.chance(0.5)) return sendRepeatedly(client, BigInt(client.environment.random() + 1));
   await Promise.all(Array.from({ length: OVERLAPPING_SENDS }, () => sendRepeatedly(client, null)));
 }
 
 /** `id` is the producer id, or null if the client numbers the messages. */
 async function sendRepeatedly(client: Client, id: bigint | null): Promise<void> {
-  const { world, history } = client;
-  const { random } = world;
+  const { history, random } = client;
   let first_sequence = 1;
   while (client.alive) {
     await client.sleep(random.wait(SEND_MEAN_MS));
@@ -43,8 +42,7 @@ async function sendRepeatedly(client: Client, id: bigint | null): Promise<void> 
   }
 }
 
-function drawMessages({ world, history, environment }: Client, queue: QueueSpec): Sent[] {
-  const { random } = world;
+function drawMessages({ history, environment, random }: Client, queue: QueueSpec): Sent[] {
   const { sent } = history;
   const resendable = queue.keeps_dedup_ids ? sent.filter((each) => each.queue === queue && each.content.dedup_id) : [];
   const batch = sent.length;
@@ -83,7 +81,7 @@ async function send(
   producer: ProducerSequence | undefined,
 ): Promise<boolean> {
   const { world, history, doubts } = client;
-  const has_records = world.random.chance(RECORDS_CHANCE);
+  const has_records = client.random.chance(RECORDS_CHANCE);
   const contents = messages.map(({ content }) => (has_records ? toRecord(content) : content));
   client.trace(`sends ${messages.map(({ serial, content }) => `${serial}(${content.key})`)} to ${queue.name}`);
   const sending = client.queues.send(queue.name, contents, { producer, ...client.options() });

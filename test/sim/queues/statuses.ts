@@ -47,7 +47,7 @@ export class Statuses {
 
   /** Reads the status of delivered messages, mostly of recent ones, and waits for the outcomes of some. */
   async observe(client: Client): Promise<void> {
-    const { random } = client.world;
+    const { random } = client;
     const { deliveries } = this.#history;
     while (client.alive) {
       await client.sleep(random.wait(READ_MEAN_MS));
@@ -114,13 +114,8 @@ export class Statuses {
       if (details.result_note === ResultNote.STORED)
         client.world.sometimes(`a ${waits ? 'wait' : 'status'} has a result`);
     }
-    if (found.groups.some(({ state }) => state === 'delayed') && client.world.random.chance(0.2)) {
-      const moving = status.reschedule(
-        queue.name,
-        id,
-        { delay_ms: client.world.random.pick([0, 200]) },
-        client.options(),
-      );
+    if (found.groups.some(({ state }) => state === 'delayed') && client.random.chance(0.2)) {
+      const moving = status.reschedule(queue.name, id, { delay_ms: client.random.pick([0, 200]) }, client.options());
       if (await client.attempt(queue, null, moving, 'message_not_found'))
         client.world.sometimes('a retry is rescheduled');
     }

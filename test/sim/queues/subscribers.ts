@@ -49,12 +49,12 @@ export class StreamWorker {
     this.#servers = servers;
     this.#clients = clients;
     this.#client = client;
-    this.#free_slots = client.world.random.pick([1, 3, 8]);
+    this.#free_slots = client.random.pick([1, 3, 8]);
   }
 
   async run(): Promise<void> {
     const client = this.#client;
-    const { random } = client.world;
+    const { random } = client;
     for (let count = 1; client.alive; count += 1) {
       const queue = anyQueue(client.history.queues, random);
       const [per_key, lease_ms] = [random.pick([1, 1, 3]), random.pick([150, 400, 800])];
@@ -72,7 +72,8 @@ export class StreamWorker {
   #subscribe(request: Receive, repeated: boolean): Promise<boolean> {
     const client = this.#client;
     const { world, history, environment } = client;
-    const { random, timeline } = world;
+    const { timeline } = world;
+    const random = world.random('streams');
     const { group, per_key, lease_ms } = request;
     const fields = { group, per_key, lease_ms, max: this.#free_slots, request_id: this.#request_id, repeated };
     const gateway = this.#clients.run('gateway', async () => undefined);
@@ -81,11 +82,11 @@ export class StreamWorker {
     const arrivals_ms = new Map([[fields.max, timeline.now_ms]]);
     let [limit, received, last_reply_ms] = [fields.max, 0, 0];
     let [is_open, is_closed_at_gateway] = [true, false];
-    const latency = (): number => random.wait(world.strikes(LATE_CHANCE) ? LATE_MEAN_MS : LATENCY_MEAN_MS);
+    const latency = (): number => random.wait(world.strikes('streams', LATE_CHANCE) ? LATE_MEAN_MS : LATENCY_MEAN_MS);
     const tell = (onArrival: () => void): void => {
-      if (world.strikes(LOSS_CHANCE)) return;
+      if (world.strikes('streams', LOSS_CHANCE)) return;
       gateway.environment.after(latency(), onArrival);
-      if (world.strikes(REPEAT_CHANCE)) gateway.environment.after(random.wait(LATE_MEAN_MS), onArrival);
+      if (world.strikes('streams', REPEAT_CHANCE)) gateway.environment.after(random.wait(LATE_MEAN_MS), onArrival);
     };
     const stay_ms = random.wait(STAY_MEAN_MS);
     client.trace(`subscribes to ${request.queue.name} with ${JSON.stringify(fields)} at ${gateway.name}`);
@@ -97,7 +98,7 @@ export class StreamWorker {
         this.#onFreeSlot = undefined;
         gateway.environment.after(random.wait(random.pick(NOTICE_MEANS_MS)), () => {
           is_closed_at_gateway = true;
-          if (world.strikes(LOSS_CHANCE)) gateway.kill();
+          if (world.strikes('streams', LOSS_CHANCE)) gateway.kill();
           else subscription.interrupt();
         });
         // Its watches would otherwise outlast it.
@@ -138,7 +139,7 @@ export class StreamWorker {
           await gateway.attempt(request.queue, group, releasing);
           return;
         }
-        const is_lost = world.strikes(LOSS_CHANCE);
+        const is_lost = world.strikes('streams', LOSS_CHANCE);
         // Replies keep their order. Those behind a lost one are lost too.
         last_reply_ms = Math.max(last_reply_ms + 0.001, timeline.now_ms + latency());
         environment.after(last_reply_ms - timeline.now_ms, () => {

@@ -29,7 +29,7 @@ export class TimedQueue {
       await create(client);
       clients.keepRunning('renewer', async (each) => {
         while (each.alive) {
-          await each.sleep(each.world.random.wait(STEP_MEAN_MS));
+          await each.sleep(each.random.wait(STEP_MEAN_MS));
           await unlessPassing(this.#send(each));
         }
       });
@@ -64,7 +64,7 @@ export class TimedQueue {
   }
 
   async #send(client: Client): Promise<void> {
-    const { random } = client.world;
+    const { random } = client;
     this.#serial += 1;
     await this.#sendKept(client, `d${random.chance(0.5) ? this.#serial : random.integer(1, this.#serial)}`);
     const timing = random.pick([{ delay_ms: HOUR_MS }, { deliver_at_ms: client.environment.wall_ms() + HOUR_MS }]);

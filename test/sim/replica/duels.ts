@@ -32,7 +32,8 @@ export class Duels {
   /** Starts a duel, by cutting the leader off either from one chosen rival or from all replicas. */
   begin(leader: Machine): void {
     if (this.#duel !== null) return;
-    const { network, random, timeline, plan, machines } = this.#world;
+    const { network, timeline, plan, machines } = this.#world;
+    const random = this.#world.random('duels');
     const { lease_ms } = plan.core;
     const others = machines.filter((machine) => machine !== leader);
     const is_isolated = random.chance(0.5);
@@ -70,7 +71,8 @@ export class Duels {
    * `one`, the competitor that it has voted for, are delayed, so `one` learns of the restart late.
    */
   #restart(voter: Machine, one: Machine, other: Machine): void {
-    const { network, random, plan } = this.#world;
+    const { network, plan } = this.#world;
+    const random = this.#world.random('duels');
     const duration_ms = plan.core.lease_ms * random.between(0.2, 0.6);
     network.clog(one.id, voter.id, duration_ms);
     network.clog(voter.id, one.id, duration_ms);

@@ -88,7 +88,8 @@ export class Machine {
   #has_run = false;
 
   constructor(world: World, id: number, replicas: readonly Address[]) {
-    const { random, plan } = world;
+    const { plan } = world;
+    const random = world.random('clocks');
     this.#world = world;
     this.id = id;
     this.identity = { cluster: 'simulated', replica: id, groups: plan.groups };
@@ -216,7 +217,8 @@ export class Machine {
   }
 
   duration_ms(operation: FileOperation): number {
-    const { random, plan, healing } = this.#world;
+    const { plan, healing } = this.#world;
+    const random = this.#world.random('disks');
     if (operation !== 'sync' && operation !== 'syncFolder') return random.wait(CALL_MEAN_MS);
     const { sync_mean_ms, stall } = plan.faults;
     const stalled = !healing && random.chance(stall);
@@ -239,7 +241,7 @@ export class Machine {
 
   /** Kills the process or cuts the power, then restarts. `briefly` forces a quick restart. */
   crash(briefly = false): void {
-    this.end(this.#world.random.chance(this.#world.plan.faults.power_cut), briefly);
+    this.end(this.#world.random('restarts').chance(this.#world.plan.faults.power_cut), briefly);
   }
 
   end(power_cut: boolean, briefly = false): void {
@@ -254,15 +256,17 @@ export class Machine {
     this.#paused_until_ms = 0;
     this.#backlog = [];
     if (power_cut) {
-      this.disk = afterPowerCut(this.disk, world.random);
+      this.disk = afterPowerCut(this.disk, world.random('power cuts'));
       this.#was_powered_off = true;
     } else {
       world.network.died(this.id);
     }
     const { long_down_mean_ms } = world.plan.faults;
     const down_mean_ms =
-      briefly || world.healing ? QUICK_RESTART_MEAN_MS : world.random.pick([QUICK_RESTART_MEAN_MS, long_down_mean_ms]);
-    world.timeline.after(world.random.wait(down_mean_ms), () => this.start());
+      briefly || world.healing
+        ? QUICK_RESTART_MEAN_MS
+        : world.random('restarts').pick([QUICK_RESTART_MEAN_MS, long_down_mean_ms]);
+    world.timeline.after(world.random('restarts').wait(down_mean_ms), () => this.start());
   }
 
   /** Quarantines the damaged log. The replica restarts on a new log that records the damage. */
@@ -280,7 +284,7 @@ export class Machine {
     this.process?.kill();
     this.process = null;
     this.#replaceDisk(new SimDisk(), new SyntheticLedger(), cause);
-    this.#world.timeline.after(this.#world.random.wait(1_000), () => this.start());
+    this.#world.timeline.after(this.#world.random('restarts').wait(1_000), () => this.start());
   }
 
   /** Shuts the process down gracefully, then power-cycles the machine. */
@@ -348,21 +352,25 @@ export class Machine {
     const { plan } = this.#world;
     const { wipe, old_copy } = plan.faults;
     if (
-      this.#world.strikes(wipe > 0 && this.#othersFetch ? TARGETED_WIPE_CHANCE : wipe) &&
+      this.#world.strikes('restarts', wipe > 0 && this.#othersFetch ? TARGETED_WIPE_CHANCE : wipe) &&
       this.#world.mayLoseDisk(this)
     ) {
       if (this.#sent_report !== null) this.#copy ??= this.#copyOf(this.#sent_report);
       this.#replaceDisk(new SimDisk(), new SyntheticLedger(), 'a disk is wiped');
-    } else if (this.#copy !== null && this.#world.strikes(RESTORE_COPY_CHANCE) && this.#world.mayRestoreCopy(this)) {
+    } else if (
+      this.#copy !== null &&
+      this.#world.strikes('restarts', RESTORE_COPY_CHANCE) &&
+      this.#world.mayRestoreCopy(this)
+    ) {
       this.#restoreCopy(this.#copy);
-    } else if (this.#world.strikes(plan.faults.damage) && this.#world.mayLoseDisk(this)) {
-      const what = damage(this.disk, logIdentity(this.identity), this.#world.random);
+    } else if (this.#world.strikes('restarts', plan.faults.damage) && this.#world.mayLoseDisk(this)) {
+      const what = damage(this.disk, logIdentity(this.identity), this.#world.random('damage'));
       if (what === null) return;
       this.damaged = true;
       this.#repaired = false;
       this.#world.trace(`${this.id} is damaged: ${what}`);
       this.#world.sometimes('a disk is damaged');
-    } else if (this.#copy === null && this.#world.strikes(old_copy)) {
+    } else if (this.#copy === null && this.#world.strikes('restarts', old_copy)) {
       this.#copy = this.#copyOf(null);
     }
   }

@@ -1,12 +1,18 @@
 /** Deliberate bugs in the Paxos core, the node and the log, which the simulator of whole replicas must catch. */
-import { CORE_MUTANTS } from '../../support/core_mutants.js';
-import type { Mutant } from '../../support/mutants.js';
+import { CORE_MUTANTS, TWO_VALUES, UNSAFE_LEASE } from '../../support/core_mutants.js';
+import type { PlantedMutant } from '../../support/mutants.js';
 
-export const MUTANTS: readonly Mutant[] = [
+const LOST_IDENTITY = /votes under an identity whose data was lost/;
+const MISSING_ENTRY = /is missing from the log|lacks instance \d+/;
+const LOST_RECORD = /synthetic (entry|state record) \d+ is missing/;
+/** A start finds damage that the simulator has not injected, or that the log should have corrected. */
+const DAMAGED_LOG = /failed to start: .*a damaged range of the log/;
+
+export const MUTANTS: readonly PlantedMutant[] = [
   ...CORE_MUTANTS,
   {
     name: 'a write counts as durable as soon as it is submitted',
-    seeds: { sim: 1 },
+    violation: /has two values|only one value may be chosen|instance \d+ is missing from the log/,
     changes: [
       {
         file: 'paxos/storage/log_writer.js',
@@ -18,19 +24,19 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a restart forgets the accepted values',
-    seeds: { sim: 1 },
+    violation: TWO_VALUES,
     changes: [{ file: 'paxos/storage/records.js', from: 'entries: [...unapplied.values()]', to: 'entries: []' }],
   },
   {
     name: 'a restart forgets the promise and the used ballots',
-    seeds: { sim: 1 },
+    violation: TWO_VALUES,
     changes: [
       { file: 'paxos/storage/records.js', from: 'promised: promisedIn(log, group)', to: 'promised: NO_BALLOT' },
     ],
   },
   {
     name: 'a restart applies values that are not known to be chosen',
-    seeds: { sim: 1 },
+    violation: TWO_VALUES,
     changes: [
       {
         file: 'paxos/storage/records.js',
@@ -41,12 +47,12 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a suspend of the machine is not detected',
-    seeds: { sim: 10 },
+    violation: UNSAFE_LEASE,
     changes: [{ file: 'paxos/driver/clock_watch.js', from: 'jump_ms <= this.#tolerance_ms', to: 'true' }],
   },
   {
     name: 'the value cache confuses two groups',
-    seeds: { sim: 2 },
+    violation: /read a value at instance \d+ that was not chosen|has two values/,
     changes: [
       {
         file: 'paxos/storage/value_cache.js',
@@ -57,7 +63,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica votes before its peers confirm that its data is current',
-    seeds: { sim: 8 },
+    violation: LOST_IDENTITY,
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
@@ -68,7 +74,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a stale copy of a data folder is not detected',
-    seeds: { sim: 9 },
+    violation: LOST_IDENTITY,
     changes: [
       {
         file: 'paxos/bootstrap/peer_memory.js',
@@ -79,7 +85,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica with an empty folder acts as an initial member',
-    seeds: { sim: 12 },
+    violation: LOST_IDENTITY,
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
@@ -90,7 +96,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a joining replica votes under the id of its predecessor',
-    seeds: { sim: 1 },
+    violation: LOST_IDENTITY,
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
@@ -111,7 +117,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a joining replica votes before every group lists it',
-    seeds: { sim: 1 },
+    violation: /votes under an identity whose data was lost|no convergence/,
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
@@ -122,17 +128,17 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replaced incarnation is not detected',
-    seeds: { sim: 50 },
+    violation: /votes under an identity whose data was lost|no convergence/,
     changes: [{ file: 'paxos/bootstrap/peer_memory.js', from: 'peer.member_id >= member_id', to: 'false' }],
   },
   {
     name: 'a checkpoint forgets the checksum chain',
-    seeds: { sim: 2 },
+    violation: /at or before instance \d+/,
     changes: [{ file: 'paxos/storage/records.js', from: 'chain: checkpoint?.record.chain ?? 0 }', to: 'chain: 0 }' }],
   },
   {
     name: 'the log is truncated to its checkpoint although older items are needed',
-    seeds: { sim: 2 },
+    violation: MISSING_ENTRY,
     changes: [
       {
         file: 'paxos/checkpoint/store.js',
@@ -143,7 +149,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the log is truncated beyond its checkpoint',
-    seeds: { sim: 2 },
+    violation: MISSING_ENTRY,
     changes: [
       {
         file: 'paxos/checkpoint/store.js',
@@ -154,7 +160,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the log is truncated before the checkpoint is durable',
-    seeds: { sim: 1 },
+    violation: MISSING_ENTRY,
     changes: [
       {
         file: 'paxos/checkpoint/store.js',
@@ -165,7 +171,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a group serves although entries that its checkpoint needs are missing',
-    seeds: { sim: 4 },
+    violation: MISSING_ENTRY,
     changes: [
       {
         file: 'paxos/driver/recovery.js',
@@ -176,7 +182,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a learned entry advances the commit index at recovery',
-    seeds: { sim: 14 },
+    violation: MISSING_ENTRY,
     changes: [
       {
         file: 'paxos/storage/records.js',
@@ -187,7 +193,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the core ignores an installed checkpoint',
-    seeds: { sim: 5 },
+    violation: /restored checkpoint \d+ after applying instance/,
     changes: [
       {
         file: 'paxos/state_transfer/coordinator.js',
@@ -198,12 +204,12 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'nothing is synced',
-    seeds: { sim: 1 },
+    violation: DAMAGED_LOG,
     changes: [{ file: 'wal/portable.js', from: 'if (this.sync) {', to: 'if (false) {' }],
   },
   {
     name: 'appends are reported before their sync',
-    seeds: { sim: 8 },
+    violation: LOST_RECORD,
     changes: [
       {
         file: 'wal/portable.js',
@@ -214,12 +220,12 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a failed write is reported as done',
-    seeds: { sim: 4 },
+    violation: /confirmed an append after a write or sync had failed/,
     changes: [{ file: 'wal/portable.js', from: 'else\n                    this.fail(error);', to: '' }],
   },
   {
     name: 'recovery does not make the tail of the log durable',
-    seeds: { sim: 13 },
+    violation: DAMAGED_LOG,
     changes: [
       {
         file: 'wal/portable/recovery.js',
@@ -230,7 +236,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'recovery syncs the tail of the log without rewriting it',
-    seeds: { sim: 10 },
+    violation: DAMAGED_LOG,
     changes: [
       {
         file: 'wal/portable/recovery.js',
@@ -241,7 +247,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the marks are ignored',
-    seeds: { sim: 25 },
+    violation: LOST_RECORD,
     changes: [
       {
         file: 'wal/portable/recovery.js',
@@ -252,19 +258,19 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'damage inside a segment is mistaken for its end',
-    seeds: { sim: 1 },
+    violation: LOST_RECORD,
     changes: [{ file: 'wal/format/segment_scan.js', from: 'if (!wasDurable(at)) {', to: 'if (true) {' }],
   },
   {
     name: 'bodies are not verified',
-    seeds: { sim: 1 },
+    violation: /cannot read a node record|differs from the bytes written/,
     changes: [
       { file: 'wal/format/segment_scan.js', from: "'link' : bodyFault(bytes, at, header)", to: "'link' : null" },
     ],
   },
   {
     name: 'segments are removed before the marks record the removal',
-    seeds: { sim: 1 },
+    violation: DAMAGED_LOG,
     changes: [
       {
         file: 'wal/portable/maintenance.js',
@@ -275,7 +281,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the name of a new segment is not synced',
-    seeds: { sim: 1 },
+    violation: DAMAGED_LOG,
     changes: [
       {
         file: 'wal/portable/spare_segments.js',
@@ -286,7 +292,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a compacted copy overrides a newer record',
-    seeds: { sim: 6 },
+    violation: LOST_RECORD,
     changes: [
       { file: 'wal/portable.js', from: 'if (copied_from !== 0 &&', to: 'if (false &&' },
       { file: 'wal/portable/maintenance.js', from: 'living.filter((record) => !waiting.has(record))', to: 'living' },
@@ -294,14 +300,14 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a segment is removed although it has a live record',
-    seeds: { sim: 1 },
+    violation: /segment \d+ is known/,
     changes: [
       { file: 'wal/portable/contents.js', from: 'return live_records === 0 &&', to: 'return live_records <= 1 &&' },
     ],
   },
   {
     name: 'headers are corrected only after the engine has opened the log',
-    seeds: { sim: 1 },
+    violation: DAMAGED_LOG,
     changes: [
       {
         file: 'wal/repair/log_repair.js',
@@ -312,6 +318,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a body that no single bit explains counts as corrected',
+    violation: /replaces a body that no single flipped bit explains/,
     test_file: 'test/wal/repair/scrubber.test.js',
     changes: [
       {
@@ -323,11 +330,13 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a hole is covered while entries in it are needed',
+    violation: /only after its records are replaced/,
     test_file: 'test/wal/repair/scrubber.test.js',
     changes: [{ file: 'wal/repair/scrubber.js', from: '!(await source.replaceEntries(this.#throttle))', to: 'false' }],
   },
   {
     name: 'a hole is covered while state records in it are needed',
+    violation: /until the state records are rewritten/,
     test_file: 'test/wal/repair/scrubber.test.js',
     changes: [
       {
@@ -339,6 +348,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a state record is copied while a newer one is in flight',
+    violation: /keeps an earlier promise that is not durable yet/,
     test_file: 'test/paxos/repair/record_replacer.test.js',
     changes: [
       { file: 'paxos/repair/record_replacer.js', from: 'log.stats().appended_states !== appended_states', to: 'false' },
@@ -347,6 +357,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a fetched entry replaces a vote as if it had only been learned',
+    violation: /stores the peer's copy under the promised ballot/,
     test_file: 'test/paxos/repair/record_replacer.test.js',
     changes: [
       {
@@ -358,6 +369,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the scrubber mistakes the end of the log for a hole',
+    violation: /covers an erased range at the end of the log/,
     test_file: 'test/wal/repair/scrubber.test.js',
     changes: [
       {

@@ -45,14 +45,15 @@ export class Nemesis {
 
   /** Called right after an acknowledgement, which is the worst moment for all machines to lose power. */
   acknowledged(): void {
-    if (!this.#world.strikes(this.#world.plan.faults.power_cut_after_acknowledgement)) return;
+    if (!this.#world.strikes('crashes after acknowledgements', this.#world.plan.faults.power_cut_after_acknowledgement))
+      return;
     this.#world.sometimes('all machines lose power after an acknowledgement');
     for (const machine of this.#world.machines) machine.end(true);
   }
 
   #repeat(mean_ms: number, act: () => void): void {
     if (!Number.isFinite(mean_ms)) return;
-    this.#world.timeline.after(this.#world.random.wait(mean_ms), () => {
+    this.#world.timeline.after(this.#world.random('fault times').wait(mean_ms), () => {
       if (this.#world.healing) return;
       act();
       this.#repeat(mean_ms, act);
@@ -60,7 +61,7 @@ export class Nemesis {
   }
 
   #randomMachine(): Machine {
-    return this.#world.random.pick(this.#world.machines);
+    return this.#world.random('faults').pick(this.#world.machines);
   }
 
   #leader(): Machine | undefined {
@@ -68,7 +69,8 @@ export class Nemesis {
   }
 
   #setClock(): void {
-    const { random, plan, timeline } = this.#world;
+    const { plan, timeline } = this.#world;
+    const random = this.#world.random('faults');
     if (plan.wrong_clocks === 0) {
       this.#randomMachine().setWallClock(random.between(-CLOCK_SET_MS, CLOCK_SET_MS));
       return;
@@ -85,7 +87,7 @@ export class Nemesis {
   }
 
   #crash(): void {
-    if (!this.#world.random.chance(POWER_CUT_ALL_CHANCE)) {
+    if (!this.#world.random('faults').chance(POWER_CUT_ALL_CHANCE)) {
       this.#randomMachine().crash();
       return;
     }
@@ -94,7 +96,8 @@ export class Nemesis {
   }
 
   #partition(): void {
-    const { network, random, machines } = this.#world;
+    const { network, machines } = this.#world;
+    const random = this.#world.random('faults');
     network.unblockAll();
     if (random.chance(0.4)) return;
     const leader = this.#leader();
@@ -110,7 +113,8 @@ export class Nemesis {
 
   /** Blocks all messages from the leader, and all messages to it except those of one peer. Its lease then expires. */
   #silence(leader: Machine): void {
-    const { network, random } = this.#world;
+    const { network } = this.#world;
+    const random = this.#world.random('faults');
     const others = this.#world.machines.filter((machine) => machine !== leader);
     const heard = random.pick(others);
     for (const other of others) {
@@ -122,7 +126,8 @@ export class Nemesis {
 
   /** Cuts the link between the leader and one peer. Both can still reach the other replicas. */
   #partitionFromPeer(leader: Machine): void {
-    const { network, random } = this.#world;
+    const { network } = this.#world;
+    const random = this.#world.random('faults');
     const other = random.pick(this.#world.machines.filter((machine) => machine !== leader));
     network.block(leader.id, other.id);
     network.block(other.id, leader.id);
@@ -130,7 +135,8 @@ export class Nemesis {
   }
 
   #clog(): void {
-    const { network, random } = this.#world;
+    const { network } = this.#world;
+    const random = this.#world.random('faults');
     const leader = this.#leader();
     if (leader !== undefined && random.chance(DELAY_LEADER_CHANCE)) {
       this.#delayLeader(leader);
@@ -144,7 +150,8 @@ export class Nemesis {
 
   /** Delays the leader's messages long enough for the others to elect a new leader. */
   #delayLeader(leader: Machine): void {
-    const { network, random, plan } = this.#world;
+    const { network, plan } = this.#world;
+    const random = this.#world.random('faults');
     const duration_ms = plan.core.lease_ms * random.between(1, 2.5);
     for (const { id } of this.#world.machines) if (id !== leader.id) network.clog(leader.id, id, duration_ms);
     this.#world.sometimes('messages from a leader are delayed');
@@ -153,21 +160,21 @@ export class Nemesis {
   #pause(): void {
     const machine = this.#randomMachine();
     if (machine.process?.isMaster(0) === true) this.#world.sometimes('a master is paused');
-    machine.pause(this.#world.random.wait(PAUSE_MEAN_MS));
+    machine.pause(this.#world.random('faults').wait(PAUSE_MEAN_MS));
   }
 
   #sleep(): void {
     const machine = this.#randomMachine();
     if (machine.process === null) return;
     if (machine.process.isMaster(0)) this.#world.sometimes('the machine of a master sleeps');
-    machine.sleep(this.#world.random.wait(PAUSE_MEAN_MS));
+    machine.sleep(this.#world.random('faults').wait(PAUSE_MEAN_MS));
   }
 
   #slowDisk(): void {
     const machine = this.#randomMachine();
     machine.slow = true;
     this.#world.sometimes('a disk is slow');
-    this.#world.timeline.after(this.#world.random.wait(SLOW_DISK_MEAN_MS), () => {
+    this.#world.timeline.after(this.#world.random('faults').wait(SLOW_DISK_MEAN_MS), () => {
       machine.slow = false;
     });
   }
@@ -176,7 +183,7 @@ export class Nemesis {
     const machine = this.#randomMachine();
     machine.full = true;
     this.#world.sometimes('a disk is full');
-    this.#world.timeline.after(this.#world.random.wait(FULL_DISK_MEAN_MS), () => {
+    this.#world.timeline.after(this.#world.random('faults').wait(FULL_DISK_MEAN_MS), () => {
       machine.full = false;
     });
   }

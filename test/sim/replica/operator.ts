@@ -30,7 +30,8 @@ export class Operator {
   }
 
   async #work(mean_ms: number): Promise<void> {
-    const { random, machines } = this.#world;
+    const { machines } = this.#world;
+    const random = this.#world.random('operator');
     for (;;) {
       await this.#pause(random.wait(mean_ms));
       if (this.#world.healing) return;
@@ -42,7 +43,7 @@ export class Operator {
 
   async #removeAndAdd(machine: Machine): Promise<void> {
     const world = this.#world;
-    const { random } = world;
+    const random = world.random('operator');
     machine.is_removed = true;
     if (machine.process?.leads(0) === true) world.sometimes('a leader is removed from the membership');
     await this.#changeRole(machine, 'none');

@@ -76,9 +76,6 @@ const RARE_PATHS: readonly string[] = [
   'the machine of a master sleeps',
 ];
 
-/** Smaller campaigns are not checked, because they are too likely to miss a path. */
-export const SEEDS_TO_REACH_ALL = 100;
-
 /** Returns the rare paths that a campaign did not reach. */
 export function neverReached(reached: ReadonlyMap<string, number>): string[] {
   return RARE_PATHS.filter((name) => (reached.get(name) ?? 0) === 0);

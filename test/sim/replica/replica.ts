@@ -214,7 +214,8 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
   }
 
   #beginAfterDamage(log: LogEngine): Promise<void> {
-    const incarnation = this.#world.random
+    const incarnation = this.#world
+      .random('ids')
       .integer(0, 2 ** 48 - 1)
       .toString(16)
       .padStart(16, '0');
@@ -230,7 +231,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
 
   /** Shuts the process down gracefully. */
   async stop(): Promise<void> {
-    if (this.#world.random.chance(TRANSFER_CHANCE)) await this.#transferLeadership();
+    if (this.#world.random('restarts').chance(TRANSFER_CHANCE)) await this.#transferLeadership();
     if (!this.alive) return;
     this.#stopping = true;
     this.#synthetic?.stop();
@@ -261,7 +262,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
             : type === 'heartbeat_reply'
               ? faults.crash_after_grant
               : 0;
-      if (!this.alive || !this.#world.strikes(probability)) continue;
+      if (!this.alive || !this.#world.strikes('crashes after messages', probability)) continue;
       this.#world.sometimes(`a crash after: ${type}`);
       this.#machine.crash();
     }
@@ -286,7 +287,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
       return 'ENOSPC';
     }
     const probability = operation === 'write' ? faults.write_error : operation === 'sync' ? faults.sync_error : 0;
-    if (!this.#world.strikes(probability)) return null;
+    if (!this.#world.strikes('disk faults', probability)) return null;
     this.#has_injected_error = true;
     this.#world.sometimes(`a ${operation} fails`);
     return 'EIO';
@@ -306,7 +307,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     const names =
       operation === 'create' || operation === 'rename' || operation === 'unlink' || operation === 'syncFolder';
     const probability = names ? faults.crash_at_name : operation === 'sync' ? faults.crash_at_sync : 0;
-    if (!this.alive || !this.#world.strikes(probability)) return;
+    if (!this.alive || !this.#world.strikes('disk faults', probability)) return;
     this.#world.sometimes(names ? 'a crash at a folder operation' : 'a crash before a sync');
     this.#machine.crash();
   }
@@ -378,7 +379,8 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
   }
 
   #runtime(): Runtime {
-    const { random, network } = this.#world;
+    const { network } = this.#world;
+    const random = this.#world.random('ids');
     return {
       ...this.#environment(),
       every: (interval_ms, run) => this.#every(interval_ms, run),
@@ -396,14 +398,14 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
       monotonic_ms: () => this.#machine.monotonic_ms(),
       wall_ms: () => this.#machine.wall_ms(),
       after: (delay_ms, run) => this.#later(delay_ms, run),
-      random: () => this.#world.random.integer(0, 2 ** 48 - 2),
+      random: () => this.#world.random('ids').integer(0, 2 ** 48 - 2),
     };
   }
 
   #every(interval_ms: number, run: () => void): () => void {
     let stopped = false;
     const next = (): void => {
-      this.timeline.after(interval_ms * this.#world.random.between(0.95, 1.2), () =>
+      this.timeline.after(interval_ms * this.#world.random('timers').between(0.95, 1.2), () =>
         this.deliver(() => {
           if (stopped) return;
           run();
@@ -419,7 +421,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
 
   #later(delay_ms: number, run: () => void): () => void {
     let cancelled = false;
-    this.timeline.after(delay_ms * this.#world.random.between(1, 1.2), () =>
+    this.timeline.after(delay_ms * this.#world.random('timers').between(1, 1.2), () =>
       this.deliver(() => {
         if (!cancelled) run();
       }),
@@ -466,13 +468,15 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
    * entries for a checkpoint.
    */
   #crashAnother(): void {
-    const { random, machines, plan } = this.#world;
-    if (!this.#world.strikes(plan.faults.wipe > 0 ? CRASH_WHILE_FETCHING_CHANCE : 0)) return;
+    const { machines, plan } = this.#world;
+    const random = this.#world.random('restarts');
+    if (!this.#world.strikes('restarts', plan.faults.wipe > 0 ? CRASH_WHILE_FETCHING_CHANCE : 0)) return;
     random.pick(machines.filter((machine) => machine !== this.#machine)).crash(true);
   }
 
   #makeCheckpoints(node: PaxosNode): void {
-    const { random, plan } = this.#world;
+    const { plan } = this.#world;
+    const random = this.#world.random('checkpoints');
     this.#later(random.wait(plan.load.checkpoint_mean_ms), () => {
       if (this.#stopping) return;
       this.trim();
@@ -482,7 +486,8 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
   }
 
   #appendSynthetic(synthetic: SyntheticWriter, log: LogEngine): void {
-    const { random, plan } = this.#world;
+    const { plan } = this.#world;
+    const random = this.#world.random('synthetic records');
     this.#later(random.wait(plan.load.synthetic_mean_ms), () => {
       if (this.#stopping) return;
       if (log.low_on_space) this.#world.sometimes('a log is low on space');
@@ -537,7 +542,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     this.#stopping = true;
     this.#world.sometimes('a replica stops after its disk failed');
     this.#world.trace(`${this.id} stops: ${error.message}`);
-    this.timeline.after(this.#world.random.wait(EXIT_DELAY_MEAN_MS), () => {
+    this.timeline.after(this.#world.random('restarts').wait(EXIT_DELAY_MEAN_MS), () => {
       if (this.alive) this.#machine.end(false);
     });
   }

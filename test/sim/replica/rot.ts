@@ -30,7 +30,7 @@ type RecordType = (typeof RECORD_TYPES)[number];
 
 /** Flips one bit in a record of each of two logs, or of all. This must not cause any log to be quarantined. */
 export function flipBits(world: World): void {
-  const { random } = world;
+  const random = world.random('rot');
   // Skip replicas that are starting. At startup, flipped bits are corrected first and the engine then reads the log, so
   // a bit that flips between those two steps would not be corrected.
   const machines = world.machines.filter(({ process }) => process === null || process.node !== null);
@@ -60,7 +60,8 @@ export function flipBits(world: World): void {
  * to repair the damage unless the process ends first.
  */
 export function eraseSectorOfOne(world: World): void {
-  const { random, plan } = world;
+  const { plan } = world;
+  const random = world.random('rot');
   const machine = random.pick(world.machines);
   const { process } = machine;
   if (process === null || !process.awake || !world.mayLoseDisk(machine)) return;

@@ -78,7 +78,7 @@ export class SyntheticWriter {
 
   /** Appends an entry and a few state records, then possibly truncates old entries. */
   append(isDiskHealthy: () => boolean): void {
-    const { random } = this.#world;
+    const random = this.#world.random('synthetic records');
     const ledger = this.#ledger;
     ledger.highest += 1;
     const number = ledger.highest;
@@ -103,7 +103,7 @@ export class SyntheticWriter {
   }
 
   #truncate(): void {
-    const { random } = this.#world;
+    const random = this.#world.random('synthetic records');
     const { durable } = this.#ledger;
     if (this.#stopped || durable.size <= KEPT_MAX || random.chance(0.5)) return;
     const numbers = [...durable.keys()].sort((a, b) => a - b);

@@ -35,7 +35,7 @@ export class Workload implements Application {
       return this.#world.healing ? load.healed_propose_mean_ms : load.propose_mean_ms;
     };
     this.#repeat(propose_mean_ms, () => {
-      const burst = this.#world.random.chance(BURST_CHANCE) ? BURST : 1;
+      const burst = this.#world.random('workload').chance(BURST_CHANCE) ? BURST : 1;
       const group = this.#anyGroup();
       const replica = this.#replicaFor(group);
       if (replica === null) return;
@@ -66,18 +66,19 @@ export class Workload implements Application {
   }
 
   #repeat(mean_ms: () => number, act: () => void): void {
-    this.#world.timeline.after(this.#world.random.wait(mean_ms()), () => {
+    this.#world.timeline.after(this.#world.random('workload times').wait(mean_ms()), () => {
       act();
       this.#repeat(mean_ms, act);
     });
   }
 
   #anyGroup(): number {
-    return this.#world.random.integer(0, this.#world.plan.groups - 1);
+    return this.#world.random('workload').integer(0, this.#world.plan.groups - 1);
   }
 
   #replicaFor(group: number): Replica | null {
-    const { machines, random } = this.#world;
+    const { machines } = this.#world;
+    const random = this.#world.random('workload');
     const master = random.chance(KNOW_MASTER) ? machines.find(({ process }) => process?.isMaster(group)) : undefined;
     return (master ?? random.pick(machines)).process;
   }
@@ -86,7 +87,7 @@ export class Workload implements Application {
     const world = this.#world;
     this.#proposals += 1;
     const id = this.#proposals;
-    const queue_id = group + world.plan.groups * world.random.integer(0, QUEUES_PER_GROUP - 1);
+    const queue_id = group + world.plan.groups * world.random('workload').integer(0, QUEUES_PER_GROUP - 1);
     const body = addRequest(queue_id, this.#items());
     world.checker(group).proposing(id);
     world.cursorCheck(group).proposing(id);
@@ -102,7 +103,8 @@ export class Workload implements Application {
   }
 
   #items(): Uint8Array[] {
-    const { random, plan } = this.#world;
+    const { plan } = this.#world;
+    const random = this.#world.random('workload');
     return Array.from({ length: random.pick([1, 1, 3]) }, () => {
       // Avoid 0x00 and 0xff. The log does not correct a large entry with a sector full of either, because that sector
       // may have been erased.
@@ -131,12 +133,12 @@ export class Workload implements Application {
     const group = this.#anyGroup();
     const replica = this.#replicaFor(group);
     const { highest } = world.cursorCheck(group);
-    const keeps_up = world.random.chance(world.plan.load.keeps_up);
-    const prev = keeps_up ? highest : world.random.integer(0, highest);
+    const keeps_up = world.random('workload').chance(world.plan.load.keeps_up);
+    const prev = keeps_up ? highest : world.random('workload').integer(0, highest);
     if (replica === null || prev === 0) return;
     const queues = Array.from({ length: QUEUES_PER_GROUP }, (_, index) => group + world.plan.groups * index);
-    const queue = world.random.pick(queues);
-    const consumer_group = world.random.pick(CONSUMER_GROUPS);
+    const queue = world.random('workload').pick(queues);
+    const consumer_group = world.random('workload').pick(CONSUMER_GROUPS);
     const updates = keeps_up
       ? queues.flatMap((queue_id) => CONSUMER_GROUPS.map((each) => ({ queue_id, consumer_group: each, prev })))
       : [{ queue_id: queue, consumer_group, prev }];
@@ -151,13 +153,13 @@ export class Workload implements Application {
    */
   #readValue(): void {
     const world = this.#world;
-    const { process } = world.random.pick(world.machines);
+    const { process } = world.random('workload').pick(world.machines);
     const node = process?.node ?? null;
     const group = this.#anyGroup();
     if (process === null || node === null) return;
     const { first_retained } = node.status(group);
     if (process.appliedThrough(group) < first_retained) return;
-    const instance = world.random.integer(first_retained, process.appliedThrough(group));
+    const instance = world.random('workload').integer(first_retained, process.appliedThrough(group));
     process.deliver(() => {
       void this.#checkValue(process, group, instance);
     });

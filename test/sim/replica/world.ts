@@ -1,6 +1,6 @@
 /** The shared state of a simulation. */
 import { createHash, type Hash } from 'node:crypto';
-import { Random } from '../../support/random.js';
+import { type Generators, generatorsOf } from '../../support/random.js';
 import { Checker, Violation } from './checker.js';
 import { Duels } from './duels.js';
 import { drawPlan, type Plan } from './faults.js';
@@ -13,11 +13,11 @@ import { Timeline } from './timeline.js';
 /** Trace text is hashed in chunks of this many characters, because one hash call per line would be slow. */
 const UNHASHED_MAX = 10_000;
 
-/** Holds the time, random generator, network, machines, checkers and trace of one run. */
+/** Holds the time, random generators, network, machines, checkers and trace of one run. */
 export class World {
   readonly seed: number;
   readonly timeline = new Timeline();
-  readonly random: Random;
+  readonly random: Generators;
   readonly plan: Plan;
   readonly network: SimNetwork;
   /** Provokes elections in which two replicas that cannot reach each other compete for the same voters. */
@@ -45,9 +45,9 @@ export class World {
   ) {
     this.seed = seed;
     this.#onTrace = onTrace;
-    this.random = new Random(seed);
-    this.plan = adjustPlan(drawPlan(this.random), this.random);
-    this.network = new SimNetwork(this.timeline, this.random, this.plan.faults, (line) => this.trace(line));
+    this.random = generatorsOf(seed);
+    this.plan = adjustPlan(drawPlan(this.random('plan')), this.random('scenario'));
+    this.network = new SimNetwork(this.timeline, this.random('network'), this.plan.faults, (line) => this.trace(line));
     const groups = Array.from({ length: this.plan.groups }, (_, group) => group);
     const now = (): number => this.timeline.now_ms;
     this.checkers = groups.map(() => new Checker(now));
@@ -67,8 +67,8 @@ export class World {
   }
 
   /** Draws whether a fault with this probability happens. Always false while healing. */
-  strikes(probability: number): boolean {
-    return !this.healing && probability > 0 && this.random.chance(probability);
+  strikes(generator: string, probability: number): boolean {
+    return !this.healing && probability > 0 && this.random(generator).chance(probability);
   }
 
   /**

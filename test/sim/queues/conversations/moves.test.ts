@@ -14,7 +14,7 @@ const MOVED = 'a conversation moves';
 const USUAL_PATHS = [MOVED, 'a workflow continues as new', 'a workflow is redriven from a step'];
 
 class MovingRun extends VirtualRun {
-  protected readonly programs = new Conversations(this.random, this.reporter);
+  protected readonly programs = new Conversations(this.random('workload'), this.reporter);
 
   /** Resolves to the first violation of each rule. */
   async run(): Promise<string[]> {
@@ -26,7 +26,7 @@ class MovingRun extends VirtualRun {
       await this.pass(500);
       await this.clock.finish(this.launch('mover', (client) => this.#move(client)));
       await this.pass(500);
-      this.restart(this.random.pick(cluster.stores));
+      this.restart(this.random('faults').pick(cluster.stores));
     }
     for (const { client } of this.running) client.alive = false;
     await this.drain();

@@ -1,14 +1,13 @@
 /** Deliberate bugs in the queues of signals. The simulator must name the rule that each one breaks. */
-import type { Mutant } from '../../../support/mutants.js';
+import type { PlantedMutant } from '../../../support/mutants.js';
 
 const FOLDER = 'store/named/replicated/workflows';
 const [RESTARTS, SIGNALS, WAITS] = [`${FOLDER}/restarts.js`, `${FOLDER}/signals.js`, `${FOLDER}/waits.js`];
 
 /** The simulator of named queues moves nothing, so the simulator of moves must catch this one. */
-export const SIGNAL_LOST_IN_MOVE: Mutant = {
+export const SIGNAL_LOST_IN_MOVE: PlantedMutant = {
   name: 'a move loses the newest signal of each journal',
   violation: /signal skipped:/,
-  seeds: { sim_moves: 16 },
   changes: [
     {
       file: 'store/named/replicated/moves/moved_state.js',
@@ -21,23 +20,20 @@ export const SIGNAL_LOST_IN_MOVE: Mutant = {
   ],
 };
 
-export const CONVERSATION_MUTANTS: readonly Mutant[] = [
+export const CONVERSATION_MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'a workflow loses its oldest unread signal when it continues as new',
     violation: /signal skipped:/,
-    seeds: { sim_queues: 1 },
     changes: [{ file: RESTARTS, from: '.filter(isUnread)', to: '.filter(isUnread).slice(1)' }],
   },
   {
     name: 'a redrive leaves the signals of removed waits read',
     violation: /signal skipped:/,
-    seeds: { sim_queues: 1 },
     changes: [{ file: RESTARTS, from: 'if (!removed.has(signal.reader_hash))', to: 'if (true)' }],
   },
   {
     name: 'a redrive doubles the oldest unread signal',
     violation: /signal read twice:/,
-    seeds: { sim_queues: 1 },
     changes: [
       {
         file: RESTARTS,
@@ -49,19 +45,16 @@ export const CONVERSATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a workflow forgets the ids of its signals when it continues as new',
     violation: /signal read twice:/,
-    seeds: { sim_queues: 1 },
     changes: [{ file: RESTARTS, from: 'sections.awaited.clear(journal);', to: 'sections.signal_ids.clear(journal);' }],
   },
   {
     name: 'a wait takes the newest signal',
     violation: /signal skipped:/,
-    seeds: { sim_queues: 1 },
     changes: [{ file: WAITS, from: 'signals.find(', to: 'signals.findLast(' }],
   },
   {
     name: 'a late signal can be read',
     violation: /late signal read:/,
-    seeds: { sim_queues: 1 },
     changes: [{ file: SIGNALS, from: '{ name_hash, time_ms, is_late }', to: '{ name_hash, time_ms }' }],
   },
   { ...SIGNAL_LOST_IN_MOVE, test_file: 'test/sim/queues/conversations/moves.test.js' },

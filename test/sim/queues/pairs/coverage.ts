@@ -32,3 +32,8 @@ export const IMPOSSIBLE: Partial<Record<`${Operation} + ${keyof typeof STATES}`,
   'replace + children': 'a child cannot have a dedup_id, and a parent has been leased, so nothing replaces it',
   'replace + schedules': 'the message of a schedule cannot have a dedup_id',
 };
+
+/** Returns the pairs that can meet, but have not. */
+export function neverReached(met: ReadonlyMap<string, number>): string[] {
+  return PAIRS.filter((pair) => !met.has(pair) && !(pair in IMPOSSIBLE));
+}

@@ -6,19 +6,19 @@ import { TEST_TIMEOUT_MS } from '../../../support/waiting.js';
 import { IMPOSSIBLE, PAIRS } from './coverage.js';
 import { simulate } from './simulation.js';
 
-/** Seeds that together reach every pair, as run.ts suggests. If the random choices shift, the test runs further ones. */
+/** Seeds that together reach every pair, as `--cover` suggests. If the random choices shift, the test runs further ones. */
 const QUICK_SEEDS = [7, 20, 30];
-const FULL_SEEDS = 200;
+const SEEDS_MAX = 200;
 
 // For a few seeds, the optimizing compiler costs more than it saves.
 if (!IS_SOAK) setFlagsFromString('--no-opt');
 
 test('every operation keeps the rules of the manual with every kind of state', async (t) => {
-  t.timeout(TEST_TIMEOUT_MS + FULL_SEEDS * 5_000);
+  t.timeout(TEST_TIMEOUT_MS + SEEDS_MAX * 5_000);
   const met = new Map<string, number>();
-  for (const seed of new Set([...QUICK_SEEDS, ...Array.from({ length: FULL_SEEDS }, (_, at) => at + 1)])) {
+  for (const seed of new Set([...QUICK_SEEDS, ...Array.from({ length: SEEDS_MAX }, (_, at) => at + 1)])) {
     const run = await simulate(seed);
-    t.deepEqual([...run.violations], [], `for a trace, run: node dist/test/sim/queues/pairs/run.js ${seed}`);
+    t.deepEqual([...run.violations], [], `for a trace, run: npm run sim -- pairs --seed ${seed} --trace`);
     for (const [pair, count] of run.met) met.set(pair, (met.get(pair) ?? 0) + count);
     if (!IS_SOAK && PAIRS.every((pair) => met.has(pair) || pair in IMPOSSIBLE)) break;
   }

@@ -1,6 +1,6 @@
 /**
  * This folder holds the pair simulator. It aims random operations at messages with random combinations of states, and
- * checks every command against the manual (docs/internals/testing.md). This file runs one seed.
+ * checks every command against the manual (docs/internals/simulators.md). This file runs one seed.
  */
 
 import { describeFinding } from '../../../../src/ts/store/shared/findings.js';

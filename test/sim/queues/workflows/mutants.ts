@@ -1,15 +1,14 @@
 /** Deliberate bugs in workflows. The simulator must name the rule that each one breaks. */
-import type { Mutant } from '../../../support/mutants.js';
+import type { PlantedMutant } from '../../../support/mutants.js';
 
 const FOLDER = 'store/named/replicated/workflows';
 const [STEPS, SPAWNS, WAITS] = [`${FOLDER}/steps.js`, `${FOLDER}/spawns.js`, `${FOLDER}/waits.js`];
 const RESTORES = 'test/sim/queues/workflows/restores.test.js';
 
-export const WORKFLOW_MUTANTS: readonly Mutant[] = [
+export const WORKFLOW_MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'the last value of a step wins',
     violation: /step changed:/,
-    seeds: { sim_queues: 1 },
     changes: [
       { file: STEPS, from: 'if (!earlier.is_open ||', to: 'if ((!earlier.is_open && kind !== StepKind.run) ||' },
     ],
@@ -17,13 +16,11 @@ export const WORKFLOW_MUTANTS: readonly Mutant[] = [
   {
     name: 'a spawn stores the messages of an earlier part again',
     violation: /child stored twice:/,
-    seeds: { sim_queues: 2 },
     changes: [{ file: STEPS, from: 'command.sends.slice(stored - first_index)', to: 'command.sends' }],
   },
   {
     name: 'a spawn drops the send of its third child',
     violation: /child never stored:/,
-    seeds: { sim_queues: 2 },
     changes: [
       {
         file: SPAWNS,
@@ -35,7 +32,6 @@ export const WORKFLOW_MUTANTS: readonly Mutant[] = [
   {
     name: 'the outcome of a child in any group counts',
     violation: /join ended early:/,
-    seeds: { sim_queues: 2 },
     changes: [
       {
         file: 'store/named/replicated/workflows/state.js',
@@ -47,7 +43,6 @@ export const WORKFLOW_MUTANTS: readonly Mutant[] = [
   {
     name: 'a repeated join counts the children again',
     violation: /join ended twice:/,
-    seeds: { sim_queues: 4 },
     changes: [
       { file: WAITS, from: 'if (finished.length > 0)', to: 'if (finished.length > 0 && kind !== StepKind.join)' },
     ],
@@ -55,27 +50,28 @@ export const WORKFLOW_MUTANTS: readonly Mutant[] = [
   {
     name: 'a last child that fails does not wake its parent',
     violation: /join never ended:/,
-    seeds: { sim_queues: 1 },
     changes: [{ file: SPAWNS, from: 'if (endsWait(', to: 'if (!failed && endsWait(' }],
   },
   {
     name: 'a wait ignores a signal that came before it',
     violation: /signal lost:/,
-    seeds: { sim_queues: 2 },
     changes: [{ file: WAITS, from: 'isUnread(each) &&', to: '(entry || is_any) && isUnread(each) &&' }],
   },
   {
     name: 'a restore leaves out the outcomes of children between its cuts',
+    violation: /join never ended:|wrong outcome:/,
     test_file: RESTORES,
     changes: [{ file: 'store/backup/two_cuts.js', from: 'content.children_ended ?? ', to: '' }],
   },
   {
     name: 'a restore leaves out the signals between its cuts',
+    violation: /signal lost:/,
     test_file: RESTORES,
     changes: [{ file: 'store/backup/two_cuts.js', from: ' ?? content.signal', to: '' }],
   },
   {
     name: 'a restored partition repeats the numbers of its children',
+    violation: /join ended early:|child never stored:/,
     test_file: RESTORES,
     changes: [
       { file: 'store/named/replicated/forwarding/waiting_sends.js', from: 'this.#owner.end_position', to: '0' },

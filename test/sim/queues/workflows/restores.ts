@@ -31,8 +31,8 @@ export class RestoreRun extends VirtualRun {
 
   constructor(seed: number, trace?: (line: string) => void) {
     super(seed, trace);
-    this.programs = new WorkflowPrograms(this.random, this.reporter, storeOf);
-    this.cluster.history_bytes_max = this.random.pick([2_000, 2 ** 30]);
+    this.programs = new WorkflowPrograms(this.random('workload'), this.reporter, storeOf);
+    this.cluster.history_bytes_max = this.random('faults').pick([2_000, 2 ** 30]);
   }
 
   /** Resolves to the first violation of each rule. */
@@ -42,10 +42,10 @@ export class RestoreRun extends VirtualRun {
     for (let round = 1; round <= RESTORES; round += 1) {
       programs.start((role, program) => this.launch(role, program));
       await this.pass(1_000);
-      this.restart(this.random.pick(stores));
+      this.restart(this.random('faults').pick(stores));
       const backups = await this.#backUp();
       await this.pass(300);
-      await this.#restore(this.random.chance(0.5) ? backups : [this.random.pick(backups)], round);
+      await this.#restore(this.random('faults').chance(0.5) ? backups : [this.random('faults').pick(backups)], round);
     }
     await this.drain();
     programs.rules.finish();
@@ -55,7 +55,7 @@ export class RestoreRun extends VirtualRun {
   async #backUp(): Promise<Backup[]> {
     const { stores } = this.cluster;
     const begun: Omit<Backup, 'second_cut' | 'second_ms'>[] = [];
-    for (const store of this.random.pick([stores, stores.toReversed()])) {
+    for (const store of this.random('faults').pick([stores, stores.toReversed()])) {
       await this.pass(200);
       const first_cut = store.log.appliedThrough(0);
       const machine = new TwoCutMachine(1, first_cut);
@@ -63,7 +63,7 @@ export class RestoreRun extends VirtualRun {
       begun.push({ store, machine, first_cut, first_ms: this.clock.monotonic_ms() });
     }
     const backups: Backup[] = [];
-    for (const each of this.random.pick([begun, begun.toReversed()])) {
+    for (const each of this.random('faults').pick([begun, begun.toReversed()])) {
       await this.pass(200);
       backups.push({ second_cut: each.store.log.appliedThrough(0), second_ms: this.clock.monotonic_ms(), ...each });
     }

@@ -27,7 +27,7 @@ export function reporterOf(history: History): Reporter {
 /** The programs of workflows, in client processes that crash. */
 export class SimulatedWorkflows extends WorkflowPrograms {
   constructor(history: History) {
-    super(history.world.random, reporterOf(history));
+    super(history.world.random('workflows'), reporterOf(history));
   }
 
   /** Creates the queues, and then starts the programs. */

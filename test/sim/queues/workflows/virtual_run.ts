@@ -2,7 +2,7 @@
 import { sleep } from '../../../../src/ts/common/environment.js';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { describeFinding } from '../../../../src/ts/store/shared/findings.js';
-import { Random } from '../../../support/random.js';
+import { type Generators, generatorsOf } from '../../../support/random.js';
 import { VirtualCluster, type VirtualStore } from '../../../support/virtual_store.js';
 import type { Process } from './handler.js';
 import type { Reporter } from './rules.js';
@@ -25,7 +25,7 @@ export abstract class VirtualRun {
   protected abstract readonly programs: Programs;
   protected readonly cluster = new VirtualCluster();
   protected readonly clock = this.cluster.clock;
-  protected readonly random: Random;
+  protected readonly random: Generators;
   protected readonly trace: (line: string) => void;
   protected readonly running: { readonly client: Process; readonly ended: Promise<unknown> }[] = [];
   protected readonly reporter: Reporter = {
@@ -36,7 +36,7 @@ export abstract class VirtualRun {
   readonly #violations = new Map<string, string>();
 
   constructor(seed: number, trace?: (line: string) => void) {
-    this.random = new Random(seed);
+    this.random = generatorsOf(seed);
     this.trace = (line) => trace?.(`${this.clock.monotonic_ms()} ${line}`);
     this.#disturbCalls();
     for (const store_id of [1, 2]) this.cluster.addStore(store_id);
@@ -65,9 +65,9 @@ export abstract class VirtualRun {
     const { rpc } = this.cluster;
     const { call } = rpc;
     const transmit = async (): Promise<void> => {
-      if (this.programs.is_draining || !this.random.chance(0.1)) return;
-      await sleep(this.clock, this.random.between(0, 100));
-      if (this.random.chance(0.1)) throw new PhxError('RPC_IO', 'the connection broke');
+      if (this.programs.is_draining || !this.random('network').chance(0.1)) return;
+      await sleep(this.clock, this.random('network').between(0, 100));
+      if (this.random('network').chance(0.1)) throw new PhxError('RPC_IO', 'the connection broke');
     };
     // A real store that stops during a call breaks the connection.
     const disconnect = (error: unknown): never => {
@@ -112,7 +112,7 @@ export abstract class VirtualRun {
   }
 
   protected pass(mean_ms: number): Promise<void> {
-    return this.clock.advance(this.random.integer(1, 2 * mean_ms));
+    return this.clock.advance(this.random('faults').integer(1, 2 * mean_ms));
   }
 
   protected violate(rule: string, detail: string): void {

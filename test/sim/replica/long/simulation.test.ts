@@ -1,5 +1,5 @@
 import test from 'ava';
-import { runCampaign } from '../campaign.js';
+import { runCampaign } from '../../campaign.js';
 import { Simulation } from '../simulation.js';
 
 test.serial(
@@ -8,6 +8,7 @@ test.serial(
     const few = { from: 1, count: 2, faults_ms: 1_000, processes: 1, bail: false };
     const { hashes } = await runCampaign({
       ...few,
+      simulator: 'replica',
       onFailure: (_seed, message) => t.fail(message),
       onProgress: () => undefined,
     });

@@ -1,8 +1,9 @@
 /** Runs a campaign: a range of seeds, spread over several worker processes. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { optimizationOption } from '../../../src/ts/ops/early_optimization.js';
-import type { Job, Report } from './jobs.js';
+import { optimizationOption } from '../../src/ts/ops/early_optimization.js';
+import type { SimulatorName } from './simulators.js';
+import type { Job, Report } from './worker.js';
 
 /** Seeds that are multiples of this number run twice, on any worker. Both runs must produce the same trace. */
 export const REPLAY_EVERY = 50;
@@ -15,11 +16,7 @@ const OPTIMIZATION_DELAY_FACTOR = 8;
 
 /** The seeds to run, and callbacks for their results. */
 export interface CampaignOptions {
-  /**
-   * The module of the worker processes, which chooses the scenario.
-   * @default worker.ts of this folder
-   */
-  readonly worker?: URL;
+  readonly simulator: SimulatorName;
   readonly from: number;
   readonly count: number;
   readonly faults_ms: number;
@@ -31,6 +28,8 @@ export interface CampaignOptions {
   readonly replays?: boolean;
   /** Stops after the first failure. */
   readonly bail: boolean;
+  /** Stops once this holds for the paths that have been reached. */
+  readonly until?: (reached: ReadonlyMap<string, number>) => boolean;
   readonly onFailure: (seed: number, message: string) => void;
   readonly onProgress: (done: number, failed: number) => void;
 }
@@ -45,6 +44,8 @@ export interface CampaignResult {
   readonly simulated_ms: number;
   /** Trace hashes by seed. */
   readonly hashes: ReadonlyMap<number, string>;
+  /** The rare paths of each seed. */
+  readonly paths: ReadonlyMap<number, readonly string[]>;
   /** How often each rare code path was taken, by its label in rare_paths.ts. */
   readonly reached: ReadonlyMap<string, number>;
 }
@@ -59,6 +60,7 @@ class Campaign {
   readonly #jobs: Job[] = [];
   readonly #hashes = new Map<number, string>();
   readonly #reached = new Map<string, number>();
+  readonly #paths = new Map<number, string[]>();
   #seeds = 0;
   #failed = 0;
   #replayed = 0;
@@ -86,18 +88,21 @@ class Campaign {
       acknowledged: this.#acknowledged,
       simulated_ms: this.#simulated_ms,
       hashes: this.#hashes,
+      paths: this.#paths,
       reached: this.#reached,
     };
   }
 
   async #work(): Promise<void> {
-    const worker = fileURLToPath(this.#options.worker ?? new URL('worker.js', import.meta.url));
-    const child = fork(worker, { execArgv: [...workerFlags(), ...process.execArgv] });
+    const worker = fileURLToPath(new URL('worker.js', import.meta.url));
+    const child = fork(worker, [this.#options.simulator], { execArgv: [...workerFlags(), ...process.execArgv] });
     try {
       for (let job = this.#jobs.shift(); job !== undefined; job = this.#jobs.shift()) {
         const report = await runJob(child, job);
         this.#recordReport(report);
-        if (report.failure !== null && (this.#options.bail || child.exitCode !== null)) this.#jobs.length = 0;
+        const has_exited = (child.exitCode ?? child.signalCode) !== null;
+        if (report.failure !== null && (this.#options.bail || has_exited)) this.#jobs.length = 0;
+        if (this.#options.until?.(this.#reached)) this.#jobs.length = 0;
       }
     } finally {
       child.kill();
@@ -119,6 +124,10 @@ class Campaign {
       return;
     }
     this.#hashes.set(seed, result.trace_hash);
+    this.#paths.set(
+      seed,
+      reached.map(([name]) => name),
+    );
     this.#seeds += 1;
     this.#events += result.events;
     this.#acknowledged += result.acknowledged;

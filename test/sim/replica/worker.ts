@@ -1,4 +1,0 @@
-/** A worker process of a campaign. */
-import { serveJobs } from './jobs.js';
-
-serveJobs({});
