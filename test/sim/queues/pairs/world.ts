@@ -7,7 +7,7 @@ import { NamedQueues } from '../../../../src/ts/store/named/named_queues.js';
 import type { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
 import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
 import { drawLimits, FIRST_SMALL_SEED, watchBounds } from '../../../store/named/small_limits.js';
-import { generatorsOf, type Random } from '../../../support/random.js';
+import { Random } from '../../../support/random.js';
 import { VirtualCluster, type VirtualStore } from '../../../support/virtual_store.js';
 import { STATES } from './coverage.js';
 import { Observer, type Rule } from './observer.js';
@@ -40,8 +40,7 @@ export class World {
   #focus = '';
 
   constructor(seed: number, rules: readonly Rule[], trace?: (line: string) => void) {
-    const generators = generatorsOf(seed);
-    this.random = generators('actions');
+    this.random = new Random(seed);
     this.observer = new Observer(rules, trace && ((line) => trace(`${this.clock.monotonic_ms()} ${line}`)));
     this.cluster.serve_topology = { catalog_store: 1, removed_stores: [] };
     this.cluster.history_bytes_max = this.random.pick([3_000, 2 ** 30, 2 ** 30]);
@@ -51,7 +50,7 @@ export class World {
       watchBounds(queues, (problem) => this.observer.check(false, 'a master keeps its limits', problem));
       return queues;
     };
-    this.#disturbCalls(generators('network'));
+    this.#disturbCalls();
     const level = this.random.pick([2, 3, 4, 5]);
     for (const store_id of [1, 2]) {
       const store = this.cluster.addStore(store_id);
@@ -112,8 +111,8 @@ export class World {
     };
   }
 
-  #disturbCalls(random: Random): void {
-    const { clock, cluster } = this;
+  #disturbCalls(): void {
+    const { random, clock, cluster } = this;
     const { call } = cluster.rpc;
     const transmit = async (): Promise<void> => {
       if (!this.has_faults || !random.chance(0.05)) return;
