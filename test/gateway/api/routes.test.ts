@@ -254,7 +254,11 @@ test('dead letters are listed across groups in pages, redriven and dropped', asy
     }
     t.deepEqual(listed, ['a1', 'a2', 'b1', 'b2']);
   }
-  like(t, (await queue.get('/dead-letters?group=b')).messages, [{ id: ids[0], reason: 'failed in b', attempts: 1 }]);
+  like(
+    t,
+    (await queue.get('/dead-letters?group=b')).messages,
+    [0, 1].map((at) => ({ id: ids[at], reason: 'failed in b', attempts: 1 })),
+  );
   t.deepEqual(await queue.post('/dead-letters/redrive', { ids: [ids[1]], group: 'a' }), { count: 1 });
   like(t, await queue.receive({ group: 'a' }), [{ id: ids[1], attempt: 1 }]);
   t.deepEqual(await queue.post('/dead-letters/drop', { all: true }), { count: 3 });

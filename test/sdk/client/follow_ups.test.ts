@@ -42,7 +42,11 @@ test('only the attempt that is acknowledged sends, and the messages of a key kee
   orders.work(handler, { perKey: 6, concurrency: 6, onError: () => undefined });
   const expected = range(6).flatMap((body) => [`${body}a`, `${body}b`]);
   await assertEventually(t, () => readyBodies(emails), expected);
-  like(t, await all(emails.peek()), [{ key: 'k', priority: 7 }]);
+  like(
+    t,
+    await all(emails.peek()),
+    expected.map(() => ({ key: 'k', priority: 7 })),
+  );
 });
 
 test('an ack whose lease is lost sends nothing', async (t) => {

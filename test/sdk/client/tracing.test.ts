@@ -150,7 +150,9 @@ for (const method of ['work', 'workBatch'] as const) {
     );
     like(t, await failure, { code: 'handler_timeout' });
     await queue.info();
-    like(t, spansNamed(`process ${queue.name}`), [{ attributes: { 'error.type': 'handler_timeout' } }]);
+    // A batch has a span, and so has its message.
+    const failed = { attributes: { 'error.type': 'handler_timeout' } };
+    like(t, spansNamed(`process ${queue.name}`), method === 'work' ? [failed] : [failed, failed]);
   });
 }
 

@@ -45,7 +45,7 @@ test('repeated and overlapping parts of a spawn store each child once', async (t
     children.map(({ body }) => Buffer.from(body).toString()),
     ['0', '1', '2', '3', '4'],
   );
-  like(t, children, [{ keep_results: true, parent: { queue: 'orders', group: 'default', id: order.id } }]);
+  like(t, children, Array(5).fill({ keep_results: true, parent: { queue: 'orders', group: 'default', id: order.id } }));
 });
 
 test('a join counts the first outcome of each child in one group, and then no state remains', async (t) => {
