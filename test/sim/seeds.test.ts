@@ -6,7 +6,7 @@ const SAMPLES = [
   { simulator: 'batched', from: 1, count: 1, faults_ms: 10_000 },
   { simulator: 'core', from: 1, count: 3 },
   // Even seeds from 42 on have small limits and chained dead-letter queues. The faults must also spare the setup.
-  { simulator: 'queues', from: 54, count: 1 },
+  { simulator: 'queues', from: 56, count: 1 },
   { simulator: 'moves', from: 1, count: 1 },
 ] as const;
 

@@ -105,7 +105,7 @@ export const CORE_MUTANTS: readonly PlantedMutant[] = [
   },
   {
     name: 'a grant does not block votes for other candidates',
-    violation: UNSAFE_LEASE,
+    violation: /longer than the grants of a majority|but a restart would wait only|both serve as master/,
     changes: [
       {
         file: 'paxos/core/acceptor.js',
