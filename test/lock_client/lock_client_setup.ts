@@ -10,6 +10,7 @@ import { LOCK_ID, LockCluster, TOPIC_ID } from '../lock/lock_fixture.js';
 /** A long master lease, so that a busy machine does not cause a failover. */
 const LONG_MASTER_LEASE = { lock_paxos_master_lease: 5_000 };
 
+/** Opens a client that closes after the test. */
 export async function openClient(t: ExecutionContext, cluster: LockCluster): Promise<LockClient> {
   const { global_config_path } = cluster;
   const locks = await LockClient.open({ global_config_path, client_id: 'test', timeout_ms: 30_000 });
@@ -17,6 +18,7 @@ export async function openClient(t: ExecutionContext, cluster: LockCluster): Pro
   return locks;
 }
 
+/** Starts one lock server with a long master lease. */
 export function singleReplica(t: ExecutionContext): Promise<LockCluster> {
   return LockCluster.start(t, { replicas: 1, topic: LONG_MASTER_LEASE });
 }
@@ -53,6 +55,7 @@ class ReplyDropper {
   }
 }
 
+/** Starts one lock server whose replies the test can drop. */
 export async function startWithReplyDropper(t: ExecutionContext) {
   const cluster = await singleReplica(t);
   const client = new RpcClient();

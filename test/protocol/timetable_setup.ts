@@ -2,6 +2,7 @@
 import type { ExecutionContext } from 'ava';
 import { timetableOf } from '../../src/ts/protocol/queues/timetable.js';
 
+/** One minute. */
 export const MINUTE_MS = 60_000;
 
 /** What a clock on the wall shows. Sunday is weekday 0. */
@@ -70,6 +71,7 @@ function scan(timezone: string, start_ms: number, end_ms: number): { runs: Map<s
   return { runs, changes };
 }
 
+/** The times that the timetable gives within a period. */
 export function runsOf(cron: string, timezone: string, after_ms: number, through_ms: number): number[] {
   const timetable = timetableOf({ cron, timezone, every_ms: 0 }, 0);
   const runs: number[] = [];
@@ -77,6 +79,7 @@ export function runsOf(cron: string, timezone: string, after_ms: number, through
   return runs;
 }
 
+/** Formats times, so that a failure is readable. */
 export function iso(times: readonly number[]): string[] {
   return times.map((at_ms) => new Date(at_ms).toISOString());
 }

@@ -4,6 +4,7 @@ import { stateHash } from '../sim/replica/state_check.js';
 import { entriesAfter } from './index_entries.js';
 import { type Filter, Replicas, trim } from './replicas.js';
 
+/** The replica that falls behind. */
 export const LAGGING = 3;
 
 /** A cluster whose replica 3 stopped after five items. The others added 100 more and truncated their logs. */
@@ -61,4 +62,5 @@ export function limitParts(count: number): {
   return { filter, received_parts: () => offsets.size, from: () => sender };
 }
 
+/** Lets every message pass unchanged. */
 export const passAll: Filter = (_from, _to, received) => received;

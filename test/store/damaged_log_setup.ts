@@ -7,23 +7,28 @@ import { type Rot, rot } from './bit_rot.js';
 import { Caller, firstRetained } from './caller.js';
 import type { StoreCluster } from './store_fixture.js';
 
+/** The identity of the replica at an index. */
 export function identityOf(replica: number): Identity {
   return { cluster: 'test/store/1', replica: replica + 1, groups: 1 };
 }
 
+/** The folder of a replica's log. */
 export function logOf(cluster: StoreCluster, replica: number): string {
   return join(cluster.dataFolder(replica), 'log');
 }
 
+/** The folders of the damaged logs that a replica has set aside. */
 export async function quarantinedLogs(cluster: StoreCluster, replica: number): Promise<string[]> {
   const names = await readdir(cluster.dataFolder(replica));
   return names.filter((name) => name.startsWith('log.damaged-')).map((name) => join(cluster.dataFolder(replica), name));
 }
 
+/** Reads one of a replica's admin pages. */
 export async function page(cluster: StoreCluster, replica: number, path: string): Promise<string> {
   return (await fetch(`http://127.0.0.1:${cluster.store(replica).admin_port}${path}`)).text();
 }
 
+/** Stops a replica and damages a part of its log. */
 export async function damage(cluster: StoreCluster, replica: number, part: Rot): Promise<void> {
   await cluster.store(replica).close();
   await rot(logOf(cluster, replica), identityOf(replica), part);

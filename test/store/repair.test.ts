@@ -1,7 +1,4 @@
-/**
- * Repairs damage in the log files of two of three replicas at once. The tests are serial because they wait for many
- * disk syncs.
- */
+/** Repairs damage in the log of a store without peers. long/repair.test.ts has the cases with three replicas. */
 import test from 'ava';
 import { flip } from './bit_rot.js';
 import { Caller } from './caller.js';

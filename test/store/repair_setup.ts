@@ -9,12 +9,17 @@ import { findRecord } from './bit_rot.js';
 import { Caller } from './caller.js';
 import { StoreCluster } from './store_fixture.js';
 
+/** The mask that flips one bit of a byte. */
 export const ONE_BIT = 0x10;
+/** The text of an item that makes a large entry. */
 export const LARGE_ITEM = 'large '.repeat(2_000);
 
+/** Selects records of a log. */
 export type RecordFilter = (record: ScannedRecord) => boolean;
 
+/** Selects the entries of Paxos group 0. */
 export const isEntry: RecordFilter = ({ kind, group }) => kind === RecordKind.entry && group === 0;
+/** Selects the entries that are longer than `LARGE_ITEM`. */
 export const isLarge: RecordFilter = (record) => isEntry(record) && record.body_bytes > LARGE_ITEM.length;
 
 /** Returns the file and the body offset of the newest record that matches. */
@@ -27,6 +32,7 @@ export function find(
   return findRecord(join(cluster.dataFolder(replica), 'log'), identity, matches);
 }
 
+/** Starts a store on the given log engine. */
 export async function start(t: ExecutionContext, engine: EngineName, replicas = 3, topic = {}): Promise<StoreCluster> {
   const cluster = await StoreCluster.prepare(t, { replicas, topic });
   for (let replica = 0; replica < replicas; replica++) {
@@ -37,6 +43,7 @@ export async function start(t: ExecutionContext, engine: EngineName, replicas = 
   return cluster;
 }
 
+/** Reads a replica's metric. */
 export async function metric(cluster: StoreCluster, replica: number, name: string): Promise<number> {
   const page = await (await fetch(`http://127.0.0.1:${cluster.store(replica).admin_port}/metrics`)).text();
   return Number(

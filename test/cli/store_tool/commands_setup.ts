@@ -12,6 +12,7 @@ interface Outcome {
   readonly errors: readonly string[];
 }
 
+/** Runs the tool in this process, and collects its output. */
 export async function run(cluster: StoreCluster, ...args: string[]): Promise<Outcome> {
   const lines: string[] = [];
   const errors: string[] = [];
@@ -20,6 +21,7 @@ export async function run(cluster: StoreCluster, ...args: string[]): Promise<Out
   return { status, lines, errors };
 }
 
+/** Starts a store whose masters stay in place. */
 export async function startThreeReplicas(t: ExecutionContext): Promise<{ cluster: StoreCluster; caller: Caller }> {
   // Masters must not change: the lease is long enough for a busy machine, and leader balancing is postponed.
   const topic = { store_paxos_master_lease: 5_000, ...NO_LEADER_BALANCING };

@@ -39,6 +39,7 @@ async function open(t: ExecutionContext, { connect }: Package): Promise<sdk.Clie
   return client;
 }
 
+/** Checks that the relay of `release` sends the rows that `version` wrote. */
 export async function assertOutbox(
   t: ExecutionContext,
   release: Package,
@@ -63,6 +64,7 @@ export async function assertOutbox(
   like(t, await orders.send(7, { key: '0', dedupId: '7', dedupMode: 'pending' }), { duplicate: true });
 }
 
+/** Checks that the inbox of `release` continues from the rows that `version` wrote. */
 export async function assertInbox(
   t: ExecutionContext,
   release: Package,

@@ -1,5 +1,4 @@
-/** This checkout opens the data folders and the backup that `phxqueue serve` of release 0.2.0 wrote, and finds all. */
-
+/** This checkout opens the data folders that `phxqueue serve` of release 0.2.0 wrote, and finds all their data. */
 import test from 'ava';
 import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/feature_levels.js';
 import { like } from '../../support/like.js';

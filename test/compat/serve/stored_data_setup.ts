@@ -7,8 +7,10 @@ import { withoutAdditions } from '../shape.js';
 import { assertRemembers } from './check_states.js';
 import { type Contents, FILES, FixtureCluster, OPENED_AT_MS } from './released_cluster.js';
 
+/** What the release recorded about its data. */
 export const contents: Contents = JSON.parse(readFileSync(FILES.contents, 'utf8'));
 
+/** Creates a cluster that has not started, and closes it after the test. */
 export async function prepare(t: ExecutionContext, nodes: number): Promise<FixtureCluster> {
   const fixture = await FixtureCluster.create(PHXQUEUE, nodes, OPENED_AT_MS);
   t.teardown(() => fixture.cluster.close());

@@ -1,5 +1,4 @@
-/** This checkout opens the data folders and the backups of two stores that releases wrote, and works with them. */
-
+/** This checkout opens the data folders of two stores that releases wrote, and works with them. */
 import test from 'ava';
 import { assertEffects, assertWhole, RELEASES, storedRelease, upgrade } from './stored_two_stores_setup.js';
 

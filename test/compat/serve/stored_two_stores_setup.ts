@@ -14,12 +14,14 @@ import { assertDelivers, assertLevel, assertRemembers, consume } from './check_s
 import { type Api, type Contents, filesOf, type Message, OPENED_AT_MS, PLACES } from './released_cluster.js';
 import { PREFIXES, PUSH_KEY, TwoStores } from './two_stores.js';
 
+/** The releases with stored data, and their feature levels. */
 export const RELEASES = [
   { version: '0.3.0', level: 3 },
   { version: '0.4.0', level: 4 },
   { version: '0.5.0', level: 5 },
 ];
 
+/** Creates two stores that have not started, and closes them after the test. */
 export async function prepare(t: ExecutionContext): Promise<TwoStores> {
   const stores = await TwoStores.create(PHXQUEUE, OPENED_AT_MS);
   t.teardown(stores.close);
@@ -42,6 +44,7 @@ export async function assertWhole(
   }
 }
 
+/** Raises the cluster to the highest feature level. */
 export async function upgrade(t: ExecutionContext, { fixture }: TwoStores): Promise<void> {
   await fixture.run('cluster', 'upgrade');
   await assertLevel(t, fixture.api, FEATURE_LEVEL_MAX);

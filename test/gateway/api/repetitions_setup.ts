@@ -20,6 +20,7 @@ export async function whenAvailable(request: () => Promise<Reply>): Promise<Repl
   }
 }
 
+/** The error code of a reply or of its first result. */
 export function refusalOf({ status, body }: Reply): string | undefined {
   return status >= 400 ? body.code : body.results?.[0]?.error?.code;
 }

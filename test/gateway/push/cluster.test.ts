@@ -1,4 +1,4 @@
-/** Push delivery with API keys, several gateways, restores and failing nodes. */
+/** Push delivery with API keys and with several gateways. */
 import type { ServerResponse } from 'node:http';
 import test from 'ava';
 import { like } from '../../support/like.js';

@@ -4,6 +4,7 @@ import type { ServeProcess } from '../../../harness/serve_cluster.js';
 import { connect, type Queue } from '../../../src/ts/client.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 
+/** Matches the log line of the gateway that pushes. */
 export const BEGAN = /began to push/;
 
 /** Connects, and creates the queue `orders` unless it exists. */

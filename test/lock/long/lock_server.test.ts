@@ -1,5 +1,4 @@
-/** Tests in-process lock servers: restarts, master changes, purging, reloads and the admin pages. */
-
+/** Tests in-process lock servers: purging and preferred leaders. */
 import test from 'ava';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { LockCluster } from '../lock_fixture.js';

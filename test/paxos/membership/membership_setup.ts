@@ -40,6 +40,7 @@ export function membersAt(store: Cluster, replica: number): string[] {
   });
 }
 
+/** Waits until every Paxos group on the replicas has these members. */
 export async function allHave(store: Cluster, members: string, replicas = [...store.running.keys()]): Promise<void> {
   for (const replica of replicas) {
     await until('all groups have these members', () => membersAt(store, replica).every((found) => found === members));
@@ -58,9 +59,13 @@ export async function rollingRestart(store: Cluster, configured: number, ...repl
 }
 
 /** Starts a store of three voters whose configuration lists `configured` replicas. */
-export async function threeVotersOf(t: Parameters<typeof cluster>[0], configured: number): Promise<Cluster> {
+export async function threeVotersOf(
+  t: Parameters<typeof cluster>[0],
+  configured: number,
+  groups = GROUPS,
+): Promise<Cluster> {
   const store = await cluster(t, configured);
-  store.groups = GROUPS;
+  store.groups = groups;
   store.configured = 3;
   await store.start(1, 2, 3);
   await store.propose('first');

@@ -7,18 +7,22 @@ import type { GroupMessage } from '../../../src/ts/paxos/transport/codec.js';
 import { type HandshakeHandler, Transport } from '../../../src/ts/paxos/transport/transport.js';
 import { acceptAll, HOST, reportOf } from './sockets.js';
 
+/** The cluster name in the identity of each transport. */
 export const CLUSTER = 'test/store/1';
 
+/** A transport, with what it has received and logged. */
 export interface Endpoint {
   readonly transport: Transport;
   readonly received: { readonly from: number; readonly received: GroupMessage }[];
   readonly warnings: string[];
 }
 
+/** Lists replicas on free ports. */
 export async function replicasOf(count: number): Promise<Replica[]> {
   return (await freePorts(count)).map((paxos_port, index) => ({ id: index + 1, host: HOST, paxos_port }));
 }
 
+/** Starts the transport of one replica. */
 export async function start(
   t: ExecutionContext,
   replicas: readonly Replica[],

@@ -26,6 +26,7 @@ export async function startProducer(t: ExecutionContext, options: Partial<Produc
   return { store, producer };
 }
 
+/** An item with a fixed key. */
 export function item(buffer: string, pub_id = 1) {
   return { pub_id, handle_id: 1, uin: 1n, buffer };
 }

@@ -1,4 +1,4 @@
-/** Backs up one `phxqueue serve` node, with changes at chosen points of the backup, and restores it. */
+/** Follows the runbook to back up one `phxqueue serve` node and restore it. */
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';

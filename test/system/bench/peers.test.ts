@@ -1,4 +1,4 @@
-// Tests the `peers` benchmark. Its run includes the peers that are on the PATH.
+/** Tests the comparisons of the `peers` benchmark. long/peers.test.ts runs it. */
 import test from 'ava';
 import { NO_COST, NO_LATENCIES } from '../../../bench/common/row.js';
 import { compareCheckouts, compareRounds, compareVariants, type Rounds } from '../../../bench/peers/comparison.js';

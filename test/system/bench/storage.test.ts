@@ -1,4 +1,4 @@
-// Tests the storage benchmark: checks the JSON of a minimal run, and tests its helpers separately.
+/** Tests the helpers of the storage benchmark. long/storage.test.ts runs it. */
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';

@@ -1,4 +1,4 @@
-/** What campaign.test.ts shares with its long cases. */
+/** What campaign.test.ts shares with its cases in the soak. */
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
 import type { Mutant } from '../../support/mutants.js';
@@ -8,9 +8,11 @@ import { skipReason } from './machines/namespace.js';
 import type { Report } from './run.js';
 
 const RUN = fileURLToPath(new URL('run.js', import.meta.url));
+/** The time limit of one campaign. */
 export const TIMEOUT_MS = 120 * 60_000;
 const SKIP_REASON = skipReason();
 
+/** A planted bug that a campaign must catch. */
 export const IGNORED_LEASE: Mutant = {
   name: 'a master ignores the end of its lease',
   changes: [
@@ -25,6 +27,7 @@ export function campaignTest(title: string, body: (t: ExecutionContext) => Promi
   else test.skip(`${title}: ${SKIP_REASON}`, body);
 }
 
+/** Runs a campaign in a child process, and returns its report. */
 export async function campaign(
   t: ExecutionContext,
   args: readonly string[],

@@ -1,5 +1,4 @@
-// Runs `consumer_main`, `test_producer_echo_main` (the echo program, which enqueues one item) and
-// `producer_benchmark_main` as child processes.
+/** Runs `consumer_main` and `test_producer_echo_main` (the echo program, which enqueues one item) as processes. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';

@@ -51,6 +51,7 @@ export class Program {
   }
 }
 
+/** Configures and starts `consumer_main`. */
 export function consumerMain(t: ExecutionContext, { folder, global_config_path }: Deployment): Program {
   const conf = {
     consumer: {

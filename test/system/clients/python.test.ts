@@ -1,4 +1,4 @@
-/** Runs the Python client as its pages describe it: their examples, both kinds of install, and TLS with an API key. */
+/** Runs the examples on the pages of the Python client. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';

@@ -6,7 +6,9 @@ import { PYTHON } from '../../../harness/python.js';
 import { scratchFolder } from '../../support/folders.js';
 import { PHXQUEUE, Run, sharedServer } from '../../support/processes.js';
 
+/** The guide to the pool. */
 export const PAGE = 'docs/guide/python-worker.md';
+/** The node that the tests of a file share. */
 export const url = await sharedServer();
 
 /** Returns a function that starts shell commands beside the module `shop.jobs`. */

@@ -7,6 +7,7 @@ import { scratchFolder } from '../../support/folders.js';
 import { Run, sharedServer } from '../../support/processes.js';
 import { pythonBlocksOf } from '../guide/snippets.js';
 
+/** The node that the tests of a file share. */
 export const url = await sharedServer();
 
 /** Starts a program in an empty folder. */

@@ -9,6 +9,7 @@ import { callOn, type Reply, StoreUnderTest } from './store_under_test.js';
 export const WAIT_MS = 30_000;
 /** Long enough that CPU starvation causes no lease expiry and no Add timeout. */
 const LEASE_MS = 4_000;
+/** The store that the tests of a file share. */
 export let store: StoreUnderTest;
 
 test.before(async () => {
@@ -41,6 +42,7 @@ export async function startWaiting(
   return { connection, answer };
 }
 
+/** Waits until this many Gets wait at the master. */
 export function untilWaiting(master: number, gets: number): Promise<void> {
   return until(`${gets} Gets wait`, async () => (await store.metric('phxqueue_store_gets_waiting', master)) === gets);
 }

@@ -9,6 +9,7 @@ const LEASE_MS = 4_000;
 const PROPOSE_TIMEOUT_MS = 2_000;
 /** The number of Adds that may wait for a free instance before the store refuses further Adds. */
 export const WAITING_MAX = 6;
+/** The store that the tests of a file share. */
 export let store: StoreUnderTest;
 
 test.before(async () => {

@@ -17,6 +17,7 @@ const PAGES = [
     (name) => `docs/from-files/${name}.md`,
   ),
 ];
+/** The text of all pages. */
 export const docs = PAGES.map((path) => readFileSync(path, 'utf8')).join('\n');
 
 /** Returns the TypeScript examples by file name. The first line of each example is a comment with that name. */

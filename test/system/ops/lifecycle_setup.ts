@@ -7,6 +7,7 @@ import { join, resolve } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { LocalCluster } from '../../../harness/local_cluster.js';
 
+/** The arguments that select the first store's configuration. */
 export const CONF = ['-c', 'etc/store_server.0.conf'];
 
 interface Exited {
@@ -23,6 +24,7 @@ export async function folder(t: ExecutionContext, stores = 1): Promise<string> {
   return path;
 }
 
+/** Runs `store_main` to its end. */
 export async function run(cwd: string, ...args: string[]): Promise<Exited> {
   const child = spawn(process.execPath, [resolve('bin/store_main'), ...args], {
     cwd,
@@ -40,10 +42,12 @@ export async function run(cwd: string, ...args: string[]): Promise<Exited> {
   return { code, stdout, stderr };
 }
 
+/** Reads the first store's pid file. */
 export function pidOf(cwd: string): number {
   return Number(readFileSync(join(cwd, 'log/store.0/store_main.pid'), 'utf8'));
 }
 
+/** Whether a process exists. */
 export function isAlive(pid: number): boolean {
   try {
     process.kill(pid, 0);

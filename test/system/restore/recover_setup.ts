@@ -10,11 +10,14 @@ import { type Received, request } from '../../serve/fixture.js';
 import { until } from '../../support/waiting.js';
 import { copyFolder } from './runbook.js';
 
+/** The cluster whose data folder the tests recover from. */
 export let cluster: ServeCluster;
+/** The identity of that folder. */
 export let identity: Identity;
 /** The folder of the stopped node, and a copy from before its last changes. */
 export let [newer, older] = ['', ''];
 
+/** Sends a message whose key is its body. */
 export const send = (node: ServeProcess, queue: string, body: string) =>
   request([node], 'POST', `/v1/queues/${queue}/messages`, { messages: [{ body, key: body }] });
 
@@ -34,6 +37,7 @@ export async function bodiesIn(node: ServeProcess, queue: string, group = 'defau
   return bodies.sort();
 }
 
+/** Recovers from `folders` into the data folder of a new single node. */
 export function recoverInto(data: string, folders: string[], options: Partial<RecoverOptions> = {}) {
   const target = serveTarget({ data, cluster_id: newClusterId(), peers: [], self: null });
   return recover({ folders, target, ...options });

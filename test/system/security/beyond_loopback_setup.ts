@@ -4,6 +4,7 @@ import type { ExecutionContext } from 'ava';
 import { scratchFolder } from '../../support/folders.js';
 import { Run } from '../../support/processes.js';
 
+/** Succeeds if network namespaces and the necessary programs are available. */
 export const PROBE = 'unshare -rn sh -c "ip link set lo up && ss -V && curl -V && nsenter -V"';
 /** Addresses that are reserved for documentation. */
 export const HOSTS = ['192.0.2.1', '192.0.2.2', '192.0.2.3'] as const;
@@ -35,4 +36,5 @@ export async function makeNamespace(t: ExecutionContext) {
   return { cwd, run, curl };
 }
 
+/** The arguments with which curl presents the API key in a file. */
 export const bearer = (file: string): string[] => ['-H', `Authorization: Bearer ${readFileSync(file, 'utf8').trim()}`];

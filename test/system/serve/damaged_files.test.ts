@@ -1,4 +1,4 @@
-/** Damages the small files beside a node's log, and restarts nodes without a majority. */
+/** Damages the small files beside a node's log. */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';

@@ -1,4 +1,4 @@
-/** Fills real nodes until their memory budget refuses a queue. A second queue must keep working. */
+/** Checks the value of --memory. long/memory_budget.test.ts fills real nodes. */
 import test from 'ava';
 import { PHXQUEUE } from '../../../harness/serve_cluster.js';
 import { Run } from '../../support/processes.js';

@@ -6,13 +6,19 @@ import type { ClusterJson } from '../../../src/ts/gateway/cluster/schemas.js';
 import { request } from '../../serve/fixture.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 
+/** The route of the cluster's stores. */
 export const STORES = '/v1/cluster/stores';
+/** The cluster that the tests of a file share. */
 export let cluster: ServeCluster;
+/** The running node of store 1. */
 export let first: ServeProcess;
+/** The node for store 2, which each file adds and starts itself. */
 export let second: ServeProcess;
 
+/** The cluster's health as one node reports it. */
 export const healthAt = async (node: ServeProcess): Promise<unknown> =>
   (await request<ClusterJson>([node], 'GET', '/v1/cluster')).health;
+/** Reads a node's metrics page. */
 export const metricsOf = async ({ url }: ServeProcess): Promise<string> => (await fetch(`${url}/metrics`)).text();
 
 test.before(async () => {

@@ -1,4 +1,4 @@
-/** The outbox and the inbox continue from the schemas and the rows that releases wrote. */
+/** The relay and the inbox of each release work on the schema that this checkout has migrated. */
 import type * as sdk from '../../../../src/ts/client.js';
 import type * as postgres from '../../../../src/ts/postgres.js';
 import { serialPostgresTest } from '../../../postgres/fixture.js';

@@ -14,7 +14,10 @@ import { loadRelease } from '../released_programs.js';
 
 /** Cases mostly wait, so several run at once. */
 const LANES = 10;
-const DRIVERS = join('test', 'clients', 'drivers');
+
+/** The folder of the drivers within a checkout. The releases up to 0.5.0 have no test/system. */
+const driversOf = (release: string): string =>
+  release === CURRENT ? 'test/system/clients/drivers' : 'test/clients/drivers';
 
 /** Returns the command of a driver that uses the client of the release in a folder. */
 type DriverCommand = (t: ExecutionContext, release: string) => Promise<string[]>;
@@ -26,18 +29,18 @@ const nodeDriver: DriverCommand = async (t, release) => {
     name: 'built SDK',
     setup: ({ onResolve }) =>
       onResolve({ filter: /\/src\/ts\// }, ({ path }) => ({
-        path: resolve(release, 'dist', DRIVERS, path),
+        path: resolve(release, 'dist', driversOf(release), path),
         external: true,
       })),
   };
-  const entryPoints = [join(release, DRIVERS, 'node.ts')];
+  const entryPoints = [join(release, driversOf(release), 'node.ts')];
   await build({ entryPoints, outfile, bundle: true, platform: 'node', format: 'esm', plugins: [built_sdk] });
   return [process.execPath, outfile, 'stream'];
 };
 
 const pythonDriver: DriverCommand = async (_, release) => {
   const path = `PYTHONPATH=${join(release, 'clients', 'python', 'src')}`;
-  return ['env', path, PYTHON, '-B', join(release, DRIVERS, 'python_sync.py')];
+  return ['env', path, PYTHON, '-B', join(release, driversOf(release), 'python_sync.py')];
 };
 
 async function assertConforms(

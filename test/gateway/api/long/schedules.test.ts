@@ -1,5 +1,4 @@
-/** The routes of schedules, the SDK and the command line, on a real store. */
-
+/** The limit on the schedules of a partition, on a real store. */
 import test from 'ava';
 import { SCHEDULE_MESSAGE_BYTES_MAX } from '../../../../src/ts/protocol/queues/schedules.js';
 import { shareGateway } from '../../fixture.js';

@@ -5,8 +5,10 @@ import { until } from '../../../support/waiting.js';
 import { votes } from '../../node_cluster.js';
 import { allHave, membersAt, requestRole, rollingRestart, setRole, threeVotersOf } from '../membership_setup.js';
 
+const GROUPS = 4;
+
 test.serial('a store grows from three to five replicas and shrinks again, only on request', async (t) => {
-  const store = await threeVotersOf(t, 5);
+  const store = await threeVotersOf(t, 5, GROUPS);
   await store.start(4, 5);
   await until('the replica has no vote', () => store.at(4).node.not_ready_reason.includes('has no vote'));
   await until('two replicas are joining', () => store.at(1).node.membership.joining_replicas.length === 2);
@@ -49,7 +51,7 @@ test.serial('a store grows from three to five replicas and shrinks again, only o
 });
 
 test.serial('each replica of a grown store can lose its disk and rejoin', async (t) => {
-  const store = await threeVotersOf(t, 5);
+  const store = await threeVotersOf(t, 5, GROUPS);
   for (const replica of [4, 5]) {
     await store.start(replica);
     await setRole(store, replica, 'voter');
@@ -71,7 +73,7 @@ test.serial('each replica of a grown store can lose its disk and rejoin', async 
 });
 
 test.serial('a new voter learns of its promotion although the leader stops right afterwards', async (t) => {
-  const store = await threeVotersOf(t, 5);
+  const store = await threeVotersOf(t, 5, GROUPS);
   // Find the leader now, because a stall after the promotion can make the new voter itself the leader.
   const leader = await store.master();
   await store.start(4);
@@ -86,7 +88,7 @@ test.serial('a new voter learns of its promotion although the leader stops right
 });
 
 test.serial('a new voter learns of its promotion although all members that it knows are gone', async (t) => {
-  const store = await threeVotersOf(t, 7);
+  const store = await threeVotersOf(t, 7, GROUPS);
   await store.start(4);
   await setRole(store, 4, 'learner');
   await allHave(store, '123/4');

@@ -1,4 +1,4 @@
-/** The SDK on its stream, against a gateway and a store in this process. The tests are serial, because some count commits. */
+/** A long subscription on the SDK's stream, against a gateway and a store in this process. */
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { FrameKind } from '../../../../src/ts/common/stream_frames.js';

@@ -3,6 +3,7 @@ import type { ExecutionContext } from 'ava';
 import { SIGNAL_IDS_KEPT } from '../../../../src/ts/protocol/queues/limits.js';
 import { startWorkflows } from './fixture.js';
 
+/** The wait for the next signal of a conversation. */
 export const TURN = { name: 'turn', for: 'any_signal', signals: ['said'] } as const;
 
 /** Runs a conversation, and compares the sizes of its state at two turns. */

@@ -11,6 +11,7 @@ import { StoreCluster } from '../../store_fixture.js';
 /** All items use this key, so they go to the same queue. */
 const KEY = 7n;
 
+/** Starts three replicas and their clients. */
 export async function setUp(t: ExecutionContext) {
   const cluster = await StoreCluster.start(t, { replicas: 3 });
   const client = new RpcClient();
@@ -27,6 +28,7 @@ export async function setUp(t: ExecutionContext) {
   return { cluster, client, producer, caller: new Caller(t, cluster), queue_id };
 }
 
+/** An item with a fixed key and an optional delay. */
 export function item(text: string, when: { readonly delay_ms?: number; readonly deliver_at?: Date } = {}) {
   return { pub_id: 1, handle_id: 1, uin: KEY, buffer: text, ...when };
 }

@@ -11,7 +11,9 @@ import { StoreCluster } from '../../store_fixture.js';
 
 /** The documentation promises a report within 5 s. This longer limit allows for elections and a busy machine. */
 const REPORTED_WITHIN_MS = 30_000;
+/** The queue that the tests use. */
 export const QUEUE = 3;
+/** The texts of the items. */
 export const ITEMS = ['a', 'b', 'c', 'd', 'e'];
 /** Avoids master changes, because a new master would not know the latest deliveries and acknowledgements. */
 const STABLE_MASTERS = { store_paxos_master_lease: 3_000, ...NO_LEADER_BALANCING };
@@ -32,6 +34,7 @@ export async function tool({ cluster }: Setup, known = 0): Promise<{ code: numbe
   return { code, lines };
 }
 
+/** Starts three replicas whose masters stay in place. */
 export async function setUp(t: ExecutionContext): Promise<Setup> {
   const cluster = await StoreCluster.start(t, { replicas: 3, topic: STABLE_MASTERS });
   const client = new RpcClient();

@@ -8,6 +8,7 @@ import { Caller } from '../../caller.js';
 import { NO_CURSOR } from '../../requests.js';
 import { StoreCluster } from '../../store_fixture.js';
 
+/** The queue that the tests use. */
 export const QUEUE = 3;
 
 /** Avoids master changes, because a new master would not know the latest deliveries and acknowledgements. */
@@ -19,6 +20,7 @@ interface Setup {
   readonly client: RpcClient;
 }
 
+/** Starts three replicas with these topic settings. */
 export async function setUp(t: ExecutionContext, topic = {}): Promise<Setup> {
   const cluster = await StoreCluster.start(t, { replicas: 3, topic });
   const client = new RpcClient();
@@ -64,6 +66,7 @@ export async function clean(t: ExecutionContext, { cluster, client }: Setup): Pr
   );
 }
 
+/** Waits until all acknowledgements are replicated. */
 export async function replicated(cluster: StoreCluster): Promise<void> {
   await cluster.until('acknowledgements are replicated', () => {
     return [0, 1, 2].every((i) => cluster.store(i).cursors_waiting === 0);

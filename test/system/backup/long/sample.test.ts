@@ -1,4 +1,4 @@
-/** Reads, damages and restores a stored backup of version 1. If a test fails, fix the code and leave the file unchanged. */
+/** Kills the restore of a stored backup of version 1. If the test fails, fix the code and leave the file unchanged. */
 import { join } from 'node:path';
 import test from 'ava';
 import { withPreloads } from '../../../../harness/server_process.js';

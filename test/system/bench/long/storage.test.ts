@@ -1,4 +1,4 @@
-// Tests the storage benchmark: checks the JSON of a minimal run, and tests its helpers separately.
+/** Checks the JSON of a minimal run of the storage benchmark. */
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

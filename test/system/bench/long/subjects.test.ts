@@ -1,5 +1,4 @@
-// Tests the cluster benchmarks: checks the JSON of short runs against docs/internals/benchmarks.md, and tests the
-// command line and the helpers separately.
+/** Checks the JSON of short runs of the cluster benchmarks against docs/internals/benchmarks.md. */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';

@@ -2,6 +2,7 @@
 import { shareGateway } from '../../../gateway/fixture.js';
 import { PHXQUEUE, Run, type RunOptions } from '../../../support/processes.js';
 
+/** The gateway that the tests of a file share. */
 export const api = shareGateway();
 
 /** Runs a command whose arguments have no spaces. */
@@ -9,6 +10,7 @@ export function cli(line: string, options: RunOptions = {}): Promise<Run> {
   return new Run(PHXQUEUE, line.split(' '), { env: { PHXQUEUE_URL: api.url }, ...options }).ended();
 }
 
+/** Sends one message, and returns its id. */
 export async function send(queue: string, message: object = {}): Promise<string> {
   const { body } = await api.call('POST', `/v1/queues/${queue}/messages`, { messages: [{ body: 'a', ...message }] });
   return body.results[0].id;

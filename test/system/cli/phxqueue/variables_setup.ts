@@ -17,6 +17,7 @@ export async function serve(t: ExecutionContext, { env, ...options }: RunOptions
   return { run, url, stop };
 }
 
+/** The keep-alive that a server announces. */
 export async function keepAliveOf(url: string): Promise<string | undefined> {
   const agent = new Agent({ keepAlive: true });
   const [response] = await once(get(`${url}/healthz`, { agent }), 'response');

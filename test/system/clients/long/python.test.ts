@@ -1,4 +1,4 @@
-/** Runs the Python client as its pages describe it: their examples, both kinds of install, and TLS with an API key. */
+/** Tests the Python client's installs, its failover, and TLS with an API key. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';

@@ -1,4 +1,4 @@
-/** Generated handlers keep the rules of workflows in every client, through wakes, stops, kills and a full disk. */
+/** Tests the checker of the generated handlers that soak/programs.test.ts runs. */
 import test from 'ava';
 import { findDifferentPaths, findRepeatedActions, type SeenEvent } from './checker.js';
 

@@ -1,5 +1,4 @@
-/** Tests long polls (field 1000) and durable acknowledgements (field 1001) over raw HTTP. */
-
+/** Tests long polls (field 1000) over raw HTTP while the master shuts down. */
 import test from 'ava';
 import { decode } from '../../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';

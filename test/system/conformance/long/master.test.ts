@@ -1,5 +1,4 @@
-/** Tests the replies of the master and the followers of a three-replica store, over raw HTTP. */
-
+/** Tests a change of the master of a three-replica store, over raw HTTP. */
 import test from 'ava';
 import { decode } from '../../../../src/ts/protocol/messages.js';
 import { until } from '../../../support/waiting.js';

@@ -1,4 +1,4 @@
-// Checks phxqueue-client. The quick tests unpack its tarball by hand, so they need no registry.
+/** Installs the tarball of phxqueue-client and lints both packages. These tests need a registry. */
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

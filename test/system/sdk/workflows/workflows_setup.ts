@@ -6,9 +6,12 @@ import { newName, open, SETTINGS } from '../../../sdk/client/fixture.js';
 import { sharedServer } from '../../../support/processes.js';
 import { TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
 
+/** Lets a call take as long as the test. */
 export const PATIENT = { timeoutMs: TEST_TIMEOUT_MS };
+/** The node that the tests of a file share. */
 export const url = await sharedServer();
 
+/** Creates a queue for workflows and one for their children. */
 export async function setUp(t: ExecutionContext, settings: object = {}, through = url) {
   const client = await open(t, through);
   const queue = await client.createQueue<number>(newName(), { keepResults: true, ...SETTINGS, ...settings });
@@ -20,6 +23,7 @@ export async function setUp(t: ExecutionContext, settings: object = {}, through 
   return { client, queue, children, id, status, waitsAt, wake, result: () => queue.result(id, PATIENT) };
 }
 
+/** Waits for a message, and fails if none arrives. */
 export async function receiveOne(queue: Queue<number>, leaseMs?: number): Promise<Message<number>> {
   const [message] = await queue.receive({ leaseMs, waitMs: TEST_TIMEOUT_MS / 2 });
   assert(message !== undefined, 'a message is ready');

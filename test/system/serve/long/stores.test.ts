@@ -1,13 +1,21 @@
 /** One cluster of two stores with one node each. The tests build on each other. */
 import { readdir, rename, rm } from 'node:fs/promises';
 import test from 'ava';
+import { startJoining } from '../../../../harness/serve_stores.js';
 import type { ClusterJson } from '../../../../src/ts/gateway/cluster/schemas.js';
 import { connect } from '../../../../src/ts/sdk/client.js';
 import { Orders, request } from '../../../serve/fixture.js';
-import { cli, keyOfIndex, place } from '../../../serve/stores_fixture.js';
+import { cli, keyOfIndex, place, untilStores } from '../../../serve/stores_fixture.js';
 import { like } from '../../../support/like.js';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
 import { cluster, first, healthAt, metricsOf, STORES, second } from '../stores_setup.js';
+
+test.serial.before(async () => {
+  await cli(first, 'cluster', 'stores', 'add', second.address).succeeded();
+  await startJoining(second, first).ready();
+  for (const node of [first, second]) await untilStores([node], [1, 2]);
+  await place(first, 'named', { partitions: 2, stores: [2] });
+});
 
 test.serial('a failed store stops only its own partitions, and an empty folder does not replace it', async (t) => {
   const orders = await Orders.create({ nodes: [first] }, 'kept', { stores: [1, 2] });
@@ -55,13 +63,12 @@ test.serial('a failed store stops only its own partitions, and an empty folder d
 test.serial('a store is removed only without partitions, and its node then stops for good', async (t) => {
   await t.throwsAsync(request([second], 'DELETE', `${STORES}/2`), {
     code: 'conflict',
-    message: /partitions of failing, kept, named, orders, split, weighted:/,
+    message: /partitions of kept, named, split:/,
   });
   await t.throwsAsync(request([second], 'DELETE', `${STORES}/1`), { code: 'conflict', message: /holds the catalog/ });
   // The first node has this queue's entry in its cache, and does not see its deletion.
   await request([first], 'POST', '/v1/queues/named/messages', { messages: [{ body: 'old' }] });
-  for (const queue of ['failing', 'kept', 'named', 'orders', 'split', 'weighted'])
-    await request([second], 'DELETE', `/v1/queues/${queue}`);
+  for (const queue of ['kept', 'named', 'split']) await request([second], 'DELETE', `/v1/queues/${queue}`);
   t.deepEqual(await place(second, 'named', { stores: [1] }), [1]);
 
   await cli(first, 'cluster', 'stores', 'remove', '2').succeeded();

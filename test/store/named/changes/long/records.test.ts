@@ -1,5 +1,4 @@
-/** Delivers a late copy of each administrative request to a store in virtual time. */
-
+/** Exceeds the limit on the records of administrative requests, on a store in virtual time. */
 import test from 'ava';
 import { CHANGE_RECORDS_MAX } from '../../../../../src/ts/store/named/replicated/changes/records.js';
 import { like } from '../../../../support/like.js';

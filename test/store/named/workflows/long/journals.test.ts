@@ -1,5 +1,4 @@
-/** Steps, sleeps and signals, together with everything else that can happen to a message. */
-
+/** The journal of a workflow whose queue has a dead-letter queue. */
 import test from 'ava';
 import { HOUR_MS, startWorkflows } from '../fixture.js';
 

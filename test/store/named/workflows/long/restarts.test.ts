@@ -1,5 +1,4 @@
-/** Workflows that continue as new, and redrives from a step. */
-
+/** A workflow that continues as new thousands of times does not grow. */
 import test from 'ava';
 import { SIGNAL_IDS_KEPT } from '../../../../../src/ts/protocol/queues/limits.js';
 import { assertSteadyState } from '../restarts_setup.js';

@@ -1,5 +1,4 @@
-// Runs the shell sessions of docs/guide/cli.md against `phxqueue serve`.
-
+/** Runs the benchmarks of docs/guide/cli.md against `phxqueue serve`. */
 import test from 'ava';
 import { startServer } from '../../../../../src/ts/testing.js';
 import { runScript } from '../../../guide/programs.js';

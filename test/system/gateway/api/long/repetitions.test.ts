@@ -1,4 +1,4 @@
-/** Repeats every request that changes something: at once, after later changes, after a failover, and on a new queue. */
+/** Repeats changes of a group and of the whole cluster on real nodes: at once, after a reversal, and after a crash. */
 import { randomUUID } from 'node:crypto';
 import test from 'ava';
 import { addStore, startFirstNode } from '../../../../../harness/serve_stores.js';

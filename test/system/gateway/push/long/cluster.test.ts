@@ -1,4 +1,4 @@
-/** Push delivery with API keys, several gateways, restores and failing nodes. */
+/** Push delivery with restores, slow requests and failing nodes. */
 import { join } from 'node:path';
 import test from 'ava';
 import type { ServeProcess } from '../../../../../harness/serve_cluster.js';

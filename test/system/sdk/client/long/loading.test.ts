@@ -1,4 +1,4 @@
-// Loads the package by name in each way that applications do. Every case runs in a process of its own.
+/** Runs `startServer` under imitations of Yarn's runtime. Every case starts a new process. */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

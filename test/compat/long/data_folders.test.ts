@@ -1,2 +1,0 @@
-/** Both log engines open the data folders that release 0.1.0 wrote, without losing anything. */
-
