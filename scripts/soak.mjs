@@ -28,7 +28,7 @@ if (wanted.length === 0) refuse('these tests search nothing. They run with: npm 
 
 if (!values['no-build']) await installAndBuild();
 const python_missing = installPython();
-if (python_missing !== null) console.log(`skipped the tests of the Python client: ${python_missing}`);
+if (python_missing !== null) console.log(`skipped the tests that start Python: ${python_missing}`);
 const end_ms = Date.now() + 60_000 * Number(values.minutes ?? Number.POSITIVE_INFINITY);
 const options = { env: await environmentOf('soak'), silence_ms: 60 * 60_000 };
 const progress = loadProgress();
@@ -64,10 +64,12 @@ function unfinished(names) {
   return names.filter((name) => !progress.finished.includes(name));
 }
 
-/** Results hold for the code that produced them, so another commit or an edit of a tracked file starts afresh. */
+/** Results hold for the code that produced them, so another commit, an edit or a chosen seed starts afresh. */
 function loadProgress() {
   const git = (...args) => spawnSync('git', args, { cwd: ROOT, maxBuffer: 2 ** 30 }).stdout ?? '';
-  const code = createHash('sha256').update(git('rev-parse', 'HEAD')).update(git('diff', 'HEAD')).digest('hex');
+  const settings = Object.entries(process.env).filter(([name]) => name.startsWith('PHXQUEUE_TEST_'));
+  const inputs = [git('rev-parse', 'HEAD'), git('diff', 'HEAD'), ...settings.sort()];
+  const code = createHash('sha256').update(inputs.join()).digest('hex');
   const saved = existsSync(PROGRESS_FILE) && !values.restart ? JSON.parse(readFileSync(PROGRESS_FILE, 'utf8')) : {};
   return saved.code === code ? saved : { code, finished: [], titles: {}, passed: 0, skipped: 0, failures: [] };
 }

@@ -26,6 +26,7 @@ const parts = values.part ?? (values.full || !is_whole ? PARTS : ['quick']);
 if (!names.some((name) => parts.includes(partOf(name)))) {
   refuse(`these tests belong to the part ${partOf(names[0])}. The soak runs with: npm run soak`);
 }
+if (!is_whole && names.some((name) => partOf(name) === 'soak')) console.log('The files in soak/ need: npm run soak');
 
 if (!values['no-build']) await installAndBuild();
 const build_s = process.uptime();

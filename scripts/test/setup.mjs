@@ -17,13 +17,12 @@ export async function installAndBuild() {
   await pip;
 }
 
-/** The environment of a part's tests. Those of `long` and `soak` start the programs as they are shipped. */
+/** The environment of a part's tests. Those of `long` and `soak` use the log and the programs as they are shipped. */
 export async function environmentOf(part) {
-  const env = { ...process.env };
+  const env = { ...process.env, PHXQUEUE_TEST_SOAK: part === 'soak' ? '1' : '0' };
   // Many container images set this variable. Each Python process would then compile its packages again.
   delete env.PYTHONDONTWRITEBYTECODE;
-  if (part === 'soak') return { ...env, PHXQUEUE_TEST_SOAK: '1' };
-  if (part === 'long') return env;
+  if (part === 'long' || part === 'soak') return { ...env, PHXQUEUE_TEST_REAL_LOG: '1' };
   // Node.js parses these certificates at every start, for 0.2 s. The long tests need them for the package registries.
   delete env.NODE_EXTRA_CA_CERTS;
   const { buildBundles } = await import('./bundles.mjs');

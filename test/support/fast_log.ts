@@ -5,16 +5,17 @@ import type { LogFile } from '../../src/ts/wal/files.js';
 import { NodeFiles } from '../../src/ts/wal/node_files.js';
 import { openLog } from '../../src/ts/wal/open.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
-import { IS_SOAK } from './tiers.js';
 
+/** The long tests and the soak use the log as it is shipped. */
+const HAS_REAL_LOG = process.env['PHXQUEUE_TEST_REAL_LOG'] === '1';
 const ZEROS = Buffer.alloc(2 ** 20);
 
 /**
- * Like `openLog`, but outside the soak the portable engine gets sparse segments and skips its syncs. The files have the
+ * Like `openLog`, but by default the portable engine gets sparse segments and skips its syncs. The files have the
  * same contents, and only a power cut would show the difference. A real log first writes and syncs 64 MiB of zeros.
  */
 export const openFastLog: typeof openLog = ({ engine, ...options }) =>
-  engine === 'portable' && !IS_SOAK
+  engine === 'portable' && !HAS_REAL_LOG
     ? openPortable(options, { files: new FastFiles() })
     : openLog({ engine, ...options });
 

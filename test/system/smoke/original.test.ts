@@ -4,8 +4,8 @@ import { join, resolve } from 'node:path';
 import test from 'ava';
 import { freePorts } from '../../../harness/free_ports.js';
 import { scratchFolder } from '../../support/folders.js';
+import { Run } from '../../support/processes.js';
 import { until } from '../../support/waiting.js';
-import { shell } from '../deploy/fixture.js';
 
 const PAGE = readFileSync('docs/from-files/README.md', 'utf8');
 const PORT = /(?<=port\W+)\d{4}\b/gi;
@@ -36,7 +36,7 @@ async function copyCheckout(cwd: string) {
 test('three stores and three consumers from etc/ deliver the item of the echo program, and stop', async (t) => {
   const cwd = scratchFolder(t);
   const portFor = await copyCheckout(cwd);
-  const run = (script: string) => shell(script, { cwd });
+  const run = (script: string) => new Run('sh', ['-ec', script], { cwd }).succeeded();
   const succeeds = (script: string) => run(script).then(Boolean, () => false);
   t.teardown(() => succeeds('kill -9 $(cat log/*/*.pid)').then(() => undefined));
 
