@@ -20,8 +20,25 @@ async function run(cwd: string, command: string, ...args: string[]): Promise<voi
   await promisify(execFile)(command, args, { cwd, maxBuffer: OUTPUT_BYTES_MAX });
 }
 
+/** The version of an earlier release. */
+export type Version = keyof typeof RELEASES;
+
+async function requireCommit(version: Version, advice: string): Promise<void> {
+  const { commit } = RELEASES[version];
+  await run(CURRENT, 'git', 'cat-file', '-e', `${commit}^{commit}`).catch((cause: unknown) => {
+    throw new Error(`commit ${commit} (release ${version}) is not in this clone's history; ${advice}`, { cause });
+  });
+}
+
+/** Writes the source files of a release into an existing folder. */
+export async function extractRelease(version: Version, folder: string): Promise<void> {
+  await requireCommit(version, 'run "git fetch --unshallow"');
+  await run(CURRENT, 'git', 'archive', '--output', join(folder, 'source.tar'), RELEASES[version].commit);
+  await run(folder, 'tar', '-xf', 'source.tar');
+}
+
 /** The folder of a built release. The first call builds it under target/releases, and later calls reuse it. */
-export async function releaseBuild(version: keyof typeof RELEASES): Promise<string> {
+export async function releaseBuild(version: Version): Promise<string> {
   const { commit, variable } = RELEASES[version];
   const given = process.env[variable];
   if (given) {
@@ -31,16 +48,12 @@ export async function releaseBuild(version: keyof typeof RELEASES): Promise<stri
   // Inside node_modules, the compiler could not write the release's type declarations.
   const folder = join(CURRENT, 'target', 'releases', commit);
   if (existsSync(folder)) return folder;
-  await run(CURRENT, 'git', 'cat-file', '-e', `${commit}^{commit}`).catch((cause: unknown) => {
-    const advice = `run "git fetch --unshallow", or set ${variable} to a built checkout of that commit`;
-    throw new Error(`commit ${commit} (release ${version}) is not in this clone's history; ${advice}`, { cause });
-  });
+  await requireCommit(version, `run "git fetch --unshallow", or set ${variable} to a built checkout of that commit`);
   await mkdir(dirname(folder), { recursive: true });
   // Several test files may build the same release at once. The first one that finishes provides it.
   const own = await mkdtemp(`${folder}-`);
   try {
-    await run(CURRENT, 'git', 'archive', '--output', join(own, 'source.tar'), commit);
-    await run(own, 'tar', '-xf', 'source.tar');
+    await extractRelease(version, own);
     // The release's build script installs its own locked dependencies.
     await run(own, process.execPath, join('scripts', 'build.mjs'));
     await rename(own, folder);

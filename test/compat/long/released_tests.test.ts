@@ -1,0 +1,31 @@
+/** A program written against a release keeps working: the previous release's own tests pass with the current build. */
+import test from 'ava';
+import { POSTGRES } from '../../../harness/postgres.js';
+import { HAS_PYTHON } from '../../../harness/python.js';
+import { scratchFolder } from '../../support/folders.js';
+import { createOverlay } from '../released_tests/overlay.js';
+import { type Runner, runAva, runPytest } from '../released_tests/runners.js';
+import { CLI, INBOX, PREVIOUS, PYTHON_CLIENT, SDK, type Suite } from '../released_tests/suites.js';
+import { countOf, problemsOf } from '../released_tests/verdict.js';
+
+const SUITE_MS_MAX = 45 * 60_000;
+
+function suiteTest(name: string, suite: Suite, run: Runner, missing?: string): void {
+  const title = `${name} passes the tests of release ${PREVIOUS}${missing ? ` (${missing} is not installed)` : ''}`;
+  (missing ? test.serial.skip : test.serial)(title, async (t) => {
+    t.timeout(SUITE_MS_MAX);
+    const root = scratchFolder(t);
+    await createOverlay(PREVIOUS, root);
+    const report = await run(root, suite.folders);
+    t.log((['passed', 'failed', 'skipped'] as const).map((kind) => `${countOf(report, kind)} ${kind}`).join(', '));
+    const problems = problemsOf(report, suite);
+    t.is(problems.length, 0, [...problems, 'The lists are in test/compat/released_tests/suites.ts.'].join('\n\n'));
+  });
+}
+
+const missing_postgres = POSTGRES === undefined ? 'PostgreSQL' : undefined;
+
+suiteTest('the SDK', SDK, runAva);
+suiteTest('the inbox', INBOX, runAva, missing_postgres);
+suiteTest('the Python client', PYTHON_CLIENT, runPytest, HAS_PYTHON ? missing_postgres : 'Python');
+suiteTest('the command line', CLI, runAva);

@@ -1,0 +1,37 @@
+/** Lays the tests of a release over the current build. */
+import { cpSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
+import { build } from 'esbuild';
+import { CURRENT } from '../deployment.js';
+import { extractRelease, type Version } from '../release_build.js';
+
+/** What an upgrade replaces. The guides and examples remain those of the release, because they are its programs. */
+const PRODUCT = ['package.json', 'bin', 'src', 'dist/src', 'native', 'proto', 'clients/python/src'];
+const PROGRAMS = ['test', 'harness', 'examples', 'demo', 'bench'];
+
+/** Lists the matching files below some folders of `root`, by their paths in `root`. */
+export function filesIn(root: string, folders: readonly string[], pattern: RegExp): string[] {
+  const list = (folder: string) => readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' });
+  const paths = folders.flatMap((folder) => list(folder).map((path) => join(folder, path)));
+  return paths.filter((path) => pattern.test(path)).sort();
+}
+
+/** Fills an empty folder with a checkout of the release in which the product is the current one. */
+export async function createOverlay(version: Version, root: string): Promise<void> {
+  await extractRelease(version, root);
+  for (const path of PRODUCT) {
+    rmSync(join(root, path), { recursive: true, force: true });
+    // Node.js resolves links, so a linked module would not be where the tests expect it.
+    cpSync(join(CURRENT, path), join(root, path), { recursive: true });
+  }
+  for (const path of ['node_modules', '.venv']) symlinkSync(join(CURRENT, path), join(root, path));
+  // The types are not checked, because the tests also use private ones.
+  await build({
+    absWorkingDir: root,
+    entryPoints: filesIn(root, PROGRAMS, /(?<!\.d)\.ts$/),
+    outbase: '.',
+    outdir: 'dist',
+    target: 'node20',
+    logLevel: 'silent',
+  });
+}

@@ -1,0 +1,56 @@
+/**
+ * The previous release's suites, and their tests that are expected to fail. Update this file after each release.
+ *
+ * A failure belongs in `corrected` only if the release's result was wrong, and in `private_names` only if no program
+ * could notice the change through public names. Any other failure is a bug in the current build.
+ */
+import type { Version } from '../release_build.js';
+import type { Expected } from './verdict.js';
+
+/** Some tests of the release. */
+export interface Suite extends Expected {
+  /** The folders of the tests, as they were in the release. */
+  readonly folders: readonly string[];
+}
+
+/** The release whose tests run. It skips those that its own `npm test` skipped. */
+export const PREVIOUS: Version = '0.5.0';
+
+/** The tests of the TypeScript SDK. */
+export const SDK: Suite = {
+  folders: ['test/sdk'],
+  passed_min: 800,
+  corrected: {},
+  private_names: {},
+};
+
+/** The tests of `phxqueue/postgres`. */
+export const INBOX: Suite = {
+  folders: ['test/postgres'],
+  passed_min: 16,
+  corrected: {},
+  private_names: {},
+};
+
+/** The tests of the Python client and its Django app. */
+export const PYTHON_CLIENT: Suite = {
+  folders: ['clients/python/tests'],
+  passed_min: 850,
+  corrected: {},
+  private_names: {
+    'clients/python/tests/test_workflow_failures.py: test_the_status_names_the_step_in_which_a_handler_has_timed_out[blocking]':
+      'message._lease.timer._on_timeout',
+    'clients/python/tests/test_workflow_failures.py: test_the_status_names_the_step_in_which_a_handler_has_timed_out[asyncio]':
+      'message._lease.timer._on_timeout',
+    'clients/python/tests/test_workflow_order.py: test_no_task_gets_a_value_after_the_worker_has_given_up_its_handler':
+      'message._lease.timer._on_timeout',
+  },
+};
+
+/** The tests of the command `phxqueue`. */
+export const CLI: Suite = {
+  folders: ['test/cli/phxqueue'],
+  passed_min: 48,
+  corrected: {},
+  private_names: {},
+};
