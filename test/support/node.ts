@@ -1,13 +1,14 @@
-/** The setup with a node of `phxqueue serve` in the test's own process. */
+/** A single node of `phxqueue serve` for the tests of a file, in their process or in its own. */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
 import { startNode } from '../../src/ts/serve/node.js';
+import { startServer } from '../../src/ts/testing.js';
 
 /**
  * Starts one node for all tests of a file, and resolves to its URL. A test that blocks the event loop or fakes timers
- * would stop this node too, so it needs `sharedServer` of processes.ts.
+ * would stop this node too, so it needs `sharedServer`.
  */
 export async function nodeInProcess(): Promise<string> {
   const data = await mkdtemp(join(tmpdir(), 'phxqueue-'));
@@ -18,4 +19,11 @@ export async function nodeInProcess(): Promise<string> {
     await rm(data, { recursive: true });
   });
   return node.url;
+}
+
+/** Starts a node in a child process for all tests of a file, and resolves to its URL. */
+export async function sharedServer(): Promise<string> {
+  const { url, stop } = await startServer();
+  test.after.always(stop);
+  return url;
 }

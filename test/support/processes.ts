@@ -1,11 +1,9 @@
-/** The setup with real processes: programs, single nodes and clusters. */
+/** The setup with real processes: programs and clusters. Programs outside AVA use it too. */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { resolve } from 'node:path';
 import type { ExecutionContext } from 'ava';
-import test from 'ava';
 import { ServeCluster, type ServeClusterOptions } from '../../harness/serve_cluster.js';
-import { startServer } from '../../src/ts/testing.js';
 
 export const PHXQUEUE = resolve('bin/phxqueue');
 
@@ -80,11 +78,4 @@ export async function startCluster(t: ExecutionContext, options: ServeClusterOpt
   const cluster = await ServeCluster.start(options);
   t.teardown(() => cluster.close());
   return cluster;
-}
-
-/** Starts the file's server, and returns its URL. */
-export async function sharedServer(): Promise<string> {
-  const { url, stop } = await startServer();
-  test.after.always(stop);
-  return url;
 }

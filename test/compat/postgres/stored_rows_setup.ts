@@ -7,7 +7,7 @@ import * as postgres from '../../../src/ts/postgres.js';
 import { assertNumbers, newDatabase, openPool, untilRelayed } from '../../postgres/fixture.js';
 import { newName, readyBodies, SETTINGS } from '../../sdk/client/fixture.js';
 import { like } from '../../support/like.js';
-import { sharedServer } from '../../support/processes.js';
+import { sharedServer } from '../../support/node.js';
 import { assertEventually, TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { Api } from '../serve/released_cluster.js';
 import { loadRows, PREFIX, postgresFiles, type RecordedRows } from './recorded_rows.js';

@@ -9,7 +9,7 @@ const RECORD_BYTES = 40;
 /** A smaller command would make the move of a partition's state take thousands of steps. */
 const MOVE_BYTES = 1_500;
 
-/** Earlier seeds of the queue simulators keep the usual limits, because mutants and quick tests name them. */
+/** Earlier seeds of the queue simulators keep the usual limits, because quick tests name them. */
 export const FIRST_SMALL_SEED = 41;
 
 /** Gives each limit the value that `count` returns. No limit rises above its usual value. */

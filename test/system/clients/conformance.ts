@@ -3,7 +3,7 @@ import test from 'ava';
 import { HAS_PYTHON, PYTHON } from '../../../harness/python.js';
 import { connect } from '../../../src/ts/client.js';
 import { lanes } from '../../support/lanes.js';
-import { sharedServer } from '../../support/processes.js';
+import { sharedServer } from '../../support/node.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { Driver } from './driver.js';
 import { type Case, readCases, runCase } from './runner.js';

@@ -4,7 +4,8 @@ import { dirname, join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { PYTHON } from '../../../harness/python.js';
 import { scratchFolder } from '../../support/folders.js';
-import { PHXQUEUE, Run, sharedServer } from '../../support/processes.js';
+import { sharedServer } from '../../support/node.js';
+import { PHXQUEUE, Run } from '../../support/processes.js';
 
 /** The guide to the pool. */
 export const PAGE = 'docs/guide/python-worker.md';

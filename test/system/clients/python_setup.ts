@@ -4,7 +4,8 @@ import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { PYTHON } from '../../../harness/python.js';
 import { scratchFolder } from '../../support/folders.js';
-import { Run, sharedServer } from '../../support/processes.js';
+import { sharedServer } from '../../support/node.js';
+import { Run } from '../../support/processes.js';
 import { pythonBlocksOf } from '../guide/snippets.js';
 
 /** The node that the tests of a file share. */

@@ -25,7 +25,7 @@ export const OWN_TESTS: Readonly<Record<string, OwnTests>> = {
   'docs/guide/python.md': { blocks: 'sh python python python python', tests: ['test/system/clients/python.test.ts'] },
   'docs/guide/python-worker.md': {
     blocks: 'python sh sh sh sh yaml',
-    tests: ['test/system/clients/python_pool.test.ts'],
+    tests: ['test/system/clients/python_pool_setup.ts'],
   },
   'docs/guide/python-workflows.md': {
     blocks: 'python python python',

@@ -1,7 +1,7 @@
 /** Runs the guides to the SDK against one server. Their queues must have different names, as on a reader's server. */
 import test from 'ava';
 import { open } from '../../sdk/client/fixture.js';
-import { sharedServer } from '../../support/processes.js';
+import { sharedServer } from '../../support/node.js';
 import { sdkGuides } from './pages.js';
 import { assertProgram, runScript, toExamples } from './programs.js';
 import { codeBlocksOf } from './snippets.js';

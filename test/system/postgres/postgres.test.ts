@@ -1,5 +1,5 @@
 /** The quick tests of the outbox, the inbox and the shop. They are one file, so that they share their two servers. */
-import { sharedServer } from '../../support/processes.js';
+import { sharedServer } from '../../support/node.js';
 import { clusterCases } from './cluster_cases.js';
 import { connectionCases } from './connection_cases.js';
 import { disturbanceCases } from './disturbance_cases.js';

@@ -39,7 +39,7 @@ async function nodeLoad(t: ExecutionContext, urls: string[]): Promise<Load> {
       is_sending = false;
       const counts = await sending;
       const total = counts.reduce((sum, count) => sum + count);
-      await until('all are acknowledged', async () => (await queue.group().info()).acknowledged >= total);
+      await until('all are acknowledged', async () => ((await queue.group().info()).acknowledged ?? 0) >= total);
       t.deepEqual(handled, counts.map(range));
       t.is((await queue.info()).sent, total);
     },

@@ -8,7 +8,7 @@ import test from 'ava';
 import { build } from 'esbuild';
 import { proxy } from '../../../sdk/client/fake_server.js';
 import { newName } from '../../../sdk/client/fixture.js';
-import { sharedServer } from '../../../support/processes.js';
+import { sharedServer } from '../../../support/node.js';
 import { TEST_TIMEOUT_MS } from '../../../support/waiting.js';
 
 const url = await sharedServer();

@@ -10,7 +10,7 @@ import { proxy } from '../../../sdk/client/fake_server.js';
 import { gate, newName, open, range, readyBodies, SETTINGS } from '../../../sdk/client/fixture.js';
 import { scratchFolder } from '../../../support/folders.js';
 import { like } from '../../../support/like.js';
-import { sharedServer } from '../../../support/processes.js';
+import { sharedServer } from '../../../support/node.js';
 import { until } from '../../../support/waiting.js';
 
 const FOLDERS = [...(process.env['PATH'] ?? '').split(':'), '/usr/sbin'];

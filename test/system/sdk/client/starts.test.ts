@@ -5,7 +5,7 @@ import type { Message } from '../../../../src/ts/client.js';
 import { fakeServer, problem } from '../../../sdk/client/fake_server.js';
 import { gate, newName, open, SETTINGS } from '../../../sdk/client/fixture.js';
 import { like } from '../../../support/like.js';
-import { sharedServer } from '../../../support/processes.js';
+import { sharedServer } from '../../../support/node.js';
 import { assertEventually, until } from '../../../support/waiting.js';
 
 const url = await sharedServer();

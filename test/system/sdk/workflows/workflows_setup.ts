@@ -3,7 +3,7 @@ import type { ExecutionContext } from 'ava';
 import { assert } from '../../../../src/ts/errors.js';
 import type { Message, Queue } from '../../../../src/ts/index.js';
 import { newName, open, SETTINGS } from '../../../sdk/client/fixture.js';
-import { sharedServer } from '../../../support/processes.js';
+import { sharedServer } from '../../../support/node.js';
 import { TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
 
 /** Lets a call take as long as the test. */

@@ -5,7 +5,7 @@ import test, { type ExecutionContext } from 'ava';
 import { HAS_PYTHON, PYTHON } from '../../../../../harness/python.js';
 import type * as Testing from '../../../../../src/ts/testing.js';
 import { releaseBuild } from '../../../../compat/release_build.js';
-import { sharedServer } from '../../../../support/processes.js';
+import { sharedServer } from '../../../../support/node.js';
 import { SEED } from '../../../../support/seeded.js';
 import { TEST_TIMEOUT_MS } from '../../../../support/waiting.js';
 import { type Report, runCampaign } from '../campaign.js';

@@ -5,7 +5,8 @@ import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
 import { all, newName, open, range, SETTINGS } from '../../../../sdk/client/fixture.js';
 import { scratchFolder } from '../../../../support/folders.js';
-import { Run, sharedServer } from '../../../../support/processes.js';
+import { sharedServer } from '../../../../support/node.js';
+import { Run } from '../../../../support/processes.js';
 import { until } from '../../../../support/waiting.js';
 import type { Job } from '../worker_program.js';
 
