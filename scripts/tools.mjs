@@ -1,4 +1,4 @@
-// Installs the toolchains and runtimes that only releases and the full tier of tests need, each once, into target/tools.
+// Installs the toolchains and runtimes that only releases and the long tests need, each once, into target/tools.
 // `node scripts/tools.mjs NAME` prints the tool's folder, or nothing if its installer is not on the PATH.
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -216,7 +216,7 @@ test('a join that has timed out lists the same children later', async (t) => {
   await waitsAt('all');
   await (await receiveOne(children)).ack({ result: 2 });
   t.deepEqual(await result(), ['true 1', 'false 2']);
-  like(t, (await status())?.steps, [{ value: 2 }, { value: { timedOut: true } }]);
+  like(t, (await status())?.steps, [{ value: 2 }, { value: { timedOut: true } }, { value: { timedOut: false } }]);
 });
 
 test('a woken parent goes before the messages that were sent after it', async (t) => {
