@@ -56,3 +56,7 @@ def run_async(url, queue, use):
             return await asyncio.wait_for(use(client.queue(queue.name)), TIMEOUT_S)
 
     return asyncio.run(main())
+
+
+def attempts_of(queue, sent, state="settled"):
+    return [until_state(queue, each, state)["attempts"] for each in sent]

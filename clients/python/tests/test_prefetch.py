@@ -6,7 +6,7 @@ import json
 import threading
 
 import pytest
-from support import TIMEOUT_MS, TIMEOUT_S, run_async, status, until, until_state
+from support import TIMEOUT_MS, TIMEOUT_S, attempts_of, run_async, status, until, until_state
 
 import phxqueue
 from phxqueue import _lease, _prefetch
@@ -46,10 +46,6 @@ def gate():
 
 def send(queue, count, **options):
     return queue.send_batch({"body": body, **options} for body in range(count))
-
-
-def attempts_of(queue, sent, state="settled"):
-    return [until_state(queue, each, state)["attempts"] for each in sent]
 
 
 def until_waiting(worker, count):
@@ -199,19 +195,6 @@ def test_a_bad_prefetch_is_refused(queue, value):
 def test_a_batch_has_no_prefetch(queue):
     with pytest.raises(phxqueue.PhxQueueError, match="prefetch does not apply to batches"):
         queue.work_batch(print, prefetch=1)
-
-
-@pytest.mark.parametrize("body", ["crash", "hold the GIL until the gate opens"])
-def test_the_pool_releases_the_waiting_messages_of_a_process_that_crashes_or_freezes(pools, body):
-    queue = pools.blocking
-    queue.update(max_attempts=3)
-    first, *others = queue.send_batch({"body": each} for each in (body, 1, 2))
-    pools.start("--prefetch=5", f"--queue={queue.name}")
-    until(lambda: pools.events("start", first))
-    queue.work(lambda _: None)
-    assert attempts_of(queue, others) == [1, 1]
-    pools.open_gate()
-    assert body == "crash" or (attempts_of(queue, [first]), pools.stop(), len(pools.events("start"))) == ([1], 0, 1)
 
 
 def test_a_process_accepts_the_options_of_a_parent_that_knows_no_prefetch():
