@@ -20,7 +20,7 @@ function describeEnd(name: string, { status, stdout, stderr }: Run): string {
 async function runAvaFile(root: string, file: string, env: NodeJS.ProcessEnv): Promise<Report> {
   const args = [join(root, 'node_modules/.bin/ava'), '--tap', join('dist', file.replace(/ts$/, 'js'))];
   const run = await new Run(process.execPath, args, { cwd: root, env }).ended();
-  const entries = run.stdout.matchAll(/^(not )?ok \d+ - (.*?)( # (?:SKIP|TODO))?$((?:\n(?:[ #].*)?$)*)/gm);
+  const entries = run.stdout.matchAll(/^(not )?ok \d+ - (.*?)( # SKIP)?$((?:\n(?:[ #].*)?$)*)/gm);
   const results = [...entries].map(([, not, title, skip, details = '']): Result => {
     const outcome = not ? 'failed' : 'passed';
     return { test: `${file}: ${title}`, outcome: skip ? 'skipped' : outcome, details };
