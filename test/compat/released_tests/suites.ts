@@ -27,7 +27,7 @@ export const SDK: Suite = {
 /** The tests of `phxqueue/postgres`. */
 export const INBOX: Suite = {
   folders: ['test/postgres'],
-  passed_min: 16,
+  passed_min: 160,
   corrected: {},
   private_names: {},
 };
