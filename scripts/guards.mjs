@@ -7,13 +7,12 @@ import { fileURLToPath } from 'node:url';
 import { Command } from 'commander';
 import { installPython, PYTHON } from './python.mjs';
 import { collectCoverage, guardsOf } from './test/coverage.mjs';
-import { partOf, testNames } from './test/parts.mjs';
+import { CI_PARTS, compiledPath, partOf, testNames } from './test/parts.mjs';
 import { runFiles } from './test/pool.mjs';
 
 const FOLDERS = ['store/named', 'paxos', 'gateway', 'sdk', 'postgres'];
 /** The name under which `--tests` selects the Python client's tests, which start nodes too. */
 const PYTEST = 'pytest';
-const CI_PARTS = ['quick', 'system'];
 const TEXT_MAX = 160;
 
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -72,7 +71,7 @@ function printGuards(folder) {
 async function runTests(env) {
   // As in `npm test`, this saves 0.2 s at each start.
   delete env.NODE_EXTRA_CA_CERTS;
-  const files = tests.filter((name) => name !== PYTEST).map((name) => join(root, 'dist', 'test', `${name}.test.js`));
+  const files = tests.filter((name) => name !== PYTEST).map(compiledPath);
   const { passed, failures } = await runFiles(files, { env, silence_ms: 10 * 60_000, print: console.error });
   let failed = failures.length;
   if (tests.includes(PYTEST)) failed += await pytest(env);

@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from '
 import { dirname, join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { installPython } from './python.mjs';
-import { compiledPath, partOf, ROOT, testNames, testNamesIn } from './test/parts.mjs';
+import { CI_PARTS, compiledPath, partOf, ROOT, testNames, testNamesIn } from './test/parts.mjs';
 import { runFiles } from './test/pool.mjs';
 import { cargo } from './test/programs.mjs';
 import { environmentOf, installAndBuild } from './test/setup.mjs';
@@ -22,7 +22,7 @@ const { values, positionals: paths } = readArguments();
 const all = paths.length === 0 ? testNames() : testNamesIn(paths);
 const searches = all.filter((name) => partOf(name) === 'soak');
 // These files also run elsewhere. Here they draw random seeds, try more cases, and use the shipped log and programs.
-const ordinary = all.filter((name) => ['quick', 'system'].includes(partOf(name)));
+const ordinary = all.filter((name) => CI_PARTS.includes(partOf(name)));
 const wanted = [...ordinary, ...searches, ...(paths.length === 0 ? [RUST] : [])];
 if (wanted.length === 0) refuse('these tests search nothing. They run with: npm run test:full');
 

@@ -6,8 +6,11 @@ import { fileURLToPath } from 'node:url';
 /** The root of the checkout. */
 export const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 
-/** The parts of `npm run test:full`. `npm test` runs the first, and CI the first two. */
-export const PARTS = ['quick', 'system', 'long'];
+/** The parts that CI runs. `npm test` runs the first. */
+export const CI_PARTS = ['quick', 'system'];
+
+/** The parts of `npm run test:full`. */
+export const PARTS = [...CI_PARTS, 'long'];
 
 /** Returns one of `PARTS`, or `soak`, for a path within a folder of tests. */
 export function partOf(path) {

@@ -50,7 +50,7 @@ const OF_MOVES: readonly Bug[] = [
     /a step of an earlier epoch/],
   ['a serving copy is dropped', APPLY, '!placements.isSuspended(partition)', 'false',
     /a serving copy is never dropped/],
-  ['a copy gives way to an older one', APPLY, 'moved_to.epoch <= placements.ensure(id).epoch', 'false',
+  ['an older copy replaces a newer one', APPLY, 'moved_to.epoch <= placements.ensure(id).epoch', 'false',
     /a step of an earlier epoch/],
   ['a running target is removed', 'serve/stores.js', '&& is_down', '',
     /can be removed only after the switch/],
