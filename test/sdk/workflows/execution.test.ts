@@ -68,6 +68,10 @@ check(
     for (const name of ['pay', 'ship']) await step.run(name, slow).catch(slow);
   },
 );
+check('a handler that returns at once gets the same error for it', 'dead', /lacks its await/, async ({ step }) => {
+  void step.waitFor('approved');
+  await step.run('pay', slow).catch(() => undefined);
+});
 check('a wait without await does not hide the error of its handler', 'nack', /declined/, ({ step }) => {
   void step.sleep('nap', 1);
   return fail();

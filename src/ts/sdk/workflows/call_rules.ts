@@ -144,7 +144,7 @@ export class CallRules {
   /** Returns the error of a handler that has ended before one of its waits. It may leave a child that has lost a race. */
   findSkipped(pending: readonly Call[], end: End): Problem | undefined {
     const wait = this.#skipped_wait ?? pending.find(({ kind, promise }) => kind === 'invoke' && !promise.is_awaited);
-    return wait && { error: skippedWaitError(wait, end) };
+    return wait && { error: this.#missing_await ?? skippedWaitError(wait, end) };
   }
 
   /** Notes that the handler's return leads to an ack. */
