@@ -3,8 +3,8 @@ import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { parseArgs } from 'node:util';
 import { installPython } from './python.mjs';
+import { readArguments } from './test/arguments.mjs';
 import { CI_PARTS, compiledPath, partOf, ROOT, testNames, testNamesIn } from './test/parts.mjs';
 import { runFiles } from './test/pool.mjs';
 import { cargo } from './test/programs.mjs';
@@ -18,7 +18,8 @@ const RUST = 'the Rust tests';
 const FILES_PER_STEP = 12;
 const STEP_MS = 60_000;
 
-const { values, positionals: paths } = readArguments();
+const { values, paths, refuse } = readArguments(USAGE, OPTIONS);
+if (!(Number(values.minutes ?? 1) > 0)) refuse('--minutes must be a positive number');
 const all = paths.length === 0 ? testNames() : testNamesIn(paths);
 const searches = all.filter((name) => partOf(name) === 'soak');
 // These files also run elsewhere. Here they draw random seeds, try more cases, and use the shipped log and programs.
@@ -41,20 +42,6 @@ while (unfinished(wanted).length > 0 && hasTime()) {
   else if (unfinished(wanted).includes(RUST)) record([RUST], await cargo('soak', options.env));
 }
 printSummary();
-
-function readArguments() {
-  try {
-    const parsed = parseArgs({ options: OPTIONS, allowPositionals: true });
-    return Number(parsed.values.minutes ?? 1) > 0 ? parsed : refuse('--minutes must be a positive number');
-  } catch ({ message }) {
-    return refuse(message);
-  }
-}
-
-function refuse(problem) {
-  console.error(`${problem}\n${USAGE}`);
-  process.exit(2);
-}
 
 function hasTime() {
   return Date.now() < end_ms;

@@ -1,8 +1,8 @@
 // `npm test` and `npm run test:full`: installs, builds and runs tests. The last line is `N passed, N failed`.
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { parseArgs } from 'node:util';
 import { installPython } from './python.mjs';
+import { readArguments } from './test/arguments.mjs';
 import { compiledPath, PARTS, partOf, ROOT, testNames, testNamesIn } from './test/parts.mjs';
 import { runFiles } from './test/pool.mjs';
 import { cargo, lint, mypy, pytest } from './test/programs.mjs';
@@ -19,7 +19,8 @@ const OPTIONS = {
 const SDK_TESTS = /^(?:system\/)?sdk\/client\//;
 const SLOWEST_FILES = 20;
 
-const { values, positionals: paths } = readArguments();
+const { values, paths, refuse } = readArguments(USAGE, OPTIONS);
+for (const part of values.part ?? []) if (!PARTS.includes(part)) refuse(`there is no part ${part}`);
 const is_whole = paths.length === 0;
 const names = is_whole ? testNames() : testNamesIn(paths);
 const parts = values.part ?? (values.full || !is_whole ? PARTS : ['quick']);
@@ -35,21 +36,6 @@ if (python_missing !== null) console.log(`skipped ruff, mypy and the tests of th
 const results = [];
 for (const part of parts) await runPart(part);
 printSummary();
-
-function readArguments() {
-  try {
-    const parsed = parseArgs({ options: OPTIONS, allowPositionals: true });
-    const unknown = parsed.values.part?.find((part) => !PARTS.includes(part));
-    return unknown === undefined ? parsed : refuse(`there is no part ${unknown}`);
-  } catch ({ message }) {
-    return refuse(message);
-  }
-}
-
-function refuse(problem) {
-  console.error(`${problem}\n${USAGE}`);
-  process.exit(2);
-}
 
 async function runPart(part) {
   const files = names.filter((name) => partOf(name) === part).map(compiledPath);
