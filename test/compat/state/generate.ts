@@ -3,6 +3,7 @@
  * `node dist/test/compat/state/generate.js RELEASE_FOLDER`. Run `npm run build:ts` in that folder first.
  */
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -31,8 +32,10 @@ assert.ok(release, 'usage: generate.js RELEASE_FOLDER');
 const version = versionOf(release);
 const load = <Module>(path: string): Promise<Module> => import(pathToFileURL(resolve(release, 'dist', path)).href);
 const { StoreStateMachine } = await load<typeof Machine>('src/ts/store/state/state_machine.js');
-const { simulate } = await load<typeof Simulation>('test/sim_queues/pairs/simulation.js');
-const { World } = await load<typeof Worlds>('test/sim_queues/pairs/world.js');
+// The releases up to 0.5.0 have the first layout.
+const pairs = existsSync(resolve(release, 'test/sim_queues')) ? 'test/sim_queues/pairs' : 'test/sim/queues/pairs';
+const { simulate } = await load<typeof Simulation>(`${pairs}/simulation.js`);
+const { World } = await load<typeof Worlds>(`${pairs}/world.js`);
 
 // The simulator neither returns its stores, nor gives a message its own `retry` or a `max_delay_ms`.
 let world: Worlds.World | undefined;

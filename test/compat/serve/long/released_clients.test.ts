@@ -1,4 +1,5 @@
 /** A release's conformance cases pass with its clients on a new node, and with the new clients on its node. */
+import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { build, type Plugin } from 'esbuild';
@@ -15,9 +16,10 @@ import { loadRelease } from '../released_programs.js';
 /** Cases mostly wait, so several run at once. */
 const LANES = 10;
 
-/** The folder of the drivers within a checkout. The releases up to 0.5.0 have no test/system. */
-const driversOf = (release: string): string =>
-  release === CURRENT ? 'test/system/clients/drivers' : 'test/clients/drivers';
+/** The folder of the cases and drivers within a checkout. The releases up to 0.5.0 have no test/system. */
+const suiteOf = (release: string): string =>
+  existsSync(join(release, 'test/system')) ? 'test/system/clients' : 'test/clients';
+const driversOf = (release: string): string => join(suiteOf(release), 'drivers');
 
 /** Returns the command of a driver that uses the client of the release in a folder. */
 type DriverCommand = (t: ExecutionContext, release: string) => Promise<string[]>;
@@ -57,7 +59,7 @@ async function assertConforms(
   const server = { url, client: await open(t, url, { transport: 'http' }) };
   const driver = new Driver(await commandOf(t, released === 'client' ? folder : CURRENT));
   t.teardown(() => driver.stop());
-  const cases = readCases(join(folder, 'test', 'clients', 'cases'));
+  const cases = readCases(join(folder, suiteOf(folder), 'cases'));
   t.true(cases.some(({ title }) => title.startsWith('workflows:')));
   t.log(`${cases.length} cases`);
   const failures: string[] = [];
