@@ -8,7 +8,7 @@ import { readArguments } from './test/arguments.mjs';
 import { CI_PARTS, compiledPath, partOf, ROOT, testNames, testNamesIn } from './test/parts.mjs';
 import { runFiles } from './test/pool.mjs';
 import { cargo } from './test/programs.mjs';
-import { environmentOf, installAndBuild } from './test/setup.mjs';
+import { environmentsOf, installAndBuild } from './test/setup.mjs';
 
 const USAGE = 'usage: npm run soak -- [--minutes LIMIT] [--restart] [--no-build] [FILE or FOLDER in test/ ...]';
 const OPTIONS = { minutes: { type: 'string' }, restart: { type: 'boolean' }, 'no-build': { type: 'boolean' } };
@@ -31,7 +31,7 @@ if (!values['no-build']) await installAndBuild();
 const python_missing = installPython();
 if (python_missing !== null) console.log(`skipped the tests that start Python: ${python_missing}`);
 const end_ms = Date.now() + 60_000 * Number(values.minutes ?? Number.POSITIVE_INFINITY);
-const options = { env: await environmentOf('soak'), silence_ms: 60 * 60_000 };
+const options = { ...(await environmentsOf('soak')), silence_ms: 60 * 60_000 };
 const progress = loadProgress();
 // The searches take turns, so that a short soak tries some of each.
 while (unfinished(wanted).length > 0 && hasTime()) {

@@ -6,7 +6,7 @@ import { readArguments } from './test/arguments.mjs';
 import { compiledPath, PARTS, partOf, ROOT, testNames, testNamesIn } from './test/parts.mjs';
 import { runFiles } from './test/pool.mjs';
 import { cargo, lint, mypy, pytest } from './test/programs.mjs';
-import { environmentOf, installAndBuild } from './test/setup.mjs';
+import { environmentsOf, installAndBuild } from './test/setup.mjs';
 
 const USAGE = `usage: npm test -- [--no-build] [FILE or FOLDER in test/ ...]
        npm run test:full -- [--no-build] [--part ${PARTS.join('|')}] [FILE or FOLDER in test/ ...]`;
@@ -30,6 +30,7 @@ if (!names.some((name) => parts.includes(partOf(name)))) {
 if (!is_whole && names.some((name) => partOf(name) === 'soak')) console.log('The files in soak/ need: npm run soak');
 
 if (!values['no-build']) await installAndBuild();
+if (is_whole && parts.includes('long')) await (await import('../dist/test/compat/release_build.js')).buildReleases();
 const build_s = process.uptime();
 const python_missing = installPython();
 if (python_missing !== null) console.log(`skipped ruff, mypy and the tests of the Python client: ${python_missing}`);
@@ -42,15 +43,16 @@ async function runPart(part) {
   if (files.length === 0) return;
   // The linters go first, because some tests write files into the checkout.
   if (is_whole && part === 'quick') results.push(...(await lint(python_missing === null)));
-  const env = await environmentOf(part);
+  const { env, shipped_env } = await environmentsOf(part);
   const silence_ms = (part === 'long' ? 60 : 10) * 60_000;
   console.log(`\n== TypeScript, ${part}`);
   const other_work = is_whole ? runPythonAndRust(part, env) : undefined;
-  results.push(await runFiles(files, { env, other_work, silence_ms }));
+  results.push(await runFiles(files, { env, shipped_env, other_work, silence_ms }));
   if (is_whole && part === 'long') {
     console.log('\n== The SDK over HTTP');
     const sdk_files = names.filter((name) => SDK_TESTS.test(name)).map(compiledPath);
-    results.push(await runFiles(sdk_files, { env: { ...env, PHXQUEUE_TEST_TRANSPORT: 'http' }, silence_ms }));
+    for (const each of [env, shipped_env]) each.PHXQUEUE_TEST_TRANSPORT = 'http';
+    results.push(await runFiles(sdk_files, { env, shipped_env, silence_ms }));
   }
 }
 

@@ -44,37 +44,44 @@ const NEEDS_OWN_PROCESS = new RegExp(
 /** The comment in a file whose verdict depends on the speed of the machine. */
 const NEEDS_IDLE_MACHINE = /needs an idle machine/;
 
+/** The comment in a file or helper that measures a server, or installs packages. */
+const NEEDS_SHIPPED_PROGRAMS = /needs the shipped programs/;
+
 /**
  * Runs compiled test files and prints each result. Resolves to the counts, the text of each failure, and the time of
  * each file.
  *
  * @param {string[]} files Absolute paths.
- * @param {{env: object, silence_ms: number, other_work?: Promise<unknown>, print?: (text: string) => void}} options A
- *   file fails if it reports nothing for `silence_ms`, unless one of its tests has set a longer timeout. The files that
- *   need an idle machine run one at a time, after all others and after `other_work`.
+ * @param {{env: object, shipped_env?: object, silence_ms: number, other_work?: Promise<unknown>, print?: Function}} options
+ *   A file fails if it reports nothing for `silence_ms`, unless one of its tests has set a longer timeout. The files
+ *   that need an idle machine run one at a time, after all others and after `other_work`. Those that need the shipped
+ *   programs get `shipped_env`.
  * @param {{done_titles?: string[], until_ms?: number}} resumption The tests to leave out, and the time after which no
  *   further serial test starts. The report has the `titles` of the tests that have ended, and counts the `unfinished` ones.
  */
-export async function runFiles(files, { env, silence_ms, other_work, print = console.log }, resumption = {}) {
+export async function runFiles(files, options, resumption = {}) {
+  const { env, shipped_env = env, silence_ms, other_work, print = console.log } = options;
   const report = { passed: 0, skipped: 0, unfinished: 0, titles: [], failures: [], times: [] };
   const jobs = files.map((file) => {
     const sources = [...sourcesOf(file).values()];
-    const is_alone = sources.some((text) => NEEDS_OWN_PROCESS.test(text));
+    const is_shipped = sources.some((text) => NEEDS_SHIPPED_PROGRAMS.test(text));
+    const is_alone = is_shipped || sources.some((text) => NEEDS_OWN_PROCESS.test(text));
     const is_slow = sources.some((text) => /node:child_process|\/harness\/\w+_cluster/.test(text));
     const flags = sources.some((text) => NEEDS_V8_DEFAULTS.test(text)) ? ['--v8-defaults'] : [];
-    return { file, flags, is_alone, is_slow, is_exclusive: NEEDS_IDLE_MACHINE.test(sources[0]) };
+    return { file, flags, is_alone, is_shipped, is_slow, is_exclusive: NEEDS_IDLE_MACHINE.test(sources[0]) };
   });
   // Files that start programs go first, so that short files fill the end of the run.
   jobs.sort((one, other) => other.is_slow - one.is_slow);
   const spare = [];
   const running = new Set();
 
-  async function run({ file, flags, is_alone }) {
+  async function run({ file, flags, is_alone, is_shipped }) {
     const name = relative(TESTS, file).replace(/\.test\.js$/, '');
     const began_ms = performance.now();
     let worker = is_alone ? undefined : spare.pop();
     // A process can also end between two files, if the earlier one has left something behind.
-    if (worker === undefined || worker.has_failed) worker = new Worker(env, flags, report, print);
+    if (worker === undefined || worker.has_failed)
+      worker = new Worker(is_shipped ? shipped_env : env, flags, report, print);
     const rss_bytes = await worker.run({ file, ...resumption }, name, silence_ms);
     report.times.push({ name, time_ms: performance.now() - began_ms });
     if (is_alone || worker.has_failed || rss_bytes > RSS_BYTES_MAX) await worker.end();

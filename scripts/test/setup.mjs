@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from '../build.mjs';
-import { ROOT } from './parts.mjs';
+import { CI_PARTS, ROOT } from './parts.mjs';
 
 /** Installs the packages of both languages, and builds the project. */
 export async function installAndBuild() {
@@ -17,14 +17,19 @@ export async function installAndBuild() {
   await pip;
 }
 
-/** The environment of a part's tests. Those of `long` and `soak` use the log and the programs as they are shipped. */
-export async function environmentOf(part) {
-  const env = { ...process.env, PHXQUEUE_TEST_SOAK: part === 'soak' ? '1' : '0' };
+/**
+ * The environments of a part's tests. With `env`, programs start from bundles, except in the soak. With `shipped_env`,
+ * they start as they are shipped, and can reach the package registries.
+ */
+export async function environmentsOf(part) {
+  const shipped_env = { ...process.env, PHXQUEUE_TEST_SOAK: part === 'soak' ? '1' : '0' };
   // Many container images set this variable. Each Python process would then compile its packages again.
-  delete env.PYTHONDONTWRITEBYTECODE;
-  if (part === 'long' || part === 'soak') return { ...env, PHXQUEUE_TEST_REAL_LOG: '1' };
-  // Node.js parses these certificates at every start, for 0.2 s. The long tests need them for the package registries.
-  delete env.NODE_EXTRA_CA_CERTS;
+  delete shipped_env.PYTHONDONTWRITEBYTECODE;
+  if (!CI_PARTS.includes(part)) shipped_env.PHXQUEUE_TEST_REAL_LOG = '1';
+  if (part === 'soak') return { env: shipped_env, shipped_env };
   const { buildBundles } = await import('./bundles.mjs');
-  return { ...env, NODE_OPTIONS: `${env.NODE_OPTIONS ?? ''} ${await buildBundles()}`.trim() };
+  const env = { ...shipped_env, NODE_OPTIONS: `${process.env.NODE_OPTIONS ?? ''} ${await buildBundles()}`.trim() };
+  // Node.js parses these certificates at every start, for 0.2 s.
+  delete env.NODE_EXTRA_CA_CERTS;
+  return { env, shipped_env };
 }

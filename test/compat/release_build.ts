@@ -37,6 +37,11 @@ export async function extractRelease(version: Version, folder: string): Promise<
   await run(folder, 'tar', '-xf', 'source.tar');
 }
 
+/** Builds every release that is missing, so that no two tests build the same one, and no compiler starves a test. */
+export async function buildReleases(): Promise<void> {
+  for (const version of Object.keys(RELEASES) as Version[]) await releaseBuild(version);
+}
+
 /** The folder of a built release. The first call builds it under target/releases, and later calls reuse it. */
 export async function releaseBuild(version: Version): Promise<string> {
   const { commit, variable } = RELEASES[version];

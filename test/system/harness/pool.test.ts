@@ -77,6 +77,16 @@ test.serial('a file that asks for an idle machine runs after all other files and
   t.deepEqual(events, ['shared', 'work', 'exclusive']);
 });
 
+test.serial(
+  'a file that asks for the shipped programs gets their environment, and passes it to no other',
+  async (t) => {
+    const expecting = (value: string): string => `${IN_TURN}test('a', (t) => t.is(process.env.KIND, ${value}));`;
+    const texts = [expecting('undefined'), `${expecting("'shipped'")} // needs the shipped ${'programs'}`];
+    const report = await run(t, [...texts, ...texts], { shipped_env: { ...process.env, KIND: 'shipped' } });
+    like(t, report, { passed: 4, failures: [] });
+  },
+);
+
 test.serial('reports failed tests and hooks, stray errors, exits and empty files', async (t) => {
   const passing = "test('a', (t) => t.pass());";
   const cases: [string, RegExp][] = [

@@ -1,6 +1,6 @@
 /**
- * Installs the packages into empty projects outside the checkout, and runs them there. This needs the npm registry.
- * PHXQUEUE_TEST_KEEP names a folder in which the projects are left.
+ * Installs the packages into empty projects outside the checkout, and runs them there. That needs the shipped programs
+ * and the npm registry. PHXQUEUE_TEST_KEEP names a folder in which the projects are left.
  */
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

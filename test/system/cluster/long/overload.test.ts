@@ -2,6 +2,7 @@
  * Measures the throughput of clients that wait for their replies, then offers ten times that rate without waiting. The
  * master must keep its memory bounded, stay master and store every Add that it acknowledges.
  */
+// This file needs the shipped programs, because it measures their memory.
 import { readFile } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';

@@ -2,6 +2,7 @@
  * Runs the nodes that the files in deploy/ describe as plain processes. Only the addresses and the folders are replaced,
  * by ports on loopback and by temporary folders.
  */
+// This file needs the shipped programs, because it runs them as a deployment does.
 import { X509Certificate } from 'node:crypto';
 import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

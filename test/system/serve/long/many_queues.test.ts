@@ -1,4 +1,5 @@
 /** Every route that reads, on a node of 1 GiB with as many groups as it admits. The cap needs `prlimit`, from Linux. */
+// This file needs the shipped programs, because it measures their memory.
 import { execFileSync, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';

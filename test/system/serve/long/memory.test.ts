@@ -2,6 +2,7 @@
  * Valid requests that are large or many, against real nodes with a memory cap. The cap needs `prlimit`, from Linux.
  * A node that gets little CPU time reaches the gateway's time limits, so this file needs an idle machine.
  */
+// This file needs the shipped programs, because it measures their memory.
 import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';

@@ -1,4 +1,5 @@
 /** Fills real nodes until their memory budget refuses a queue. A second queue must keep working. */
+// This file needs the shipped programs, because it measures their memory.
 import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

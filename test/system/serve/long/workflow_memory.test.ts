@@ -1,4 +1,5 @@
 /** Runs the largest workflows on a real node under a cap of 1 GiB. A second queue must keep working. */
+// This file needs the shipped programs, because it measures their memory.
 import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
