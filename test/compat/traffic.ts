@@ -4,12 +4,14 @@ import type { ExecutionContext } from 'ava';
 import { DeliveryLedger } from '../../harness/delivery_ledger.js';
 import type * as Sdk from '../../src/ts/index.js';
 import { like } from '../support/like.js';
+import { IS_SOAK } from '../support/tiers.js';
 import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { CURRENT, type Deployment } from './deployment.js';
 import { importEntry } from './names/sdk.js';
 
 const KEYS_PER_BUILD = 8;
 const PAUSE_MS = 100;
+const SLOW_PAUSE_MS = IS_SOAK ? PAUSE_MS : 2_000;
 const ECHO_HANDLE_ID = 2;
 /** Shorter than a rolling restart, so a lock survives only if it is renewed throughout. */
 const LOCK_LEASE_MS = 20_000;
@@ -26,6 +28,7 @@ export class Traffic {
   readonly #failures: string[] = [];
   readonly #loops: Promise<void>[] = [];
   readonly #locks: { readonly held: Sdk.HeldLock; readonly client: Sdk.LockClient }[] = [];
+  #pause_ms = PAUSE_MS;
   #stopped = false;
 
   constructor(t: ExecutionContext, deployment: Deployment) {
@@ -49,8 +52,14 @@ export class Traffic {
       this.#loops.push(this.#produce(producer, this.#loops.length + 1));
   }
 
+  /** Lowers the rate until the next call of `flows`, so that the load does not starve a server that starts. */
+  slowDown(): void {
+    this.#pause_ms = SLOW_PAUSE_MS;
+  }
+
   /** Waits until the consumers have handled more items than the producers had enqueued before this call. */
   async flows(after: string): Promise<void> {
+    this.#pause_ms = PAUSE_MS;
     const target = this.#ledger.balance().acknowledged + 2 * this.#loops.length;
     await until(
       `items flow after ${after}`,
@@ -83,7 +92,7 @@ export class Traffic {
         const buffer = DeliveryLedger.payload(key, this.#ledger.acknowledged(key) + 1);
         await producer.enqueue({ pub_id: 1, handle_id: ECHO_HANDLE_ID, uin: key, buffer });
         this.#ledger.acknowledge(key);
-        await delay(PAUSE_MS);
+        for (let paused_ms = 0; paused_ms < this.#pause_ms; paused_ms += PAUSE_MS) await delay(PAUSE_MS);
       }
     } catch (error) {
       this.#failures.push(`key ${key}: ${error}`);

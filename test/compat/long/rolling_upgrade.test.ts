@@ -92,6 +92,7 @@ async function truncateLogs(replicas: readonly Server[]): Promise<number[]> {
 
 async function restart(server: Server, build: string, traffic: Traffic): Promise<void> {
   await server.stop();
+  traffic.slowDown();
   await startAll([server], build);
   await traffic.flows(`the restart of ${server.name}`);
 }
@@ -104,6 +105,7 @@ async function restart(server: Server, build: string, traffic: Traffic): Promise
 async function rollReplicas([first, ...others]: readonly Server[], build: string, traffic: Traffic): Promise<void> {
   if (first === undefined) throw new Error('there are no replicas');
   await first.stop();
+  traffic.slowDown();
   const ends = await truncateLogs(others);
   await startAll([first], build);
   await untilAll([first], `${first.name} has caught up from a checkpoint`, ({ groups }) =>
@@ -192,12 +194,14 @@ test.serial('the feature level rises only when no member runs release 0.1.0, whi
     await untilAll(replicas, 'all replicas have the level', ({ feature_level = 0 }) => feature_level >= 1);
 
     await last.stop();
+    traffic.slowDown();
     await runShutOut(last);
     await traffic.flows(`the old release ran on ${last.name}`);
 
     // On an empty folder the old release starts, but its peers refuse it.
     const kept = `${last.data_folder}.kept`;
     await rename(last.data_folder, kept);
+    traffic.slowDown();
     t.is(await runShutOut(last), 'refused');
     await traffic.flows(`the old release was refused on ${last.name}`);
     await rm(last.data_folder, { recursive: true });

@@ -67,7 +67,10 @@ export async function jsonOutput(build: string): Promise<string[]> {
       .start(['--require-keys'])
       .ready();
     let id = await writeDeadLetter(new Api(cluster.urls));
-    const options = { cwd: cluster.folder, env: { PHXQUEUE_URL: cluster.url, PHXQUEUE_API_KEY: ADMIN_SECRET } };
+    // The test scripts set this variable to start the commands from their bundle.
+    const { NODE_OPTIONS } = process.env;
+    const env = { NODE_OPTIONS, PHXQUEUE_URL: cluster.url, PHXQUEUE_API_KEY: ADMIN_SECRET };
+    const options = { cwd: cluster.folder, env };
     const names: string[] = [];
     for (const call of CALLS) {
       const args = [program, ...call.replace('ID', id).split(' '), '--json'];

@@ -11,15 +11,18 @@ import { Orders, request, untilMembers } from '../../../serve/fixture.js';
 import { cli, untilStores, writeFolder } from '../../../serve/stores_fixture.js';
 import { like } from '../../../support/like.js';
 import { startCluster } from '../../../support/processes.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { assertEventually, until } from '../../../support/waiting.js';
 import { loadRelease, type Released, SERVE_RELEASES } from '../released_programs.js';
 
 const KEYS = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'];
 const SEND_PAUSE_MS = 20;
+/** The pause while a node starts, which the full load would starve. Each node still stops under the full load. */
+const SLOW_PAUSE_MS = IS_SOAK ? SEND_PAUSE_MS : 1_000;
 /** The further messages of each key that must be handled after each restart. */
 const STEP_MESSAGES = 5;
 /** On a slow machine, sends outpace the worker. Each restart would then take longer than the one before. */
-const BACKLOG_MESSAGES_MAX = 50;
+const BACKLOG_MESSAGES_MAX = IS_SOAK ? 50 : 10;
 
 async function assertRolls(t: ExecutionContext, released: Released, released_level: number): Promise<void> {
   const cluster = await startCluster(t, { nodes: 0 });
@@ -41,6 +44,7 @@ async function assertRolls(t: ExecutionContext, released: Released, released_lev
     else out_of_order.push(`${key}: ${body} after ${account?.handled}`);
   };
   for (const each of [queue, new_queue]) each.work(handle, { concurrency: KEYS.length / 2, onError: () => undefined });
+  let pause_ms = SEND_PAUSE_MS;
   let is_sending = true;
   t.teardown(() => {
     is_sending = false;
@@ -52,7 +56,7 @@ async function assertRolls(t: ExecutionContext, released: Released, released_lev
           await (at % 2 === 0 ? queue : new_queue).send(account.sent + 1, { key: account.key });
           account.sent += 1;
         }
-        await delay(SEND_PAUSE_MS);
+        for (let paused_ms = 0; paused_ms < pause_ms; paused_ms += SEND_PAUSE_MS) await delay(SEND_PAUSE_MS);
       }
     }),
   );
@@ -67,9 +71,11 @@ async function assertRolls(t: ExecutionContext, released: Released, released_lev
     for (const node of nodes) {
       // One node of each round crashes, so that the other release also reads a log that was not closed.
       await (node === nodes[1] ? node.kill() : node.stop());
+      pause_ms = SLOW_PAUSE_MS;
       node.program = program;
       await node.start().ready();
       await untilMembers(nodes);
+      pause_ms = SEND_PAUSE_MS;
       await progress();
     }
   };
