@@ -11,6 +11,7 @@ import { send } from '../../../gateway/auth/fixture.js';
 import { scratchFolder } from '../../../support/folders.js';
 import { like } from '../../../support/like.js';
 import { PHXQUEUE, Run } from '../../../support/processes.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
 
 const MIB = 1024 * 1024;
@@ -19,7 +20,8 @@ const FILLER = Buffer.alloc(MIB);
 const CAN_MOUNT = spawnSync('unshare', ['-rm', 'mount', '-t', 'tmpfs', 'none', '/tmp']).status === 0;
 const diskTest = CAN_MOUNT ? test.serial : test.serial.skip;
 const SMALL = { messages: 40_000, disk_mib: 256, failing_ms: 1_000 };
-const LARGE = { messages: 2_000_000, disk_mib: 1_536, failing_ms: 60_000 };
+/** At 56 bytes a message, the state of this backlog exceeds the log's spare segment of 32 MiB. */
+const LARGE = { messages: IS_SOAK ? 2_000_000 : 700_000, disk_mib: 1_536, failing_ms: IS_SOAK ? 60_000 : 12_000 };
 
 /** Starts a node on a small file system, which exists only in the node's own mount namespace. */
 async function startOnDisk(t: ExecutionContext, disk_mib: number) {

@@ -4,10 +4,13 @@ import type { ServeClusterOptions } from '../../../../harness/serve_cluster.js';
 import { connect, type MessageOptions, type Queue } from '../../../../src/ts/index.js';
 import { like } from '../../../support/like.js';
 import { startCluster } from '../../../support/processes.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
 
 const BATCH = 1_000;
 const HOUR_MS = 3_600_000;
+/** Both are multiples of `4 * BATCH`, and exceed the 200,000 messages that a group may have in flight. */
+const [BACKLOG, BLOCKED] = IS_SOAK ? [1_000_000, 300_000] : [220_000, 204_000];
 
 async function start(t: ExecutionContext, options: ServeClusterOptions) {
   t.timeout(10 * TEST_TIMEOUT_MS);
@@ -23,12 +26,12 @@ async function fill(queue: Queue, count: number, options: MessageOptions): Promi
 }
 
 test.serial(
-  'an urgent message, a small tenant and another key each pass 1,000,000 messages, also after a crash',
+  `an urgent message, a small tenant and another key each pass ${BACKLOG} messages, also after a crash`,
   async (t) => {
     const { cluster, client } = await start(t, { args: ['--memory', '1GiB'] });
     const queue = await client.createQueue('jobs', { leaseMs: HOUR_MS, groups: ['default', 'audit'] });
-    await fill(queue, 1_000_000, { tenant: 'large' });
-    await fill(queue, 300_000, { tenant: 'small', key: 'blocked', priority: 8 });
+    await fill(queue, BACKLOG, { tenant: 'large' });
+    await fill(queue, BLOCKED, { tenant: 'small', key: 'blocked', priority: 8 });
     like(t, await queue.receive({ max: 2 }), [{ key: 'blocked' }, { tenant: 'large' }]);
     for (const round of ['before', 'after']) {
       await queue.send(`urgent ${round}`, { tenant: 'large', priority: 9 });
@@ -42,15 +45,15 @@ test.serial(
     t.deepEqual(
       (await group.tenants()).map(({ name, ready }) => [name, ready]),
       [
-        ['large', 999_999],
-        ['small', 299_999],
+        ['large', BACKLOG - 1],
+        ['small', BLOCKED - 1],
       ],
     );
-    t.is(await group.purge({ tenant: 'large' }), 1_000_002);
+    t.is(await group.purge({ tenant: 'large' }), BACKLOG + 2);
     like(
       t,
       [await group.info(), await queue.group('audit').info()],
-      [{ ready: 299_999, inFlight: 3 }, { ready: 1_300_004 }],
+      [{ ready: BLOCKED - 1, inFlight: 3 }, { ready: BACKLOG + BLOCKED + 4 }],
     );
   },
 );

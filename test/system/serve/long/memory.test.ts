@@ -13,6 +13,7 @@ import { openStream, openStream2 } from '../../../gateway/stream/fixture.js';
 import { request } from '../../../serve/fixture.js';
 import { like } from '../../../support/like.js';
 import { startCluster } from '../../../support/processes.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { until } from '../../../support/waiting.js';
 import {
   batch,
@@ -100,7 +101,7 @@ const SENDS: Readonly<Record<string, () => [call: Call, clients: number]>> = {
 for (const [name, make] of Object.entries(SENDS)) {
   slow(`a node survives many senders of ${name}`, async (t) => {
     const [each, clients] = make();
-    await flood(t, await startNodes(t), [each], clients);
+    await flood(t, await startNodes(t), [each], clients, IS_SOAK ? 2 : 1);
   });
 }
 
@@ -136,7 +137,7 @@ slow(
 
 slow('three nodes survive the largest sends, receives and listings through all of them', async (t) => {
   const nodes = await startNodes(t, 3);
-  await flood(t, nodes, [largestBatch()], 120, 3);
+  await flood(t, nodes, [largestBatch()], 120, IS_SOAK ? 3 : 2);
   await flood(t, nodes, [LIST, RECEIVE], 120, 1);
 });
 
@@ -189,13 +190,13 @@ slow('a node survives lasting subscriptions that wait or read nothing, and serve
 
 type Problem = { readonly code: string };
 
-/** Sends a million messages in batches. Each is confirmed, or refused for lack of room. */
-async function sendMillion(t: ExecutionContext, messageOf: (number: number) => object) {
+/** Sends `count` messages in batches. Each is confirmed, or refused for lack of room. */
+async function sendMany(t: ExecutionContext, count: number, messageOf: (number: number) => object) {
   t.timeout(1_800_000);
   const nodes = await startNodes(t);
   const [node] = nodes as [ServeProcess];
   let confirmed = 0;
-  for (let first = 0; first < 1_000_000; first += 1_000) {
+  for (let first = 0; first < count; first += 1_000) {
     const messages = Array.from({ length: 1_000 }, (_, at) => messageOf(first + at));
     const sending = fetch(`${node.url}/v1/queues/large/messages`, {
       method: 'POST',
@@ -213,19 +214,22 @@ async function sendMillion(t: ExecutionContext, messageOf: (number: number) => o
   return { nodes, confirmed };
 }
 
-slow('a node takes a million replacements of one dedup_id, and delivers the last', async (t) => {
-  const { nodes, confirmed } = await sendMillion(t, (number) => {
+/** With either number, the last message has no delay. */
+const REPLACEMENTS = IS_SOAK ? 1_000_000 : 250_000;
+
+slow(`a node takes ${REPLACEMENTS} replacements of one dedup_id, and delivers the last`, async (t) => {
+  const { nodes, confirmed } = await sendMany(t, REPLACEMENTS, (number) => {
     const delay_ms = number % 3 === 1 ? 3_600_000 : 0;
     return { body: `${number}`, key: 'k', dedup_id: 'd', dedup_mode: 'replace', delay_ms };
   });
-  t.is(confirmed, 1_000_000);
+  t.is(confirmed, REPLACEMENTS);
   like(t, await countsOf(nodes), { groups: [{ ready: 1, delayed: 0, discarded: confirmed - 1 }] });
-  like(t, await request(nodes, 'POST', RECEIVE.path, {}), { messages: [{ body: '999999' }] });
+  like(t, await request(nodes, 'POST', RECEIVE.path, {}), { messages: [{ body: `${REPLACEMENTS - 1}` }] });
 });
 
 slow('a node confirms or refuses a million pending ids, and still recognises the first', async (t) => {
   const messageOf = (number: number) => ({ body: '', dedup_id: `${number}`, dedup_mode: 'pending' });
-  const { nodes, confirmed } = await sendMillion(t, messageOf);
+  const { nodes, confirmed } = await sendMany(t, 1_000_000, messageOf);
   const reply = await request(nodes, 'POST', '/v1/queues/large/messages', { messages: [messageOf(0)] });
   like(t, reply, { results: [{ duplicate: true }] });
   like(t, await countsOf(nodes), { sent: confirmed, groups: [{ ready: confirmed }] });

@@ -11,10 +11,14 @@ import { Orders, request } from '../../../serve/fixture.js';
 import { cli, place, untilStores, writeFolder } from '../../../serve/stores_fixture.js';
 import { like } from '../../../support/like.js';
 import { startCluster } from '../../../support/processes.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
 
 const POLL_MS = 100;
 const KEYS = ['a', 'b', 'c'];
+const SEND_PAUSE_MS = IS_SOAK ? 50 : 200;
+/** Three rounds kill every node, and an even number brings the queues back to store 1. */
+const KILL_ROUNDS = IS_SOAK ? 6 : 4;
 
 type Client = Awaited<ReturnType<typeof connect>>;
 
@@ -47,7 +51,7 @@ async function startLoad(t: ExecutionContext, client: Client, name: string): Pro
     while (!is_stopping) {
       await Promise.all(KEYS.map((key) => queue.send(sent.length, { key })));
       sent.push(sent.length);
-      await delay(50);
+      await delay(SEND_PAUSE_MS);
     }
   })();
   sending.catch(() => undefined);
@@ -125,7 +129,7 @@ test.serial('queues move back and forth while nodes are killed, and no call of a
   await addStore(cluster, 3);
   const clients = [await connectTo(t, cluster), ...(await Promise.all(releases.map((each) => each.connect(cluster))))];
   const finishes = await Promise.all(clients.map((client, at) => startLoad(t, client, `orders-${at}`)));
-  for (let round = 0; round < 6; round += 1) {
+  for (let round = 0; round < KILL_ROUNDS; round += 1) {
     const store = 2 - (round % 2);
     for (const at of clients.keys())
       await request(cluster.nodes, 'POST', `/v1/queues/orders-${at}/move`, { stores: [store] });

@@ -12,11 +12,13 @@ import { request } from '../../../serve/fixture.js';
 import { makeCertificates } from '../../../support/certificates.js';
 import { scratchFolder } from '../../../support/folders.js';
 import { startCluster } from '../../../support/processes.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { until } from '../../../support/waiting.js';
 import { call, escapedBatch, headerBatch, largestBatch, useOtherQueue } from '../large_calls.js';
 import { RECORD_BATCHES, sendOnHandle } from '../large_records.js';
 
-const LOAD_MS = 60_000;
+/** Each load outlasts a master's lease several times. */
+const LOAD_MS = IS_SOAK ? 60_000 : 12_000;
 const PAUSE_MS = 200;
 
 /** The most changes of master that one node has logged, less the transfers with which the nodes balance their groups. */

@@ -8,6 +8,7 @@ import type { ServeProcess } from '../../../../harness/serve_cluster.js';
 import { CHILD_DETAILS_BYTES_MAX, CHILDREN_MAX } from '../../../../src/ts/common/api_limits.js';
 import { connect } from '../../../../src/ts/index.js';
 import { startCluster } from '../../../support/processes.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 
 const CAP_BYTES = 2 ** 30;
 const TIMEOUT_MS = 20 * 60_000;
@@ -60,7 +61,7 @@ async function startCapped(t: ExecutionContext) {
   return { client, beside, restart };
 }
 
-for (const count of [CHILDREN_MAX / 10, CHILDREN_MAX]) {
+for (const count of [IS_SOAK ? CHILDREN_MAX / 10 : 12_000, CHILDREN_MAX]) {
   capped(`a parent joins ${count} children with results`, async (t) => {
     const { client, beside } = await startCapped(t);
     const [parents, children] = [
@@ -95,7 +96,7 @@ for (const count of [CHILDREN_MAX / 10, CHILDREN_MAX]) {
   });
 }
 
-for (const count of [20_000, 200_000]) {
+for (const count of IS_SOAK ? [20_000, 200_000] : [2_000, 30_000]) {
   capped(`${count} sleeping workflows survive a restart, and wake together`, async (t) => {
     const { client, beside, restart } = await startCapped(t);
     const queue = await client.createQueue<number>('sleepers');
