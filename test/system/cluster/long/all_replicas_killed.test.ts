@@ -1,9 +1,10 @@
 import test from 'ava';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { deploy, SETTLE_WITHIN_MS } from '../fixture.js';
 import { assertReconciled } from '../reconciliation.js';
 
-const ITEMS = 3_000;
-const ROUNDS = 2;
+const ITEMS = IS_SOAK ? 3_000 : 2_000;
+const ROUNDS = IS_SOAK ? 2 : 1;
 
 test.serial('no acknowledged item is lost when all three replicas are killed at once', async (t) => {
   const deployment = await deploy(t);

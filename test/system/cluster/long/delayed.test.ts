@@ -5,6 +5,7 @@
 
 import test from 'ava';
 import { Producer } from '../../../../src/ts/producer/producer.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { LONG_PRODUCER_TIMEOUTS, until } from '../../../support/waiting.js';
 import { drainQueues } from '../drain_queues.js';
 import { prepare, waitForReadyz } from '../fixture.js';
@@ -12,7 +13,7 @@ import { assertReconciled } from '../reconciliation.js';
 
 const QUEUES = 4;
 const KEYS = 40;
-const KILLS = 4;
+const KILLS = IS_SOAK ? 4 : 2;
 const POLL_MS = 2;
 const DELAY_MS_MAX = 3_000;
 

@@ -8,10 +8,11 @@ import { decode, encode, type GetRequest, type GetResponse, type Init } from '..
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../../../src/ts/rpc/client/client.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID } from '../../../store/requests.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { LENIENT_PROPOSE_LIMITS, NO_LEADER_BALANCING } from '../../../support/topic_settings.js';
 import { deploy, waitForReadyz } from '../fixture.js';
 
-const KILLS = 3;
+const KILLS = IS_SOAK ? 3 : 1;
 const ITEMS = 200;
 const FETCHED = 20;
 const CONSUMER_GROUP = 1;

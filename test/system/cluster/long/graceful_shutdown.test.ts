@@ -1,8 +1,9 @@
 import test from 'ava';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { LENIENT_PROPOSE_LIMITS } from '../../../support/topic_settings.js';
 import { assertBalanced, deploy, SETTLE_WITHIN_MS } from '../fixture.js';
 
-const ITEMS = 6_000;
+const ITEMS = IS_SOAK ? 6_000 : 3_000;
 /** Long enough that a lease expiry cannot be mistaken for a leadership transfer, even on a busy machine. */
 const LEASE_MS = 20_000;
 

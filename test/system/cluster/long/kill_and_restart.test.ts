@@ -1,10 +1,11 @@
 import test from 'ava';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { NO_LEADER_BALANCING } from '../../../support/topic_settings.js';
 import { deploy, SETTLE_WITHIN_MS } from '../fixture.js';
 import { assertReconciled } from '../reconciliation.js';
 
 const FOLLOWER_PHASE_ITEMS = 1_000;
-const MASTER_PHASE_ITEMS = 5_000;
+const MASTER_PHASE_ITEMS = IS_SOAK ? 5_000 : 2_500;
 /** Long enough that no master's lease expires on a busy machine. */
 const LEASE_MS = 2_000;
 

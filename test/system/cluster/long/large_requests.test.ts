@@ -5,6 +5,7 @@
 
 import test from 'ava';
 import { Producer } from '../../../../src/ts/producer/producer.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { LENIENT_PROPOSE_LIMITS } from '../../../support/topic_settings.js';
 import { LONG_PRODUCER_TIMEOUTS } from '../../../support/waiting.js';
 import { drainQueues } from '../drain_queues.js';
@@ -13,7 +14,7 @@ import { prepare } from '../fixture.js';
 const QUEUES = 2;
 /** Enough concurrent callers to fill requests of 2 MiB, the largest that a producer sends. */
 const CALLERS = 6_000;
-const ITEMS = 40_000;
+const ITEMS = IS_SOAK ? 40_000 : 24_000;
 const REPEATS = 128;
 
 test.serial('payloads of large requests stay intact, also when the master is killed', async (t) => {

@@ -15,6 +15,7 @@ import { RpcClient } from '../../../../src/ts/rpc/client/client.js';
 import { MasterClient } from '../../../../src/ts/rpc/client/master_client.js';
 import { checkHolders } from '../../../lock/holders.js';
 import { checkLinearizable } from '../../../lock/linearizability.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { until } from '../../../support/waiting.js';
 import { HistoryClient } from '../../lock/history_client.js';
 import { Partition } from '../partition.js';
@@ -25,7 +26,9 @@ const KEYS = 4;
 const GROUPS = 2;
 type Fault = 'kill' | 'pause' | 'partition';
 /** Each fault moves a Paxos group to another master. */
-const FAULTS: readonly Fault[] = ['kill', 'pause', 'partition', 'partition', 'kill', 'pause'];
+const FAULTS: readonly Fault[] = IS_SOAK
+  ? ['kill', 'pause', 'partition', 'partition', 'kill', 'pause']
+  : ['kill', 'pause', 'partition'];
 const FAULT_FREE_MS = 500;
 /** Longer than a master's lease, so that another server can take over. */
 const PAUSE_MS = 1_200;

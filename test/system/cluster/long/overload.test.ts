@@ -10,6 +10,7 @@ import type { LocalCluster } from '../../../../harness/local_cluster.js';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import { addBody, testItem } from '../../../store/requests.js';
 import { RawConnection, request } from '../../../support/raw_connection.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { NO_LEADER_BALANCING } from '../../../support/topic_settings.js';
 import { prepare, SETTLE_WITHIN_MS } from '../fixture.js';
 import { Flood } from '../flood.js';
@@ -45,9 +46,12 @@ test.serial('under a tenfold overload, the master keeps its lease, bounds its me
   await Promise.all(cluster.stores.map((_, store) => cluster.metric(store, LAG_METRIC)));
   flood.start(OVERLOAD_FACTOR * sustainable_per_s);
   const refused = (): boolean => flood.results.has(String(RetCode.PROPOSE_FAST_REJECT));
+  // The flood may end early once a master that kept every request would be above the limit.
+  const isEnough = (elapsed_ms: number): boolean =>
+    elapsed_ms >= FLOOD_MS || (!IS_SOAK && flood.offered * add.length > RSS_MAX_MIB * 2 ** 20);
   const started_ms = performance.now();
   // On a busy machine the flood takes longer to overload the store, so continue until the first refusal.
-  for (let elapsed_ms = 0; elapsed_ms < FLOOD_MS || !(refused() || elapsed_ms > SETTLE_WITHIN_MS); ) {
+  for (let elapsed_ms = 0; !isEnough(elapsed_ms) || !(refused() || elapsed_ms > SETTLE_WITHIN_MS); ) {
     await delay(SAMPLE_MS);
     rss_mib.push(await residentMib(cluster.stores[master]?.pid ?? 0));
     elapsed_ms = performance.now() - started_ms;

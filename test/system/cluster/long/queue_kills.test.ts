@@ -7,6 +7,7 @@ import type { LocalCluster } from '../../../../harness/local_cluster.js';
 import { ServerProcess } from '../../../../harness/server_process.js';
 import { assert } from '../../../../src/ts/errors.js';
 import type { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
 import {
   assertDrained,
@@ -23,12 +24,15 @@ import { Journal } from '../queue_journal.js';
 import type { Job, WorkerConf } from '../queue_worker.js';
 
 const QUEUE = 'payments';
-const MESSAGES = 100_000;
 const KEYS = 1_000;
 const WORKERS = 8;
-/** Each round sends its share of the messages, and kills a master and some workers meanwhile. */
-const ROUNDS = 20;
-const ROUND_MESSAGES = MESSAGES / ROUNDS;
+/**
+ * Each round sends its share of the messages, and kills a master and some workers meanwhile. A Paxos group needs
+ * several rounds to reach the 1,000 instances of its first checkpoint.
+ */
+const ROUNDS = IS_SOAK ? 20 : 6;
+const ROUND_MESSAGES = 5_000;
+const MESSAGES = ROUNDS * ROUND_MESSAGES;
 const BATCH_MESSAGES = 100;
 /** This many consecutive messages share a key, so that a reply can hold several messages of one key. */
 const RUN_MESSAGES = 4;

@@ -1,11 +1,13 @@
-/** Kills the master repeatedly under load, at most once every 5 s. */
+/** Kills the master repeatedly under load. */
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { deploy, SETTLE_WITHIN_MS } from '../fixture.js';
 import { assertReconciled } from '../reconciliation.js';
 
-const KILLS = 15;
-const INTERVAL_MS = 5_000;
+const KILLS = IS_SOAK ? 15 : 2;
+/** The least time between two kills. */
+const INTERVAL_MS = IS_SOAK ? 5_000 : 0;
 /** The number of items that must be consumed after each kill, to prove that the cluster serves. */
 const ITEMS_PER_KILL = 200;
 

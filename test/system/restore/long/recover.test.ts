@@ -2,6 +2,7 @@
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { withPreloads } from '../../../../harness/server_process.js';
 import { INCOMPLETE_MARKER } from '../../../../src/ts/paxos/bootstrap/identity.js';
 import { NODE_GROUP } from '../../../../src/ts/paxos/bootstrap/node_records.js';
 import { appendDurably } from '../../../../src/ts/paxos/checkpoint/store.js';
@@ -103,7 +104,7 @@ test.serial('kill -9 at any step leaves a folder that is empty, refused or compl
   for (let steps = 0, status = null; status === null && steps < 100; steps += 1) {
     const data = join(scratch, `data-${steps}`);
     mkdirSync(data);
-    const env = { NODE_OPTIONS: `--require ${join(scratch, 'killer.cjs')}`, STEPS: String(steps), TARGET: data };
+    const env = { ...withPreloads(`--require ${join(scratch, 'killer.cjs')}`), STEPS: String(steps), TARGET: data };
     ({ status } = await new Run(PHXQUEUE, ['recover', newer, '--data', data], { env }).ended());
     const names = readdirSync(data).filter((name) => !isLockName(name));
     const outcome = names.length === 0 ? 'empty' : names.includes(INCOMPLETE_MARKER) ? 'refused' : 'complete';
