@@ -1,13 +1,15 @@
 /** Checks that the console's requests and pages stay small when the cluster is large. */
+import { IS_SOAK } from '../../../support/tiers.js';
 import { apiAt, browserTest, serve, Tab } from '../fixture.js';
 
 const QUEUES = 1_000;
-const MESSAGES = 1_000_000;
+/** One search examines 600,000 messages, so the last message needs exactly two. */
+const MESSAGES = IS_SOAK ? 1_000_000 : 610_000;
 const BATCH = 1_000;
 const REPLY_BYTES_MAX = 32 * 1024;
 
 browserTest(
-  '1,000 queues are paged, and a search through a million messages is bounded and can be continued',
+  '1,000 queues are paged, and a search through a large backlog is bounded and can be continued',
   async (t) => {
     const { url } = await serve(t);
     const api = apiAt(url);
@@ -33,7 +35,7 @@ browserTest(
     await step('next queues', () => tab.press('Next'), nameOf(25));
     await step('filter', () => tab.page.getByLabel('Filter by name').fill('099'), '11 queues');
     await step('sort', () => tab.visit('?sort=ready&order=desc'), largest);
-    await step('queue', () => tab.follow(largest), '1,000,000 messages sent');
+    await step('queue', () => tab.follow(largest), `${MESSAGES.toLocaleString('en-US')} messages sent`);
     await step('messages', () => tab.follow('Messages'), 'order-24');
     await step('next messages', () => tab.press('Next'), 'order-49');
     await step('previous messages', () => tab.press('Previous'), 'order-24');

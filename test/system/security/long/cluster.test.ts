@@ -14,9 +14,10 @@ import { rpcAddressOf } from '../../../../src/ts/store_client/operator/member_li
 import { makeCertificates } from '../../../support/certificates.js';
 import { like } from '../../../support/like.js';
 import { PHXQUEUE, Run, startCluster } from '../../../support/processes.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
 
-const REVOCATIONS = 30;
+const REVOCATIONS = IS_SOAK ? 30 : 2;
 const OPERATOR_METHODS = ['Backup', 'MemberList', 'Members', 'Status', 'HandOver', 'Peek', 'Upgrade'];
 
 function tlsFlags({ cert_file, key_file, ca_file }: TlsFiles): string[] {

@@ -13,11 +13,13 @@ import { Transport } from '../../../../src/ts/sdk/transport/transport.js';
 import { scratchFolder } from '../../../support/folders.js';
 import { like } from '../../../support/like.js';
 import { Run } from '../../../support/processes.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { LENIENT_PROPOSE_LIMITS, NO_LEADER_BALANCING } from '../../../support/topic_settings.js';
 import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
 import { example, shell } from '../guide.js';
 
 const ITEM = { pub_id: 1, handle_id: 2 };
+const SEND_PAUSE_MS = IS_SOAK ? 5 : 100;
 
 /** Prepares a deployment and the certificates of the guide, and returns the `tls` option of the guide's client. */
 async function prepare(t: ExecutionContext, options: Omit<LocalClusterOptions, 'folder'>) {
@@ -114,7 +116,7 @@ test.serial(
       work: (progress: () => Promise<void>) => Promise<void>,
     ) => {
       const producer = openProducer(t, cluster.global_config_path, client_tls);
-      const load = new KeyedLoad({ producer, ledger: new DeliveryLedger(), keys: 16, pause_ms: 5 });
+      const load = new KeyedLoad({ producer, ledger: new DeliveryLedger(), keys: 16, pause_ms: SEND_PAUSE_MS });
       const stop = new AbortController();
       const running = load.run(1_000_000, stop.signal);
       const progress = (): Promise<void> => {

@@ -10,12 +10,13 @@ import { Transport } from '../../../../src/ts/sdk/transport/transport.js';
 import { makeCertificates } from '../../../support/certificates.js';
 import { like } from '../../../support/like.js';
 import { PHXQUEUE, Run, startCluster } from '../../../support/processes.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
 import { example, shell } from '../guide.js';
 
 const QUEUE = '/v1/queues/orders';
 const KEYS = ['a', 'b', 'c', 'd', 'e', 'f'];
-const SEND_PAUSE_MS = 40;
+const SEND_PAUSE_MS = IS_SOAK ? 40 : 120;
 const SENDS_PER_KEY_MAX = 50_000;
 
 /** Sends numbered messages, one at a time per key. It repeats nothing that the SDK's transport does not repeat. */

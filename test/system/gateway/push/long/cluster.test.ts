@@ -7,6 +7,7 @@ import { BEGAN, openOrders } from '../../../../gateway/push/cluster_setup.js';
 import { isSignedWith, startReceiver } from '../../../../gateway/push/fixture.js';
 import { like } from '../../../../support/like.js';
 import { startCluster } from '../../../../support/processes.js';
+import { IS_SOAK } from '../../../../support/tiers.js';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../../../../support/waiting.js';
 import { Operator } from '../../../backup/fixture.js';
 
@@ -41,10 +42,10 @@ test.serial('renews the lease of a request that takes longer than it', async (t)
 });
 
 test.serial(
-  'three nodes push 20,000 keyed messages in order, while the receiver fails and nodes are killed',
+  'three nodes push thousands of keyed messages in order, while the receiver fails and nodes are killed',
   async (t) => {
     t.timeout(5 * TEST_TIMEOUT_MS);
-    const [COUNT, KEYS] = [20_000, 200];
+    const [COUNT, KEYS] = [IS_SOAK ? 20_000 : 5_000, 200];
     /** By key: the highest number that the receiver has acknowledged. */
     const accepted = new Map<string, number>();
     /** By message id: the `webhook-id` of its first request. */
@@ -81,7 +82,7 @@ test.serial(
         );
       }
     };
-    /** Sends 4,000 more messages, and makes a fault while they are being pushed. */
+    /** Sends a fifth of the messages, and makes a fault while they are being pushed. */
     const during = async (fault: () => Promise<unknown>): Promise<void> => {
       const before = sent;
       const faulted = until('the messages are being pushed', () => done >= before + KEYS, 1).then(fault);

@@ -10,9 +10,12 @@ import { ServeCluster, type ServeProcess } from '../../../../../harness/serve_cl
 import { FIRST_PARTITION_NUMBER } from '../../../../../src/ts/protocol/queues/limits.js';
 import { sqsClient } from '../../../../gateway/sqs/fixture.js';
 import { like } from '../../../../support/like.js';
+import { IS_SOAK } from '../../../../support/tiers.js';
 import { until } from '../../../../support/waiting.js';
 
-const [MESSAGES, GROUPS, SENDERS, CONSUMERS, KILLS] = [20_000, 200, 10, 8, 5];
+const [GROUPS, SENDERS, CONSUMERS] = [200, 10, 8];
+const MESSAGES = IS_SOAK ? 20_000 : 3_000;
+const KILLS = IS_SOAK ? 5 : 2;
 const MESSAGES_PER_KILL = MESSAGES / (KILLS + 1);
 const BATCH_SIZE = 10;
 /** The senders' balancer breaks the connection instead of passing on one reply in this many. */

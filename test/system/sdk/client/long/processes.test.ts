@@ -7,6 +7,7 @@ import { all, newName, open, range, SETTINGS } from '../../../../sdk/client/fixt
 import { scratchFolder } from '../../../../support/folders.js';
 import { sharedServer } from '../../../../support/node.js';
 import { Run } from '../../../../support/processes.js';
+import { IS_SOAK } from '../../../../support/tiers.js';
 import { until } from '../../../../support/waiting.js';
 import type { Job } from '../worker_program.js';
 
@@ -58,7 +59,7 @@ test.serial('four processes share the messages fairly, handle none twice, and ke
 });
 
 test.serial('a message that kills its worker becomes a dead letter, and no other message does', async (t) => {
-  const count = 10_000;
+  const count = IS_SOAK ? 10_000 : 1_000;
   const { queue, group, startWorker, steps } = await setUp(t, { leaseMs: 2_000 });
   const jobs = range(count).map((n) => ({ n, work_ms: 1, is_fatal: n % 1_000 === 500 }));
   const fatal = jobs.filter(({ is_fatal }) => is_fatal).map(({ n }) => n);
