@@ -1,6 +1,7 @@
 """Helpers of the tests."""
 
 import asyncio
+import os
 import time
 from datetime import datetime
 from pathlib import Path
@@ -11,6 +12,9 @@ import phxqueue
 TIMEOUT_MS = 120_000
 TIMEOUT_S = TIMEOUT_MS / 1000
 PATIENT = {"timeout_ms": TIMEOUT_MS, "failover_ms": TIMEOUT_MS}
+
+# True under `npm run soak`, where a test may use more seeds or messages.
+IS_SOAK = os.environ.get("PHXQUEUE_TEST_SOAK") == "1"
 
 ROOT = Path(__file__).parents[3]
 DJANGO_EXAMPLE = ROOT / "examples/django_shop"

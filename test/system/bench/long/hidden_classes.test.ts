@@ -1,4 +1,5 @@
 /** Enforces a hot-path rule of CONTRIBUTING.md: write `{ added, ...rest }`, not `{ ...rest, added }`. */
+// This file needs the shipped programs, because it observes how V8 runs them, and reports lines of their modules.
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';

@@ -5,22 +5,14 @@ import { join } from 'node:path';
 import test from 'ava';
 import type { Report } from '../../../../bench/common/report.js';
 import { findProgram } from '../../../../bench/peers/broker.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { temporaryFolder } from '../../../wal/fixture.js';
+
+const DURATIONS = IS_SOAK ? ['--warm-up', '1'] : ['--warm-up', '0.2', '--seconds', '0.5'];
 
 test.serial('measures each installed system, and says how to install the others', (t) => {
   const json = join(temporaryFolder(t), 'report.json');
-  const args = [
-    '--engine',
-    'portable',
-    '--only',
-    'keyed,single,direct',
-    '--rounds',
-    '1',
-    '--warm-up',
-    '1',
-    '--json',
-    json,
-  ];
+  const args = ['--engine', 'portable', '--only', 'keyed,single,direct', '--rounds', '1', ...DURATIONS, '--json', json];
   const { status, stderr } = spawnSync(process.execPath, ['dist/bench/peers.js', ...args], {
     encoding: 'utf8',
   });

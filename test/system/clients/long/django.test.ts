@@ -31,7 +31,8 @@ async function runInstalled(t: ExecutionContext, base: string, packages: readonl
   const pip = ['-m', 'pip', '--python', python, 'install', '--no-compile'];
   await new Run(PYTHON, [...pip, ...wanted, 'pytest', 'pydantic'], { cwd }).succeeded();
   const pytest = ['-m', 'pytest', '--quiet', '-p', 'no:cacheprovider', 'tests/system/django_app'];
-  const { stdout } = await new Run(python, pytest, { cwd: 'clients/python' }).succeeded();
+  const env = { PHXQUEUE_TEST_SOAK: process.env['PHXQUEUE_TEST_SOAK'] };
+  const { stdout } = await new Run(python, pytest, { cwd: 'clients/python', env }).succeeded();
   t.regex(stdout, /\d{3} passed/);
 }
 

@@ -15,7 +15,9 @@ import { newSecret } from '../../../../src/ts/protocol/queues/keys.js';
 import { scratchFolder } from '../../../support/folders.js';
 import { like } from '../../../support/like.js';
 import { PHXQUEUE, Run } from '../../../support/processes.js';
+import { IS_SOAK } from '../../../support/tiers.js';
 import { until } from '../../../support/waiting.js';
+import { BUILD_ENV } from '../../package/project.js';
 import { commandsOf, dashboardQueries, shell } from '../fixture.js';
 
 type Settings = Record<string, string | undefined>;
@@ -187,8 +189,10 @@ test.serial("the Dockerfile's build commands make a package that serves with the
   const copied = context.map((pattern) => `'${pattern}'`).join(' ');
   await shell(`git ls-files -- ${copied} | tar -cf - -T - | tar -xf - -C ${cwd}`);
   const [, , build_stage = ''] = read('deploy/Dockerfile').split(/^FROM /m);
+  // In the soak, cargo starts without compiled dependencies, as it does in Docker.
+  const build_env = IS_SOAK ? { ...BUILD_ENV, CARGO_TARGET_DIR: undefined } : BUILD_ENV;
   for (const command of build_stage.match(/(?<=^RUN ).+/gm) ?? []) {
-    await shell(command, { cwd, env: { NODE_EXTRA_CA_CERTS: process.env['NODE_EXTRA_CA_CERTS'] } }, BUILD_MS_MAX);
+    await shell(command, { cwd, env: build_env }, BUILD_MS_MAX);
   }
   await shell('rm -r node_modules dist native src', { cwd });
   // `phxqueue relay` needs this optional peer dependency.

@@ -1,17 +1,22 @@
 // Runs the packed SDK on Node.js 22, 24 and 26, Bun and Deno, and clusters on those versions of Node.js.
 import { once } from 'node:events';
-import { copyFileSync, readFileSync, realpathSync } from 'node:fs';
+import { copyFileSync, mkdtempSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { type AddressInfo, connect } from 'node:net';
+import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { pipeline } from 'node:stream';
 import { createServer } from 'node:tls';
-import type { ExecutionContext } from 'ava';
+import test, { type ExecutionContext } from 'ava';
 import { freePorts } from '../../../../harness/free_ports.js';
 import { ServeCluster } from '../../../../harness/serve_cluster.js';
 import { makeCertificates } from '../../../support/certificates.js';
 import { Run } from '../../../support/processes.js';
 import { newProject, npm, packInto, testWith, tool } from '../project.js';
 import type { Settings } from '../sdk_program.js';
+
+const tarball_folder = mkdtempSync(join(tmpdir(), 'phxqueue-runtimes-'));
+test.after.always(() => rmSync(tarball_folder, { recursive: true }));
+let packing: Promise<string> | undefined;
 
 /** Starts a proxy that adds TLS to a node's API. */
 async function tlsProxy(t: ExecutionContext, folder: string, target: string): Promise<{ tls_url: string; ca: string }> {
@@ -27,7 +32,8 @@ async function tlsProxy(t: ExecutionContext, folder: string, target: string): Pr
 
 /** Runs sdk_program.ts with `command` on each transport, against a cluster that finds `node` on `PATH`. */
 async function checkSdk(t: ExecutionContext, cwd: string, command: string[], PATH: string): Promise<ServeCluster> {
-  await npm(cwd, 'install', '--no-audit', await packInto(cwd, 'client'));
+  packing ??= packInto(tarball_folder, 'client');
+  await npm(cwd, 'install', '--no-audit', await packing);
   copyFileSync(new URL('../sdk_program.js', import.meta.url), join(cwd, 'program.js'));
   const cluster = await ServeCluster.start({ nodes: 3, env: { PATH } });
   t.teardown(() => cluster.close());

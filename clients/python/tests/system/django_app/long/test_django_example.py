@@ -6,16 +6,17 @@ import socket
 
 import pytest
 from postgres_server import connect, drop_connections
-from support import DJANGO_EXAMPLE, until
+from support import DJANGO_EXAMPLE, IS_SOAK, until
 
-ORDERS = 1_000
+CUSTOMERS = 100 if IS_SOAK else 15
+ORDERS = 10 * CUSTOMERS
 
 # It runs in `manage.py shell`, and goes through the views.
 CUSTOMER = f"""
 from django.test import Client
 web = Client(headers={{"host": "127.0.0.1"}})
 for number in range({ORDERS}):
-    assert web.post("/orders", {{"customer": f"c-{{number % 100}}", "cents": 100}}).status_code == 202
+    assert web.post("/orders", {{"customer": f"c-{{number % {CUSTOMERS}}}", "cents": 100}}).status_code == 202
 web.post("/orders", {{"customer": "c-0", "cents": 2_000_000}})
 """
 ACCOUNTANT = """

@@ -9,7 +9,7 @@ import signal
 import time
 
 import pytest
-from support import status, until
+from support import IS_SOAK, status, until
 
 HEALTHY = ["a", "work", "work"]
 # These handlers return, but burden their process.
@@ -17,7 +17,11 @@ BURDENS = ["leak", "leak shared memory", "fork and exit", "fork and return", "fo
 # In the async queue, "hang" blocks the event loop.
 FAULTS = ["hold the GIL", "hang", "fail", "exit", "exit at once", "crash"]
 ASYNC_FAULTS = ["hang in a task", "await for ever"]
-SEEDS = [(1, 1), *((seed, 2) for seed in range(2, 7))]
+# Together, these give each burden and fault to both queues, and both values to --processes, --kill-after-ms
+# and --per-key.
+SEEDS = [(49, 1), (2, 2)]
+if IS_SOAK:
+    SEEDS += [(1, 1), *((seed, 2) for seed in range(3, 7))]
 
 
 def choose_messages(pools, generator, rounds):
