@@ -27,7 +27,7 @@ const RULES = [
 ];
 
 const STORE_ACTIONS: Record<string, [number, Action]> = {
-  restart: [1, (world) => restart(world, world.random.pick(world.cluster.stores))],
+  restart: [1, (world) => restart(world, world.faults.pick(world.cluster.stores))],
   upgrade: [2.5, upgrade],
 };
 
@@ -62,19 +62,19 @@ async function createQueues({ client, clock, random, level }: World): Promise<vo
 }
 
 async function act(world: World): Promise<void> {
-  const { random, clock, observer } = world;
+  const { random, faults, clock, observer } = world;
   // Each seed has its own mix, so that some runs are dense in a few operations.
   const actions = Object.values({ ...WORKER_ACTIONS, ...OPERATOR_ACTIONS, ...STORE_ACTIONS }).flatMap(
     ([weight, action]) => new Array<Action>(Math.ceil(weight * random.pick([1, 4, 4, 10]))).fill(action),
   );
-  const backup_chance = random.pick([0, 0.01]);
+  const backup_chance = faults.pick([0, 0.01]);
   const backups: Backup[][] = [];
   world.has_faults = true;
   for (let left = ACTIONS_PER_RUN; left > 0 && observer.violations.size === 0; left -= 1) {
     void world.start(random.pick(actions));
-    if (random.chance(backup_chance)) void world.start(async () => backups.push(await backUp(world)));
+    if (faults.chance(backup_chance)) void world.start(async () => backups.push(await backUp(world)));
     if (random.chance(0.8)) await clock.advance(random.integer(1, 40));
-    if (backups[0] === undefined || !random.chance(0.1)) continue;
+    if (backups[0] === undefined || !faults.chance(0.1)) continue;
     await restore(world, backups[0]);
     backups.length = 0;
   }

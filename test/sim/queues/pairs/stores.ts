@@ -38,29 +38,29 @@ export function restart({ observer }: World, store: VirtualStore): void {
 
 /** Raises the level of one store, so that the two differ for a while. */
 export function upgrade(world: World): void {
-  const store = world.random.pick(world.cluster.stores);
+  const store = world.faults.pick(world.cluster.stores);
   if (store.log.level === FEATURE_LEVEL_MAX) return;
-  store.log.level = world.random.integer(store.log.level + 1, FEATURE_LEVEL_MAX);
+  store.log.level = world.faults.integer(store.log.level + 1, FEATURE_LEVEL_MAX);
   for (const job of jobsIn(world, store)) world.observer.meet('upgrade', job);
 }
 
 /** Takes the two cuts of each store while the other actions go on. Rejects if a partition has switched meanwhile. */
 export async function backUp(world: World): Promise<Backup[]> {
-  const { random, clock, client, cluster } = world;
+  const { faults, clock, client, cluster } = world;
   const checkSwitches = await client.moves.holdSwitches();
   const begun: Omit<Backup, 'second'>[] = [];
-  for (const store of random.pick([cluster.stores, cluster.stores.toReversed()])) {
+  for (const store of faults.pick([cluster.stores, cluster.stores.toReversed()])) {
     const first = store.log.appliedThrough(0);
     const machine = new TwoCutMachine(1, first);
     copyState(store.machine, machine);
     begun.push({ store, machine, first, jobs: jobsIn(world, store), switch_count: world.moves.switch_count });
-    await sleep(clock, random.integer(1, 400));
+    await sleep(clock, faults.integer(1, 400));
   }
   const backups: Backup[] = [];
   // The catalog's store comes last.
   for (const each of begun.sort((one, other) => other.store.store_id - one.store.store_id)) {
     backups.push({ second: each.store.log.appliedThrough(0), ...each });
-    await sleep(clock, random.integer(1, 200));
+    await sleep(clock, faults.integer(1, 200));
   }
   await checkSwitches();
   return backups;
@@ -68,10 +68,10 @@ export async function backUp(world: World): Promise<Backup[]> {
 
 /** Replaces one store or both by their backups, which must have all that was unfinished at the first cuts. */
 export async function restore(world: World, all: readonly Backup[]): Promise<void> {
-  const { observer, clock, cluster, random, moves } = world;
+  const { observer, clock, cluster, faults, moves } = world;
   // The rules cannot tell which copy serves if a store goes back to a time before a move.
-  const is_alone = moves.by_id.size === 0 && moves.switch_count === all[0]?.switch_count && random.chance(0.5);
-  const backups = is_alone ? [random.pick(all)] : all;
+  const is_alone = moves.by_id.size === 0 && moves.switch_count === all[0]?.switch_count && faults.chance(0.5);
+  const backups = is_alone ? [faults.pick(all)] : all;
   observer.has_lost_writes ||= is_alone;
   for (const { store } of backups) {
     store.is_reachable = false;

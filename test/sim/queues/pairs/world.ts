@@ -7,7 +7,7 @@ import { NamedQueues } from '../../../../src/ts/store/named/named_queues.js';
 import type { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
 import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
 import { drawLimits, FIRST_SMALL_SEED, watchBounds } from '../../../store/named/small_limits.js';
-import { Random } from '../../../support/random.js';
+import { generatorsOf, type Random } from '../../../support/random.js';
 import { VirtualCluster, type VirtualStore } from '../../../support/virtual_store.js';
 import { STATES } from './coverage.js';
 import { Observer, type Rule } from './observer.js';
@@ -26,7 +26,10 @@ export type Action = (world: World) => unknown;
 export class World {
   readonly cluster = new VirtualCluster();
   readonly clock = this.cluster.clock;
+  /** Chooses the settings, the actions and their arguments. */
   readonly random: Random;
+  /** Chooses the stores that restart or are upgraded, and the backups and restores. */
+  readonly faults: Random;
   readonly observer: Observer;
   /** The receipt of each job's last lease, until a worker has used it up. */
   readonly receipts = new Map<string, string>();
@@ -40,7 +43,9 @@ export class World {
   #focus = '';
 
   constructor(seed: number, rules: readonly Rule[], trace?: (line: string) => void) {
-    this.random = new Random(seed);
+    const generators = generatorsOf(seed);
+    this.random = generators('workload');
+    this.faults = generators('faults');
     this.observer = new Observer(rules, trace && ((line) => trace(`${this.clock.monotonic_ms()} ${line}`)));
     this.cluster.serve_topology = { catalog_store: 1, removed_stores: [] };
     this.cluster.history_bytes_max = this.random.pick([3_000, 2 ** 30, 2 ** 30]);
@@ -50,7 +55,7 @@ export class World {
       watchBounds(queues, (problem) => this.observer.check(false, 'a master keeps its limits', problem));
       return queues;
     };
-    this.#disturbCalls();
+    this.#disturbCalls(generators('network'));
     const level = this.random.pick([2, 3, 4, 5]);
     for (const store_id of [1, 2]) {
       const store = this.cluster.addStore(store_id);
@@ -111,8 +116,8 @@ export class World {
     };
   }
 
-  #disturbCalls(): void {
-    const { random, clock, cluster } = this;
+  #disturbCalls(random: Random): void {
+    const { clock, cluster } = this;
     const { call } = cluster.rpc;
     const transmit = async (): Promise<void> => {
       if (!this.has_faults || !random.chance(0.05)) return;
