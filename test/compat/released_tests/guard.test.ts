@@ -1,5 +1,5 @@
 /** The guard in long/released_tests.test.ts notices each way in which a suite can go wrong. */
-import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { HAS_PYTHON } from '../../../harness/python.js';
@@ -11,6 +11,7 @@ import { type Expected, problemsOf, type Report } from './verdict.js';
 function projectWith(t: ExecutionContext, files: Record<string, string>): string {
   const root = scratchFolder(t);
   symlinkSync(join(CURRENT, 'node_modules'), join(root, 'node_modules'));
+  cpSync(join(CURRENT, 'scripts/test'), join(root, 'scripts/test'), { recursive: true });
   for (const [path, text] of Object.entries(files)) {
     mkdirSync(dirname(join(root, path)), { recursive: true });
     writeFileSync(join(root, path), text);

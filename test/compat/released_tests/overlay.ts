@@ -1,6 +1,7 @@
 /** Lays the tests of a release over the current build. */
 import { cpSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
 import { CURRENT } from '../deployment.js';
 import { extractRelease, type Version } from '../release_build.js';
@@ -16,10 +17,13 @@ export function filesIn(root: string, folders: readonly string[], pattern: RegEx
   return paths.filter((path) => pattern.test(path)).sort();
 }
 
-/** Fills an empty folder with a checkout of the release in which the product is the current one. */
-export async function createOverlay(version: Version, root: string): Promise<void> {
+/**
+ * Fills an empty folder with a checkout of the release in which the product and the test runner are the current ones.
+ * Resolves to the environment with which its programs start from bundles.
+ */
+export async function createOverlay(version: Version, root: string): Promise<NodeJS.ProcessEnv> {
   await extractRelease(version, root);
-  for (const path of PRODUCT) {
+  for (const path of [...PRODUCT, 'scripts/test']) {
     rmSync(join(root, path), { recursive: true, force: true });
     // Node.js resolves links, so a linked module would not be where the tests expect it.
     cpSync(join(CURRENT, path), join(root, path), { recursive: true });
@@ -34,4 +38,6 @@ export async function createOverlay(version: Version, root: string): Promise<voi
     target: 'node20',
     logLevel: 'silent',
   });
+  const { buildBundles } = await import(pathToFileURL(join(root, 'scripts/test/bundles.mjs')).href);
+  return { NODE_OPTIONS: await buildBundles() };
 }

@@ -1,6 +1,7 @@
 /** Runs the tests in a folder with AVA or pytest, and reads their results. */
 import { existsSync, readFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { PYTHON } from '../../../harness/python.js';
 import { Run } from '../../support/processes.js';
 import { CURRENT } from '../deployment.js';
@@ -10,36 +11,31 @@ import type { Report, Result } from './verdict.js';
 /** Runs the test files below some folders of `root`. */
 export type Runner = (root: string, folders: readonly string[], env?: NodeJS.ProcessEnv) => Promise<Report>;
 
-const FILES_AT_ONCE = 2;
+const OUTCOMES: Record<string, Result['outcome']> = { '✔': 'passed', '✘': 'failed', '-': 'skipped' };
+const UNFINISHED = 'did not load or did not finish';
+const SILENCE_MS = 10 * 60_000;
 const OUTPUT_CHARS_MAX = 4_000;
 
 function describeEnd(name: string, { status, stdout, stderr }: Run): string {
-  return `${name} did not load or did not finish (status ${status}):\n${(stdout + stderr).slice(-OUTPUT_CHARS_MAX)}`;
+  return `${name} ${UNFINISHED} (status ${status}):\n${(stdout + stderr).slice(-OUTPUT_CHARS_MAX)}`;
 }
 
-async function runAvaFile(root: string, file: string, env: NodeJS.ProcessEnv): Promise<Report> {
-  const args = [join(root, 'node_modules/.bin/ava'), '--tap', join('dist', file.replace(/ts$/, 'js'))];
-  const run = await new Run(process.execPath, args, { cwd: root, env }).ended();
-  const entries = run.stdout.matchAll(/^(not )?ok \d+ - (.*?)( # SKIP)?$((?:\n(?:[ #].*)?$)*)/gm);
-  const results = [...entries].map(([, not, title, skip, details = '']): Result => {
-    const outcome = not ? 'failed' : 'passed';
-    return { test: `${file}: ${title}`, outcome: skip ? 'skipped' : outcome, details };
-  });
-  // AVA prints a crash like a failed test, but leaves it out of the plan. It does not print a test that never ended.
-  const is_complete = results.length > 0 && run.stdout.includes(`\n1..${results.length}\n`);
-  const is_explained = run.status === 0 || results.some(({ outcome }) => outcome === 'failed');
-  return { results, errors: is_complete && is_explained ? [] : [describeEnd(file, run)] };
-}
-
-/** Starts AVA once for each compiled file, because its output does not always name the file of a crash. */
+/** Runs the compiled files in the pool of `npm test`, of which `root` must have a copy. */
 export const runAva: Runner = async (root, folders, env = {}) => {
-  const files = filesIn(root, folders, /\.test\.ts$/).values();
-  const reports: Report[] = [];
-  const work = async () => {
-    for (const file of files) reports.push(await runAvaFile(root, file, env));
-  };
-  await Promise.all(Array.from({ length: FILES_AT_ONCE }, work));
-  return { results: reports.flatMap(({ results }) => results), errors: reports.flatMap(({ errors }) => errors) };
+  const { runFiles } = await import(pathToFileURL(join(root, 'scripts/test/pool.mjs')).href);
+  const files = filesIn(root, folders, /\.test\.ts$/).map((file) => join(root, 'dist', file.replace(/ts$/, 'js')));
+  const printed: string[] = [];
+  const options = { env: { ...process.env, ...env }, silence_ms: SILENCE_MS, print: printed.push.bind(printed) };
+  const { titles }: { titles: string[] } = await runFiles(files, options);
+  const [results, errors]: [Result[], string[]] = [[], []];
+  for (const details of printed) {
+    const [, mark = '', name, title = ''] = /^ {2}(\S) (?:\[skip\] )?(\S+) › (.*)/.exec(details) ?? [];
+    const [outcome, file] = [OUTCOMES[mark], `test/${name}.test.ts`];
+    // The pool prints a crash like a failed test.
+    if (outcome === 'failed' && !titles.includes(title)) errors.push(`${file} ${UNFINISHED}:\n${details}`);
+    else if (outcome !== undefined) results.push({ test: `${file}: ${title}`, outcome, details });
+  }
+  return { results, errors };
 };
 
 /** Runs pytest with the Python client in `root`. */
