@@ -5,15 +5,19 @@ import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from '
 import { dirname, join } from 'node:path';
 import { installPython } from './python.mjs';
 import { readArguments } from './test/arguments.mjs';
-import { CI_PARTS, compiledPath, partOf, ROOT, testNames, testNamesIn } from './test/parts.mjs';
+import { compiledPath, partOf, ROOT, testNames, testNamesIn } from './test/parts.mjs';
 import { runFiles } from './test/pool.mjs';
-import { cargo } from './test/programs.mjs';
+import { cargo, pytest } from './test/programs.mjs';
 import { environmentsOf, installAndBuild } from './test/setup.mjs';
 
 const USAGE = 'usage: npm run soak -- [--minutes LIMIT] [--restart] [--no-build] [FILE or FOLDER in test/ ...]';
 const OPTIONS = { minutes: { type: 'string' }, restart: { type: 'boolean' }, 'no-build': { type: 'boolean' } };
 const PROGRESS_FILE = join(ROOT, 'target', 'soak.json');
-const RUST = 'the Rust tests';
+/** The other programs that search, by their names in the progress file. */
+const PROGRAMS = {
+  'the long Python tests': (env) => (python_missing === null ? pytest('long', env) : []),
+  'the Rust tests': (env) => cargo('soak', env),
+};
 /** The progress is saved after this many ordinary files, and within a search after the first test beyond this time. */
 const FILES_PER_STEP = 12;
 const STEP_MS = 60_000;
@@ -23,9 +27,8 @@ if (!(Number(values.minutes ?? 1) > 0)) refuse('--minutes must be a positive num
 const all = paths.length === 0 ? testNames() : testNamesIn(paths);
 const searches = all.filter((name) => partOf(name) === 'soak');
 // These files also run elsewhere. Here they draw random seeds, try more cases, and use the shipped log and programs.
-const ordinary = all.filter((name) => CI_PARTS.includes(partOf(name)));
-const wanted = [...ordinary, ...searches, ...(paths.length === 0 ? [RUST] : [])];
-if (wanted.length === 0) refuse('these tests search nothing. They run with: npm run test:full');
+const ordinary = all.filter((name) => partOf(name) !== 'soak');
+const wanted = [...ordinary, ...searches, ...(paths.length === 0 ? Object.keys(PROGRAMS) : [])];
 
 if (!values['no-build']) await installAndBuild();
 const python_missing = installPython();
@@ -37,9 +40,10 @@ const progress = loadProgress();
 while (unfinished(wanted).length > 0 && hasTime()) {
   for (const name of unfinished(searches)) if (hasTime()) await continueSearch(name);
   const files = unfinished(ordinary).slice(0, FILES_PER_STEP);
+  const program = unfinished(wanted).find((name) => name in PROGRAMS);
   if (!hasTime()) break;
   if (files.length > 0) record(files, [await runFiles(files.map(compiledPath), options)]);
-  else if (unfinished(wanted).includes(RUST)) record([RUST], await cargo('soak', options.env));
+  else if (program !== undefined) record([program], await PROGRAMS[program](options.env));
 }
 printSummary();
 

@@ -247,7 +247,7 @@ test('a spawn stops at the limits of waiting sends and of children, and results 
   child_store.log.refuse('send');
   for (let at = 0; at < 10; at += 1) await order.spawn(`${at}`, 1_000);
   await assertRefused(t, order.spawn('more', 1), 'queue_full', /queue "parts"/);
-  // The long tests reach these two limits with real messages.
+  // The soak reaches these two limits with real messages.
   const spawned = store.partition('orders').control?.workflows?.spawned;
   const parent = spawned?.parents.firstFrom(0);
   if (parent !== undefined)

@@ -61,7 +61,8 @@ async function startCapped(t: ExecutionContext) {
   return { client, beside, restart };
 }
 
-for (const count of [IS_SOAK ? CHILDREN_MAX / 10 : 12_000, CHILDREN_MAX]) {
+// store/named/workflows/children.test.ts reaches the limits of children and of their results without that many messages.
+for (const count of IS_SOAK ? [CHILDREN_MAX / 10, CHILDREN_MAX] : [30_000]) {
   capped(`a parent joins ${count} children with results`, async (t) => {
     const { client, beside } = await startCapped(t);
     const [parents, children] = [
@@ -96,7 +97,7 @@ for (const count of [IS_SOAK ? CHILDREN_MAX / 10 : 12_000, CHILDREN_MAX]) {
   });
 }
 
-for (const count of IS_SOAK ? [20_000, 200_000] : [2_000, 30_000]) {
+for (const count of IS_SOAK ? [20_000, 200_000] : [20_000]) {
   capped(`${count} sleeping workflows survive a restart, and wake together`, async (t) => {
     const { client, beside, restart } = await startCapped(t);
     const queue = await client.createQueue<number>('sleepers');
