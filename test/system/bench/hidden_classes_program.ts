@@ -9,16 +9,14 @@ import { PIPELINE_SPEC, Pipeline } from '../../../bench/common/pipeline.js';
 import { withCluster } from '../../../bench/common/servers.js';
 import { ServeCluster } from '../../../harness/serve_cluster.js';
 import { connect } from '../../../src/ts/index.js';
-import { IS_SOAK } from '../../support/tiers.js';
 
-const WARM_UP_ITEMS = 600;
-const ITEMS = IS_SOAK ? 600 : 200;
+const ITEMS = 600;
 const node_args = process.execArgv;
 const is_numbered = process.argv[2] === 'numbered';
 
 /** Passes the items, and resolves to the log of each process so far. */
-async function logsAfter(items: number, pass: () => Promise<unknown>): Promise<string[]> {
-  for (let item = 0; item < items; item += 1) await pass();
+async function logsAfter(pass: () => Promise<unknown>): Promise<string[]> {
+  for (let item = 0; item < ITEMS; item += 1) await pass();
   return Promise.all((await readdir('.')).sort().map((name) => readFile(name, 'latin1')));
 }
 
@@ -35,8 +33,8 @@ function frequentPlaces(log: string): string[] {
 }
 
 async function report(pass: () => Promise<unknown>): Promise<void> {
-  const warm = await logsAfter(WARM_UP_ITEMS, pass);
-  const logs = await logsAfter(ITEMS, pass);
+  const warm = await logsAfter(pass);
+  const logs = await logsAfter(pass);
   console.log(JSON.stringify(logs.map((log, at) => frequentPlaces(log.slice(warm[at]?.length)))));
 }
 
