@@ -142,10 +142,13 @@ test.serial('an interrupted benchmark stops its servers and removes its files', 
   });
   t.teardown(() => child.kill('SIGKILL'));
   const exited = once(child, 'exit');
-  const findServers = (): string[] =>
-    readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith('store_main.pid'));
+  // A pid file is empty for a moment after its creation.
+  const findServers = (): number[] =>
+    readdirSync(folder, { recursive: true, encoding: 'utf8' })
+      .filter((name) => name.endsWith('store_main.pid'))
+      .flatMap((name) => Number(readFileSync(join(folder, name), 'utf8')) || []);
   await until(async () => (findServers().length === 3 ? true : null));
-  const servers = findServers().map((name) => Number(readFileSync(join(folder, name), 'utf8')));
+  const servers = findServers();
   // Two signals arrive on Ctrl-C: one from the terminal and one from the launcher.
   child.kill('SIGINT');
   child.kill('SIGTERM');
