@@ -4,36 +4,55 @@
 import { once } from 'node:events';
 import { renameSync, rmSync } from 'node:fs';
 import { Socket } from 'node:net';
-import test from 'ava';
+import { mock } from 'node:test';
+import test, { type ExecutionContext } from 'ava';
 import { readNodeRecords } from '../../../../src/ts/paxos/bootstrap/node_records.js';
+import { Group } from '../../../../src/ts/paxos/core/group.js';
 import { encodeHello } from '../../../../src/ts/paxos/transport/handshake.js';
 import type { LogEngine } from '../../../../src/ts/wal/engine.js';
-import { SHORT_POLL_MS, until } from '../../../support/waiting.js';
+import { assertEventually, until } from '../../../support/waiting.js';
 import { all, type Cluster, cluster, votes } from '../../node_cluster.js';
 import { HOST } from '../../transport/sockets.js';
 
-/** Starts ten groups, and waits until some have replaced replica 3. Returns the path of the replaced data folder. */
-async function joiningAt3(three: Cluster): Promise<string> {
+/** Lets only five leaders see a new member catch up. A poll could otherwise miss the time between the groups' changes. */
+function holdBackOtherGroups(): void {
+  const { appliedAt } = Group.prototype;
+  const allowed = new Set<Group>();
+  mock.method(Group.prototype, 'appliedAt', function (this: Group, id: number) {
+    const applied = appliedAt.call(this, id);
+    if (id <= all.length || applied === 0) return applied;
+    if (allowed.size < 5) allowed.add(this);
+    return allowed.has(this) ? applied : 0;
+  });
+}
+
+/** Starts ten groups, and stops a new replica 3 once some have admitted it. Returns the path of its old data folder. */
+async function stopWhileJoining(t: ExecutionContext, three: Cluster): Promise<string> {
   three.groups = 10;
   await three.start(...all);
+  for (const replica of all) await votes(three, replica);
   await three.propose('one');
   await three.stop(3);
   const predecessor = `${three.folderOf(3)}.predecessor`;
   renameSync(three.folderOf(3), predecessor);
-  await three.start(3);
-  await until(
-    'some groups have admitted replica 3',
-    () => /[1-9]\d* of 10 Paxos groups have admitted it/.test(three.at(3).node.not_ready_reason),
-    SHORT_POLL_MS,
-  );
+  holdBackOtherGroups();
+  try {
+    await three.start(3);
+    const { node } = three.at(3);
+    const progress = () =>
+      /\b[1-5] of 10 Paxos groups have admitted/.test(node.not_ready_reason) || node.not_ready_reason;
+    await assertEventually(t, progress, true);
+    t.is(node.votes, false);
+    await three.stop(3);
+  } finally {
+    mock.restoreAll();
+  }
   return predecessor;
 }
 
 test.serial('a replica resumes joining after a restart, and its restored old folder is found stale', async (t) => {
   const three = await cluster(t);
-  const predecessor = await joiningAt3(three);
-  t.is(three.at(3).node.votes, false);
-  await three.stop(3);
+  const predecessor = await stopWhileJoining(t, three);
   await three.propose('two');
   await three.start(3);
   await votes(three, 3);
@@ -52,8 +71,7 @@ test.serial('a replica resumes joining after a restart, and its restored old fol
 
 test.serial('a folder that some groups have replaced gives up its vote in all groups', async (t) => {
   const three = await cluster(t);
-  const predecessor = await joiningAt3(three);
-  await three.stop(3);
+  const predecessor = await stopWhileJoining(t, three);
   rmSync(three.folderOf(3), { recursive: true });
   renameSync(predecessor, three.folderOf(3));
   three.infos.length = 0;
