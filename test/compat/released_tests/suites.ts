@@ -19,7 +19,7 @@ export const PREVIOUS: Version = '0.5.0';
 /** The tests of the TypeScript SDK. */
 export const SDK: Suite = {
   folders: ['test/sdk'],
-  passed_min: 800,
+  passed_min: 810,
   corrected: {},
   private_names: {},
 };
@@ -35,13 +35,9 @@ export const INBOX: Suite = {
 /** The tests of the Python client and its Django app. */
 export const PYTHON_CLIENT: Suite = {
   folders: ['clients/python/tests'],
-  passed_min: 850,
+  passed_min: 900,
   corrected: {},
   private_names: {
-    'clients/python/tests/test_workflow_failures.py: test_the_status_names_the_step_in_which_a_handler_has_timed_out[blocking]':
-      'message._lease.timer._on_timeout',
-    'clients/python/tests/test_workflow_failures.py: test_the_status_names_the_step_in_which_a_handler_has_timed_out[asyncio]':
-      'message._lease.timer._on_timeout',
     'clients/python/tests/test_workflow_order.py: test_no_task_gets_a_value_after_the_worker_has_given_up_its_handler':
       'message._lease.timer._on_timeout',
   },
@@ -50,7 +46,7 @@ export const PYTHON_CLIENT: Suite = {
 /** The tests of the command `phxqueue`. */
 export const CLI: Suite = {
   folders: ['test/cli/phxqueue'],
-  passed_min: 48,
+  passed_min: 78,
   corrected: {},
   private_names: {},
 };
