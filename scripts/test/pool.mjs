@@ -66,11 +66,11 @@ export async function runFiles(files, options, resumption = {}) {
     const sources = [...sourcesOf(file).values()];
     const is_shipped = sources.some((text) => NEEDS_SHIPPED_PROGRAMS.test(text));
     const is_alone = is_shipped || sources.some((text) => NEEDS_OWN_PROCESS.test(text));
-    const is_slow = sources.some((text) => /node:child_process|\/harness\/\w+_cluster/.test(text));
+    const is_slow = sources.some((text) => /node:child_process|\/harness\/\w+_cluster|\bt\.timeout\(/.test(text));
     const flags = sources.some((text) => NEEDS_V8_DEFAULTS.test(text)) ? ['--v8-defaults'] : [];
     return { file, flags, is_alone, is_shipped, is_slow, is_exclusive: NEEDS_IDLE_MACHINE.test(sources[0]) };
   });
-  // Files that start programs go first, so that short files fill the end of the run.
+  // Files that start programs or raise their time limit go first, so that short files fill the end of the run.
   jobs.sort((one, other) => other.is_slow - one.is_slow);
   const spare = [];
   const running = new Set();
