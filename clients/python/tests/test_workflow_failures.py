@@ -580,6 +580,7 @@ def test_the_status_names_the_step_in_which_a_handler_has_timed_out(flow, form):
 
     found = flow.run(handler, form, attempts=1)
     assert (found["state"], found.get("failed_step")) == ("dead", "hotel")
+    assert [error.code for error in until(lambda: flow.dead_letters)] == ["handler_timeout"]
 
 
 @both_forms
