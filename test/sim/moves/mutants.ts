@@ -19,7 +19,7 @@ const OF_MOVES: readonly Bug[] = [
   ['a cancelled move freezes its source', APPLY, 'epoch <= placement.abandoned_epoch', 'false',
     /its late requests do not disturb/],
   ['a late thaw ends a later freeze', APPLY, 'placement.frozen_for > epoch', 'false',
-    /a step of an earlier epoch/],
+    /its late requests do not disturb the next move/],
   ['a replacing copy keeps its counters', APPLY, 'raisedCounter(counter, state.wall_ms)', 'counter',
     /the source replaces a lost target/],
   ['a new epoch keeps the old state', APPLY, 'arrival.restart(move)', 'arrival.move = move',
