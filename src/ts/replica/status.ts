@@ -26,7 +26,13 @@ function groupStatuses(node: PaxosNode) {
       // `stands_still` is a deprecated twin of `suspended`, and a member's `place` is a deprecated twin of its
       // `replica`. Both are kept because existing scripts read them.
       stands_still: state.is_suspended,
-      members: members.map((member) => ({ ...member, replica: member.place })),
+      members: members.map(({ id, place, role, applied_through }) => ({
+        id,
+        place,
+        role,
+        applied_through,
+        replica: place,
+      })),
     };
   });
 }

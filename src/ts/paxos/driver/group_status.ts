@@ -30,7 +30,7 @@ export interface GroupStatus {
   readonly members: readonly MemberStatus[];
 }
 
-/** One member of a group. `/status` prints this object as it is, so its keys must not change. */
+/** One member of a group. `/status` prints these keys, so they must not change. */
 export interface MemberStatus {
   readonly id: number;
   /** The member's replica number. Release 0.1.0 published it under this key. */
