@@ -66,11 +66,11 @@ export function decodeRecords(records: readonly Uint8Array[]): QueueMessage[] | 
 
 /** Encodes a Send request. It copies checked records as they are, and only many decoded headers give a promise. */
 export function encodeSend(request: Init<SendRequest>): Uint8Array | Promise<Uint8Array> {
-  const { messages = [], ...others } = request;
+  const { messages = [], has_records: _, ...others } = request;
   if (!messages.every((message) => message instanceof CheckedRecord)) {
     return hasManyHeaders(request) ? encodeSendInTurns(request) : encode('SendRequest', request);
   }
-  const head = encode('SendRequest', { ...others, has_records: true });
+  const head = encode('SendRequest', { has_records: true, ...others });
   const writer = new WireWriter(messages.reduce((sum, { encoded }) => sum + 1 + SIZE_OF.bytes(encoded), head.length));
   writer.buffer.set(head);
   writer.pos = head.length;
