@@ -32,7 +32,7 @@ assert.ok(release, 'usage: generate.js RELEASE_FOLDER');
 const version = versionOf(release);
 const load = <Module>(path: string): Promise<Module> => import(pathToFileURL(resolve(release, 'dist', path)).href);
 const { StoreStateMachine } = await load<typeof Machine>('src/ts/store/state/state_machine.js');
-// The releases up to 0.5.0 have the first layout.
+// The releases up to 0.5.0 keep this simulator in test/sim_queues.
 const pairs = existsSync(resolve(release, 'test/sim_queues')) ? 'test/sim_queues/pairs' : 'test/sim/queues/pairs';
 const { simulate } = await load<typeof Simulation>(`${pairs}/simulation.js`);
 const { World } = await load<typeof Worlds>(`${pairs}/world.js`);
