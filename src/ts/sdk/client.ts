@@ -77,7 +77,7 @@ export async function connect(
   const transport = new Transport(urls, { apiKey, tls, logger, timeoutMs, failoverMs, transport: name });
   try {
     const path = '/v1/queues?limit=1&counts=false';
-    const reply = await transport.request<{ queues?: unknown } | undefined>('GET', path, { failFast: true });
+    const reply = await transport.request<{ queues?: unknown } | undefined>('GET', path, { isFirst: true });
     if (!Array.isArray(reply?.queues)) throw new PhxQueueError('bad_reply', `${urls} is not a PhxQueue server`);
   } catch (error) {
     transport.close();

@@ -120,7 +120,7 @@ class BaseClient:
 
         async def check() -> None:
             try:
-                if "queues" not in await transport.request("GET", "/v1/queues?limit=1&counts=false", fail_fast=True):
+                if "queues" not in await transport.request("GET", "/v1/queues?limit=1&counts=false", is_first=True):
                     raise PhxQueueError("bad_reply", f"{self._settings.urls[0]} is not a PhxQueue server")
             except PhxQueueError:
                 # The client stays usable, because an application may share it and await it again.

@@ -26,6 +26,8 @@ _IDLE_CONNECTIONS_MAX = 16
 # A firewall may have forgotten a connection that has been idle for longer.
 _IDLE_S_MAX = 30
 _ATTEMPT_S_MAX = 24 * 3600
+# A load balancer gives each connection to another node, so a client's first request tries each server this often.
+_FIRST_ROUNDS = 10
 
 
 @dataclass(frozen=True)
@@ -64,6 +66,7 @@ class _Request:
     wait_s: float
     repeatable: bool
     fail_fast: bool
+    is_first: bool
     earlier: float | None
     id: uuid.UUID = field(default_factory=uuid.uuid4)
     is_unknown: bool = False
@@ -254,17 +257,20 @@ class Transport:
         wait_s: float = 0,
         repeatable: bool = True,
         fail_fast: bool = False,
+        is_first: bool = False,
         earlier: float | None = None,
     ) -> Json:
         """Returns the reply, or raises a PhxQueueError.
 
         A function as `body` learns whether an earlier attempt may have been applied. `wait_s` is how long the server
-        may hold a long poll. With `fail_fast`, the request gives up as soon as every connection has failed.
+        may hold a long poll. With `fail_fast`, the request gives up as soon as every connection has failed. With
+        `is_first`, it does so after several rounds without a pause.
         `earlier` is when an earlier request began that this one repeats, and that may have been applied.
         """
         began = now()
         until = began + wait_s + self.timeout_s if until is None else until
-        return await self._repeat(_Request(method, path, body, began, until, wait_s, repeatable, fail_fast, earlier))
+        request = _Request(method, path, body, began, until, wait_s, repeatable, fail_fast, is_first, earlier)
+        return await self._repeat(request)
 
     async def _repeat(self, request: _Request) -> Json:
         """Makes the remaining attempts of a request."""
@@ -309,16 +315,19 @@ class Transport:
                 self._leave(index, attempt)
             request.attempts += 1
             has_tried_all = request.attempts % len(self._servers) == 0
-            pause_s = max(next(pauses), attempt.retry_after_s) if is_throttled or has_tried_all else 0
             answers = [failure for failure in failures.values() if failure.status is not None]
-            are_all_down = has_tried_all and all(failure.code == "unreachable" for failure in failures.values())
+            are_all_down = all(failure.code == "unreachable" for failure in failures.values())
+            is_searching = request.is_first and are_all_down and request.attempts >= len(self._servers)
+            must_pause = is_throttled or (has_tried_all and not is_searching)
+            pause_s = max(next(pauses), attempt.retry_after_s) if must_pause else 0
             # A connection that cannot be opened has already tried every address of its name.
             are_all_down &= attempt.address is None or request.attempts >= self._address_count
-            is_hopeless = (request.fail_fast or self.fails_fast) and are_all_down
+            has_searched = is_searching and request.attempts >= _FIRST_ROUNDS * len(self._servers)
+            is_hopeless = (request.fail_fast or self.fails_fast or has_searched) and has_tried_all and are_all_down
             if is_hopeless or (request.is_unknown and not request.repeatable) or now() + pause_s >= until:
                 error = answers[-1] if answers else _unreachable(list(failures.values()))
                 raise with_outcome(error, request.is_unknown)
-            if outcome.status is None and not server.is_down:
+            if outcome.status is None and not server.is_down and not is_searching:
                 server.is_down = True
                 logger.warning("server does not answer, retrying: %s", outcome.detail)
             # The servers may be slow and not stuck, so each round gives them more time.

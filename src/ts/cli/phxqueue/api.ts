@@ -45,7 +45,7 @@ export async function withApi<T>(
     return await work({
       async request<Reply>(method: string, path: string, request: RequestOptions = {}) {
         const timeoutMs = outlasts_outages && has_answered ? Number.POSITIVE_INFINITY : undefined;
-        const reply = await transport.request<Reply>(method, path, { failFast: !has_answered, timeoutMs, ...request });
+        const reply = await transport.request<Reply>(method, path, { isFirst: !has_answered, timeoutMs, ...request });
         has_answered = true;
         return reply;
       },

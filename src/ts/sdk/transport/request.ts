@@ -14,6 +14,8 @@ import type { Servers } from './servers.js';
 export const RETRY_BACKOFF: BackoffLimits = { first_ms: 50, longest_ms: 1_000 };
 /** A call returns from a silent leader to the usual server after this long, which is about the time of an election. */
 const LEADER_PATIENCE_MS = 1_000;
+/** A load balancer gives each connection to another node, so a client's first request tries each server this often. */
+const FIRST_ROUNDS = 10;
 const REPEATABLE_METHODS: ReadonlySet<string> = new Set(['GET', 'PUT', 'PATCH']);
 
 /** Options of one request. */
@@ -39,6 +41,8 @@ export interface RequestOptions {
   readonly repeatable?: boolean | undefined;
   /** Gives up as soon as every server has failed to answer, instead of waiting for one to come back. */
   readonly failFast?: boolean | undefined;
+  /** Like `failFast`, for the request that finds out whether the URLs are right. It tries each several times. */
+  readonly isFirst?: boolean | undefined;
 }
 
 /** The server that has got an attempt, and its state at that time. */
@@ -266,13 +270,17 @@ export class Request {
     if (!is_throttled) servers.leave(endpoint, address_changes);
     const has_tried_all = this.#attempts % servers.round_length === 0;
     this.#backoff ??= new Backoff(RETRY_BACKOFF);
-    const pause_ms = is_throttled || has_tried_all ? Math.max(this.#backoff.next(), error.retryAfterMs ?? 0) : 0;
-    const fails_fast = this.#options.failFast === true || servers.fails_fast;
+    const is_searching = this.#options.isFirst === true && failures.every(isSilence);
+    const pauses = is_throttled || (has_tried_all && !is_searching);
+    const pause_ms = pauses ? Math.max(this.#backoff.next(), error.retryAfterMs ?? 0) : 0;
+    const has_searched = is_searching && this.#attempts >= FIRST_ROUNDS * servers.round_length;
+    const fails_fast = this.#options.failFast === true || servers.fails_fast || has_searched;
     const is_hopeless = fails_fast && has_tried_all && failures.every(isSilence);
     if (is_hopeless || (this.#is_unknown && !this.#is_repeatable) || now() + pause_ms >= this.#until_ms) {
       throw summarize(failures, this.#is_unknown);
     }
-    if (isSilence(error)) servers.noteSilence(endpoint, error);
+    if (isSilence(error) && !(is_searching && this.#attempts >= servers.round_length))
+      servers.noteSilence(endpoint, error);
     // The servers may be slow and not stuck, so each round gives them more time.
     if (has_tried_all && failures.some(({ code }) => code === 'timeout')) this.#patience_ms *= 2;
     return pause_ms;

@@ -284,7 +284,7 @@ def _check(session: Session) -> None:
     """A refused API key fails the start. A server that is down does not, because the workers keep trying."""
     try:
         block_on(
-            session.call(lambda: session.transport.request("GET", "/v1/queues?limit=1&counts=false", fail_fast=True))
+            session.call(lambda: session.transport.request("GET", "/v1/queues?limit=1&counts=false", is_first=True))
         )
     except PhxQueueError as error:
         # A proxy may report an outage with any status from 500 on.
