@@ -88,6 +88,15 @@ for (const [title, disturb, status, reached] of [
   });
 }
 
+test('a send that its client cancels while it waits for its turn is not stored', async (t) => {
+  const { traffic, send, reached } = startGateway();
+  const earlier = await traffic.small_admission.begin('q', BYTES_MAX, { is_gone: false, left_ms: Infinity });
+  const [cancelled, awaited] = [send(), send()];
+  cancelled.exchange.cancel();
+  traffic.small_admission.end(earlier as never);
+  t.deepEqual([await cancelled.status, await awaited.status, reached], [429, 200, ['send']]);
+});
+
 const MANY_HEADERS = encode('QueueMessage', {
   headers: Array.from({ length: AT_ONCE_HEADERS_MAX / 2 }, (_, at) => ({ name: at.toString(36) })),
 });

@@ -9,6 +9,7 @@ from typing import Any
 
 from ._calls import LightFuture, Wakeups
 from ._errors import PhxQueueError, from_problem, is_transient, with_outcome
+from ._flow_control import FlowControl
 from ._io import backoff, now
 from ._json import Json, fields_to_json, to_json
 from ._limits import BATCH_MESSAGES_MAX
@@ -17,10 +18,6 @@ from ._transport import Transport
 
 # The size of the JSON of a request that has more than one message.
 _REQUEST_BYTES_MAX = 4 * 1024 * 1024
-# The size of the unfinished sends from which further calls fail.
-_BUFFER_BYTES_MAX = 256 * 1024 * 1024
-# The memory that an unfinished send needs besides its content.
-_SEND_OVERHEAD_BYTES = 512
 # How long a server remembers a silent producer.
 _PRODUCER_MEMORY_S = 600
 # With these codes a server refuses several messages, although it might accept some of them alone.
@@ -112,7 +109,7 @@ class Sender:
         self._producer_id = ""
         self._settled_below = 1
         self._backlog: deque[_Send] = deque()
-        self._buffered_bytes = 0
+        self._flow = FlowControl(transport.timeout_s)
         self._request_bytes_max = _REQUEST_BYTES_MAX
         self._gave_up_at = -math.inf
 
@@ -122,22 +119,19 @@ class Sender:
         return not self.is_running and now() - self._gave_up_at > _PRODUCER_MEMORY_S
 
     def add(self, call: SendCall) -> None:
-        """Accepts all messages of a call, or raises `buffer_full`."""
-        if self._buffered_bytes >= _BUFFER_BYTES_MAX:
-            problem = (
-                f"unfinished sends fill the client's buffer of {_BUFFER_BYTES_MAX} bytes: await some of them first"
-            )
-            raise PhxQueueError("buffer_full", problem, retryable=True)
+        """Accepts all messages of a call, or raises `buffer_full` or `overloaded`."""
+        self._flow.admit(len(call.sends), sum(len(send.json) for send in call.sends))
         call.until = now() + self._transport.timeout_s
         self._backlog += call.sends
-        for send in call.sends:
-            self._buffered_bytes += len(send.json) + _SEND_OVERHEAD_BYTES
 
     async def run(self) -> None:
         """Sends the backlog until it is empty."""
         while sends := self._take():
             self._producer_id = self._producer_ids.use()
-            await self._store(sends, self._settled_below, now())
+            began, was_full = now(), bool(self._backlog)
+            await self._store(sends, self._settled_below, began)
+            sizes = [len(send.json) for send in sends if send.sent]
+            self._flow.record(len(sizes), sum(sizes), now() - began, was_full=was_full)
             self._settled_below += len(sends)
             wakeups = Wakeups()
             for send in sends:
@@ -147,22 +141,26 @@ class Sender:
 
     def _take(self) -> list[_Send]:
         sends: list[_Send] = []
-        size, time = 0, now()
+        size, size_max = 0, min(self._request_bytes_max, self._flow.request_bytes_max)
+        too_late = now()
+        # A send that is almost out of time gives way to later ones. Without those, it may as well try.
+        if self._backlog and self._backlog[-1].call.until > too_late + self._flow.needed_s:
+            too_late += self._flow.needed_s
         while self._backlog and len(sends) < BATCH_MESSAGES_MAX:
             send = self._backlog[0]
-            if send.call.until <= time or send.call.future.is_cancelled:
+            if send.call.until <= too_late or send.call.future.is_cancelled:
                 problem = "the message waited too long for earlier sends, and was not sent"
                 send.error = PhxQueueError("timeout", problem, retryable=True)
                 self._finish(self._backlog.popleft())
                 continue
             size += len(send.json)
-            if sends and size > self._request_bytes_max:
+            if sends and size > size_max:
                 break
             sends.append(self._backlog.popleft())
         return sends
 
     def _finish(self, send: _Send, wakeups: Wakeups | None = None) -> None:
-        self._buffered_bytes -= len(send.json) + _SEND_OVERHEAD_BYTES
+        self._flow.remove(len(send.json))
         if send.error is not None and send.error.outcome_unknown:
             self._gave_up_at = now()
         send.call.finish_one(wakeups)

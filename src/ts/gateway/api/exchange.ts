@@ -1,8 +1,11 @@
 import type { FairBudget } from '../../common/fair_budget.js';
 import type { QueueEntry } from '../../protocol/messages.js';
+import { ASSUMED_AGE_MS } from '../../protocol/queues/change_stamp.js';
 import type { Change } from '../../store_client/queues/change.js';
+import { TIMEOUT_MS, type WaitingCaller } from '../../store_client/queues/connection.js';
 import type { NewLeases } from '../../store_client/queues/receiver.js';
 import { ApiError, overloaded } from './problem.js';
+import type { AdmittedSend, SendAdmission } from './send_admission.js';
 import type { Traffic } from './traffic.js';
 
 /** The memory that a request needs besides its body and its reply. This bounds the number of requests. */
@@ -10,8 +13,20 @@ const REQUEST_OVERHEAD_BYTES = 8 * 1024;
 /** A larger body or reply is refused while its queue has used up its share. */
 const SMALL_BYTES_MAX = 16 * 1024;
 const AT_ONCE_SEND_BYTES_MAX = 1024 * 1024;
-/** How long a send waits for earlier sends to finish before it is refused. */
+/** How long a send waits for memory before it is refused. */
 const SEND_WAIT_MS_MAX = 10_000;
+/** A request counts as having been on its way for at least this long, which is how long clients wait for one attempt. */
+const TRANSIT_MS_MIN = 5_000;
+
+/** What a client has said about the times of an attempt. A value of 0 says nothing. */
+export interface AttemptTimes {
+  /** How long the client waits for the reply. */
+  readonly timeout_ms?: number | undefined;
+  /** The time from the first attempt to this one. */
+  readonly age_ms?: number | undefined;
+  /** The time since this attempt left, if the client's clock is right. */
+  readonly transit_ms?: number;
+}
 
 /** The options of all calls to stores that one administrative change makes. */
 export interface ChangeOptions {
@@ -30,7 +45,8 @@ export interface DecodedBody {
  * One request and its reply, over HTTP or on a stream. It is in flight until the handler has ended and the reply is
  * written or lost.
  */
-export abstract class Exchange {
+export abstract class Exchange implements WaitingCaller {
+  readonly arrived_ms = performance.now();
   /** For an ack on a stream: the earlier calls that must leave for their stores first. */
   earlier_settlements: Promise<unknown> | undefined;
   /** For such an earlier call: lets the acks behind it continue. */
@@ -50,9 +66,11 @@ export abstract class Exchange {
   #body_bytes = 0;
   #reply_bytes = 0;
   #send_bytes = 0;
+  #admitted: AdmittedSend | undefined;
   /** The number of things that keep the exchange in flight: the handler, the response and a running `undo`. */
   #holds = 2;
   #is_closed = false;
+  #is_cancelled = false;
   #is_interrupted = false;
   #interruption: AbortController | undefined;
   #undo: (() => Promise<unknown>) | undefined;
@@ -75,6 +93,27 @@ export abstract class Exchange {
     return this.#is_closed;
   }
 
+  get is_gone(): boolean {
+    return this.#is_closed || this.#is_cancelled || this.left_ms <= 0;
+  }
+
+  get left_ms(): number {
+    return this.arrived_ms + (this.times.timeout_ms || TIMEOUT_MS) - performance.now();
+  }
+
+  /** For a repeated request: the longest time that can have passed since its first attempt. */
+  get age_ms(): number {
+    const { age_ms, transit_ms = 0 } = this.times;
+    if (!age_ms) return ASSUMED_AGE_MS;
+    const since_sent_ms = Math.max(transit_ms, TRANSIT_MS_MIN) + performance.now() - this.arrived_ms;
+    return Math.ceil(Math.min(age_ms + since_sent_ms, ASSUMED_AGE_MS));
+  }
+
+  /** What the client has said about this attempt. */
+  protected get times(): AttemptTimes {
+    return {};
+  }
+
   /** Whether `waitToSend` has admitted a send that is too large to convert in one turn of the event loop. */
   get is_large_send(): boolean {
     return this.#send_bytes > AT_ONCE_SEND_BYTES_MAX;
@@ -84,6 +123,12 @@ export abstract class Exchange {
   interrupt(): void {
     this.#is_interrupted = true;
     this.#interruption?.abort();
+  }
+
+  /** Reports that the client no longer waits for the outcome. */
+  cancel(): void {
+    this.#is_cancelled = true;
+    this.interrupt();
   }
 
   /** Counts more memory for the request's body. Throws ApiError if there is no room for it. */
@@ -105,9 +150,24 @@ export abstract class Exchange {
 
   /**
    * Admits a send of this size, which counts until `end`. It returns a promise only if the send must wait for earlier
-   * ones, and that may reject with ApiError.
+   * ones, and that may reject with ApiError. The steps and follow-ups of workers wait only for memory.
    */
   waitToSend(bytes: number): Promise<void> | undefined {
+    if (!this.may_send || bytes === 0) return this.#takeRoom(bytes);
+    const turn = this.#admissionOf(bytes).begin(this.queue, bytes, this);
+    return turn instanceof Promise ? turn.then((admitted) => this.#onTurn(admitted)) : this.#onTurn(turn);
+  }
+
+  #onTurn(admitted: AdmittedSend | null): Promise<void> | undefined {
+    if (admitted === null) {
+      const problem = `queue "${this.queue}" gets messages faster than the cluster can store them`;
+      throw new ApiError('overloaded', `${problem}: send more slowly, or try again later`);
+    }
+    this.#admitted = admitted;
+    return this.#takeRoom(admitted.flight.bytes);
+  }
+
+  #takeRoom(bytes: number): Promise<void> | undefined {
     const sends = this.#sendsOf(bytes);
     if (!sends.hasRoom(this.queue)) return this.#awaitRoom(sends, bytes);
     sends.hold(this.queue, bytes);
@@ -116,8 +176,11 @@ export abstract class Exchange {
   }
 
   async #awaitRoom(sends: FairBudget<string>, bytes: number): Promise<void> {
-    if (!(await sends.take(this.queue, bytes, SEND_WAIT_MS_MAX))) this.#refuseBody();
+    // The send needs the other half of its caller's time.
+    const wait_ms = Math.max(0, Math.min(SEND_WAIT_MS_MAX, this.left_ms / 2));
+    if (!(await sends.take(this.queue, bytes, wait_ms))) this.#refuseBody();
     this.#send_bytes = bytes;
+    if (this.#is_cancelled) this.#refuseBody();
   }
 
   /** Is told about the leases of a receive. It confirms them, unless the client does that itself. */
@@ -192,6 +255,7 @@ export abstract class Exchange {
   /** Reports that the handler has ended. */
   end(): void {
     if (this.#send_bytes > 0) this.#sendsOf(this.#send_bytes).release(this.queue, this.#send_bytes);
+    if (this.#admitted !== undefined) this.#admissionOf(this.#admitted.flight.bytes).end(this.#admitted);
     this.#release();
   }
 
@@ -237,6 +301,10 @@ export abstract class Exchange {
 
   #sendsOf(bytes: number): FairBudget<string> {
     return bytes > SMALL_BYTES_MAX ? this.#traffic.large_sends : this.#traffic.small_sends;
+  }
+
+  #admissionOf(bytes: number): SendAdmission {
+    return bytes > SMALL_BYTES_MAX ? this.#traffic.large_admission : this.#traffic.small_admission;
   }
 
   #refuseReply(): never {

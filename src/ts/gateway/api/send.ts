@@ -16,6 +16,7 @@ import {
 } from '../../store_client/queues/sender.js';
 import type { SourceSequence } from '../../store_client/queues/source_client.js';
 import type { ClusterClock } from '../cluster_clock.js';
+import type { Exchange } from './exchange.js';
 import type { OperationCall } from './operation.js';
 import { ApiError, invalidField, memberPath } from './problem.js';
 
@@ -107,7 +108,7 @@ export async function send<Each>(
   const readAt = (message: Each, at: number): ApiMessage => read(message, pathInBatch(at));
   const checked = call.exchange.is_large_send ? await mapInTurns(messages, readAt) : messages.map(readAt);
   const checkQueue = (queue: QueueEntry): void => checkSuits(call, queue, checked, pathInBatch, producer);
-  const options = { producer: producer && toSequence(producer), source, checkQueue };
+  const options = { producer: producer && toSequence(producer, call.exchange), source, checkQueue };
   try {
     return (await sendMessages(call, name, checked, options)).results;
   } catch (error) {
@@ -126,7 +127,7 @@ export async function sendOne(call: OperationCall, name: string, message: ApiMes
 
 /** Sends messages to a named queue or a pub. Resolves to the queue that got them, and the outcome of each message. */
 export function sendMessages(
-  { client, pubs }: Pick<OperationCall, 'client' | 'pubs'>,
+  { client, pubs, exchange: caller }: Pick<OperationCall, 'client' | 'pubs'> & Partial<OperationCall>,
   name: string,
   messages: readonly ApiMessage[],
   { producer, source, checkQueue }: ApiSendOptions = {},
@@ -139,10 +140,10 @@ export function sendMessages(
       messages.reduce((sum, { bytes }) => sum + bytes, 0),
     );
     if (source === undefined) {
-      return { queue, results: toResults(queue, await client.sendChecked(queue, messages, { producer })) };
+      return { queue, results: toResults(queue, await client.sendChecked(queue, messages, { producer, caller })) };
     }
     checkSourceCluster(queue, source.id, 'source.id');
-    return { queue, results: await client.sources.sendChecked(queue, messages, source) };
+    return { queue, results: await client.sources.sendChecked(queue, messages, source, { caller }) };
   });
 }
 
@@ -180,9 +181,18 @@ function checkSuits(
 }
 
 /** Converts the numbers of a request to those that the stores take. Throws ApiError. */
-export function toSequence({ id, first_sequence, settled_below = 0, repeated }: Producer): ProducerSequence {
+export function toSequence(
+  { id, first_sequence, settled_below = 0, repeated }: Producer,
+  exchange: Exchange,
+): ProducerSequence {
   if (settled_below > first_sequence) throw invalidField('producer.settled_below', 'must not exceed first_sequence');
-  return { id: producerNumber(id), first_sequence, settled_below, repeated };
+  return {
+    id: producerNumber(id),
+    first_sequence,
+    settled_below,
+    repeated,
+    age_ms: repeated ? exchange.age_ms : undefined,
+  };
 }
 
 /** The latest results of `producerNumber`. The hash would take a twentieth of a gateway's time for a single send. */

@@ -1,10 +1,12 @@
 /** Tracks the requests in flight, to bound their memory, to notice clients that hang up, and to close gracefully. */
 
+import { PROCESS_ENVIRONMENT } from '../../common/environment.js';
 import { FairBudget } from '../../common/fair_budget.js';
 import { ClusterClock } from '../cluster_clock.js';
 import type { Exchange } from './exchange.js';
 import { Listings } from './listings.js';
 import { ApiError, overloaded } from './problem.js';
+import { SendAdmission } from './send_admission.js';
 
 /**
  * The sends that a gateway works on at once, by the size of their bodies. A send in flight takes several
@@ -25,6 +27,9 @@ export class Traffic {
   readonly large_sends = new FairBudget<string>(LARGE_SEND_LIMITS);
   /** For `Exchange`: the other sends, which never wait for large ones. */
   readonly small_sends = new FairBudget<string>(SMALL_SEND_LIMITS);
+  /** For `Exchange`: the large and the small sends that wait for their stores. */
+  readonly large_admission = new SendAdmission(PROCESS_ENVIRONMENT);
+  readonly small_admission = new SendAdmission(PROCESS_ENVIRONMENT);
   /** For `Exchange`: the receives that wait for messages, by queue. */
   readonly waits = new FairBudget<string>(WAIT_LIMITS);
   /** For `Exchange`: the clock that tells whether a request is late. */

@@ -13,7 +13,7 @@ import {
 } from '../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import type { Change } from '../../store_client/queues/change.js';
-import type { ChangeOptions } from '../api/exchange.js';
+import type { AttemptTimes, ChangeOptions } from '../api/exchange.js';
 import { ApiError } from '../api/problem.js';
 import { Type } from '../api/schema.js';
 import { hasClientEnded } from './paced_input.js';
@@ -69,6 +69,14 @@ export function checkStampedQueue(reply: FastifyReply, queue: QueueEntry, now_ms
   if (!isCreatedAfter(queue, Number(sent) - Number(age), now_ms)) return;
   reply.header('phxqueue-time', now_ms);
   throw new LateAttemptError(now_ms);
+}
+
+/** Reads the times of a send from its header, which may be missing or malformed. */
+export function stampedTimes({ headers }: FastifyRequest, now_ms: number): AttemptTimes {
+  const [, , sent, timeout, age] = STAMP.exec(String(headers['phxqueue-change'])) ?? [];
+  if (sent === undefined) return {};
+  // The time limit counts from the arrival, so that a sender with a wrong clock is not refused.
+  return { timeout_ms: Number(timeout), age_ms: Number(age), transit_ms: now_ms - Number(sent) };
 }
 
 function parseStamp(text: string): ChangeStamp {

@@ -4,11 +4,11 @@ import type { Socket } from 'node:net';
 import type { FastifyReply } from 'fastify';
 import { concatInTurns } from '../../common/turn_budget.js';
 import type { QueueEntry } from '../../protocol/messages.js';
-import { type ChangeOptions, Exchange } from '../api/exchange.js';
+import { type AttemptTimes, type ChangeOptions, Exchange } from '../api/exchange.js';
 import { AT_ONCE_BYTES_MAX } from '../api/json_body.js';
 import { ApiError } from '../api/problem.js';
 import type { Traffic } from '../api/traffic.js';
-import { beginChange, checkStampedQueue } from './change.js';
+import { beginChange, checkStampedQueue, stampedTimes } from './change.js';
 
 const NO_BYTES = Buffer.alloc(0);
 /** Node.js undoes only `chunked`, so another transfer coding would become a part of the body. */
@@ -23,6 +23,7 @@ export class HttpExchange extends Exchange {
   readonly #response: ServerResponse;
   readonly #socket: Socket;
   #is_delivered = false;
+  #times: AttemptTimes | undefined;
 
   constructor(traffic: Traffic, reply: FastifyReply) {
     super(traffic, reply.request.raw.method === 'GET');
@@ -75,6 +76,11 @@ export class HttpExchange extends Exchange {
 
   checkQueue(queue: QueueEntry): void {
     checkStampedQueue(this.reply, queue, this.now_ms);
+  }
+
+  protected override get times(): AttemptTimes {
+    this.#times ??= stampedTimes(this.reply.request, this.now_ms);
+    return this.#times;
   }
 
   override beginChange(): Promise<ChangeOptions> {

@@ -53,7 +53,8 @@ const SendMessageBatch = queueAction(
 /** The actions of this file, by name. */
 export const SEND_ACTIONS: Readonly<Record<string, Action>> = { SendMessage, SendMessageBatch };
 
-async function send({ context, queues, name, headers }: SqsCall, entries: readonly NewMessage[]): Promise<Outcome[]> {
+async function send(call: SqsCall, entries: readonly NewMessage[]): Promise<Outcome[]> {
+  const { context, queues, name, headers } = call;
   const queue = await queues.recent(name);
   const has_groups = !isFifo(name) && entries.some(({ MessageGroupId }) => MessageGroupId !== undefined);
   // All messages of a tenant go to one partition, so a queue with several keeps spreading a group over all of them.
@@ -64,7 +65,7 @@ async function send({ context, queues, name, headers }: SqsCall, entries: readon
     (await context.client.levels.has('lanes', {}, queue.entry.partitions));
   const store = async (valid: Prepared[]): Promise<Map<Prepared, Outcome>> => {
     const messages = valid.map(({ message }) => message);
-    const { queue: entry, results } = await sendMessages(context, name, messages);
+    const { queue: entry, results } = await sendMessages(call, name, messages);
     const outcomes = new Map<Prepared, Outcome>();
     for (const [at, prepared] of valid.entries()) {
       const result = results[at];

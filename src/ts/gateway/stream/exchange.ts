@@ -4,7 +4,7 @@ import type { FramePart, StreamVersion } from '../../common/stream_versions.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { checkSameQueue } from '../../protocol/queues/change_stamp.js';
 import type { NewLeases } from '../../store_client/queues/receiver.js';
-import { type DecodedBody, Exchange } from '../api/exchange.js';
+import { type AttemptTimes, type DecodedBody, Exchange } from '../api/exchange.js';
 import { ApiError } from '../api/problem.js';
 import type { Traffic } from '../api/traffic.js';
 import type { Handle, Handles } from './handles.js';
@@ -26,7 +26,6 @@ export class StreamExchange extends Exchange {
   /** Undefined in version 1. */
   readonly payloads: Payloads | undefined;
   readonly handles: Handles;
-  readonly arrived_ms = performance.now();
   /** Set for a call on a handle, whose queue the cache of the catalog may have forgotten. */
   queue_entry: QueueEntry | undefined;
   /** Set for a SUBSCRIBE. */
@@ -77,6 +76,10 @@ export class StreamExchange extends Exchange {
   checkQueue(queue: QueueEntry): void {
     const { age_ms } = this.part;
     if (age_ms !== undefined) checkSameQueue(queue, age_ms, this.now_ms);
+  }
+
+  protected override get times(): AttemptTimes {
+    return this.part;
   }
 
   override decodeBody(bytes: Buffer): DecodedBody | undefined {

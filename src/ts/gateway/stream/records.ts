@@ -200,7 +200,8 @@ function store(
     const payload = OUTCOMES.encode(toOutcomes(outcomes, records.length));
     return new HandleReply(payload, handle, exchange.part.handle === handle.number);
   };
-  return client.sendChecked(handle.queue, records, { producer: toSequence(producer) }).then(toReply, onFailure);
+  const options = { producer: toSequence(producer, exchange), caller: exchange };
+  return client.sendChecked(handle.queue, records, options).then(toReply, onFailure);
 }
 
 function toOutcomes(outcomes: readonly PartitionOutcome[], count: number): Outcomes<Problem> {

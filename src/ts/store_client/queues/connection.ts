@@ -50,6 +50,14 @@ export interface Topology {
   readonly reachability?: Pick<Reachability, 'isCutOff' | 'onCutOff'> | undefined;
 }
 
+/** The client on whose behalf a gateway makes a call. */
+export interface WaitingCaller {
+  /** Whether the client has stopped waiting. */
+  readonly is_gone: boolean;
+  /** How much longer the client waits. One that has not said counts as waiting for `TIMEOUT_MS`. */
+  readonly left_ms: number;
+}
+
 /** Options of one operation. */
 export interface CallOptions {
   /**
@@ -63,6 +71,8 @@ export interface CallOptions {
    * @default a new change for each call
    */
   readonly change?: Change | undefined;
+  /** Ends the retries once this client would no longer get their outcome. It costs less than a `signal`. */
+  readonly caller?: WaitingCaller | undefined;
 }
 
 /** Options of one call to a partition. */
@@ -106,6 +116,8 @@ export const TIMEOUT_MS = 30_000;
 const ATTEMPT_MS = 3_000;
 /** The same for a change of the catalog, which has several steps, and for a call that cannot be repeated. */
 const LONG_ATTEMPT_MS = 10_000;
+/** An overloaded store gets no further attempt if the caller has less time than this, so that the outcome stays known. */
+const OVERLOADED_ATTEMPT_MS = 1_000;
 /** How long a reply of the catalog waits for the topology to list a new store, and how often it looks. */
 const NEW_STORE_WAIT = { longest_ms: 5_000, poll_ms: 50 };
 /** What it means if a store does not know one of these methods. */
@@ -367,7 +379,7 @@ export class QueueConnection {
     partition?: PartitionTarget,
   ): Promise<ResponseOf<Method>> {
     const { environment } = this;
-    const { timeout_ms = TIMEOUT_MS, signal, needs_outcome = false, patience_ms = timeout_ms } = options;
+    const { timeout_ms = TIMEOUT_MS, signal, caller, needs_outcome = false, patience_ms = timeout_ms } = options;
     checkArgument(timeout_ms >= 0, 'timeout_ms must be a number of at least 0');
     const entry: MethodEntry = QUEUE_METHODS[method];
     const change = entry.kind === 'change' ? (options.change ?? this.#newChange()) : undefined;
@@ -398,7 +410,7 @@ export class QueueConnection {
       const limit_ms = retries.begin();
       const stamp = change && stampOf(change, environment, { timeout_ms: limit_ms, offset_ms, outcome_unknown });
       let sent: object = stamp === undefined ? request : { change: stamp, ...request };
-      if (method === 'Send' && outcome_unknown) {
+      if (method === 'Send' && (outcome_unknown || request.age_ms)) {
         // The age is as of this attempt's end, because the store subtracts it from the time of arrival.
         sent = { ...request, age_ms: (request.age_ms ?? 0) + retries.age_ms + limit_ms };
       }
@@ -434,9 +446,11 @@ export class QueueConnection {
         is_repeatable = await this.recordsChanges(current.store_id, search).catch(() => false);
       }
       const may_retry = is_transient && (is_repeatable || !retries.outcome_unknown) && !options.is_long_poll;
-      const pause_ms = retries.nextPause();
+      const is_too_late = failure.reason === 'overloaded' && (caller?.left_ms ?? Infinity) < OVERLOADED_ATTEMPT_MS;
+      const pause_ms = is_too_late ? undefined : retries.nextPause();
       if (!may_retry || pause_ms === undefined) throw finalError(failure, partition, retries.outcome_unknown);
       await sleep(environment, pause_ms);
+      if (caller?.is_gone === true) throw finalError(failure, partition, retries.outcome_unknown);
     }
   }
 

@@ -64,7 +64,7 @@ export class SendWindow {
     return last - this.#settled_below < WINDOW_MESSAGES_MAX;
   }
 
-  #waitUntilFits(last: number, { timeout_ms = TIMEOUT_MS, signal }: CallOptions): Promise<CallOptions> {
+  #waitUntilFits(last: number, { timeout_ms = TIMEOUT_MS, signal, caller }: CallOptions): Promise<CallOptions> {
     const environment = this.#environment;
     const until_ms = environment.monotonic_ms() + timeout_ms;
     return new Promise((resolve, reject) => {
@@ -72,7 +72,8 @@ export class SendWindow {
         this.#waiting.delete(last);
         cancelTimer?.();
         signal?.removeEventListener('abort', abort);
-        if (error === undefined) resolve({ timeout_ms: Math.max(0, until_ms - environment.monotonic_ms()), signal });
+        if (error === undefined)
+          resolve({ timeout_ms: Math.max(0, until_ms - environment.monotonic_ms()), signal, caller });
         else reject(error);
       };
       const abort = (): void => end(new PhxError('ABORTED', 'the send was aborted'));

@@ -21,6 +21,11 @@ export interface ProducerSequence {
   readonly settled_below: number;
   /** Whether an earlier attempt may have been stored. The store then refuses the send unless it can tell. */
   readonly repeated?: boolean | undefined;
+  /**
+   * With `repeated`: the longest time that can have passed since the first attempt.
+   * @default ten minutes
+   */
+  readonly age_ms?: number | undefined;
 }
 
 /** Options of a send. */
@@ -178,11 +183,11 @@ export function splitByPartition(
 
 /** The numbers of the messages at some positions of a send, and the age that a repetition states. */
 function numberingOf(
-  { first_sequence, settled_below, repeated }: ProducerSequence,
+  { first_sequence, settled_below, repeated, age_ms = ASSUMED_AGE_MS }: ProducerSequence,
   positions: readonly number[],
 ): { sequences: number[]; settled_below: number; age_ms: number | undefined } {
   const sequences = positions.map((position) => first_sequence + position);
-  return { sequences, settled_below, age_ms: repeated ? ASSUMED_AGE_MS : undefined };
+  return { sequences, settled_below, age_ms: repeated ? age_ms : undefined };
 }
 
 function checkProducer({ id, first_sequence, settled_below }: ProducerSequence): void {

@@ -1,0 +1,84 @@
+/** The rate needs at least the first number of samples, and uses at most the second. */
+const SAMPLES = { min: 3, max: 6 } as const;
+/** A sample lasts at least this share of a send's time limit. */
+const SAMPLE_SHARE = 1 / 30;
+/** A backlog must drain within this share of a send's time limit, because the rate varies. */
+const DRAIN_SHARE = 0.9;
+/** New sends may always replace this share of the confirmed ones, so that a falling estimate never refuses all of them. */
+const REFILL_SHARE = 0.75;
+
+interface Sample {
+  duration_ms: number;
+  messages: number;
+  bytes: number;
+}
+
+/** Measures how fast a sender's backlog drains, so that the sender can refuse at once what it could not send in time. */
+export class DrainRate {
+  readonly #timeout_ms: number;
+  #samples: Sample[] = [];
+  /** The sample in progress, and when it began. */
+  #current: Sample | undefined;
+  #began_ms = 0;
+  /** The sum of the samples that count, once there are enough. */
+  #total: Sample | undefined;
+  /** The number of sends that may join the backlog whatever its length. */
+  #credit = 0;
+
+  /** `timeout_ms` is the time limit of a send. */
+  constructor(timeout_ms: number) {
+    this.#timeout_ms = timeout_ms;
+  }
+
+  /** Whether the backlog has lasted long enough for an estimate. */
+  get is_known(): boolean {
+    return this.#total !== undefined;
+  }
+
+  /** Records a confirmation that has arrived while further messages were waiting for their turn. */
+  record(messages: number, bytes: number, now_ms: number): void {
+    this.#credit = Math.min(this.#credit + REFILL_SHARE * messages, this.#total?.messages ?? 0);
+    const current = this.#current;
+    if (current !== undefined) {
+      current.duration_ms = now_ms - this.#began_ms;
+      current.messages += messages;
+      current.bytes += bytes;
+      if (current.duration_ms < SAMPLE_SHARE * this.#timeout_ms) return;
+      this.#samples = [...this.#samples, current].slice(-SAMPLES.max);
+      if (this.#samples.length >= SAMPLES.min) this.#total = sumWithoutLongest(this.#samples);
+    }
+    this.#current = { duration_ms: 0, messages: 0, bytes: 0 };
+    this.#began_ms = now_ms;
+  }
+
+  /** Forgets the rate. Without a backlog, confirmations show what the application sends, and not what the cluster takes. */
+  reset(): void {
+    if (this.#current === undefined) return;
+    this.#samples = [];
+    this.#current = undefined;
+    this.#total = undefined;
+  }
+
+  /** Decides whether `count` sends may join a backlog of this size. Without an estimate, they may. */
+  admit(count: number, messages: number, bytes: number): boolean {
+    const total = this.#total;
+    if (total === undefined) return true;
+    // It is unknown whether the number or the size limits the rate, so the more hopeful estimate counts.
+    const drain_ms = total.duration_ms * Math.min(messages / total.messages, bytes / total.bytes);
+    if (drain_ms > DRAIN_SHARE * this.#timeout_ms && count > this.#credit) return false;
+    this.#credit = Math.max(0, this.#credit - count);
+    return true;
+  }
+}
+
+/** A sample ends with a confirmation, so a failover or a stall of this process lies within a single, long one. */
+function sumWithoutLongest(samples: readonly Sample[]): Sample {
+  const total = { duration_ms: 0, messages: 0, bytes: 0 };
+  const sorted = [...samples].sort((one, other) => one.duration_ms - other.duration_ms);
+  for (const { duration_ms, messages, bytes } of sorted.slice(0, -1)) {
+    total.duration_ms += duration_ms;
+    total.messages += messages;
+    total.bytes += bytes;
+  }
+  return total;
+}

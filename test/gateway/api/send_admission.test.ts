@@ -1,0 +1,100 @@
+/** The gateway's admission of sends, in front of a simulated disk and in virtual time. */
+import test from 'ava';
+import { sleep } from '../../../src/ts/common/environment.js';
+import { SendAdmission } from '../../../src/ts/gateway/api/send_admission.js';
+import { VirtualClock } from '../../support/virtual_clock.js';
+
+/** The disk writes one send in this time, and so 50 in a second. */
+const WRITE_MS = 20;
+const SEND_BYTES = 100_000;
+
+function setUp() {
+  const clock = new VirtualClock();
+  const admission = new SendAdmission(clock);
+  const disk = { free_ms: 0 };
+  /** A send ends as "unknown" if it is stored after its caller has left. */
+  async function send({ queue = 'q', patience_ms = Infinity, states_time = false } = {}) {
+    const began_ms = clock.monotonic_ms();
+    const leftMs = () => began_ms + patience_ms - clock.monotonic_ms();
+    const caller = {
+      get is_gone() {
+        return leftMs() <= 0;
+      },
+      get left_ms() {
+        return states_time ? leftMs() : Infinity;
+      },
+    };
+    const admitted = await admission.begin(queue, SEND_BYTES, caller);
+    if (admitted !== null) {
+      disk.free_ms = Math.max(disk.free_ms, clock.monotonic_ms()) + WRITE_MS;
+      await sleep(clock, disk.free_ms - clock.monotonic_ms());
+      admission.end(admitted);
+    }
+    const outcome = admitted === null ? 'refused' : caller.is_gone ? 'unknown' : 'confirmed';
+    return { outcome, took_ms: clock.monotonic_ms() - began_ms };
+  }
+  /** Offers a multiple of the disk's rate, and returns the sends, which may be unfinished. */
+  async function offer(factor: number, duration_ms: number, options = {}) {
+    const sends = [];
+    for (let at_ms = 0; at_ms < duration_ms; at_ms += 10 * WRITE_MS) {
+      for (let count = 0; count < 10 * factor; count += 1) sends.push(send(options));
+      await clock.advance(10 * WRITE_MS);
+    }
+    return sends;
+  }
+  async function tally(sends: ReturnType<typeof send>[]) {
+    const ended = await clock.finish(Promise.all(sends));
+    const count = (wanted: string) => ended.filter(({ outcome }) => outcome === wanted).length;
+    const longest_ms = Math.max(...ended.map(({ took_ms }) => took_ms));
+    return { confirmed: count('confirmed'), refused: count('refused'), unknown: count('unknown'), longest_ms };
+  }
+  return { clock, disk, send, offer, tally };
+}
+
+for (const [callers, options] of [
+  ['wait without a limit', {}],
+  ['hang up after three seconds', { patience_ms: 3_000 }],
+  ['state their time limit', { patience_ms: 5_000, states_time: true }],
+] as const) {
+  test(`a lasting overload is refused early, and costs only the excess, if callers ${callers}`, async (t) => {
+    const { offer, tally } = setUp();
+    await offer(5, 14_000, options);
+    const peak = await offer(5, 10_000, options);
+    await offer(0.5, 2_000, options);
+    t.like(await tally(await offer(0.5, 2_000, options)), { refused: 0, unknown: 0 });
+    const { confirmed, unknown, longest_ms } = await tally(peak);
+    t.true(confirmed >= 490, `${confirmed}`);
+    t.is(unknown, 0);
+    t.true(longest_ms < 2_000, `${longest_ms}`);
+  });
+}
+
+test('a burst that takes nine seconds is stored whole, and another queue does not wait behind it', async (t) => {
+  const { clock, send, tally } = setUp();
+  const burst = Array.from({ length: 450 }, () => send());
+  await clock.advance(2_000);
+  t.true((await tally([send({ queue: 'other' })])).longest_ms < 600);
+  t.like(await tally(burst), { confirmed: 450 });
+  t.is(clock.timer_count, 0);
+});
+
+test('the sends that arrive during an outage of fifteen seconds are all stored', async (t) => {
+  const { disk, offer, tally } = setUp();
+  disk.free_ms = 15_000;
+  t.like(await tally(await offer(0.5, 30_000)), { confirmed: 750 });
+});
+
+test('a send that cannot start is refused while its caller still waits', async (t) => {
+  const { disk, send, offer, tally } = setUp();
+  disk.free_ms = 20_000;
+  await offer(1, 1_000);
+  const { refused, longest_ms } = await tally([send({ patience_ms: 2_000, states_time: true })]);
+  t.is(refused, 1);
+  t.true(longest_ms < 2_000);
+});
+
+test('a send whose caller has left while it waited is not stored', async (t) => {
+  const { send, tally } = setUp();
+  const burst = Array.from({ length: 45 }, () => send());
+  t.like(await tally([...burst, send({ patience_ms: 50 })]), { confirmed: 45, refused: 1 });
+});
