@@ -6,9 +6,12 @@ import { campaign, campaignTest, IGNORED_LEASE } from './campaign_setup.js';
 campaignTest(
   'three nodes keep their guarantees through partitions, a power cut, disk faults and a wrong clock',
   async (t) => {
-    const { violations, effects } = await campaign(t, ['--short']);
+    const { violations, effects, traffic } = await campaign(t, ['--short']);
     t.deepEqual(violations, []);
     t.true((effects['packets dropped'] ?? 0) > 0, 'the partitions have dropped packets');
+    t.log(traffic);
+    t.true((traffic?.steady.met_faults ?? 0) > 0, 'the faults have met a load');
+    t.true((traffic?.backlog.delivered ?? 0) > 0, 'a backlog has drained');
   },
 );
 

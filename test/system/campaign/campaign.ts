@@ -17,6 +17,7 @@ import { Load } from './load.js';
 import type { LongestGaps } from './probe/gaps.js';
 import { Probe } from './probe/probe.js';
 import { stretched } from './slowdown.js';
+import { type Amounts, Traffic } from './traffic/traffic.js';
 import { startWorkers } from './workers/process.js';
 import { type Context, eventually, PATIENT } from './workload.js';
 import { chooseWorkloads, type Entry } from './workloads/all.js';
@@ -26,7 +27,7 @@ const FAILOVER_MS = 2_500;
 const EXCUSED_READS = 'reads excused by a full disk';
 
 /** What a campaign does. run.ts describes each option. */
-export interface Options {
+export interface Options extends Amounts {
   readonly seed: number;
   readonly faults: number;
   readonly seconds: number | undefined;
@@ -46,6 +47,7 @@ export interface Progress {
   readonly gaps: Map<string, LongestGaps>;
   readonly probes: Probe[];
   readonly loads: Load[];
+  traffic?: Traffic;
   /** Ends all processes that have been started. */
   readonly endings: (() => Promise<unknown>)[];
 }
@@ -73,13 +75,17 @@ export async function runCampaign(options: Options, findings: Findings, progress
   const queues = (await client.listQueues()).map(({ name }) => name);
   const workers = short ? [] : await startWorkers(context, cluster, queues, findings);
   for (const worker of workers) endings.push(() => worker.kill());
+  const traffic = new Traffic(client, cluster.stores, options, findings);
+  progress.traffic = traffic;
+  await traffic.start();
   const probes = new Map(cluster.stores.map((store) => [store, new Probe(cluster, store, random, findings)]));
   progress.probes.push(...probes.values());
   await Promise.all(progress.probes.map((probe) => probe.start(progress.gaps)));
 
-  const schedule = new Schedule({ cluster, proxies, workers, probes, loads, findings, is_short: short }, seed);
+  const targets = { cluster, proxies, workers, probes, loads: [...loads, traffic.load], findings, is_short: short };
+  const schedule = new Schedule(targets, seed);
   progress.faults = schedule.counts;
-  findings.note('the load begins');
+  findings.note('the workloads begin');
   const early = loads.filter((_, at) => !(upgradeFrom && workloads[at]?.needs_upgrade));
   for (const load of early) load.start(random);
   if (upgradeFrom) {
@@ -98,10 +104,11 @@ export async function runCampaign(options: Options, findings: Findings, progress
 
   findings.note('all faults have healed');
   findings.effects['packets dropped'] = await cluster.network.lostPackets();
-  await Promise.all(progress.probes.map((probe) => probe.finish()));
+  await Promise.all([traffic.load.stop(), ...progress.probes.map((probe) => probe.finish())]);
   // After a violation, the workloads may wait for messages that are gone.
   if (findings.violations.length > 0) return;
   await Promise.all(loads.map((load) => load.stop()));
+  await traffic.finish();
   if (findings.violations.length === 0) await checkEnd(cluster, client, loads);
 }
 

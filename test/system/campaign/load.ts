@@ -7,7 +7,7 @@ import { inTurns } from './machines/namespace.js';
 import { stretched } from './slowdown.js';
 import type { Workload } from './workload.js';
 
-/** Keeps the whole load light, so that the machine has time for the restarts. */
+/** Keeps the workloads light, so that the machine has time for the restarts. */
 const REST_FACTOR = 2;
 /** The workloads take turns, so that the load adapts to a slow machine. Each of these runs one cycle at a time. */
 const TURNS = [inTurns(), inTurns(), inTurns()];

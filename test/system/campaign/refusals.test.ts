@@ -4,11 +4,11 @@ import { like } from '../../support/like.js';
 import { waitingForSpace } from './refusals.js';
 
 /** A queue whose first send is refused with an unknown outcome. */
-function fullOnce() {
+function fullOnce(code = 'store_full') {
   const dedup_ids: unknown[] = [];
   const send = async (_body: string, { dedupId }: SendOptions) => {
     dedup_ids.push(dedupId);
-    if (dedup_ids.length === 1) throw new PhxQueueError('store_full', 'full', { outcomeUnknown: true });
+    if (dedup_ids.length === 1) throw new PhxQueueError(code, 'full', { outcomeUnknown: true });
     return { id: 'stored', duplicate: true };
   };
   return { dedup_ids, queue: waitingForSpace({ send } as unknown as Queue<string>, 120_000) };
@@ -19,6 +19,10 @@ test('a workload repeats a send of unknown outcome under the same dedupId', asyn
   like(t, await queue.send('body'), { id: 'stored' });
   t.is(typeof dedup_ids[0], 'string');
   t.deepEqual(dedup_ids, [dedup_ids[0], dedup_ids[0]]);
+});
+
+test('a workload repeats a send that is refused for overload', async (t) => {
+  like(t, await fullOnce('overloaded').queue.send('body'), { id: 'stored' });
 });
 
 test('a workload learns of the unknown outcome of a send that replaces another', async (t) => {

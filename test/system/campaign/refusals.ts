@@ -1,4 +1,4 @@
-/** Repeats the calls that full disks refuse, as the manual tells an application to do. */
+/** Repeats the calls that full disks or overload refuse, as the manual tells an application to do. */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { PhxQueueError, type Queue } from '../../../src/ts/client.js';
@@ -6,12 +6,23 @@ import { stretched } from './slowdown.js';
 
 const PAUSE_MS = 200;
 
-/** Whether full disks have refused a call after an earlier attempt, whose reply was lost, may have taken effect. */
-export function isUncertainRefusal(error: unknown): boolean {
-  return error instanceof PhxQueueError && error.code === 'store_full' && error.outcomeUnknown;
+function isRefusal(error: unknown): error is PhxQueueError {
+  return error instanceof PhxQueueError && ['store_full', 'overloaded'].includes(error.code);
 }
 
-/** Repeats a call that full disks have refused. After an uncertain refusal, it repeats only an idempotent call. */
+/** Returns what a failed send tells its sender. Throws an error that no fault explains. */
+export function outcomeOfFailure(error: unknown): 'refused' | 'unknown' {
+  // The SDK does not retry a send to a store that is down while the queue's other partitions work.
+  if (!(error instanceof PhxQueueError && (error.code === 'unavailable' || isRefusal(error)))) throw error;
+  return error.outcomeUnknown ? 'unknown' : 'refused';
+}
+
+/** Whether a call was refused after an earlier attempt, whose reply was lost, may have taken effect. */
+export function isUncertainRefusal(error: unknown): boolean {
+  return isRefusal(error) && error.outcomeUnknown;
+}
+
+/** Repeats a call that was refused. After an uncertain refusal, it repeats only an idempotent call. */
 export async function whenThereIsSpace<Result>(
   call: () => Promise<Result>,
   { timeout_ms, is_idempotent }: { timeout_ms: number; is_idempotent: boolean },
@@ -21,7 +32,7 @@ export async function whenThereIsSpace<Result>(
     try {
       return await call();
     } catch (error) {
-      const is_refused = error instanceof PhxQueueError && error.code === 'store_full';
+      const is_refused = isRefusal(error);
       if (!is_refused || (isUncertainRefusal(error) && !is_idempotent) || performance.now() > deadline_ms) throw error;
     }
     await delay(stretched(PAUSE_MS));

@@ -2,11 +2,15 @@
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { Command, Option } from 'commander';
+import { Command, InvalidArgumentError, Option } from 'commander';
 import type { Options, Progress } from './campaign.js';
 import { Findings } from './findings.js';
 import { isConfined, runConfined } from './machines/namespace.js';
 import type { LongestGaps } from './probe/gaps.js';
+import type { Amounts, TrafficReport } from './traffic/traffic.js';
+
+const LONG: Amounts = { rate: 500, backlog: 50_000 };
+const SHORT: Amounts = { rate: 100, backlog: 2_000 };
 
 /** The result of a campaign. */
 export interface Report {
@@ -17,6 +21,8 @@ export interface Report {
   readonly faults: Readonly<Record<string, LongestGaps & { count: number }>>;
   readonly effects: Readonly<Record<string, number>>;
   readonly probes: readonly { confirmed: number; reads: number }[];
+  /** Missing if the campaign has failed during its start. */
+  readonly traffic: TrafficReport | undefined;
   /** The finished cycles of each workload. */
   readonly cycles: Readonly<Record<string, number>>;
 }
@@ -26,7 +32,13 @@ const options = new Command()
   .option('--seed <number>', 'the seed of the faults', Number, 1)
   .option('--faults <count>', 'the number of faults', Number, 200)
   .option('--seconds <count>', 'begin no fault after this time', Number)
-  .option('--short', 'one store, only the probe, and one fault of each cheap kind', false)
+  .option('--rate <count>', 'the messages per second of the steady load, or 0 for none', parseCount, LONG.rate)
+  .option('--backlog <count>', 'the messages that wait through all faults', parseCount, LONG.backlog)
+  .addOption(
+    new Option('--short', 'one store, a small load and backlog, no workloads, and one fault of each cheap kind')
+      .default(false)
+      .implies({ ...SHORT }),
+  )
   .option('--one-store', 'one store, and so no moves and no backups', false)
   .option('--small-second-store', 'the second store is one node, which has no faults of its own', false)
   .option('--workloads <name...>', 'only these workloads, which needs less CPU time for each fault')
@@ -39,6 +51,11 @@ const options = new Command()
   .opts<Options & { folder: string }>();
 
 process.exit(await (isConfined() ? runInside() : runOutside()));
+
+function parseCount(text: string): number {
+  if (!/^\d+$/.test(text)) throw new InvalidArgumentError('It must be a whole number.');
+  return Number(text);
+}
 
 async function runOutside(): Promise<number> {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-campaign-'));
@@ -72,6 +89,7 @@ async function runInside(): Promise<number> {
     faults: Object.fromEntries(faults.sort()),
     effects,
     probes: progress.probes.map(({ counts }) => counts),
+    traffic: progress.traffic?.report,
     cycles: Object.fromEntries(progress.loads.map(({ name, cycles }) => [name, cycles])),
   };
   await new Promise((resolve) => process.stdout.write(`${JSON.stringify(report, null, 1)}\n`, resolve));

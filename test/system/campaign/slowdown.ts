@@ -6,8 +6,8 @@ const OWN_LOAD = 3;
 const SLOWDOWN_MAX = 8;
 
 /**
- * Lengthens an interval or a lease by the machine's present overload. Otherwise the load would stop being light, and
- * leases would expire before their messages have reached a handler.
+ * Lengthens an interval or a lease by the machine's present overload. Otherwise the workloads would stop being light,
+ * and leases would expire before their messages have reached a handler.
  */
 export function stretched(time_ms: number): number {
   const [load = 0] = loadavg();

@@ -25,13 +25,13 @@ const REST_MS_MAX = 2_000;
 const POLL_MS = 100;
 /** The other faults strike without waiting for the store to recover from the previous one. */
 const WAITING_SHARE = 0.7;
-/** The next fault waits for a workload's cycle of this age. Constant faults could otherwise use up any time limit. */
+/** The next fault waits for a cycle or a batch of this age. Constant faults could otherwise use up any time limit. */
 const CYCLE_AGE_MS_MAX = 90_000;
 
 /** What the faults act on. */
 export interface Targets extends Pick<Scene, 'cluster' | 'proxies' | 'workers' | 'is_short'> {
   readonly probes: ReadonlyMap<Store, Probe>;
-  readonly loads: readonly Load[];
+  readonly loads: readonly Pick<Load, 'caughtUp'>[];
   readonly findings: Findings;
 }
 

@@ -40,7 +40,7 @@ async function exhaustLogs(scene: Scene, nodes: readonly Node[]): Promise<void> 
   const send = async (signal: AbortSignal): Promise<void> => {
     for (let sent = 0; sent < BALLAST.count && reports() <= reports_before && !signal.aborted; sent += 1) {
       const body = { messages: [{ body: BALLAST.body }] };
-      await cluster.request('POST', `${path}/messages`, body).catch(tolerate('store_full'));
+      await cluster.request('POST', `${path}/messages`, body).catch(tolerate('store_full', 'overloaded'));
     }
   };
   await cluster.request('PUT', path, { partitions: 1, stores: [store.id] });

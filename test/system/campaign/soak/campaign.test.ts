@@ -10,10 +10,12 @@ import { campaign, campaignTest, IGNORED_LEASE, TIMEOUT_MS } from '../campaign_s
 
 const FAULTS = process.env['PHXQUEUE_TEST_FAULTS'] ?? '100';
 const LOSS = /probe.* is (?:lost|missing)/;
+/** The first violation ends the faults, so one in the traffic could keep the probe from finding its own. */
+const ONLY_PROBE = ['--short', '--rate', '0', '--backlog', '0'];
 
 /** Runs a campaign that must fail, and deletes its logs. */
 async function violations(t: ExecutionContext, args: readonly string[]): Promise<string> {
-  return (await campaign(t, ['--short', ...args], { TMPDIR: scratchFolder(t) })).violations.join('\n');
+  return (await campaign(t, [...ONLY_PROBE, ...args], { TMPDIR: scratchFolder(t) })).violations.join('\n');
 }
 
 async function assertClean(t: ExecutionContext, args: readonly string[]): Promise<void> {

@@ -5,10 +5,11 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { HAS_PYTHON } from '../../../../harness/python.js';
-import { PhxQueueError, type Queue } from '../../../../src/ts/client.js';
+import type { Queue } from '../../../../src/ts/client.js';
 import type { Random } from '../../../support/random.js';
 import { Ledger, type Send } from '../ledger.js';
 import { CLIENTS } from '../machines/network.js';
+import { outcomeOfFailure } from '../refusals.js';
 import { stretched } from '../slowdown.js';
 import { assertCounts, type Context, createQueue, type Workload } from '../workload.js';
 
@@ -52,9 +53,7 @@ async function send(queue: Queue<string>, token: string, random: Random): Promis
   try {
     await queue.send(token, { key, tenant, headers, priority: random.integer(0, 9) });
   } catch (error) {
-    // The SDK does not retry a send to full disks, or to a store that is down while the queue's other partitions work.
-    if (!(error instanceof PhxQueueError && ['unavailable', 'store_full'].includes(error.code))) throw error;
-    outcome = error.outcomeUnknown ? 'unknown' : 'refused';
+    outcome = outcomeOfFailure(error);
   }
   return { token, key: `${tenant}/${key}`, outcome };
 }
