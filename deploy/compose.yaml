@@ -29,7 +29,8 @@ x-node: &node
       NODE_EXTRA_CA_CERTS=/etc/phxqueue/ca.crt
       node -e "fetch('https://127.0.0.1:7400/readyz').then((reply) => process.exit(reply.ok ? 0 : 1))"
     interval: 10s
-    start_period: 60s
+    # A returning node is not ready until it has copied what it missed.
+    start_period: 30m
 
 services:
   # Makes the certificates once. Each node mounts only its own folder, which does not have the CA's key.

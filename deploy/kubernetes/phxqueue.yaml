@@ -107,6 +107,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 6
             failureThreshold: 12
+          # A returning node is not ready until it has copied what it missed, so no other probe may use /readyz.
           readinessProbe:
             httpGet: { path: /readyz, port: api, scheme: HTTPS }
             periodSeconds: 5

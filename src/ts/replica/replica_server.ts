@@ -213,7 +213,10 @@ export class ReplicaServer<Machine extends StateMachine> {
     return { ok: this.#failed === null, reason: this.#failed ?? '' };
   }
 
-  /** The replica is ready when it may vote and every Paxos group has a master, so it can serve or redirect. */
+  /**
+   * The replica is ready when it may vote, and has caught up with a master in every Paxos group. It can then serve or
+   * redirect, and another replica may stop.
+   */
   ready(): Condition {
     if (this.#failed !== null) return this.health();
     if (this.#watch === null || this.#running === null) return { ok: false, reason: 'the log is being read' };
@@ -224,8 +227,8 @@ export class ReplicaServer<Machine extends StateMachine> {
       return { ok: false, reason: 'the disk is full, and the log has used up its reserve' };
     }
     const masterless = this.#watch.masterless();
-    if (masterless.length === 0) return { ok: true, reason: '' };
-    return { ok: false, reason: `${groupList(masterless)} without a master` };
+    const reason = masterless.length > 0 ? `${groupList(masterless)} without a master` : this.#running.node.lag_reason;
+    return { ok: reason === '', reason };
   }
 
   /** Returns the content of `/status`. */
@@ -417,6 +420,7 @@ export class ReplicaServer<Machine extends StateMachine> {
     const links = new LinkWatch({
       log: node,
       leader_transfers,
+      declinesGroups: () => node.lag_reason !== '',
       async call(peer, method, timeout_ms) {
         const address = addressOf(peer);
         if (address === null) throw new PhxError('CONFIG', `replica ${peer.id} has no RPC address`);

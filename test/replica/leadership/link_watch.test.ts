@@ -15,13 +15,14 @@ interface Faults {
   readonly has_late_replies?: boolean;
   readonly full?: number;
   readonly slow_disk?: number;
+  readonly declining?: number;
   /** A replica whose release lacks the method `Reach`. */
   readonly old?: number;
 }
 
 function network(
   size: number,
-  { cut, slow_ms = Number.POSITIVE_INFINITY, has_late_replies, full, slow_disk, old }: Faults,
+  { cut, slow_ms = Number.POSITIVE_INFINITY, has_late_replies, full, slow_disk, declining, old }: Faults,
 ) {
   const replicas = Array.from({ length: size }, (_, index) => ({ id: index + 1, host: '', paxos_port: 0 }));
   const state = { leaders: replicas.map(({ id }) => id), calls: 0, transfers: 0, now_ms: 0 };
@@ -48,6 +49,7 @@ function network(
             return true;
           },
         },
+        declinesGroups: () => self === declining,
         async call({ id }, method, timeout_ms) {
           state.calls += 1;
           if (has_late_replies) heartbeat_replies.set(id, state.calls);
@@ -102,4 +104,9 @@ test('gives no group to a replica with a slow disk', async (t) => {
 
 test('skips a replica that is itself behind a cut link', async (t) => {
   like(t, await network(5, { cut: ['12', '34'] }).settle(), { leaders: [5, 5, 5, 5, 5], transfers: 4 });
+});
+
+test('a replica that declines groups gets none from balancing, but does from a cut link', async (t) => {
+  t.true(await network(3, { cut: [], declining: 3 }).watches[0]?.isUnfit(3));
+  like(t, await network(3, { cut: ['12'], declining: 3 }).settle(), { leaders: [3, 3, 3] });
 });

@@ -61,6 +61,7 @@ test.serial(
     await cluster.start(lost);
     // The wiped replica cannot vote, so this needs the vote of the fetching replica.
     await cluster.add();
+    await until('the replica reports its lag', () => node.lag_reason.startsWith('catching up'));
     t.true(node.status(0).fetches);
     cluster.filter = passAll;
     await until('the wiped replica is ready', () => cluster.at(lost).node.not_ready_reason === '');

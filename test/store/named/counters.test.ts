@@ -2,7 +2,6 @@
 import { rm } from 'node:fs/promises';
 import test from 'ava';
 import { Registry } from 'prom-client';
-import { CatchUp } from '../../../src/ts/paxos/driver/catch_up.js';
 import { message, sendAll, startQueues } from './fixture.js';
 
 const PARTITIONS = 4;
@@ -33,14 +32,4 @@ test('a replica exports the full count or none, while it catches up and while th
   await client.catalog.deleteQueue('jobs');
   await cluster.until('the queue is gone', async () => (await scrape()) === undefined);
   t.deepEqual([...seen], [MESSAGES]);
-});
-
-test('a follower has caught up once it has applied what was chosen when it first knew the master', (t) => {
-  const catch_up = new CatchUp();
-  const check = (applied_through: number, announced_through: number, has_master = true): boolean =>
-    catch_up.check([{ applied_through, announced_through }], () => has_master);
-  t.deepEqual(
-    [check(0, 0, false), check(0, 10), check(9, 20), check(10, 30), check(11, 40, false)],
-    [false, false, false, true, true],
-  );
 });

@@ -1,23 +1,85 @@
 import type { Group } from '../core/group.js';
 
-/** Finds out when a replica that has just started has applied everything that its cluster had chosen by then. */
-export class CatchUp {
-  /** By group: the commit index when a master was first known. A busy follower always trails the current one. */
-  readonly #targets = new Map<number, number>();
-  #is_done = false;
+/** A Paxos group has caught up if it applies an announced commit index this soon: a second, plus the delay of a poll. */
+const CAUGHT_UP_MS = 1_250;
+/** It is behind again if it has no master for this long, or still lacks values that were announced this long ago. */
+const MISSING_MS = 3_000;
 
-  /** Once this has returned true, it always does. */
-  check(
-    groups: readonly Pick<Group, 'announced_through' | 'applied_through'>[],
-    hasMaster: (group: number) => boolean,
-  ): boolean {
-    if (this.#is_done) return true;
-    for (const [group, { announced_through }] of groups.entries()) {
-      if (!this.#targets.has(group) && hasMaster(group)) this.#targets.set(group, announced_through);
+/** Dependencies of `CatchUp`. */
+export interface CatchUpOptions {
+  readonly groups: readonly Pick<Group, 'announced_through' | 'chosen_through' | 'applied_through'>[];
+  readonly hasMaster: (group: number) => boolean;
+  /** See `StateTransfer.receivedThrough`. */
+  readonly receivedThrough: (group: number) => number | null;
+  readonly monotonic_ms: () => number;
+}
+
+interface Progress {
+  /** The commit index that the group has to apply next. A busy follower always trails the current one. */
+  target: number;
+  target_at_ms: number;
+  has_reached_target: boolean;
+  is_behind: boolean;
+}
+
+/**
+ * Tracks whether this replica is close enough to its masters to stand in for a peer that stops. It measures the
+ * distance in time, because log entries vary widely in size. Once a group has caught up, values that merely wait for
+ * the local disk do not count: load would otherwise take every node out of its load balancer.
+ */
+export class CatchUp {
+  readonly #options: CatchUpOptions;
+  /** By group, from the time when its master is first known. */
+  readonly #progress = new Map<number, Progress>();
+  #has_applied_backlog = false;
+
+  constructor(options: CatchUpOptions) {
+    this.#options = options;
+  }
+
+  /** Whether every group has applied what was chosen when its master was first known. Once true, it stays true. */
+  hasAppliedBacklog(): boolean {
+    if (this.#has_applied_backlog) return true;
+    this.poll();
+    this.#has_applied_backlog = this.#options.groups.every((_, group) => this.#progress.get(group)?.has_reached_target);
+    return this.#has_applied_backlog;
+  }
+
+  /** Tells operators how much is left. Empty if no group is behind a known master. */
+  reason(): string {
+    this.poll();
+    const { groups, hasMaster, receivedThrough } = this.#options;
+    const lags = groups.flatMap(({ announced_through, applied_through }, group) => {
+      if (this.#progress.get(group)?.is_behind !== true || !hasMaster(group)) return [];
+      return Math.max(0, announced_through - Math.max(applied_through, receivedThrough(group) ?? 0));
+    });
+    if (lags.length === 0) return '';
+    const entries = lags.reduce((sum, lag) => sum + lag, 0);
+    return `catching up in ${lags.length} of ${groups.length} Paxos groups; log entries left: ${entries}`;
+  }
+
+  /** Call it at least twice a second. */
+  poll(): void {
+    const { groups, hasMaster, receivedThrough, monotonic_ms } = this.#options;
+    const now_ms = monotonic_ms();
+    for (const [group, { announced_through, chosen_through, applied_through }] of groups.entries()) {
+      const has_master = hasMaster(group);
+      let progress = this.#progress.get(group);
+      if (progress === undefined) {
+        if (!has_master) continue;
+        progress = { target: announced_through, target_at_ms: now_ms, has_reached_target: false, is_behind: true };
+        this.#progress.set(group, progress);
+      }
+      const waited_ms = now_ms - progress.target_at_ms;
+      if (has_master && applied_through >= progress.target) {
+        if (waited_ms <= CAUGHT_UP_MS || applied_through >= announced_through) progress.is_behind = false;
+        progress.has_reached_target = true;
+        progress.target = announced_through;
+        progress.target_at_ms = now_ms;
+      } else if (waited_ms > MISSING_MS && (!has_master || chosen_through < progress.target)) {
+        progress.is_behind = true;
+      }
+      if (receivedThrough(group) !== null) progress.is_behind = true;
     }
-    this.#is_done = groups.every(
-      ({ applied_through }, group) => applied_through >= (this.#targets.get(group) ?? Number.POSITIVE_INFINITY),
-    );
-    return this.#is_done;
   }
 }

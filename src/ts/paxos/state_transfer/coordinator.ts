@@ -117,6 +117,11 @@ export class StateTransfer {
     return { is_suspended: this.#suspensions.has(group), fetches: this.#installs.has(group) };
   }
 
+  /** While a group receives a checkpoint: the instance up to which it has the entries that this needs. Otherwise null. */
+  receivedThrough(group: number): number | null {
+    return this.#installs.get(group)?.received_through ?? (this.#receiver.progress(group) === null ? null : 0);
+  }
+
   /** Names the suspended groups for operators. Empty if there are none. */
   get not_ready_reason(): string {
     const groups = [...this.#suspensions.keys()].sort((a, b) => a - b);

@@ -58,6 +58,11 @@ export class PendingInstall {
     this.#next = options.first_needed;
   }
 
+  /** All needed entries up to this instance have arrived. */
+  get received_through(): number {
+    return (this.#backfill?.next ?? this.#next) - 1;
+  }
+
   /**
    * Fetches all missing entries. Resolves to false if the install is cancelled or obsolete. Rejects with LOG_CORRUPT.
    */

@@ -28,7 +28,7 @@ export interface LeaderBalancerOptions {
   };
   readonly leader_transfers: Pick<LeaderTransfers, 'successors' | 'transfer'>;
   readonly rules: () => MastershipRules;
-  /** Whether a replica has a slow disk or misses a peer. It then receives groups only from a full disk. */
+  /** Whether a replica lags, has a slow disk or misses a peer. It then receives groups only from a full disk. */
   readonly isUnfit: (replica: number) => Promise<boolean>;
   /** Monotonic clock. */
   readonly now_ms: () => number;

@@ -24,6 +24,8 @@ export interface LinkWatchOptions {
     readonly has_slow_disk: boolean;
   };
   readonly leader_transfers: Pick<LeaderTransfers, 'successors' | 'transfer'>;
+  /** Whether balancing should give this replica no Paxos group for now. */
+  readonly declinesGroups: () => boolean;
   /** Calls a method of a peer without arguments. Rejects with a PhxError if there is no reply. */
   readonly call: (peer: Replica, method: 'PHXEcho' | 'Reach', timeout_ms: number) => Promise<RpcReply>;
   /** Monotonic clock. */
@@ -50,17 +52,23 @@ export class LinkWatch {
 
   /** Answers the RPC method `Reach` with a {@link Reach} as JSON. */
   async answer(): Promise<RpcAnswer> {
-    const reach: Reach = { replicas: await this.#ownReach(), has_slow_disk: this.#options.log.has_slow_disk };
+    const { log, declinesGroups } = this.#options;
+    const reach: Reach = {
+      replicas: await this.#ownReach(),
+      has_slow_disk: log.has_slow_disk,
+      declines_groups: declinesGroups(),
+    };
     return { result: RetCode.OK, body: [encodeJson(reach)] };
   }
 
   /**
-   * Whether a peer is known to have a slow disk, or to miss a replica that this one reaches. Such a peer should not be
-   * given a Paxos group.
+   * Whether a peer is known to decline groups, to have a slow disk, or to miss a replica that this one reaches. Such a
+   * peer should not be given a Paxos group.
    */
   async isUnfit(replica: number): Promise<boolean> {
     const [own, other] = await Promise.all([this.#ownReach(), this.#reachOf(replica)]);
-    return other !== null && (other.has_slow_disk === true || own.some((id) => !other.replicas.includes(id)));
+    if (other === null) return false;
+    return other.declines_groups || other.has_slow_disk || own.some((id) => !other.replicas.includes(id));
   }
 
   /** Transfers all Paxos groups if a voter does not respond to this replica, but does to another one. */
@@ -147,6 +155,8 @@ interface Reach {
   readonly replicas: readonly number[];
   /** Releases before 0.5.0 leave it out. */
   readonly has_slow_disk?: boolean;
+  /** Releases before 0.6.0 leave it out. A cut link overrides it. */
+  readonly declines_groups?: boolean;
 }
 
 /** A replica that should lead instead of this one, and the peers that only it reaches. */
