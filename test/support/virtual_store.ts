@@ -8,6 +8,7 @@ import { PhxError } from '../../src/ts/errors.js';
 import { commandsIn } from '../../src/ts/paxos/driver/recovery.js';
 import { decode, type Init, type QItem } from '../../src/ts/protocol/messages.js';
 import type { RpcClient } from '../../src/ts/rpc/client/client.js';
+import type { RpcCaller } from '../../src/ts/rpc/server/connection.js';
 import type { RestorePause } from '../../src/ts/store/backup/pause.js';
 import { StoreRenewal } from '../../src/ts/store/backup/renewal.js';
 import type { PubView } from '../../src/ts/store/config/queue_view.js';
@@ -264,6 +265,19 @@ export class VirtualStore {
   }
 }
 
+function callerUntil(signal: AbortSignal | undefined): RpcCaller {
+  return {
+    get gone() {
+      return signal?.aborted === true;
+    },
+    onGone(callback) {
+      if (signal?.aborted) queueMicrotask(callback);
+      signal?.addEventListener('abort', callback);
+      return () => signal?.removeEventListener('abort', callback);
+    },
+  };
+}
+
 /** The stores of a topic, their shared configuration, and a network on which a call takes two milliseconds. */
 export class VirtualCluster {
   readonly clock = new VirtualClock();
@@ -278,12 +292,13 @@ export class VirtualCluster {
   /** Starts the process of a store. A test may replace it, to change the options. */
   createQueues = (_store: VirtualStore, options: NamedQueuesOptions) => new NamedQueues(options);
   readonly rpc: Pick<RpcClient, 'call'> = {
-    call: async ({ port }, _service, method, body) => {
+    call: async ({ port }, _service, method, body, options) => {
       await sleep(this.clock, 1);
       const store = this.stores.find(({ store_id }) => store_id === port);
       const handle = store?.is_reachable ? store.service.methods[method] : undefined;
       if (handle === undefined) throw new PhxError('RPC_CONNECT', 'connection refused');
-      const answer = await handle(body, { gone: false, onGone: () => () => undefined });
+      // Clients replace their watches, and an aborted one must leave the store's line.
+      const answer = await handle(body, callerUntil(method === 'Watch' ? options?.signal : undefined));
       await sleep(this.clock, 1);
       return { result: answer.result, body: Buffer.concat(answer.body) };
     },

@@ -29,3 +29,6 @@ export function checkBatch(count: number, bytes = 0): void {
   const limit = `${BATCH_MESSAGES_MAX} messages and ${BATCH_BYTES_MAX} bytes`;
   throw new QueueError('request_too_large', `a request may have at most ${limit}: split it`);
 }
+
+/** A worker counts as idle once its receive has waited this long. Idle workers share a burst across partitions. */
+export const IDLE_WAIT_MS = 100;

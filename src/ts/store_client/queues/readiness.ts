@@ -9,13 +9,14 @@ import {
   type PartitionAddress,
   type WatchResponse,
 } from '../../protocol/messages.js';
-import { DEFAULT_PRIORITY } from '../../protocol/queues/limits.js';
+import { DEFAULT_PRIORITY, IDLE_WAIT_MS } from '../../protocol/queues/limits.js';
 import { isSameAddress } from '../../protocol/queues/placement.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import type { GroupOfQueue } from './catalog_client.js';
 import type { QueueConnection } from './connection.js';
 import { CreditSplit, type Portion, type Ready } from './credit_split.js';
+import { IdleReceives } from './idle_receives.js';
 
 /** The duration of one watch, and the extra time after which an unanswered one counts as failed. */
 const WATCH_MS = 30_000;
@@ -24,11 +25,15 @@ const WATCH_GRACE_MS = 5_000;
 const RETRY_MS = 250;
 /** While some partitions have a backlog, the replicas are asked this often about the others. */
 const REFRESH_MS = 100;
+/** The watches are renewed once the idle workers exceed their announced number by this factor. */
+const RECOUNT_FACTOR = 1.5;
 
 /** One receive that waits for messages. */
 export interface Wait {
   /** The most messages that it will lease. */
   readonly max: number;
+  /** See `ReceiveOptions.per_key`. */
+  readonly per_key: number;
   /** When it began and when it ends, by the monotonic clock. */
   readonly since_ms: number;
   readonly until_ms: number;
@@ -37,6 +42,11 @@ export interface Wait {
   readonly master_wait_ms?: number | undefined;
   /** See `ReceiveOptions.joins_partitions`. */
   readonly joins_partitions: boolean;
+}
+
+interface Report extends Ready {
+  /** Whether the partition's further messages are meant for the workers of other clients. */
+  readonly is_share: boolean;
 }
 
 interface Waiter extends Wait {
@@ -58,10 +68,14 @@ export class Readiness {
   readonly #rpc: Pick<RpcClient, 'call'>;
   readonly #target: GroupOfQueue;
   /** The messages that each partition is believed to have, by index. The partition whose turn is next comes first. */
-  readonly #available = new Map<number, Ready>();
+  readonly #available = new Map<number, Report>();
   readonly #waiters: Waiter[] = [];
-  /** The replicas that hold a watch, as "ip:port", and '' while `#reportSoon` waits. */
-  readonly #watching = new Set<string>();
+  readonly #idle: IdleReceives;
+  /** The idle workers that each replica's watch has announced, by "ip:port". Has '' while `#reportSoon` waits. */
+  readonly #watching = new Map<string, number>();
+  /** Whether the latest watch with messages has reported a share. */
+  #has_rivals = false;
+  #cancelRecount: (() => void) | undefined;
   /** Ends the watches in progress. */
   #ending = newEnding();
   /** A partition that watches in progress leave out, because a subscription waited there when they began. */
@@ -75,6 +89,7 @@ export class Readiness {
   constructor(connection: QueueConnection, rpc: Pick<RpcClient, 'call'>, target: GroupOfQueue) {
     this.#connection = connection;
     this.split = new CreditSplit(connection.environment);
+    this.#idle = new IdleReceives(connection.environment, this.#waiters);
     this.#rpc = rpc;
     this.#target = target;
   }
@@ -110,6 +125,8 @@ export class Readiness {
       const cancelTimer = environment.after(left_ms, giveUp);
       wait.signal?.addEventListener('abort', giveUp);
       this.#waiters.splice(this.#waiters.findLastIndex(({ since_ms }) => since_ms <= wait.since_ms) + 1, 0, waiter);
+      this.#idle.noteArrival();
+      this.#recountSoon();
       this.#dispatch();
     });
   }
@@ -120,23 +137,28 @@ export class Readiness {
       this.#latest = { index, is_repeated: this.#latest?.index === index };
       this.split.noteDelivery(reply);
     }
-    this.report(index, reply);
+    // The rest of a burst includes the shares of other clients, so it is left to the next watch to divide.
+    if (this.#has_rivals && this.#idle.returning > 0 && reply.available > 0) this.#latest = undefined;
+    else this.report(index, reply);
   }
 
   /** Records what a partition has reported. */
   report(index: number, { available, next_priority }: Ready): void {
-    if (available > 0) this.#available.set(index, { available, next_priority });
+    if (available > 0) this.#available.set(index, { available, next_priority, is_share: false });
     else this.#available.delete(index);
     this.#dispatch();
   }
 
   /** Ends all waits and watches. */
   close(): void {
+    this.#cancelRecount?.();
     this.#ending.abort();
     for (const { wake } of [...this.#waiters]) wake(null);
   }
 
   #dispatch(): void {
+    // The receives that this call wakes get their shares now, so nothing is kept for them.
+    const { returning, count: idle } = this.#idle;
     for (let waiter = this.#waiters[0]; waiter !== undefined; waiter = this.#waiters[0]) {
       const first = mostUrgent(this.#available);
       if (first === undefined) {
@@ -144,21 +166,60 @@ export class Readiness {
         return;
       }
       if (this.#isRefreshDue()) this.#watchAll();
+      const credit = this.#creditOf(waiter, idle > 0 ? this.#waiters.length + returning : 1);
       // The other partitions belong to the receives that wait behind this one.
       const portions =
         waiter.joins_partitions && this.#waiters.length === 1
-          ? this.split.divide(waiter.max, first, this.#available)
-          : [{ index: first[0], max: waiter.max }];
-      for (const portion of portions) this.#take(portion);
+          ? this.split.divide(credit, first, this.#available)
+          : [{ index: first[0], max: credit }];
+      let expected = 0;
+      for (const portion of portions) expected += this.#take(portion);
+      if (expected < waiter.max) this.#idle.noteSpareCredit(waiter);
       waiter.wake(portions);
     }
   }
 
-  /** A partition that has further messages goes to the end of the line. */
-  #take({ index, max }: Portion): void {
-    const { available = 0, next_priority = 0 } = this.#available.get(index) ?? {};
+  /** Holds a receive to an even share among `workers` of the messages that this client may lease. */
+  #creditOf({ max, per_key }: Waiter, workers: number): number {
+    let [total, is_shared] = [0, workers > 1];
+    for (const { available, is_share } of this.#available.values()) {
+      total += available;
+      is_shared ||= is_share;
+    }
+    // The counts leave out the later messages of a key, so a worker that takes those too is not held to its share.
+    return is_shared && per_key === 1 ? Math.min(max, Math.ceil(total / workers)) : max;
+  }
+
+  /** Returns the number of messages to expect. A partition that has further ones goes to the end of the line. */
+  #take({ index, max }: Portion): number {
+    const { available = 0, next_priority = 0, is_share = false } = this.#available.get(index) ?? {};
     this.#available.delete(index);
-    if (available > max) this.#available.set(index, { available: available - max, next_priority });
+    if (available > max) this.#available.set(index, { available: available - max, next_priority, is_share });
+    return Math.min(available, max);
+  }
+
+  /** A watch begins with the first receive, so it is renewed if it has announced far too few idle workers. */
+  #recountSoon(): void {
+    if (this.#cancelRecount !== undefined || !this.#exceedsAnnounced(this.#waiters.length)) return;
+    this.#cancelRecount = this.#connection.environment.after(IDLE_WAIT_MS, () => {
+      this.#cancelRecount = undefined;
+      if (this.#exceedsAnnounced(this.#idle.count)) {
+        this.#endWatches();
+        this.#dispatch();
+      }
+      this.#recountSoon();
+    });
+  }
+
+  /** The margin saves a renewal for each message while a few workers come and go. */
+  #exceedsAnnounced(workers: number): boolean {
+    return workers > 2 && workers > RECOUNT_FACTOR * Math.min(...this.#watching.values());
+  }
+
+  #endWatches(): void {
+    this.#ending.abort();
+    this.#ending = newEnding();
+    this.#watching.clear();
   }
 
   /** Without a refresh, a partition that always has messages, or more urgent ones, would hide the others from the receives. */
@@ -181,11 +242,7 @@ export class Readiness {
       !is_original && this.#addresses.some((address, index) => !isSameAddress(address, partitions[index] ?? address));
     this.#addresses = partitions;
     const subscribed_at = this.#waiters[0]?.subscribed_at;
-    if (has_moved || (this.#omitted !== undefined && this.#omitted !== subscribed_at)) {
-      this.#ending.abort();
-      this.#ending = newEnding();
-      this.#watching.clear();
-    }
+    if (has_moved || (this.#omitted !== undefined && this.#omitted !== subscribed_at)) this.#endWatches();
     this.#omitted = subscribed_at;
     const watched = (store_id: number, index: number): boolean =>
       partitions[index]?.store_id === store_id && index !== subscribed_at;
@@ -204,7 +261,7 @@ export class Readiness {
 
   async #reportSoon(index: number): Promise<void> {
     if (this.#watching.has('')) return;
-    this.#watching.add('');
+    this.#watching.set('', Number.POSITIVE_INFINITY);
     await sleep(this.#connection.environment, REFRESH_MS);
     this.#watching.delete('');
     this.report(index, { available: 1, next_priority: DEFAULT_PRIORITY });
@@ -212,9 +269,11 @@ export class Readiness {
 
   async #watch(addr: Addr, indexes: readonly number[]): Promise<void> {
     const key = `${addr.ip}:${addr.port}`;
-    this.#watching.add(key);
+    const idle_workers = this.#idle.count;
+    this.#watching.set(key, idle_workers);
+    this.#recountSoon();
     const { signal } = this.#ending;
-    const reply = await this.#call(addr, indexes, signal);
+    const reply = await this.#call(addr, indexes, idle_workers, signal);
     if (reply === null && !signal.aborted) {
       this.#connection.lookForMoves(this.#target.queue);
       await sleep(this.#connection.environment, RETRY_MS);
@@ -222,21 +281,31 @@ export class Readiness {
     if (signal.aborted) return;
     this.#watching.delete(key);
     if (this.#connection.isCutOffFrom(this.#target.queue)) for (const { wake } of [...this.#waiters]) wake(null);
+    const is_share = reply?.is_share === true;
+    if (reply !== null && reply.available.length > 0) this.#has_rivals = is_share;
     for (const [at, index] of indexes.entries()) {
       const [available = 0, next_priority = DEFAULT_PRIORITY] = [reply?.available[at], reply?.priorities[at]];
-      if (available > 0) this.#available.set(index, { available, next_priority });
+      if (available > 0) this.#available.set(index, { available, next_priority, is_share });
     }
     this.#dispatch();
+    // The burst may reach another partition, and without a watch the workers that are leasing would get none of it.
+    if (is_share && this.#available.size === 0 && this.#idle.returning > 0) this.#watchAll();
   }
 
   /** Resolves to null if the watch fails. A receive learns the reason when it leases at the end of its wait. */
-  async #call(addr: Addr, indexes: readonly number[], signal: AbortSignal): Promise<WatchResponse | null> {
+  async #call(
+    addr: Addr,
+    indexes: readonly number[],
+    idle_workers: number,
+    signal: AbortSignal,
+  ): Promise<WatchResponse | null> {
     const { queue, group_id } = this.#target;
     const now_ms = this.#connection.environment.monotonic_ms();
     const request = encode('WatchRequest', {
       target: this.#connection.targetOf({ queue, index: indexes[0] ?? 0, group_id }),
       queue_ids: indexes.map((index) => this.#addresses[index]?.queue_id ?? 0),
       wait_ms: WATCH_MS,
+      idle_workers,
       waited_ms: Math.floor(now_ms - (this.#waiters[0]?.since_ms ?? now_ms)),
     });
     try {

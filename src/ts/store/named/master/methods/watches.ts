@@ -1,6 +1,11 @@
 import type { Init, QueueTarget, WatchRequest, WatchResponse } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
-import { DEFAULT_PRIORITY, PUB_PARTITIONS_MAX, RECEIVE_WAIT_MS_MAX } from '../../../../protocol/queues/limits.js';
+import {
+  DEFAULT_PRIORITY,
+  IDLE_WAIT_MS,
+  PUB_PARTITIONS_MAX,
+  RECEIVE_WAIT_MS_MAX,
+} from '../../../../protocol/queues/limits.js';
 import { MovedError } from '../../../../protocol/queues/placement.js';
 import type { RpcCaller } from '../../../../rpc/server/connection.js';
 import type { CommandTarget, QueueContext } from '../../context.js';
@@ -8,6 +13,7 @@ import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { Supply } from '../subscriptions/supply.js';
+import { BurstShares } from './burst_shares.js';
 import type { RateLimits } from './rate_limits.js';
 
 /** After it has woken a watch, the store gives its client this long to lease before it serves the next in line. */
@@ -34,10 +40,12 @@ interface Waiter {
   readonly queue_ids: readonly number[];
   /** When the client began to wait. */
   readonly since_ms: number;
+  /** The number that a watch has announced. 0 for a subscription. */
+  readonly idle_workers: number;
   /** Null for a watch. */
   readonly wait: CreditWait | null;
   /** Takes the waiter out of its line. `counts` has a number of messages for each partition, or is empty. */
-  readonly answer: (counts: number[], onLeased?: () => void) => void;
+  readonly answer: (counts: number[], is_share?: boolean, onLeased?: () => void) => void;
 }
 
 /** The waiters of one group of one queue. */
@@ -46,7 +54,7 @@ interface Line {
   readonly group_id: number;
   /** The longest-waiting one comes first. */
   readonly waiters: Waiter[];
-  /** Whether the client of a woken watch has the turn. */
+  /** Whether the clients of woken watches have the turn. */
   has_turn: boolean;
   /** Cancels the timer that ends the turn or the wait for a rate limit. */
   cancelTimer: (() => void) | null;
@@ -79,24 +87,25 @@ export class Watches {
   /** Handles a Watch request. The reply is empty if the time is up. */
   async watch(target: QueueTarget, request: WatchRequest, caller: RpcCaller): Promise<Init<WatchResponse>> {
     const { environment, wait_limits } = this.#context.options;
-    const { queue_ids, wait_ms, waited_ms } = request;
+    const { queue_ids, wait_ms, waited_ms, idle_workers } = request;
     checkInteger('wait_ms', wait_ms, 1, RECEIVE_WAIT_MS_MAX);
     checkInteger('waited_ms', waited_ms, 0);
     checkInteger('the number of partitions', queue_ids.length, 1, PUB_PARTITIONS_MAX);
     checkArgument(Math.min(...queue_ids) >= 0, 'a partition number cannot be negative');
     this.#checkRoom(wait_limits.waits_max);
-    const waiter = { queue_ids, since_ms: environment.monotonic_ms() - waited_ms, wait: null };
+    const waiter = { queue_ids, since_ms: environment.monotonic_ms() - waited_ms, idle_workers, wait: null };
     let forgetCaller = (): void => undefined;
     let cancelTimeout = (): void => undefined;
-    const available = await new Promise<number[]>((resolve) => {
-      const leave = this.#enter(target, waiter, resolve);
+    const [available, is_share] = await new Promise<[number[], boolean]>((resolve) => {
+      const leave = this.#enter(target, waiter, (counts, is_divided = false) => resolve([counts, is_divided]));
       forgetCaller = caller.onGone(leave);
       cancelTimeout = environment.after(Math.min(wait_ms, wait_limits.wait_max_ms), leave);
     });
     forgetCaller();
     cancelTimeout();
     const priorities = available.map((_, at) => this.nextPriority({ ...target, queue_id: queue_ids[at] ?? 0 }));
-    return { available, priorities: priorities.some((each) => each !== DEFAULT_PRIORITY) ? priorities : [] };
+    const reply = { available, priorities: priorities.some((each) => each !== DEFAULT_PRIORITY) ? priorities : [] };
+    return is_share ? { is_share, ...reply } : reply;
   }
 
   /**
@@ -110,7 +119,8 @@ export class Watches {
     onEnd: (share: Share | null) => void,
   ): () => void {
     this.#checkRoom(this.#context.options.wait_limits.waits_max * SUBSCRIPTIONS_SHARE);
-    return this.#enter(target, { queue_ids: [target.queue_id], since_ms, wait }, ([count], onLeased) => {
+    const waiter = { queue_ids: [target.queue_id], since_ms, idle_workers: 0, wait };
+    return this.#enter(target, waiter, ([count], _is_share, onLeased) => {
       const end = (): void => {
         onLeased?.();
         this.leaseFinished(target);
@@ -200,21 +210,21 @@ export class Watches {
   /** Returns a function that ends the wait. */
   #enter(
     target: QueueTarget,
-    { queue_ids, since_ms, wait }: Omit<Waiter, 'answer'>,
+    { queue_ids, since_ms, idle_workers, wait }: Omit<Waiter, 'answer'>,
     onEnd: Waiter['answer'],
   ): () => void {
     const line = this.#lineOf(target);
     let has_ended = false;
-    const answer: Waiter['answer'] = (counts, onLeased) => {
+    const answer: Waiter['answer'] = (counts, is_share, onLeased) => {
       if (has_ended) return;
       has_ended = true;
       line.waiters.splice(line.waiters.indexOf(waiter), 1);
       this.#count -= 1;
       this.#removeIfIdle(line);
-      onEnd(counts, onLeased);
+      onEnd(counts, is_share, onLeased);
     };
     const leave = (): void => answer([]);
-    const waiter = { queue_ids, since_ms, wait, answer };
+    const waiter = { queue_ids, since_ms, idle_workers, wait, answer };
     line.waiters.splice(line.waiters.findLastIndex((other) => other.since_ms <= since_ms) + 1, 0, waiter);
     this.#count += 1;
     this.#serve(line);
@@ -226,14 +236,21 @@ export class Watches {
     const { queue_uid, group_id, waiters } = line;
     /** The partitions that have nothing for subscriptions, and the counts that watches are told. */
     const [exhausted, reported] = [new Set<number>(), new Map<number, number>()];
+    // A subscription also leaves messages to the idle workers for which the watches stand.
+    let unserved = 0;
+    for (const waiter of waiters) if (waiter.wait === null) unserved += this.#idleWorkers(waiter);
     for (let at = 0; at < waiters.length && !line.has_turn; ) {
       const waiter = waiters[at];
       const [queue_id = 0] = waiter?.queue_ids ?? [];
       if (waiter?.wait === null) this.#serveWatch(line, waiter, reported);
       else if (waiter !== undefined && !exhausted.has(queue_id)) {
+        const idle = unserved > 1 && this.#idleWorkers(waiter) > 0 ? unserved : 0;
         // A watch of this partition has waited longer, and learns of a message only after its commit.
-        const rivals = reported.has(queue_id) ? null : waiters.length - at;
-        if (this.#serveSubscription({ queue_uid, queue_id, group_id }, waiter, waiter.wait, rivals)) continue;
+        const rivals = reported.has(queue_id) ? null : Math.max(waiters.length - at, idle);
+        if (this.#serveSubscription({ queue_uid, queue_id, group_id }, waiter, waiter.wait, rivals)) {
+          unserved -= 1;
+          continue;
+        }
         exhausted.add(queue_id);
       }
       at += 1;
@@ -249,7 +266,7 @@ export class Watches {
   }
 
   /**
-   * Returns whether the subscription has left the line. `rivals` counts it and the waiters behind it, and is null if it
+   * Returns whether the subscription has left the line. `rivals` counts it and the workers behind it, and is null if it
    * is not the subscription's turn.
    */
   #serveSubscription(
@@ -271,13 +288,13 @@ export class Watches {
     if (free === 0) return false;
     // The count leaves out the later messages of a key, so a worker that takes those too is not held to its part.
     const count = rivals === 1 || wait.per_key > 1 ? wait.credit : Math.min(wait.credit, Math.ceil(free / rivals));
-    answer([count], supply.promise(Math.min(count, free), available));
+    answer([count], true, supply.promise(Math.min(count, free), available));
     return true;
   }
 
-  #serveWatch(line: Line, { queue_ids, answer }: Waiter, reported: Map<number, number>): void {
+  #serveWatch(line: Line, watch: Waiter, reported: Map<number, number>): void {
     const { queue_uid, group_id } = line;
-    const counts = queue_ids.map((queue_id) => {
+    const counts = watch.queue_ids.map((queue_id) => {
       const count = reported.get(queue_id) ?? this.#report({ queue_uid, queue_id, group_id });
       reported.set(queue_id, count);
       return count;
@@ -285,7 +302,40 @@ export class Watches {
     if (counts.every((count) => count === 0)) return;
     line.has_turn = true;
     this.#resumeAfter(line, TURN_MS);
-    answer(counts);
+    const workers = this.#idleWorkersIn(line);
+    const own = this.#idleWorkers(watch);
+    if (own > 0 && workers > own) this.#shareBurst(line, workers, reported);
+    else watch.answer(counts);
+  }
+
+  /**
+   * Wakes the idle watches together, so that each client leases its share before another returns for more. The shares
+   * of subscriptions remain until the turn ends.
+   */
+  #shareBurst({ queue_uid, group_id, waiters }: Line, workers: number, reported: ReadonlyMap<number, number>): void {
+    const priorityOf = (queue_id: number): number => this.nextPriority({ queue_uid, queue_id, group_id });
+    const ready = [...reported].filter(([, count]) => count > 0);
+    ready.sort(([one], [other]) => priorityOf(other) - priorityOf(one));
+    const burst = new BurstShares(ready, workers);
+    for (const watch of waiters.filter(({ wait }) => wait === null)) {
+      const counts = burst.take(watch.queue_ids, this.#idleWorkers(watch));
+      if (counts.some((count) => count > 0)) watch.answer(counts, true);
+    }
+  }
+
+  /** With several partitions, a client's watch also counts those of its workers that have subscribed. */
+  #idleWorkersIn({ waiters }: Line): number {
+    let [watching, subscribed] = [0, 0];
+    for (const waiter of waiters) {
+      if (waiter.wait === null) watching += this.#idleWorkers(waiter);
+      else subscribed += this.#idleWorkers(waiter);
+    }
+    return Math.max(watching, subscribed);
+  }
+
+  /** A waiter that has announced no idle worker stands for one once it has waited long enough. */
+  #idleWorkers({ idle_workers, since_ms }: Waiter): number {
+    return idle_workers || Number(this.#context.options.environment.monotonic_ms() - since_ms >= IDLE_WAIT_MS);
   }
 
   /** The number of messages that a watch is told for a partition. */

@@ -1,0 +1,54 @@
+import type { Environment } from '../../common/environment.js';
+import { IDLE_WAIT_MS } from '../../protocol/queues/limits.js';
+
+/** A burst lasts this long after an idle worker has got fewer messages than it asked for. */
+const BURST_MS = 250;
+
+interface Waiting {
+  readonly since_ms: number;
+}
+
+/**
+ * Counts a client's idle workers of one group. The partitions report a burst one after the other, so during a burst
+ * every worker with spare credit counts. Otherwise the first to return would get all the rest.
+ */
+export class IdleReceives {
+  readonly #environment: Environment;
+  readonly #waiters: readonly Waiting[];
+  #returning = 0;
+  #burst_until_ms = 0;
+
+  /** `waiters` is the caller's own list, longest-waiting first. */
+  constructor(environment: Environment, waiters: readonly Waiting[]) {
+    this.#environment = environment;
+    this.#waiters = waiters;
+  }
+
+  /** The idle workers that have left with spare credit, and have not asked again yet. */
+  get returning(): number {
+    return this.#is_burst ? this.#returning : 0;
+  }
+
+  /** All idle workers. There are none under a backlog. */
+  get count(): number {
+    if (this.#is_burst) return this.#waiters.length + this.#returning;
+    const idle_since_ms = this.#environment.monotonic_ms() - IDLE_WAIT_MS;
+    return this.#waiters.findLastIndex(({ since_ms }) => since_ms <= idle_since_ms) + 1;
+  }
+
+  get #is_burst(): boolean {
+    return this.#environment.monotonic_ms() < this.#burst_until_ms;
+  }
+
+  /** Records that a receive has begun to wait. */
+  noteArrival(): void {
+    this.#returning = Math.max(0, this.returning - 1);
+  }
+
+  /** Records that a receive leaves for fewer messages than it has asked for. */
+  noteSpareCredit({ since_ms }: Waiting): void {
+    const now_ms = this.#environment.monotonic_ms();
+    this.#returning = this.returning + 1;
+    if (now_ms - since_ms >= IDLE_WAIT_MS) this.#burst_until_ms = now_ms + BURST_MS;
+  }
+}
