@@ -9,6 +9,7 @@ import type { CommitObserver } from './driver/commit_observer.js';
 import type { StateMachine } from './replicated_log.js';
 import type { Runtime } from './runtime.js';
 import { PART_BYTES } from './state_transfer/messages.js';
+import type { AppendTimer } from './storage/append_timer.js';
 import { BATCH_BYTES_MAX } from './storage/log_writer.js';
 import type { TransportOptions } from './transport/transport.js';
 
@@ -58,6 +59,8 @@ export interface PaxosNodeOptions
   readonly runtime?: Runtime;
   /** Collects the metrics of proposals and appends. */
   readonly observer?: CommitObserver;
+  /** Times the appends, so that the caller can recognise a slow disk. */
+  readonly append_timer?: AppendTimer;
   /**
    * The highest feature level that this replica supports.
    * @default 0

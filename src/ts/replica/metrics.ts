@@ -92,8 +92,8 @@ export class ReplicaMetrics {
         name: transfers,
         help:
           'Attempts to transfer the leadership of a Paxos group to another replica, by result and reason: home ' +
-          '(the other replica is preferred as leader), rate (this replica leads too many groups), disk_full or ' +
-          'link (the other replica reaches a peer that this one cannot reach)',
+          '(the other replica is preferred as leader), rate (this replica leads too many groups), disk_full, ' +
+          'slow_disk or link (the other replica reaches a peer that this one cannot reach)',
       },
       { name: `phxqueue_${service}_hand_overs_total`, help: `Deprecated: use ${transfers}` },
     ].map(({ name, help }) => new Counter({ name, help, labelNames: ['reason', 'result'], registers }));

@@ -6,6 +6,7 @@
 import { join, resolve } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { diskSpace } from '../common/disk.js';
+import { PROCESS_ENVIRONMENT } from '../common/environment.js';
 import { FEATURE_LEVEL_MAX } from '../common/feature_levels.js';
 import type { LogFields, Logger } from '../common/logger.js';
 import { formatAddress } from '../common/net/address.js';
@@ -21,6 +22,7 @@ import type { CoreOptions } from '../paxos/core/types.js';
 import type { LeaderTransfers } from '../paxos/driver/leader_transfers.js';
 import { PaxosNode } from '../paxos/node.js';
 import type { Replica, StateMachine } from '../paxos/replicated_log.js';
+import { AppendTimer } from '../paxos/storage/append_timer.js';
 import { RetCode } from '../protocol/ret_code.js';
 import { type RpcAddress, RpcClient } from '../rpc/client/client.js';
 import type { RpcService } from '../rpc/envelope.js';
@@ -31,6 +33,7 @@ import type { openLog } from '../wal/open.js';
 import type { LogRepair } from '../wal/repair/log_repair.js';
 import { BackupSessions } from './backup_method.js';
 import { LeaderBalancer } from './leadership/balancer.js';
+import { DiskWatch } from './leadership/disk_watch.js';
 import { DistanceWatch } from './leadership/distance_watch.js';
 import { HeldRequests } from './leadership/held_requests.js';
 import { LinkWatch } from './leadership/link_watch.js';
@@ -145,6 +148,7 @@ export class ReplicaServer<Machine extends StateMachine> {
   readonly #no_master: NoMasterLog;
   readonly #repair: LogRepair;
   readonly #backups: BackupSessions;
+  readonly #append_timer = new AppendTimer(PROCESS_ENVIRONMENT);
   /** Stop functions in startup order. Shutdown calls them in reverse. */
   readonly #stops: ((graceful: boolean) => Promise<void>)[] = [];
   #rpc: RpcServer | null = null;
@@ -154,6 +158,7 @@ export class ReplicaServer<Machine extends StateMachine> {
   #serving: Serving | null = null;
   #balancer: LeaderBalancer | null = null;
   #links: LinkWatch | null = null;
+  #disk: DiskWatch | null = null;
   #low_on_space = false;
   #failed: string | null = null;
   #closing: Promise<void> | null = null;
@@ -242,6 +247,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       log_quarantined: quarantined,
       log_set_aside: quarantined,
       disk: diskSpace(this.#parts.conf.data_dir),
+      slow_disk: this.#disk?.slow_disk ?? null,
     };
     const running = this.#running === null ? {} : replicaStatus(this.#running.node, this.#running.log);
     return { ...about, ...running, ...status() };
@@ -380,6 +386,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       },
       logger,
       observer: parts.metrics.commits,
+      append_timer: this.#append_timer,
       level_max: FEATURE_LEVEL_MAX,
       form_with_majority,
       runningReplicas: () => runningReplicas(parts.rpc_addresses),
@@ -420,7 +427,8 @@ export class ReplicaServer<Machine extends StateMachine> {
     const links = new LinkWatch({
       log: node,
       leader_transfers,
-      declinesGroups: () => node.lag_reason !== '',
+      declinesGroups: () => node.lag_reason !== '' || Boolean(this.#disk?.slow_disk),
+      appendMs: () => this.#append_timer.read()?.median_ms ?? null,
       async call(peer, method, timeout_ms) {
         const address = addressOf(peer);
         if (address === null) throw new PhxError('CONFIG', `replica ${peer.id} has no RPC address`);
@@ -438,13 +446,24 @@ export class ReplicaServer<Machine extends StateMachine> {
     return links;
   }
 
-  #createBalancer({ node, leader_transfers }: Running<Machine>, links: LinkWatch): LeaderBalancer {
+  #watchDisk({ node }: Running<Machine>, links: LinkWatch): DiskWatch {
+    return new DiskWatch({
+      log: node,
+      timer: this.#append_timer,
+      appendMsOf: (replica) => links.appendMsOf(replica),
+      now_ms: () => performance.now(),
+      logger: this.#options.logger,
+    });
+  }
+
+  #createBalancer({ node, leader_transfers }: Running<Machine>, links: LinkWatch, disk: DiskWatch): LeaderBalancer {
     const { mastership, metrics } = this.#parts;
     return new LeaderBalancer({
       log: node,
       leader_transfers,
       rules: mastership,
       isUnfit: (replica) => links.isUnfit(replica),
+      fasterPeers: () => disk.faster_peers,
       logger: this.#options.logger,
       now_ms: () => performance.now(),
       onTransfer: (reason, done) => metrics.countTransfer(reason, done),
@@ -466,13 +485,16 @@ export class ReplicaServer<Machine extends StateMachine> {
     const serving = serve(running);
     this.#serving = serving;
     this.#links = this.#watchLinks(running);
-    const balancer = this.#createBalancer(running, this.#links);
+    const disk = this.#watchDisk(running, this.#links);
+    this.#disk = disk;
+    const balancer = this.#createBalancer(running, this.#links, disk);
     this.#balancer = balancer;
     const timer = every(POLL_MS, () => {
       watch.check();
       distances.poll();
       this.#watchSpace(log);
       this.#backups.expire(running);
+      disk.poll().catch((error: unknown) => this.fail(error));
       balancer.poll().catch((error: unknown) => this.fail(error));
     });
     this.#stops.push(async (graceful) => {

@@ -6,6 +6,7 @@ import test from 'ava';
 import { ballotFrom, nextBallot } from '../../../src/ts/paxos/core/ballot.js';
 import { DEFAULT_CORE_OPTIONS, type Message } from '../../../src/ts/paxos/core/types.js';
 import { ballotOf, EMPTY, emptyOf, heartbeatAt, Probe, replyTo } from './probe.js';
+import { scriptWithLeader } from './trace.js';
 
 /** A master that has applied instance 1. `applied` delivers a heartbeat reply with a peer's applied index. */
 function master(): { probe: Probe; ballot: number; applied: (from: number, instance: number) => void } {
@@ -227,3 +228,13 @@ for (const [name, start] of Object.entries(UNFIT_SUCCESSORS)) {
     t.is(probe.group.ballot, LEADER_BALLOT);
   });
 }
+
+test("a transfer does not time out while it waits for the leader's own disk", (t) => {
+  const script = scriptWithLeader();
+  script.holdDisk(1);
+  script.propose(1, 'a');
+  script.transfer(1, 2);
+  script.pass(2 * DEFAULT_CORE_OPTIONS.transfer_timeout_ms);
+  script.syncDisk(1);
+  t.true(script.isMaster(2));
+});

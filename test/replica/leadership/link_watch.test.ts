@@ -50,6 +50,7 @@ function network(
           },
         },
         declinesGroups: () => self === declining,
+        appendMs: () => null,
         async call({ id }, method, timeout_ms) {
           state.calls += 1;
           if (has_late_replies) heartbeat_replies.set(id, state.calls);

@@ -51,6 +51,8 @@ class World {
   readonly full = new Set<number>();
   /** The replicas that cannot reach one of the others. */
   readonly cut_off = new Set<number>();
+  /** The replicas whose disks are much faster than that of replica 1. */
+  faster: number[] = [];
   readonly transfers: string[] = [];
   /** If true, a transferred group returns to replica 1 immediately. */
   bounces = false;
@@ -74,6 +76,7 @@ class World {
           return master === 1 ? { role: 'master' } : { role: 'follower', master };
         },
       },
+      fasterPeers: () => this.faster,
       isUnfit: async (replica) => this.cut_off.has(replica),
       leader_transfers: {
         successors: () => [2, 3].map((replica) => ({ replica, is_eligible: !this.ineligible.has(replica) })),
@@ -250,4 +253,20 @@ test('gives no group to a replica behind a cut link until the link is back, unle
   world.full.add(1).add(3);
   await world.pass(POLL_MS);
   t.deepEqual(world.leaders, [2, 2, 3, 2, 2, 3]);
+});
+
+test('a replica with a slow disk spreads its groups over the faster peers at once', async (t) => {
+  const world = new World([1, 2, 3, 1, 2, 3]);
+  world.faster = [2, 3];
+  await world.pass(POLL_MS);
+  t.deepEqual(world.transfers, ['0>2', '3>3']);
+});
+
+test('a replica with a slow disk skips an unfit peer, and tries each group once per interval', async (t) => {
+  const world = new World([1, 2, 3, 1, 2, 3]);
+  world.faster = [2, 3];
+  world.cut_off.add(2);
+  world.bounces = true;
+  await world.pass(INTERVAL_MS);
+  t.deepEqual(world.transfers, ['0>3', '3>3']);
 });

@@ -19,6 +19,7 @@ interface StoreReport {
   readonly store: StoreJson;
   readonly nodes: NodeJson[];
   readonly problems: string[];
+  readonly warnings: string[];
   readonly stopped_copies: StoppedCopy[];
   /** The replica that leads the catalog. A release before 0.5.0 does not say so. */
   readonly catalog_master: Addr | undefined;
@@ -36,7 +37,7 @@ export async function readCluster(source: Stores): Promise<ClusterJson> {
   const problems = [...reports.flatMap((report) => report.problems), ...doubts];
   return {
     health: withQueues(withProblems(healthOf(nodes, stores, found.empty_stores), problems), found),
-    warnings: [...siteWarnings(nodes), ...webhookWarnings(found)],
+    warnings: [...siteWarnings(nodes), ...reports.flatMap(({ warnings }) => warnings), ...webhookWarnings(found)],
     unusable_queues: { count: is_unknown ? null : found.unusable_count, queues: found.unusable },
     failing_webhooks: { count: found.down_receiver_count, groups: found.down_receivers },
     nodes,
@@ -104,9 +105,17 @@ async function readStore(target: StoreTarget): Promise<StoreReport> {
       ...secondAddresses(nodes),
       ...clockProblems(store, nodes),
     ],
+    warnings: running.flatMap(slowDiskWarnings),
     stopped_copies: running.flatMap(({ stopped_copies }) => stopped_copies),
     catalog_master: target.addresses[replicas.findIndex(({ leads_catalog }) => leads_catalog)],
   };
+}
+
+/** A slow disk is no part of the verdict: no request waits for it, and it must not block a rolling restart. */
+function slowDiskWarnings({ address, slow_disk }: ReplicaStatus): string[] {
+  if (slow_disk === null) return [];
+  const times = `a write took ${slow_disk.append_ms} ms, against ${slow_disk.peers_append_ms} ms on its peers`;
+  return [`Node ${address} has a slow disk, and gives up its leaderships: ${times}.`];
 }
 
 /** Finds the number of a replica that did not answer. Its position is no guide: removed members leave gaps. */

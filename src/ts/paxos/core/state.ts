@@ -189,7 +189,7 @@ export function stepDown(state: PaxosState): void {
 /** A leadership transfer in progress. */
 export interface Transfer {
   readonly to: number;
-  readonly until_ms: number;
+  until_ms: number;
   /** Whether a caller waits for the outcome. False if the leader began the transfer because it may not lead. */
   readonly requested: boolean;
   /** Whether the leader, after applying its last instance, has sent a heartbeat to learn the target's progress. */

@@ -38,6 +38,10 @@ export function continueTransfer(state: PaxosState): void {
   if (transfer === null) return;
   if (role.type === 'follower' || role.type === 'pre_candidate') {
     abandon(state, transfer, 'NOT_MASTER');
+  } else if (role.type === 'leader' && role.in_flight.size === 0 && state.applied_through < state.chosen_through) {
+    // Only the local disk is behind. If that counted, a busy leader with a slow disk could never finish a transfer. A
+    // leader whose disk hangs steps down.
+    transfer.until_ms = state.now_ms + state.transfer_timeout_ms;
   } else if (state.now_ms >= transfer.until_ms) {
     abandon(state, transfer, 'TRANSFER_TIMEOUT');
   } else if (role.type === 'leader' && state.applied_through === role.next_instance - 1) {

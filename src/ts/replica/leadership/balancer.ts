@@ -17,9 +17,12 @@ const INTERVALS_MAX = 64;
 /**
  * The reason for a leadership transfer, used as a metric label. `home`: the target is a more preferred leader. `rate`:
  * this replica leads more than `MastershipRules.groups_max` groups. `disk_full`: this replica's disk is full. `link`: the
- * target reaches a peer that this replica cannot reach.
+ * target reaches a peer that this replica cannot reach. `slow_disk`: the target's disk is much faster.
  */
-export type TransferReason = 'home' | 'rate' | 'disk_full' | 'link';
+export type TransferReason = 'home' | 'rate' | 'disk_full' | 'link' | 'slow_disk';
+
+/** The reasons for which a replica gives up all its groups. */
+type DiskProblem = 'disk_full' | 'slow_disk';
 
 /** Options of `LeaderBalancer`. */
 export interface LeaderBalancerOptions {
@@ -30,6 +33,8 @@ export interface LeaderBalancerOptions {
   readonly rules: () => MastershipRules;
   /** Whether a replica lags, has a slow disk or misses a peer. It then receives groups only from a full disk. */
   readonly isUnfit: (replica: number) => Promise<boolean>;
+  /** While this replica's disk is slow: the peers that should lead instead. Otherwise empty. */
+  readonly fasterPeers: () => readonly number[];
   /** Monotonic clock. */
   readonly now_ms: () => number;
   readonly logger: Logger;
@@ -54,7 +59,7 @@ interface Cooldown {
  * after a failure. A replica gives groups away but never takes one.
  *
  * A target must have been eligible (responsive and nearly caught up) for a whole balancing interval. A replica with a
- * full disk transfers all its groups and receives none. Call `poll` about once a second.
+ * full or slow disk transfers all its groups and receives none. Call `poll` about once a second.
  */
 export class LeaderBalancer {
   readonly #options: LeaderBalancerOptions;
@@ -65,7 +70,7 @@ export class LeaderBalancer {
   readonly #led_since_ms = new Map<number, number>();
   /** By replica number: when the replica last reported a full disk. */
   readonly #full_at_ms = new Map<number, number>();
-  /** By group: the last transfer attempt that was caused by a full local disk. */
+  /** By group: the last transfer attempt that was caused by a full or slow local disk. */
   readonly #evacuated_at_ms = new Map<number, number>();
   /** By replica number: the answers of `isUnfit` in the current round. */
   readonly #unfit = new Map<number, boolean>();
@@ -81,15 +86,16 @@ export class LeaderBalancer {
   /** Updates the peers' eligibility and, once per interval, runs a round of transfers. Resolves after the round. */
   async poll(): Promise<void> {
     if (this.#closed || this.#round !== null) return;
-    const { log, now_ms, rules } = this.#options;
+    const { log, now_ms, rules, fasterPeers } = this.#options;
     const led = this.#ledHere();
     this.#trackEligibility(led);
     this.#trackLedGroups(led);
-    // A master with a full disk refuses Adds, so it does not wait for the interval.
-    const is_full = log.router.isDiskFull('self');
-    if (!is_full && now_ms() - this.#round_at_ms < rules().interval_ms) return;
+    // A master with a full disk refuses Adds, and one with a slow disk delays them, so neither waits for the interval.
+    const problem = log.router.isDiskFull('self') ? 'disk_full' : fasterPeers().length > 0 ? 'slow_disk' : null;
+    if (problem === null && now_ms() - this.#round_at_ms < rules().interval_ms) return;
     this.#round_at_ms = now_ms();
-    this.#round = is_full ? this.#evacuate(led) : this.#rebalance(led);
+    this.#unfit.clear();
+    this.#round = problem === null ? this.#rebalance(led) : this.#evacuate(led, problem);
     try {
       await this.#round;
     } finally {
@@ -135,7 +141,6 @@ export class LeaderBalancer {
   async #rebalance(led: readonly number[]): Promise<void> {
     const counts = this.#countLed();
     const done = new Map<number, number[]>();
-    this.#unfit.clear();
     for (const group of led) await this.#transfer(this.#toPreferred(group, counts), counts, done);
     // Transfer the groups beyond `groups_max`, highest group number first. Groups whose preferred leader is this
     // replica go last.
@@ -148,25 +153,29 @@ export class LeaderBalancer {
     this.#report(done, 'balance');
   }
 
-  async #evacuate(led: readonly number[]): Promise<void> {
+  async #evacuate(led: readonly number[], problem: DiskProblem): Promise<void> {
+    if (problem === 'slow_disk' && led.length > 0) {
+      // Ask first, so that an unfit peer does not keep the groups from the next best one.
+      await Promise.all(this.#options.fasterPeers().map((replica) => this.#isUnfit({ replica, reason: problem })));
+    }
     const counts = this.#countLed();
     const done = new Map<number, number[]>();
-    for (const group of led) await this.#transfer(this.#toFreeDisk(group, counts), counts, done);
-    this.#report(done, 'disk_full');
+    for (const group of led) await this.#transfer(this.#toSoundDisk(group, problem, counts), counts, done);
+    this.#report(done, problem);
   }
 
-  #report(done: ReadonlyMap<number, readonly number[]>, reason: 'balance' | 'disk_full'): void {
+  #report(done: ReadonlyMap<number, readonly number[]>, reason: 'balance' | DiskProblem): void {
     for (const [replica, groups] of done) {
       this.#options.logger.info({ groups: groups.toSorted((a, b) => a - b), replica, reason }, 'rebalanced leadership');
     }
   }
 
   /**
-   * Picks the best replica with free disk space, even if it already leads `groups_max` groups. To prevent flapping, a
+   * Picks the best replica without the problem, even if it already leads `groups_max` groups. To prevent flapping, a
    * replica that was full within the last interval is skipped, and each group is tried once per interval.
    */
-  #toFreeDisk(group: number, counts: ReadonlyMap<number, number>): Move | null {
-    const { log, leader_transfers, rules, now_ms } = this.#options;
+  #toSoundDisk(group: number, reason: DiskProblem, counts: ReadonlyMap<number, number>): Move | null {
+    const { log, leader_transfers, rules, now_ms, fasterPeers } = this.#options;
     const { rank, interval_ms } = rules();
     const isRecent = (at_ms: number | undefined): boolean => at_ms !== undefined && now_ms() - at_ms < interval_ms;
     if (log.mastership(group).role !== 'master' || isRecent(this.#evacuated_at_ms.get(group))) return null;
@@ -178,15 +187,16 @@ export class LeaderBalancer {
           is_eligible && !log.router.isDiskFull(replica) && !isRecent(this.#full_at_ms.get(replica)),
       )
       .map(({ replica }) => replica)
+      .filter((replica) => reason === 'disk_full' || (fasterPeers().includes(replica) && !this.#unfit.get(replica)))
       .sort((a, b) => rank(group, a) - rank(group, b) || ledBy(a) - ledBy(b) || a - b);
-    return replica === undefined ? null : { group, replica, reason: 'disk_full' };
+    return replica === undefined ? null : { group, replica, reason };
   }
 
   async #transfer(move: Move | null, counts: Map<number, number>, done: Map<number, number[]>): Promise<void> {
     if (move === null || this.#closed || (await this.#isUnfit(move)) || this.#closed) return;
     const { group, replica, reason } = move;
     const { log, leader_transfers, now_ms, onTransfer } = this.#options;
-    if (reason === 'disk_full') this.#evacuated_at_ms.set(group, now_ms());
+    if (reason === 'disk_full' || reason === 'slow_disk') this.#evacuated_at_ms.set(group, now_ms());
     else this.#startCooldown(group, now_ms());
     const transferred = await leader_transfers.transfer(group, replica);
     onTransfer(reason, transferred);
@@ -196,7 +206,7 @@ export class LeaderBalancer {
     done.set(replica, [...(done.get(replica) ?? []), group]);
   }
 
-  async #isUnfit({ replica, reason }: Move): Promise<boolean> {
+  async #isUnfit({ replica, reason }: Omit<Move, 'group'>): Promise<boolean> {
     if (reason === 'disk_full') return false;
     const is_unfit = this.#unfit.get(replica) ?? (await this.#options.isUnfit(replica));
     this.#unfit.set(replica, is_unfit);

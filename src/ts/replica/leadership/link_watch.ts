@@ -26,6 +26,8 @@ export interface LinkWatchOptions {
   readonly leader_transfers: Pick<LeaderTransfers, 'successors' | 'transfer'>;
   /** Whether balancing should give this replica no Paxos group for now. */
   readonly declinesGroups: () => boolean;
+  /** The median time of this replica's recent appends, or null if there were too few. */
+  readonly appendMs: () => number | null;
   /** Calls a method of a peer without arguments. Rejects with a PhxError if there is no reply. */
   readonly call: (peer: Replica, method: 'PHXEcho' | 'Reach', timeout_ms: number) => Promise<RpcReply>;
   /** Monotonic clock. */
@@ -52,11 +54,12 @@ export class LinkWatch {
 
   /** Answers the RPC method `Reach` with a {@link Reach} as JSON. */
   async answer(): Promise<RpcAnswer> {
-    const { log, declinesGroups } = this.#options;
+    const { log, declinesGroups, appendMs } = this.#options;
     const reach: Reach = {
       replicas: await this.#ownReach(),
       has_slow_disk: log.has_slow_disk,
       declines_groups: declinesGroups(),
+      append_ms: appendMs(),
     };
     return { result: RetCode.OK, body: [encodeJson(reach)] };
   }
@@ -69,6 +72,11 @@ export class LinkWatch {
     const [own, other] = await Promise.all([this.#ownReach(), this.#reachOf(replica)]);
     if (other === null) return false;
     return other.declines_groups || other.has_slow_disk || own.some((id) => !other.replicas.includes(id));
+  }
+
+  /** The median time of a peer's recent appends, or null if the peer does not tell. */
+  async appendMsOf(replica: number): Promise<number | null> {
+    return (await this.#reachOf(replica))?.append_ms ?? null;
   }
 
   /** Transfers all Paxos groups if a voter does not respond to this replica, but does to another one. */
@@ -157,6 +165,8 @@ interface Reach {
   readonly has_slow_disk?: boolean;
   /** Releases before 0.6.0 leave it out. A cut link overrides it. */
   readonly declines_groups?: boolean;
+  /** Releases before 0.6.0 leave it out. */
+  readonly append_ms?: number | null;
 }
 
 /** A replica that should lead instead of this one, and the peers that only it reaches. */

@@ -97,6 +97,8 @@ function parsePage(page: unknown) {
     free_bytes: asNumber(disk['free_bytes']),
     total_bytes: asNumber(disk['total_bytes']),
     low_on_space: log['low_on_space'] === true,
+    /** Null unless the replica avoids leadership because its disk is much slower than its peers'. */
+    slow_disk: fields['slow_disk'] ? parseSlowDisk(fields['slow_disk']) : null,
     /** Set by the catalog's master while the catalog may disagree with a store. */
     catalog_problem: typeof fields['catalog_problem'] === 'string' ? fields['catalog_problem'] : '',
     leads_catalog: fields['leads_catalog'] === true,
@@ -107,6 +109,11 @@ function parsePage(page: unknown) {
     /** Null for releases before 0.5.0, and while the replica reads its log. */
     clock: fields['clock'] === undefined ? null : parseClock(fields['clock']),
   };
+}
+
+function parseSlowDisk(value: unknown): { append_ms: number; peers_append_ms: number } {
+  const { append_ms, peers_append_ms } = asObject(value);
+  return { append_ms: asNumber(append_ms) ?? 0, peers_append_ms: asNumber(peers_append_ms) ?? 0 };
 }
 
 function parseStoppedCopy(value: unknown): StoppedCopy {
