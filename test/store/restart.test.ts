@@ -83,6 +83,21 @@ test('an acknowledgement made just before a leadership transfer reaches the next
   }
 });
 
+test('a consumer gets no item twice if the leadership moves away and back while it handles items', async (t) => {
+  const cluster = await StoreCluster.start(t, { replicas: 3, topic: { store_paxos_master_lease: 5_000 } });
+  const caller = new Caller(t, cluster);
+  await caller.add(0, [...'abcdefgh']);
+  await caller.get(0, NO_CURSOR, NO_CURSOR, { limit: 1 });
+  await caller.get(0, 1n, 1n, { limit: 1 });
+  // With three replicas, four transfers reach some master for the second time.
+  for (let handled = 2n; handled < 6n; handled += 1n) {
+    await cluster.until('another replica leads', async () => (await caller.handOver()) > 0);
+    const { items, prev_cursor_id } = await caller.get(0, handled, handled, { limit: 1 });
+    t.deepEqual([prev_cursor_id, items[0]?.cursor_id], [handled, handled + 1n]);
+  }
+  t.notRegex(cluster.lines.join('\n'), /mismatch/);
+});
+
 test('recovery reads only the items that were unacknowledged at the checkpoint', async (t) => {
   const topic = { store_make_cp_interval_s: 1, store_paxos_hold_log_count: 0 };
   const cluster = await StoreCluster.start(t, { replicas: 1, topic });

@@ -96,6 +96,9 @@ export interface ReplicatedLog {
   /** The current mastership. For a consistent read, check it before the read and again after computing the reply. */
   mastership(group: number): Mastership;
 
+  /** On a master, a number that changes with each of its elections. A log without elections has none. */
+  term?(group: number): number;
+
   /**
    * Calls `listener` soon after the `mastership` of some group has changed. A lease that ends and is renewed between
    * two heartbeats goes unreported, and so does a pause of a group that installs a checkpoint.

@@ -16,8 +16,8 @@
  *
  * Each Get sends `finished` as `prev_cursor_id`, which acknowledges it, and `next` as `next_cursor_id`. The response
  * sets `acknowledged` and `next`. A fourth cursor, `evicted`, is the last item that left the window. It trails
- * `finished` when the store has skipped items. After a failover the store's cursors may move back; if `acknowledged`
- * falls below `evicted`, finished items will be redelivered, and the loop starts over with an empty window.
+ * `finished` when the store has skipped items. A replay or failover may move the store's cursors back; if
+ * `acknowledged` falls below `evicted`, finished items will be redelivered, and the loop empties its window.
  *
  * The first three cursors start as WIRE_CURSOR_NONE, which asks the store to resume at the consumer group's cursor.
  */
@@ -451,7 +451,8 @@ export class PullLoop implements ServedQueue {
     const { topic_id } = this.#options.topic.topic;
     const { may_hold_session } = this.#options.session;
     const session_state = this.#options.stopIsCrash?.() === true ? SessionState.SERVING : SessionState.LEAVING;
-    const request = { ...this.#makeGet(topic_id, 0, 0), session_state };
+    // No later Get could repeat this acknowledgement to a new master, so it must be replicated.
+    const request = { ...this.#makeGet(topic_id, 0, 0), session_state, durable: true };
     const acknowledged = this.#finished_cursor_id;
     // Skip the Get if the store cannot have a session of this process to end, and nothing new is to be acknowledged.
     if (!may_hold_session && (acknowledged === WIRE_CURSOR_NONE || acknowledged === this.#acknowledged_cursor_id))

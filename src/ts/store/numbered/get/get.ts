@@ -23,7 +23,8 @@ import { CONSUMER_GROUP_MAX, type CursorPair } from '../queue/cursors.js';
 import type { DeliveryMark } from '../reconciliation/consumer_ledger.js';
 import type { LongPolls } from './long_polls.js';
 import { type ReadResult, readQueue, type Timestamp, toTimestamp } from './read_queue.js';
-import type { ReplyBudget } from './reply_budget.js';
+import { type ReplyBudget, singleBudget } from './reply_budget.js';
+import { isResumable, readFormerDeliveries } from './resume.js';
 import { firstReadable } from './retained_range.js';
 
 const MS_PER_S = 1_000;
@@ -148,6 +149,7 @@ class GetOperation {
   }
 
   async run(): Promise<GetResult | RefusedGet> {
+    if (this.#mayResume()) await this.#resume();
     for (let start = this.#start(); ; ) {
       const read = await this.#read(start);
       if ('code' in read) return this.#refused(read);
@@ -162,10 +164,43 @@ class GetOperation {
     }
   }
 
-  #start(): CursorPair {
-    const { random, consumer_group_id, prev_cursor_id, next_cursor_id } = this.#request;
+  #asked(): CursorPair {
+    const { prev_cursor_id, next_cursor_id } = this.#request;
+    return { prev: cursorFromWire(prev_cursor_id), next: cursorFromWire(next_cursor_id) };
+  }
+
+  #term(): number {
+    return this.#dependencies.log.term?.(this.#group) ?? 0;
+  }
+
+  #mayResume(): boolean {
+    const { random, consumer_group_id } = this.#request;
     const queue = this.#queue();
-    const asked = { prev: cursorFromWire(prev_cursor_id), next: cursorFromWire(next_cursor_id) };
+    if (random || queue.cursors.wasServedIn(consumer_group_id, this.#term())) return false;
+    const { replays } = this.#dependencies.machine.features(this.#group);
+    return isResumable(queue, replays, consumer_group_id, this.#asked());
+  }
+
+  /** Records the items through the request's `next` cursor as delivered. It acknowledges none of them. */
+  async #resume(): Promise<void> {
+    const { consumer_group_id } = this.#request;
+    const queue = this.#queue();
+    const { cursors, index } = queue;
+    const [{ prev }, { next }] = [cursors.of(consumer_group_id), this.#asked()];
+    const deliveries = await readFormerDeliveries(queue, { prev, next }, (start) =>
+      this.#readOrNull(queue, start, index.countAfter(start.next) - index.countAfter(next)),
+    );
+    // A checkpoint, a replay or another consumer may have come during the read.
+    const is_unchanged = queue === this.#queue() && cursors.of(consumer_group_id).prev === prev && this.#mayResume();
+    if (deliveries === null || !is_unchanged || this.#checkAuthority() !== null || !this.#holdsSession()) return;
+    cursors.commit(consumer_group_id, { prev, next }, this.#term());
+    for (const { start, read } of deliveries) this.#dependencies.onDelivered(queue, consumer_group_id, start, read);
+  }
+
+  #start(): CursorPair {
+    const { random, consumer_group_id } = this.#request;
+    const queue = this.#queue();
+    const asked = this.#asked();
     const { prev, next } = random
       ? queue.cursors.reconcileRandom(consumer_group_id, asked)
       : queue.cursors.reconcile(consumer_group_id, asked);
@@ -187,7 +222,7 @@ class GetOperation {
     // A Get with limit 0 and a different `next` cursor is a late acknowledgement from the queue's previous consumer.
     // Storing its cursors would make the current consumer receive items again.
     if (limit <= 0 && read.end.next !== queue.cursors.of(consumer_group_id).next) return read;
-    const is_ahead = queue.cursors.commit(consumer_group_id, read.end);
+    const is_ahead = queue.cursors.commit(consumer_group_id, read.end, this.#term());
     if (is_ahead === null) return read;
     this.#dependencies.onDelivered(queue, consumer_group_id, start, read);
     if (!is_ahead) return read;
@@ -195,17 +230,21 @@ class GetOperation {
     return (durable ? await this.#replicate(queue) : null) ?? read;
   }
 
-  async #readOrNull(queue: QueueState, start: CursorPair): Promise<ReadResult | null> {
-    const { view, log, budget, now_ms, onUnreadable } = this.#dependencies;
+  /** Reads items for the reply, or else up to `former_items` that a former master has delivered or skipped. */
+  async #readOrNull(queue: QueueState, start: CursorPair, former_items?: number): Promise<ReadResult | null> {
+    const { view, log, now_ms, onUnreadable } = this.#dependencies;
+    const is_reply = former_items === undefined;
+    const budget = is_reply ? this.#dependencies.budget : singleBudget(view.items_byte_size_limit);
     const { consumer_group_id, limit, delay_ms, process_id } = this.#request;
     const deadline_ms = now_ms() + view.get_loop_max_time_ms;
     try {
       return await budget.take((bytes_max) =>
         readQueue(queue.index, {
           start,
-          items_max: limit,
+          items_max: former_items ?? limit,
+          scanned_max: former_items,
           bytes_max,
-          cutoff: this.#cutoff(),
+          cutoff: is_reply ? this.#cutoff() : null,
           by_append_time: delay_ms > 0n,
           wants_append_time: process_id !== 0n,
           wants: (item) => item.isFor(consumer_group_id) && !view.skips(item, queue.queue_id, consumer_group_id),

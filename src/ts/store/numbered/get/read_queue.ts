@@ -30,6 +30,8 @@ const budget = new WorkBudget(1);
 export interface ReadRequest {
   readonly start: CursorPair;
   readonly items_max: number;
+  /** Reading stops after this many items, including those that the filters skip. */
+  readonly scanned_max?: number | undefined;
   /** Reading stops once the items reach this size. The last item may exceed it. */
   readonly bytes_max: number;
   /** Reading stops before the first item that is newer than this. Null means no limit. */
@@ -82,7 +84,7 @@ export function readQueue(index: QueueIndex, request: ReadRequest): Promise<Read
     const reader = new Reader(request);
     while (reader.wantsMore()) {
       const bytes_wanted = Math.min(request.bytes_max - reader.item_bytes, WINDOW_BYTES_MAX);
-      index.readInto(window, reader.next, request.items_max - reader.items, bytes_wanted);
+      index.readInto(window, reader.next, reader.items_wanted, bytes_wanted);
       if (window.length === 0) return reader.result('end_of_queue');
       const values = await reader.valuesOf(window);
       await budget.spend(Math.max(window.length / ENTRIES_MAX, window.item_bytes / WINDOW_BYTES_MAX));
@@ -122,9 +124,14 @@ class Reader {
     this.next = Math.max(request.start.next, request.start.prev);
   }
 
+  get items_wanted(): number {
+    const { items_max, scanned_max = Number.POSITIVE_INFINITY } = this.#request;
+    return Math.min(items_max - this.items, scanned_max - this.#scanned_items);
+  }
+
   wantsMore(): boolean {
-    const { items_max, bytes_max, expired } = this.#request;
-    if (this.items >= items_max || this.item_bytes >= bytes_max) return false;
+    const { bytes_max, expired } = this.#request;
+    if (this.items_wanted <= 0 || this.item_bytes >= bytes_max) return false;
     return this.#scanned_items === 0 || (this.#scanned_items < SCANNED_ITEMS_MAX && !expired());
   }
 

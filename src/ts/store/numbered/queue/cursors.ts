@@ -36,6 +36,8 @@ export class QueueCursors {
    */
   readonly #replayed = new Set<number>();
   readonly #polled = new Set<number>();
+  /** The term in which this replica last stored the cursors of a Get, by consumer group. */
+  readonly #terms = new Map<number, number>();
 
   /** Consumer groups whose Gets this process has served as the master. Not replicated. */
   get polled(): ReadonlySet<number> {
@@ -57,6 +59,11 @@ export class QueueCursors {
   /** The cursors of a consumer group. All are `CURSOR_NONE` if it has never used the queue. */
   of(consumer_group: number): GroupCursor {
     return this.#groups.get(consumer_group) ?? NO_CURSORS;
+  }
+
+  /** Whether `next` comes from a Get of this term as the master. Otherwise another master may have delivered more. */
+  wasServedIn(consumer_group: number, term: number): boolean {
+    return this.#terms.get(consumer_group) === term;
   }
 
   /**
@@ -87,9 +94,10 @@ export class QueueCursors {
    * Stores the cursors of a Get reply, and returns whether `prev` is ahead of the replicated cursor. Returns null
    * without moving the cursors if the Get started before a replay.
    */
-  commit(consumer_group: number, reply: CursorPair): boolean | null {
+  commit(consumer_group: number, reply: CursorPair, term = 0): boolean | null {
     const stored = this.#ensure(consumer_group);
     this.#polled.add(consumer_group);
+    this.#terms.set(consumer_group, term);
     // After a replay, only items that were delivered since the replay can be acknowledged.
     if (this.#replayed.has(consumer_group) && reply.prev > Math.max(stored.prev, stored.next)) return null;
     stored.prev = Math.max(stored.prev, reply.prev);

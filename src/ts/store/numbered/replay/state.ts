@@ -41,6 +41,11 @@ export class GroupReplays {
     return this.#records.has(keyOf(queue_id, consumer_group));
   }
 
+  /** Whether the latest replay has items left for a consumer group that is at `cursor`. */
+  isUnderWay(queue_id: number, consumer_group: number, cursor: number): boolean {
+    return cursor < (this.#records.get(keyOf(queue_id, consumer_group))?.through ?? CURSOR_NONE);
+  }
+
   /** The cursor up to which an absent consumer group's items have expired, or 0; see retention/absent_groups.ts. */
   expiredThrough(queue_id: number, consumer_group: number): number {
     const record = this.#records.get(keyOf(queue_id, consumer_group));
@@ -52,9 +57,8 @@ export class GroupReplays {
    * only if a replay was still in progress at `cursor`.
    */
   countSkipped(queue_id: number, consumer_group: number, cursor: number, items: number): void {
-    const key = keyOf(queue_id, consumer_group);
-    const through = this.#records.get(key)?.through ?? CURSOR_NONE;
-    if (cursor < through) this.#skipped.set(key, this.skippedItems(queue_id, consumer_group) + items);
+    if (!this.isUnderWay(queue_id, consumer_group, cursor)) return;
+    this.#skipped.set(keyOf(queue_id, consumer_group), this.skippedItems(queue_id, consumer_group) + items);
   }
 
   /** Number of items that the latest replay of a queue and consumer group skipped. */
