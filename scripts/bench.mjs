@@ -17,15 +17,16 @@ const subjects = readdirSync(folder)
 /** Returns the first sentence of a benchmark's header comment. */
 function about(subject) {
   const text = readFileSync(new URL(`${subject}.ts`, folder), 'utf8').replace(/\n \* ?/g, ' ');
-  return /`npm run bench -- \w+`: (.+?)[.;] /.exec(text)?.[1] ?? '';
+  return /`npm run bench -- [\w-]+`: (.+?)[.;] /.exec(text)?.[1] ?? '';
 }
 
-const [name, ...args] = process.argv.slice(2);
-if (name === undefined || name === '--help') {
+const [given, ...args] = process.argv.slice(2);
+const name = given?.replaceAll('-', '_');
+if (name === undefined || given === '--help') {
   console.log('usage: npm run bench -- SUBJECT [options]; SUBJECT --help lists the options\n');
   for (const subject of subjects) console.log(`  ${subject.padEnd(12)} ${about(subject)}`);
 } else if (!subjects.includes(name)) {
-  console.error(`unknown benchmark ${name}; use one of ${subjects.join(', ')}`);
+  console.error(`unknown benchmark ${given}; use one of ${subjects.join(', ')}`);
   process.exitCode = EXIT_USAGE;
 } else {
   install(root);

@@ -1,6 +1,6 @@
 /** Terminal output of the benchmarks: tables and targets on stdout, progress on stderr. */
 
-/** A target of the storage benchmark, and whether this run met it. */
+/** A target of a benchmark, and whether this run met it. */
 export interface Target {
   readonly name: string;
   /** Null where it could not be measured. */

@@ -1,11 +1,8 @@
 /** Runs workloads of the `peers` benchmark with the syncs of a cloud disk. One method slows down all systems. */
-import { execFile } from 'node:child_process';
-import { join } from 'node:path';
-import { promisify } from 'node:util';
-import { withFolder } from '../common/cleanup.js';
 import type { Engine, Options } from '../common/options.js';
 import type { Row } from '../common/row.js';
 import { OWN_CHECKOUT } from '../common/serve.js';
+import { withSlowSyncs } from '../common/slow_syncs.js';
 import { runSubprocess } from '../common/subprocess.js';
 import { findProgram } from './broker.js';
 
@@ -19,10 +16,8 @@ export async function slowDiskRows(options: Options, engine: Engine): Promise<Ro
   }
   const lengths = (['rounds', 'seconds', 'warm-up'] as const).map((name) => `--${name} ${options.number(name)}`);
   const command = `peers --only cycle,latency --engine ${engine} ${lengths.join(' ')}`;
-  const rows = await withFolder(async (folder) => {
-    const program = join(folder, 'slow_syncs');
-    await promisify(execFile)('cc', ['-pthread', '-o', program, join(OWN_CHECKOUT, 'bench/common/slow_syncs.c')]);
-    return runSubprocess(OWN_CHECKOUT, command, [program, String(1_000 * SYNC_MS)]);
-  });
+  const rows = await withSlowSyncs((program) =>
+    runSubprocess(OWN_CHECKOUT, command, [program, String(1_000 * SYNC_MS)]),
+  );
   return rows.filter(({ system }) => system).map((row) => ({ ...row, case: `${row.case}, syncs of ${SYNC_MS} ms` }));
 }

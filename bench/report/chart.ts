@@ -1,5 +1,6 @@
-/** Draws the bar chart of docs/performance.md. */
+/** Draws the charts of the manual. */
 
+import { whole } from '../common/output.js';
 import type { Row } from '../common/row.js';
 import { comparisonsOf } from './comparisons.js';
 
@@ -30,16 +31,54 @@ export function chartOf(rows: readonly Row[]): string {
     }
     y += WORKLOAD_GAP;
   }
+  return svg(TITLE, y, [text(LABELS_WIDTH, 18, TITLE, 'start'), ...parts]);
+}
+
+/** The measured rates at one level of load. */
+export interface LoadPoint {
+  readonly offered_per_s: number;
+  readonly confirmed_per_s: number;
+}
+
+/** Returns an SVG chart of the confirmed against the offered load, both as multiples of the capacity. */
+export function loadChartOf(points: readonly LoadPoint[], capacity_per_s: number): string {
+  const [left, right, bottom] = [60, WIDTH - 30, 300];
+  const shares = points.map(
+    (point) => [point.offered_per_s / capacity_per_s, point.confirmed_per_s / capacity_per_s] as const,
+  );
+  const x_max = Math.max(2, ...shares.map(([offered]) => offered)) + 0.1;
+  const y_max = Math.max(1, ...shares.map(([, confirmed]) => confirmed)) + 0.1;
+  const xOf = (share: number): number => Math.round(left + ((right - left) * share) / x_max);
+  const yOf = (share: number): number => Math.round(bottom - ((bottom - TOP) * share) / y_max);
+  const line = (style: string, ...corners: (readonly [number, number])[]): string =>
+    `<polyline points="${corners.map(([x, y]) => `${xOf(x)},${yOf(y)}`).join(' ')}" fill="none" ${style}/>`;
+  const title = `Confirmed load, as a multiple of the capacity of ${whole(capacity_per_s)} messages a second. The dashed line is the ideal.`;
+  const parts = [
+    text(left, 18, title, 'start'),
+    text(right, bottom + 34, 'Offered load, as a multiple of the capacity', 'end'),
+  ];
+  for (let x = 0; x <= x_max; x += 1) parts.push(text(xOf(x), bottom + 16, String(x), 'middle'));
+  for (let y = 0; y <= y_max; y += 0.2) {
+    parts.push(line(`stroke="${COLOURS[2]}"`, [0, y], [x_max, y]), text(left - 8, yOf(y) + 4, y.toFixed(1), 'end'));
+  }
+  return svg(title, bottom + 44, [
+    ...parts,
+    line(`stroke="${COLOURS[1]}" stroke-width="2" stroke-dasharray="6 4"`, [0, 0], [1, 1], [x_max, 1]),
+    line(`stroke="${COLOURS[0]}" stroke-width="2"`, ...shares),
+    ...shares.map(([x, y]) => `<circle cx="${xOf(x)}" cy="${yOf(y)}" r="4" fill="${COLOURS[0]}"/>`),
+  ]);
+}
+
+function svg(title: string, height: number, parts: readonly string[]): string {
   return [
-    `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${y}" font-family="sans-serif" font-size="11">`,
-    `<title>${TITLE}</title>`,
-    `<rect width="${WIDTH}" height="${y}" fill="#ffffff"/>`,
-    text(LABELS_WIDTH, 18, TITLE, 'start'),
+    `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" font-family="sans-serif" font-size="11">`,
+    `<title>${title}</title>`,
+    `<rect width="${WIDTH}" height="${height}" fill="#ffffff"/>`,
     ...parts,
     '</svg>\n',
   ].join('\n');
 }
 
-function text(x: number, y: number, words: string, anchor: 'start' | 'end'): string {
+function text(x: number, y: number, words: string, anchor: 'start' | 'middle' | 'end'): string {
   return `<text x="${x.toFixed(1)}" y="${y.toFixed(1)}" text-anchor="${anchor}" fill="#222222">${words}</text>`;
 }

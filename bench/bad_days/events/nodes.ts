@@ -1,0 +1,97 @@
+/** Events that strike the nodes. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { ServeProcess } from '../../../harness/serve_cluster.js';
+import { usageOf } from '../../common/usage.js';
+import { SYNC_MS } from '../cluster.js';
+import type { Day } from '../day.js';
+import { type SteadyLoad, secondsIn, strike } from '../steady_load.js';
+import { quantile, windowsOf } from '../timeline.js';
+import { noFailedSend, target, type Verdict, WINDOW_S } from '../verdict.js';
+import { waitFor } from '../waiting.js';
+
+const MISSED_BODY_BYTES = 50_000;
+const STARVED_SHARE = 1 / 20;
+/** Together they are the default period of a container's CPU quota. */
+const [STOPPED_MS, RUNNING_MS] = [90, 10];
+
+/** Kills the master of the first queue. The event lasts until a later send has its outcome. */
+export async function failover(load: SteadyLoad): Promise<Verdict> {
+  const { day, first } = load;
+  const master = await day.cluster.masterOf(first.queue.name);
+  const impact = await strike(load, async () => {
+    await master.kill();
+    const offered = first.ledger.count;
+    await waitFor('a send after the kill', () => first.confirmed + first.failed > offered);
+  });
+  return { impact, targets: () => [noFailedSend(day)] };
+}
+
+/** Restarts the nodes in turn. The first of them misses 1 GB while it is down. */
+export async function rollingRestart(load: SteadyLoad): Promise<Verdict> {
+  const { day } = load;
+  const { cluster } = day;
+  cluster.liftWriteLimit();
+  const missed = await day.addFlow('missed', { keys: 1_000, body_bytes: MISSED_BODY_BYTES });
+  await cluster.nodes[0]?.stop();
+  await missed.fill(day.scaleCount(1e9 / MISSED_BODY_BYTES), 32);
+  const impact = await strike(load, async () => {
+    for (const node of cluster.nodes) {
+      await node.stop();
+      await cluster.healthy(node.start());
+    }
+  });
+  await day.launch({ workers: [{ queue: 'missed', concurrency: 100 }] }).ready();
+  return { impact, targets: () => [noFailedSend(day), target('longest gap in seconds', impact.gap_s, '<=', 2)] };
+}
+
+/** Makes the syncs of the first queue's master 50 times slower for a minute. */
+export async function slowDisk(load: SteadyLoad): Promise<Verdict> {
+  const { day, first, baseline } = load;
+  const master = await day.cluster.masterOf(first.queue.name);
+  const impact = await strike(load, async () => {
+    day.cluster.setDisk(master, 50 * SYNC_MS);
+    await delay(2_000 * day.scaleTime(30));
+    day.cluster.setDisk(master, SYNC_MS);
+  });
+  const later = secondsIn(first, { from_s: impact.from_s + day.scaleTime(30), to_s: impact.to_s });
+  const medians_ms = windowsOf(later, WINDOW_S).map((window) =>
+    quantile(
+      window.map(({ p50_ms }) => p50_ms),
+      0.5,
+    ),
+  );
+  return {
+    impact,
+    targets: () => [target('p50 after 30 s, relative to normal', Math.max(...medians_ms) / baseline.p50_ms, '<=', 2)],
+  };
+}
+
+/** Gives each node a twentieth of a core for a minute. */
+export async function starvation(load: SteadyLoad): Promise<Verdict> {
+  const { day } = load;
+  let shares: number[] = [];
+  const impact = await strike(load, async () => {
+    shares = await Promise.all(day.cluster.nodes.map((node) => starve(day, node, day.scaleTime(60))));
+  });
+  return {
+    impact,
+    details: { lowest_core_percent: 100 * Math.min(...shares), highest_core_percent: 100 * Math.max(...shares) },
+    targets: () => [target('seconds until normal', impact.recovery_s, '<=', 15)],
+  };
+}
+
+/** Resolves to the share of a core that the node has really had. */
+async function starve(day: Day, node: ServeProcess, seconds: number): Promise<number> {
+  const cpuSeconds = async (): Promise<number> => (await usageOf(node.pid))?.cpu_s ?? Number.NaN;
+  const [from_s, before_s] = [day.now(), await cpuSeconds()];
+  const share = async (): Promise<number> => ((await cpuSeconds()) - before_s) / (day.now() - from_s);
+  while (day.now() < from_s + seconds) {
+    node.signal('SIGSTOP');
+    await delay(STOPPED_MS);
+    // Timers fire late and a node has several threads, so fixed periods would give it too much.
+    if ((await share()) < STARVED_SHARE) node.signal('SIGCONT');
+    await delay(RUNNING_MS);
+  }
+  node.signal('SIGCONT');
+  return share();
+}
