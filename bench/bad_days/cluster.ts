@@ -4,9 +4,11 @@ import type { IncomingMessage } from 'node:http';
 import { get } from 'node:https';
 import { join, resolve } from 'node:path';
 import { text } from 'node:stream/consumers';
+import { setTimeout as delay } from 'node:timers/promises';
 import { freePorts } from '../../harness/free_ports.js';
 import { ServeProcess } from '../../harness/serve_cluster.js';
 import { withPreloads } from '../../harness/server_process.js';
+import { assert } from '../../src/ts/errors.js';
 import type { ClusterJson } from '../../src/ts/gateway/cluster/schemas.js';
 import { withCleanup, withFolder } from '../common/cleanup.js';
 import type { Security } from '../common/secure.js';
@@ -73,12 +75,15 @@ export class Cluster {
     return waitFor('a healthy cluster', isHealthy, 1_000);
   }
 
-  /** Returns the master of a queue with one partition. Only that node reports the queue's metrics. */
-  async masterOf(queue: string): Promise<ServeProcess> {
-    const pattern = new RegExp(`^phxqueue_group_oldest_ready_age_seconds\\{.*queue="${queue}"`, 'm');
-    const pages = await Promise.all(this.nodes.map((node) => this.#get(node, '/metrics')));
-    const [master, ...others] = this.nodes.filter((_, at) => pattern.test(pages[at] ?? ''));
-    if (master === undefined || others.length > 0) throw new Error(`the queue ${queue} has no single master`);
+  /** Returns the master of the busiest queue, which is the node that sends most to its peers. */
+  async busiestMaster(): Promise<ServeProcess> {
+    const sentBytes = async (node: ServeProcess): Promise<number> =>
+      sumOf(await this.#get(node, '/metrics'), 'phxqueue_paxos_sent_bytes_total');
+    const before = await Promise.all(this.nodes.map(sentBytes));
+    await delay(2_000);
+    const rises = await Promise.all(this.nodes.map(async (node, at) => (await sentBytes(node)) - Number(before[at])));
+    const master = this.nodes[rises.indexOf(Math.max(...rises))];
+    assert(master !== undefined, 'one node must have sent most');
     return master;
   }
 
@@ -97,12 +102,11 @@ export class Cluster {
       node.signal('SIGUSR2');
       const memory: { retained_bytes: number; rss_bytes: number } = JSON.parse(await node.logged(/retained_bytes/));
       const page = await this.#get(node, '/metrics');
-      const gauge = (name: string): number => Number(new RegExp(`^${name}\\b.* (\\S+)$`, 'm').exec(page)?.[1]);
       all.push({
         heap_bytes: memory.retained_bytes,
         rss_bytes: memory.rss_bytes,
-        disk_bytes: gauge('phxqueue_log_disk_bytes'),
-        live_bytes: gauge('phxqueue_log_live_bytes'),
+        disk_bytes: sumOf(page, 'phxqueue_log_disk_bytes'),
+        live_bytes: sumOf(page, 'phxqueue_log_live_bytes'),
         descriptors: readdirSync(`/proc/${node.pid}/fd`).length,
       });
     }
@@ -140,4 +144,11 @@ export class Cluster {
     if (reply.statusCode !== 200) throw new Error(`GET ${path} has the status ${reply.statusCode}: ${body}`);
     return body;
   }
+}
+
+/** Adds up the series of a metric. */
+function sumOf(page: string, name: string): number {
+  const series = [...page.matchAll(new RegExp(`^${name}\\b.* (\\S+)$`, 'gm'))];
+  assert(series.length > 0, `a node must report ${name}`);
+  return series.reduce((sum, [, value]) => sum + Number(value), 0);
 }

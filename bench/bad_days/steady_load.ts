@@ -6,7 +6,8 @@ import type { Flow } from './flow.js';
 import { isNormal, recoverySeconds, type Second } from './timeline.js';
 import { holdsWithin, waitFor } from './waiting.js';
 
-const WARM_UP_S = 20;
+/** New nodes are slow while V8 compiles their code, which would make any later latency look normal. */
+const WARM_UP_S = 60;
 const BASELINE_S = 15;
 const CAPACITY_S = 30;
 const CAPACITY_WINDOW = 1_000;

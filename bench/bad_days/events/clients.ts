@@ -118,7 +118,14 @@ export async function oneTimeSenders(load: SteadyLoad): Promise<Verdict> {
   while (flow.ledger.count < senders) flow.ledger.add();
   await day.launch({ workers: [{ queue: 'once', concurrency: 100 }] }).ready();
   const countChanges = day.cluster.watchMasters();
-  const impact = await strike(load, () => day.launch({ queue: 'once', senders }).ready());
+  const impact = await strike(load, async () => {
+    const application = day.launch({ queue: 'once', senders });
+    // On a slow machine, all handshakes together take longer than one wait may.
+    for (let goal = 1_000; goal < senders; goal += 1_000) {
+      await waitFor(`${goal} senders`, () => flow.confirmed + flow.failed >= goal || !application.running);
+    }
+    await application.ready();
+  });
   return {
     impact,
     details: { senders_per_s: senders / (impact.to_s - impact.from_s) },

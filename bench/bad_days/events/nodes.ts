@@ -17,7 +17,7 @@ const [STOPPED_MS, RUNNING_MS] = [90, 10];
 /** Kills the master of the first queue. The event lasts until a later send has its outcome. */
 export async function failover(load: SteadyLoad): Promise<Verdict> {
   const { day, first } = load;
-  const master = await day.cluster.masterOf(first.queue.name);
+  const master = await day.cluster.busiestMaster();
   const impact = await strike(load, async () => {
     await master.kill();
     const offered = first.ledger.count;
@@ -47,7 +47,7 @@ export async function rollingRestart(load: SteadyLoad): Promise<Verdict> {
 /** Makes the syncs of the first queue's master 50 times slower for a minute. */
 export async function slowDisk(load: SteadyLoad): Promise<Verdict> {
   const { day, first, baseline } = load;
-  const master = await day.cluster.masterOf(first.queue.name);
+  const master = await day.cluster.busiestMaster();
   const impact = await strike(load, async () => {
     day.cluster.setDisk(master, 50 * SYNC_MS);
     await delay(2_000 * day.scaleTime(30));
