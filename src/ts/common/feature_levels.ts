@@ -4,7 +4,7 @@
  */
 
 /** The highest feature level that this release supports. docs/operations/upgrades.md lists what each level adds. */
-export const FEATURE_LEVEL_MAX = 5;
+export const FEATURE_LEVEL_MAX = 6;
 
 /** Each feature's level, and the subject of the error message that refuses it below that level. */
 const FEATURE_LEVELS = {

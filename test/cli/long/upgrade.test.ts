@@ -17,13 +17,13 @@ test.serial('store_tool_main upgrade reports the level of real stores, and rejec
     });
     return { status, text: lines.join('\n') };
   };
-  like(t, JSON.parse((await run('upgrade', '--json')).text), { level: 5, target_level: 5, reasons: [] });
-  t.deepEqual(await run('upgrade'), { status: 0, text: 'the feature level is already 5' });
+  like(t, JSON.parse((await run('upgrade', '--json')).text), { level: 6, target_level: 6, reasons: [] });
+  t.deepEqual(await run('upgrade'), { status: 0, text: 'the feature level is already 6' });
   const [{ page }] = JSON.parse((await run('status', '--json')).text);
-  like(t, page, { feature_level: 5, feature_level_max: 5 });
+  like(t, page, { feature_level: 6, feature_level_max: 6 });
 
   const refused = await run('upgrade', '--level', '99');
   t.is(refused.status, 1);
-  t.regex(refused.text, /replica 1 supports only feature level 5/);
+  t.regex(refused.text, /replica 1 supports only feature level 6/);
   t.is((await run('upgrade', 'status')).status, 2);
 });

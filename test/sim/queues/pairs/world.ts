@@ -1,5 +1,6 @@
 /** Two virtual stores, an unreliable network, and the random choices that all actions share. */
 import { sleep } from '../../../../src/ts/common/environment.js';
+import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/feature_levels.js';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { decode } from '../../../../src/ts/protocol/messages.js';
 import { MASTER_LIMITS } from '../../../../src/ts/store/named/master/limits.js';
@@ -12,6 +13,9 @@ import { VirtualCluster, type VirtualStore } from '../../../support/virtual_stor
 import { STATES } from './coverage.js';
 import { Observer, type Rule } from './observer.js';
 import type { Job } from './view.js';
+
+/** The feature levels of the stores. Level 5 is left out, because these actions have the same effects at level 6. */
+export const LEVELS: readonly number[] = [2, 3, 4, FEATURE_LEVEL_MAX];
 
 /** The queues that get messages, and the one that may get their dead letters. */
 export const QUEUES = ['jobs', 'parts'] as const;
@@ -56,7 +60,7 @@ export class World {
       return queues;
     };
     this.#disturbCalls(generators('network'));
-    const level = this.random.pick([2, 3, 4, 5]);
+    const level = this.random.pick(LEVELS);
     for (const store_id of [1, 2]) {
       const store = this.cluster.addStore(store_id);
       store.log.level = level;
