@@ -71,6 +71,9 @@ const FEATURE_LEVELS = {
   guarded_reschedule: [5, 'rescheduling one wait of a workflow'],
   nacks_of_aborted: [5, 'reporting that a nack has ended an aborted message'],
   kept_first_attempts: [5, 'releasing a message that keeps the time of its first delivery'],
+
+  // Release 0.6.0
+  shared_suspects: [6, 'running the suspects of a crash beside other messages'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */

@@ -19,6 +19,7 @@ export interface ReceivedJson extends MessageJson {
   readonly receipt: string;
   readonly attempt: number;
   readonly isolate: boolean;
+  readonly may_share?: boolean;
   readonly last_attempt?: boolean;
   /** A child shares it with the one that a replay of its parent sends instead. */
   readonly stable_id?: string;

@@ -14,6 +14,7 @@ export interface Scripted {
   readonly id: string;
   readonly key?: string;
   readonly isolate?: boolean;
+  readonly may_share?: boolean;
   readonly attempt?: number;
   readonly last_attempt?: boolean;
 }
@@ -34,7 +35,10 @@ export async function scripted(t: ExecutionContext, judge: Judge = () => undefin
     if (action === 'receive') {
       const isReady = (): boolean => Boolean(replies.get(queue)?.length);
       if (body.wait_ms > 0) await until('a message is offered', () => signal.aborted || isReady(), 1);
-      const next = signal.aborted || body.wait_ms === 0 ? [] : (replies.get(queue)?.shift() ?? []);
+      const next =
+        signal.aborted || body.cancel || (body.wait_ms === 0 && !body.suspects_held)
+          ? []
+          : (replies.get(queue)?.shift() ?? []);
       const messages = next.map((each) => ({
         receipt: each.id,
         body: `"${each.id}"`,

@@ -147,7 +147,7 @@ test('a handler that exceeds timeoutMs fails its attempt and frees its slot', as
 });
 
 test('no worker of the client runs anything beside an isolated message', async (t) => {
-  const { client, queue } = await newQueue(t);
+  const { client, queue } = await newQueue(t, url, { maxAttempts: 3 });
   const other = await client.createQueue<number>(newName(), SETTINGS);
   await queue.send(0);
   for (const _ of range(2)) t.is((await queue.receive({ leaseMs: 1, waitMs: 60_000 })).length, 1);
@@ -172,6 +172,20 @@ test('no worker of the client runs anything beside an isolated message', async (
   isolated.open();
   await Promise.all([queue, other].map((each) => untilCount(each, 'acknowledged', 2)));
   t.deepEqual(log.slice(0, 4), ['start 1', 'end 1', 'start 0 alone', 'end 0']);
+});
+
+test('all suspects of two crashes run at once', async (t) => {
+  const { queue } = await newQueue(t);
+  await queue.sendBatch(range(100).map((body) => ({ body })));
+  for (const _ of range(2)) {
+    t.is((await queue.receive({ max: 100, leaseMs: 1 })).length, 100);
+    await untilCount(queue, 'ready', 100);
+  }
+  const [attempts, all_run] = [[] as number[], gate()];
+  const handler = ({ attempt }: Message<number>) => (attempts.push(attempt) === 100 ? all_run.open() : all_run.opened);
+  queue.work(handler, { concurrency: 100 });
+  await untilCount(queue, 'acknowledged', 100);
+  t.deepEqual(attempts, Array(100).fill(3));
 });
 
 test('close waits for a running handler, which may still send, and releases the rest of its key', async (t) => {

@@ -18,6 +18,8 @@ const SWITCH_CHANCE = 0.4;
 const STALE_CHANCE = 0.3;
 /** Probability that a worker's confirmation is lost, although it handles the messages. */
 const UNCONFIRMED_CHANCE = 0.3;
+/** The deliveries that came with `may_share`. */
+const SHARED_SUSPECTS = new WeakSet<Delivery>();
 
 /** Receives messages and settles them in every possible way. */
 export async function consume(client: Client): Promise<void> {
@@ -33,6 +35,12 @@ export async function consume(client: Client): Promise<void> {
       if (deliveries.length === 0) {
         await client.sleep(random.wait(WORK_MEAN_MS));
         break;
+      }
+      const suspects_held = deliveries.filter((delivery) => SHARED_SUSPECTS.has(delivery)).length;
+      if (suspects_held > 0) {
+        const next = { ...request, began_ms: history.now_ms, lease_ms: NEVER };
+        const beside = await receive(client, next, { max: 8, suspects_held, ...client.options() });
+        if (beside.length > 0) await handle(client, beside);
       }
       await handle(client, deliveries);
     } while (!random.chance(SWITCH_CHANCE));
@@ -58,6 +66,13 @@ export async function receive(client: Client, request: Receive, options: Receive
   for (const delivery of deliveries) delivery.needed_confirmation ||= needs_confirmation;
   for (const delivery of deliveries) client.trace(`gets ${describe(delivery)}, attempt ${delivery.attempt}`);
   if (messages.some(({ isolate }) => isolate)) world.sometimes('a message is isolated');
+  for (const [at, delivery] of deliveries.entries()) if (messages[at]?.may_share) SHARED_SUSPECTS.add(delivery);
+  if (options.suspects_held !== undefined && messages.length > 0) {
+    world.sometimes('a message joins a suspect');
+    // A new `max_attempts` may take effect between a lease and its reply.
+    if (queue.attempts_min === queue.attempts_max && messages.some(({ last_attempt }) => last_attempt))
+      history.violate('last attempt beside a suspect', deliveries.map(describe).join(', '));
+  }
   if (messages.some(({ origin }) => origin !== undefined)) world.sometimes('a forwarded dead letter is received');
   if (deliveries.some(({ ahead }) => ahead.length > 0)) world.sometimes('a receive gets several messages of a key');
   return deliveries;

@@ -32,6 +32,7 @@ const RARE_PATHS: readonly string[] = [
   'a master is paused',
   'a message is isolated',
   'a message is replaced',
+  'a message joins a suspect',
   'a pending id is taken',
   'a queue is updated',
   'a receive gets messages of several partitions',

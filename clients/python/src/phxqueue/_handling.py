@@ -71,6 +71,8 @@ class Handling:
         # The messages whose handlers run or have yet to start.
         self.running: set[Held] = set()
         self.unsettled = 0
+        # How many of the unsettled messages are on their last attempts.
+        self.last_attempts = 0
         self.reports = 0
         # The number of messages and calls of hooks that have ended.
         self.ended = 0
@@ -103,6 +105,7 @@ class Handling:
         lease.on_abort.append(functools.partial(self._note_loss, held))
         self.running.add(held)
         self.unsettled += 1
+        self.last_attempts += lease.json.get("last_attempt", False)
         return held
 
     def release_waiting(self, messages: list[Held]) -> asyncio.Task[None]:
@@ -197,7 +200,7 @@ class Handling:
         link_keys([held for call in calls for held in call])
         await keep_all([held.lease for call in calls for held in call if held in self.running])
         if turn is not None:
-            await turn
+            await any_done(math.inf, turn, self._stopped)
         # By key: the last settlement that may be something other than an ack.
         doubts: dict[object, _Settlement] = {}
         stopped_keys: set[object] = set()
@@ -386,6 +389,7 @@ class Handling:
         held.lease.drop()
         self.waiting_acks.discard(held.lease)
         self.unsettled -= 1
+        self.last_attempts -= held.lease.json.get("last_attempt", False)
         self.ended += 1
         self._changes.notify()
 

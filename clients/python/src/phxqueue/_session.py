@@ -30,6 +30,7 @@ from ._repeats import CLOSE_GRACE_S, settle_repeatedly
 from ._running_steps import RunningSteps
 from ._sender import SendCall, Sender
 from ._settler import Settler
+from ._suspects import SharedSuspects
 from ._transport import Settings, Transport
 
 Result = TypeVar("Result")
@@ -73,6 +74,10 @@ class SessionWorker(Protocol):
         """The number of its unsettled messages, plus one for a receive in progress."""
 
     @property
+    def is_at_risk(self) -> bool:
+        """Whether it has a message on its last attempt, or a receive that may bring one."""
+
+    @property
     def activity(self) -> Activity:
         """What it is doing, and has done."""
 
@@ -108,6 +113,7 @@ class Session:
         # Whether a worker has a message that may crash the process, and whether all workers stop receiving for it.
         self.is_isolating = False
         self.is_paused = False
+        self.suspects = SharedSuspects(self.workers, self.changes)
         # Whether a handler has exceeded its time limit, and so may never end.
         self.has_timed_out = False
         self._closing: asyncio.Task[None] | None = None

@@ -12,9 +12,10 @@ from collections.abc import Callable
 from concurrent.futures import Future
 
 from ._aborts import AbortWatch
+from ._errors import PhxQueueError, is_too_old
 from ._handling import Handling
 from ._io import any_done, backoff, now, spawn, wake
-from ._job import Batching, Held, Job
+from ._job import Batching, Held, Job, link_keys
 from ._json import Json
 from ._lease import Lease, keep_all
 from ._limits import BATCH_MESSAGES_MAX
@@ -37,6 +38,8 @@ from ._workflow import in_handler_context, is_in_held_workflow
 _PAUSE_S_MAX = 10
 # How often the workers pause before such a message stops waiting for other handlers.
 _PAUSES_MAX = 3
+# A suspect that shares the process waits for last attempts, and then keeps them away, for this many pauses each.
+_SHARING_PAUSES = 5
 # How long the next receive from a backlog waits for handlers that have been quicker than a receive.
 _QUICK_S = 0.002
 _QUICK_PREFETCH_S = 0.005
@@ -77,6 +80,10 @@ class WorkerLoop:
         self._is_interrupted = False
         self._is_receiving = False
         self._awaits_isolation = False
+        # Whether the receive in progress began without `suspects_held`.
+        self._is_receive_risky = False
+        # The pauses after empty receives beside suspects, which cannot wait at the server.
+        self._sharing_pauses = backoff()
         self._poll: asyncio.Task[list[Lease]] | None = None
         self._batches = 0
         self._done: asyncio.Future[None] = session.io.loop.create_future()
@@ -100,6 +107,15 @@ class WorkerLoop:
     def load(self) -> int:
         """The number of unsettled messages, plus one for a receive in progress."""
         return self._handling.unsettled + self._is_receiving
+
+    @property
+    def is_at_risk(self) -> bool:
+        """Whether the worker has a message on its last attempt, or a receive that may bring one."""
+        return self._is_receive_risky or self._handling.last_attempts > 0
+
+    @property
+    def _pause_s(self) -> float:
+        return min(_PAUSE_S_MAX, *(worker.timeout_s / 15 for worker in self.session.workers))
 
     @property
     def activity(self) -> Activity:
@@ -163,7 +179,8 @@ class WorkerLoop:
             self._poll = None
 
     def _free_slots(self) -> int:
-        self._awaits_isolation &= self.session.is_isolating
+        has_suspects = self.session.is_isolating or self.session.suspects.is_sharing
+        self._awaits_isolation &= has_suspects
         if self._is_paused or self._awaits_isolation or self._handling.stall.is_active:
             return 0
         # A handler's slot is free before its ack is confirmed, so the ack and the next receive travel together.
@@ -172,7 +189,7 @@ class WorkerLoop:
             has_room = self._batches < concurrency and unsettled <= (2 * concurrency - 1) * batching.size
             return batching.size if has_room else 0
         prefetch = self._handling.prefetch
-        held_max = concurrency + (0 if prefetch is None or self.session.is_isolating else prefetch.limit)
+        held_max = concurrency + (0 if prefetch is None or has_suspects else prefetch.limit)
         slots = min(held_max - len(self._handling.running), 2 * held_max - unsettled)
         return slots + self._handling.count_without_slots()
 
@@ -198,14 +215,15 @@ class WorkerLoop:
 
     async def _receive(self) -> float:
         """Leases messages and starts their handlers. Returns the pause before the next receive."""
-        began = now()
+        began, ended, suspects = now(), self._handling.ended, self.session.suspects
         self._is_receiving = True
         try:
             leases = await self._lease(wanted := self._free_slots(), POLL_MS / 1000)
             was_idle = not self._handling.running
             isolates = any(lease.json["isolate"] for lease in leases)
-            # A crash would cost this message an attempt if it waited here for the one that is being isolated.
-            self._awaits_isolation = isolates and self.session.is_isolating
+            is_alone = isolates and any(lease.json["isolate"] and not lease.json.get("may_share") for lease in leases)
+            # A crash would cost these messages an attempt if they waited here for other suspects.
+            self._awaits_isolation = (isolates and self.session.is_isolating) or (is_alone and suspects.is_sharing)
             if self._awaits_isolation:
                 await self._give_back(leases)
                 return 0
@@ -213,10 +231,12 @@ class WorkerLoop:
             if messages and (prefetch := self._handling.prefetch):
                 messages = prefetch.add(messages)
             self._aborts.start()
-            if isolates and messages:
+            if is_alone and messages:
                 self.session.is_isolating = self.session.is_paused = True
                 self._batches += 1
                 spawn(self._isolate(messages))
+            elif isolates and any(held.message.isolate for held in messages):
+                self._share(messages)
             elif self._job.batching is None:
                 await self._handling.handle_each(messages)
                 if len(leases) == wanted:
@@ -226,10 +246,33 @@ class WorkerLoop:
                     await self._fill(messages, self._job.batching)
                 finally:
                     self._start_batch(messages)
+            if suspects.is_sharing:
+                await self._pause_beside_suspects(bool(leases), ended)
+                return 0
             return 0 if leases else began + POLL_S_MIN - now()
         finally:
-            self._is_receiving = False
+            self._is_receiving = self._is_receive_risky = False
             self._changes.notify()
+
+    async def _pause_beside_suspects(self, has_received: bool, ended: int) -> None:
+        def has_changed() -> bool:
+            # The end of a message makes room for a suspect, or frees its key.
+            return self._is_closing() or not self.session.suspects.is_sharing or self._handling.ended != ended
+
+        if has_received or self._is_receive_risky:
+            self._sharing_pauses = backoff()
+        else:
+            await self._changes.until(has_changed, next(self._sharing_pauses))
+
+    def _share(self, messages: list[Held]) -> None:
+        """Starts a delivery whose suspects may run beside other messages."""
+        suspects = [held for held in messages if held.message.isolate]
+        turn = self.session.suspects.add(suspects, _SHARING_PAUSES * self._pause_s)
+        if self._job.batching is not None:
+            self._start_batch(messages, turn)
+            return
+        for held in link_keys(messages):
+            spawn(self._handling.handle([[each] for each in held.with_later()], turn))
 
     async def _wait_for_room(self, was_idle: bool) -> None:
         """Follows a full reply. Otherwise the first handler that ends would start a receive for its slot alone."""
@@ -243,6 +286,10 @@ class WorkerLoop:
     async def _lease(self, count: int, wait_s: float) -> list[Lease]:
         """Makes one receive. It returns no messages if `end_poll` has ended it."""
         limits = {"max": min(count, BATCH_MESSAGES_MAX), "wait_ms": max(0, min(round(wait_s * 1000), POLL_MS))}
+        if suspects_held := self.session.suspects.count:
+            limits |= {"wait_ms": 0, "suspects_held": suspects_held}
+        else:
+            self._is_receive_risky = True
         request_id, supervisor = str(uuid.uuid4()), self._job.supervisor
         fields = {**self._job.fields, **limits, "worker": self._name, "request_id": request_id}
         if supervisor is not None:
@@ -253,6 +300,10 @@ class WorkerLoop:
             # Only the poll is ever cancelled, and not the task of the worker.
             with contextlib.suppress(asyncio.CancelledError):
                 leases = await poll
+        except PhxQueueError as error:
+            # A gateway before release 0.6.0 refuses the field. Its workers get nothing until the suspects have ended.
+            if not (suspects_held and is_too_old(error)):
+                raise
         finally:
             is_wanted, self._poll = self._poll is poll, None
             if supervisor is not None:
@@ -274,7 +325,7 @@ class WorkerLoop:
         due, leases = now() + batching.wait_s, [held.lease for held in batch]
 
         def must_end() -> bool:
-            return self._is_closing() or self._is_paused
+            return self._is_closing() or self._is_paused or self.session.suspects.is_sharing
 
         while len(batch) < batching.size and (now() < due or len(leases) == BATCH_MESSAGES_MAX):
             await _keep(leases, batch)
@@ -289,12 +340,12 @@ class WorkerLoop:
                 await self._changes.until(must_end, min(began + POLL_S_MIN, due) - now())
         await _keep(leases, batch)
 
-    def _start_batch(self, batch: list[Held]) -> None:
+    def _start_batch(self, batch: list[Held], turn: asyncio.Task[None] | None = None) -> None:
         """Starts the calls of a batch. If there are several, they share the free slots."""
         calls = _split_batch(batch, self._needs_own_call)
         for share in _share_out(calls, self._job.concurrency - self._batches):
             self._batches += 1
-            spawn(self._handling.handle(share)).add_done_callback(self._count_batch)
+            spawn(self._handling.handle(share, turn)).add_done_callback(self._count_batch)
 
     def _needs_own_call(self, held: Held) -> bool:
         supervisor = self._job.supervisor
@@ -310,7 +361,7 @@ class WorkerLoop:
         Every pause is limited, because a handler may be waiting for a paused worker.
         """
         session, until = self.session, self._changes.until
-        pause_s = min(_PAUSE_S_MAX, *(worker.timeout_s / 15 for worker in session.workers))
+        pause_s = self._pause_s
 
         def set_paused(is_paused: bool) -> None:
             session.is_paused = is_paused

@@ -29,6 +29,12 @@ export const Received = Type.Object(
     receipt: Type.String({ description: 'Settles this delivery.' }),
     attempt: Type.Integer({ description: '1 for the first delivery.' }),
     isolate: Type.Boolean({ description: 'The last two leases expired: run nothing beside this message.' }),
+    may_share: Type.Optional(
+      Type.Boolean({
+        description:
+          'With `isolate`, from feature level 6: set if the message may run beside those of receives with `suspects_held`.',
+      }),
+    ),
     last_attempt: Type.Boolean({ description: 'Whether a failure now makes a dead letter.' }),
     stable_id: Type.Optional(
       Type.String({ description: 'For a child: the same for the one that a replay of its parent sends instead.' }),
@@ -67,6 +73,12 @@ const receive = route({
         description:
           'Ends the receive with this `request_id` if it still waits, and returns the leases that it has got. It ' +
           'leases no other message, and does not wait.',
+      }),
+      suspects_held: Type.Integer({
+        minimum: 0,
+        description:
+          'How many messages with `may_share` the process holds. Unless it is 0, `wait_ms` must be 0, and the reply ' +
+          'has only messages that may run beside those.',
       }),
     }),
   ),
@@ -271,6 +283,7 @@ function receivedJson(message: ReceivedMessage, keeps_bytes: boolean): Static<ty
   json.isolate = message.isolate;
   json.last_attempt = message.last_attempt;
   if (message.parent?.stable_id) json.stable_id = message.parent.stable_id;
+  if (message.may_share) json.may_share = true;
   if (message.keep_results) json.keep_results = true;
   if (message.steps.length > 0) json.steps = stepsJson(message.steps);
   return json;

@@ -29,7 +29,7 @@ export type LeasedMessages = Pick<Leases, 'target' | keyof JointReply>;
 export interface ReceiveInput
   extends Pick<
     ReceiveOptions,
-    'group' | 'max' | 'wait_ms' | 'lease_ms' | 'per_key' | 'request_id' | 'repeated' | 'cancel'
+    'group' | 'max' | 'wait_ms' | 'lease_ms' | 'per_key' | 'request_id' | 'repeated' | 'cancel' | 'suspects_held'
   > {
   /** @default the caller's address */
   readonly worker?: string;
@@ -64,6 +64,7 @@ export async function receiveLeases(
     request_id,
     repeated,
     cancel: input.cancel,
+    suspects_held: input.suspects_held,
     worker,
     checkQueue,
     signal: exchange.signal,

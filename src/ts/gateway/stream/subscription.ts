@@ -46,6 +46,7 @@ export class StreamSubscription {
     const { client, caller, exchange, params, body } = call;
     const { group, max, per_key, lease_ms, request_id, repeated } = body;
     if (body.cancel) throw invalidField('cancel', 'applies only to RECEIVE');
+    if (body.suspects_held) throw invalidField('suspects_held', 'applies only to RECEIVE');
     const worker = admitReceive(call, params.queue, body);
     const onDelivery = this.#write && ((delivery: Delivery): void => this.#deliver(call, delivery));
     const subscription = client.subscribe(params.queue, {

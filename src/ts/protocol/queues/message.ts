@@ -111,9 +111,10 @@ export function readLeased(
     'QueueMessage',
     leased.message,
   );
-  // biome-ignore format: one line for the message, and one for its lease
+  // biome-ignore format: one line for the message, and the others for its lease
   return {
     id, sequence_number, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant, parent,
     receipt, lease_ms, attempt, isolate, first_received_at_ms, keep_results, last_attempt, steps,
+    may_share: leased.may_share,
   };
 }

@@ -169,7 +169,8 @@ export class Leaser {
       for (let left = EMPTY_LEASES_MAX; left > 0; left -= 1) {
         const leased = await this.#lease(target, index, request, options);
         if (leased.reply.messages.length > 0) return [leased];
-        if (leased.reply.available === 0) break;
+        // The count includes the messages that a worker with suspects cannot get.
+        if (leased.reply.available === 0 || request.suspects_held) break;
       }
     }
     return [];

@@ -59,6 +59,12 @@ export interface ReceiveOptions extends CallOptions {
    */
   readonly per_key?: number | undefined;
   /**
+   * How many messages with `may_share` the worker's process holds. Unless it is 0, the receive must not wait, and gets
+   * only messages that may run beside those.
+   * @default 0
+   */
+  readonly suspects_held?: number | undefined;
+  /**
    * Lets a caller repeat a receive whose reply was lost, and get the same leases.
    * @default an id that covers the client's own retries
    */
@@ -123,6 +129,8 @@ export interface ReceivedMessage extends Message {
   readonly attempt: number;
   /** The message's last two leases expired, so the worker should run nothing beside it. */
   readonly isolate: boolean;
+  /** With `isolate`: the message may run beside those of receives with `suspects_held`. */
+  readonly may_share: boolean;
   /** Whether a failure of this attempt makes a dead letter. */
   readonly last_attempt: boolean;
   /** Whether the worker should store its handler's return value. */
@@ -185,7 +193,8 @@ export class Receiver {
     if (lease_ms !== undefined) checkInteger('lease_ms', lease_ms, 1, LEASE_MS_MAX);
     checkKey('request_id', request_id);
     checkArgument(!options.cancel || request_id !== '', 'cancel needs the request_id of a receive', 'request_id');
-    const { worker, push_revision = 0, master_wait_ms } = options;
+    const { worker, push_revision = 0, master_wait_ms, suspects_held } = options;
+    checkArgument(!suspects_held || wait_ms === 0, 'a receive with suspects_held cannot wait', 'wait_ms');
     // Unconfirmed and joined leases may be released, which could change the `webhook-id` of a message that was pushed.
     const may_release = push_revision === 0;
     const joins_partitions = may_release && options.joins_partitions !== false;
@@ -199,6 +208,7 @@ export class Receiver {
       request_id: request_id || subscription_id,
       subscription_id,
       push_revision,
+      suspects_held: suspects_held && Math.min(suspects_held, BATCH_MESSAGES_MAX),
       confirms: may_release,
     };
     const now_ms = this.#connection.environment.monotonic_ms();

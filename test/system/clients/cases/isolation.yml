@@ -1,5 +1,5 @@
-- title: a message whose last two leases expired runs alone in its client
-  queues: { q: {}, other: {} }
+- title: a message whose last two leases expired runs alone in its client on its last attempt
+  queues: { q: { max_attempts: 3 }, other: {} }
   steps:
     - { put: [poison] }
     - { http: POST /v1/queues/$q/receive, body: { lease_ms: 1, wait_ms: 60000 } }
@@ -17,6 +17,83 @@
     - { sleep: 500 }
     - { call: open, gate: two }
     - { events: [start before 1, end before, start poison 3, end poison, start after 1, end after] }
+
+- title: suspects of a worker run beside each other, fresh messages and other queues
+  queues: { q: {}, other: {} }
+  steps:
+    - { put: [a, b, c] }
+    - { http: POST /v1/queues/$q/receive, body: { max: 3, lease_ms: 1 } }
+    - { status: c, until: { state: ready } }
+    - { http: POST /v1/queues/$q/receive, body: { max: 3, lease_ms: 1 } }
+    - { status: c, until: { state: ready } }
+    - { call: work, queue: $other }
+    - call: work
+      options: { concurrency: 4 }
+      scripts: { a 3: [{ wait: gate }], b 3: [{ wait: gate }], c 3: [{ wait: gate }] }
+    - { events: [start a 3, start b 3, start c 3], only: start, any_order: true }
+    - { put: [fresh] }
+    - { put: [elsewhere], queue: $other }
+    - { events: [end fresh, end elsewhere], only: end, any_order: true }
+    - { call: open, gate: gate }
+    - { status: c, until: { outcome: acknowledged } }
+
+- title: suspects of a worker with prefetch run beside each other, fresh messages and other queues
+  queues: { q: {}, other: {} }
+  steps:
+    - { put: [a, b, c] }
+    - { http: POST /v1/queues/$q/receive, body: { max: 3, lease_ms: 1 } }
+    - { status: c, until: { state: ready } }
+    - { http: POST /v1/queues/$q/receive, body: { max: 3, lease_ms: 1 } }
+    - { status: c, until: { state: ready } }
+    - { call: work, queue: $other }
+    - call: work
+      options: { concurrency: 4, prefetch: 4 }
+      scripts: { a 3: [{ wait: gate }], b 3: [{ wait: gate }], c 3: [{ wait: gate }] }
+    - { events: [start a 3, start b 3, start c 3], only: start, any_order: true }
+    - { put: [fresh] }
+    - { put: [elsewhere], queue: $other }
+    - { events: [end fresh, end elsewhere], only: end, any_order: true }
+    - { call: open, gate: gate }
+    - { status: c, until: { outcome: acknowledged } }
+
+- title: suspects of a batch worker run beside each other, fresh messages and other queues
+  queues: { q: {}, other: {} }
+  steps:
+    - { put: [a, b, c] }
+    - { http: POST /v1/queues/$q/receive, body: { max: 3, lease_ms: 1 } }
+    - { status: c, until: { state: ready } }
+    - { http: POST /v1/queues/$q/receive, body: { max: 3, lease_ms: 1 } }
+    - { status: c, until: { state: ready } }
+    - { call: work, queue: $other }
+    - call: work_batch
+      options: { concurrency: 4, size: 2, wait_ms: 0 }
+      scripts: { a 3: [{ wait: gate }], b 3: [{ wait: gate }], c 3: [{ wait: gate }] }
+    - { events: [start a 3, start b 3, start c 3], only: start, any_order: true }
+    - { put: [fresh] }
+    - { put: [elsewhere], queue: $other }
+    - { events: [end fresh, end elsewhere], only: end, any_order: true }
+    - { call: open, gate: gate }
+    - { status: c, until: { outcome: acknowledged } }
+
+- title: suspects never run beside a last attempt, and other messages continue while they wait for one
+  queues: { q: {}, other: { max_attempts: 1 } }
+  steps:
+    - { put: [poison] }
+    - { http: POST /v1/queues/$q/receive, body: { lease_ms: 1, wait_ms: 60000 } }
+    - { http: POST /v1/queues/$q/receive, body: { lease_ms: 1, wait_ms: 60000 } }
+    - { put: [before], queue: $other }
+    - { call: work, queue: $other, options: { concurrency: 5 }, scripts: { before 1: [{ wait: one }] } }
+    - { events: [start before 1] }
+    - { status: poison, until: { state: ready } }
+    - { put: [fresh] }
+    - { call: work, options: { concurrency: 5 }, scripts: { poison 3: [{ wait: two }] } }
+    - { events: [start before 1, start fresh 1, end fresh] }
+    - { call: open, gate: one }
+    - { events: [start before 1, start fresh 1, end fresh, end before, start poison 3] }
+    - { put: [after], queue: $other }
+    - { sleep: 500 }
+    - { call: open, gate: two }
+    - { events: [end fresh, end before, end poison, end after], only: end }
 
 - title: a message that the server refuses fails no other send of its request
   queues: { q: { max_bytes: 10000 } }

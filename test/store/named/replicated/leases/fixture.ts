@@ -124,6 +124,7 @@ interface ReceiveOptions {
   readonly max?: number;
   readonly per_key?: number;
   readonly lease_ms?: number;
+  readonly suspects_held?: number;
   readonly request_id?: string;
   readonly group_id?: number;
 }
@@ -267,9 +268,16 @@ export class TestQueue {
     return this.apply('send', { messages: sent, ...fields });
   }
 
-  receive({ max = 1_000, per_key = 1, lease_ms, request_id, group_id = 1 }: ReceiveOptions = {}): Leased[] {
+  receive({
+    max = 1_000,
+    per_key = 1,
+    lease_ms,
+    request_id,
+    group_id = 1,
+    suspects_held,
+  }: ReceiveOptions = {}): Leased[] {
     const request_digest = request_id === undefined ? undefined : digestOf(request_id);
-    const grants = this.apply('lease', { max, per_key, lease_ms, request_digest }, { group_id });
+    const grants = this.apply('lease', { max, per_key, lease_ms, request_digest, suspects_held }, { group_id });
     return grants.map((grant) => ({ body: this.replica.read(grant), group_id, ...grant }));
   }
 

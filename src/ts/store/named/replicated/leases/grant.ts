@@ -6,9 +6,9 @@ import { type Delivery, DeliveryState } from './delivery.js';
 import { digestText } from './digests.js';
 import type { LeaseGroup } from './lease_group.js';
 import { EXPIRED, LOST } from './lease_numbers.js';
-import { ISOLATE_AFTER_EXPIRIES } from './limits.js';
 import type { MessageRef, MessageRun, RecordLocation } from './message_ref.js';
 import { revokeSuccessors } from './settle.js';
+import { isSuspect, otherSuspectsMax } from './suspects.js';
 
 /** A lease at the moment when it was granted. */
 export interface LeaseGrant extends RecordLocation {
@@ -53,6 +53,8 @@ export class LeaseReply {
   readonly #granted_by_key = new Map<number, number>();
   #max: number;
   #bytes = 0;
+  /** The suspects that the worker's process holds, with those of this reply. It stays 0 if the process had none. */
+  #suspects: number;
 
   constructor(group: LeaseGroup, command: LeaseCommand, now: CommandContext) {
     this.request = digestText(command.request_digest);
@@ -60,6 +62,7 @@ export class LeaseReply {
     this.children_from = command.children_from;
     this.#group = group;
     this.#per_key = command.per_key;
+    this.#suspects = command.suspects_held;
     this.#wall_ms = now.wall_ms;
     this.#max = Math.min(command.max, now.budget?.leases_max ?? command.max);
   }
@@ -71,6 +74,18 @@ export class LeaseReply {
   /** The number of further messages that the command allows. */
   get room(): number {
     return this.#max - this.grants.length;
+  }
+
+  /** Whether the reply goes to a process that holds suspects, and may therefore crash. */
+  get joins_suspects(): boolean {
+    return this.#suspects > 0;
+  }
+
+  /** Whether a message must stay away from the suspects of the worker's process. `earlier` is its last delivery. */
+  passesOver(ref: MessageRef, earlier: Delivery | undefined): boolean {
+    if (!this.joins_suspects) return false;
+    const attempt = (earlier ?? ref).attempts + 1;
+    return this.#suspects > otherSuspectsMax(this.#group, ref.id, attempt, earlier?.expiries ?? 0);
   }
 
   /** Whether the reply has some messages of a key, and may have more. */
@@ -89,7 +104,8 @@ export class LeaseReply {
 
   /** Whether the reply has space for a message, of which `expiries` leases in a row have expired. */
   admits(ref: MessageRef, expiries: number): boolean {
-    return this.grants.length === 0 || (!isIsolated(expiries) && this.#bytes + this.#sizeOf(ref) <= BATCH_BYTES_MAX);
+    if (this.grants.length === 0) return true;
+    return (this.joins_suspects || !isSuspect(expiries)) && this.#bytes + this.#sizeOf(ref) <= BATCH_BYTES_MAX;
   }
 
   /** Leases a message that the reply admits. */
@@ -106,7 +122,10 @@ export class LeaseReply {
     if (this.request !== '') group.unsettled.joinBatch(delivery, this.request);
     this.grants.push(toGrant(delivery, ref));
     this.#bytes += this.#sizeOf(ref);
-    if (isIsolated(delivery.expiries)) this.#max = 0;
+    if (isSuspect(delivery.expiries)) {
+      if (this.joins_suspects) this.#suspects += 1;
+      else this.#max = 0;
+    }
     if (this.#per_key > 1) this.#granted_by_key.set(ref.key_hash, (this.#granted_by_key.get(ref.key_hash) ?? 0) + 1);
   }
 
@@ -134,12 +153,8 @@ export class LeaseReply {
   }
 }
 
-function isIsolated(expiries: number): boolean {
-  return expiries >= ISOLATE_AFTER_EXPIRIES;
-}
-
 function toGrant(delivery: Delivery, { id, instance, offset, length, checksum }: MessageRef): LeaseGrant {
   const { lease, attempts: attempt, first_received_ms: first_received_at_ms } = delivery;
-  const isolate = isIsolated(delivery.expiries);
+  const isolate = isSuspect(delivery.expiries);
   return { id, lease, attempt, isolate, first_received_at_ms, instance, offset, length, checksum };
 }

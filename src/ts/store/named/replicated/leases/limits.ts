@@ -36,8 +36,6 @@ export const ERRORS_KEPT = 5;
 export const RECONCILED_READS_MAX = 20_000;
 /** A group remembers how this many of its leases ended, apart from those that were acknowledged. */
 export const ENDED_LEASES_MAX = 8_192;
-/** A message is delivered alone once this many of its leases in a row have expired. */
-export const ISOLATE_AFTER_EXPIRIES = 2;
 /**
  * From level 5 on: the precision with which a group without `keep_results` knows when its messages ended. A message that
  * ends in order, and within this time of becoming ready, needs no entry in the `EndLog`.

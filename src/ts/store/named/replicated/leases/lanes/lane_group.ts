@@ -269,11 +269,12 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.catchUp(now.steps());
     scheduler.advance(now.clock_ms);
     const search = reply.children_from === 0 ? null : { from: reply.children_from, steps: now.steps() };
-    const may_have_runs = search === null && has_space && this.#allows_runs;
+    const may_have_runs = search === null && has_space && this.#allows_runs && !reply.joins_suspects;
+    const passed_over: MessageRef[] = [];
     for (let last: MessageRef | undefined; !reply.is_full && this.#canLease(has_space); ) {
       const out_of_turn = search ? this.nextChild(search) : this.#follower(reply, last);
       const ref = search ? out_of_turn : (out_of_turn ?? this.#next());
-      if (ref === undefined) return;
+      if (ref === undefined) break;
       last = undefined;
       if (may_have_runs && out_of_turn === undefined && ref.lane === 0 && this.#leaseRun(reply, ref)) continue;
       const is_new = this.waiting.has(ref.position);
@@ -283,7 +284,12 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
         this.discard(ref, 'superseded');
         continue;
       }
-      if (!reply.admits(ref, earlier?.expiries ?? 0)) return;
+      if (reply.passesOver(ref, earlier)) {
+        if (!now.steps().take(SCHEDULE_COST)) break;
+        if (scheduler.withdraw(ref.lane, ref.position)) passed_over.push(ref);
+        continue;
+      }
+      if (!reply.admits(ref, earlier?.expiries ?? 0)) break;
       const delivery = earlier ?? unsettled.add(ref, DeliveryState.IN_FLIGHT, reply.deadline_ms);
       if (is_new) this.#leaveBacklog(ref);
       reply.add(delivery, ref);
@@ -292,6 +298,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       this.#timedControl()?.started(ref.id);
       last = ref;
     }
+    for (const { lane, position } of passed_over) scheduler.offer(lane, position, false);
   }
 
   /**

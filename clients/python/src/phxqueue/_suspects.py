@@ -1,0 +1,61 @@
+"""Lets suspects, messages that may crash the process, run beside other messages. It runs on the I/O thread."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+from ._io import Changes, spawn
+
+if TYPE_CHECKING:
+    from ._job import Held
+    from ._session import SessionWorker
+
+# Sharing outlasts its suspects by this time. Otherwise quick handlers would get one suspect in each reply.
+_LINGER_S = 0.25
+
+
+class SharedSuspects:
+    """Keeps a client's suspects apart from messages on their last attempts, which a crash would make dead letters."""
+
+    def __init__(self, workers: set[SessionWorker], changes: Changes) -> None:
+        self._workers = workers
+        self._changes = changes
+        self._suspects: set[Held] = set()
+        # Set during the sharing. It ends once no worker is at risk.
+        self._turn: asyncio.Task[None] | None = None
+
+    @property
+    def is_sharing(self) -> bool:
+        """Whether receives must have `suspects_held`, and messages that must run alone go back."""
+        return self._turn is not None
+
+    @property
+    def count(self) -> int:
+        """The value of `suspects_held`. It is above 0 throughout the sharing."""
+        return max(1, sum(not held.is_forgotten for held in self._suspects)) if self.is_sharing else 0
+
+    def add(self, suspects: list[Held], limit_s: float) -> asyncio.Task[None]:
+        """Counts suspects until they are settled, and returns the task after which they may start.
+
+        `limit_s` limits both waits, because a handler may be waiting for a message that is kept away.
+        """
+        self._suspects.update(suspects)
+        if self._turn is None:
+            for worker in self._workers:
+                worker.end_poll()
+            self._turn = spawn(self._wait_for_workers(limit_s))
+        spawn(self._watch(suspects, self._turn, limit_s))
+        return self._turn
+
+    async def _wait_for_workers(self, limit_s: float) -> None:
+        await self._changes.until(lambda: not any(worker.is_at_risk for worker in self._workers), limit_s)
+
+    async def _watch(self, suspects: list[Held], turn: asyncio.Task[None], limit_s: float) -> None:
+        await turn
+        await self._changes.until(lambda: all(held.is_forgotten for held in suspects), limit_s)
+        await asyncio.sleep(_LINGER_S)
+        self._suspects.difference_update(suspects)
+        if not self._suspects:
+            self._turn = None
+        self._changes.notify()
