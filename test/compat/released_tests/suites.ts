@@ -20,7 +20,10 @@ export const PREVIOUS: Version = '0.5.0';
 export const SDK: Suite = {
   folders: ['test/sdk'],
   passed_min: 810,
-  corrected: {},
+  corrected: {
+    'test/sdk/client/working.test.ts: no worker of the client runs anything beside an isolated message':
+      'a suspect with attempts to spare paused all queues of its client',
+  },
   private_names: {},
 };
 

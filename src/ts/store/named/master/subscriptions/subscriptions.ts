@@ -126,7 +126,7 @@ function checkRequest(request: LeaseRequest, wait_ms_max: number): void {
   checkInteger('lease_ms', request.lease_ms, 0, LEASE_MS_MAX);
   checkKey('request_id', request.request_id);
   checkKey('worker', request.worker);
-  // The messages that such a request passes over would wake it again and again.
+  // The messages that such a request skips would wake it again and again.
   checkInteger('wait_ms', request.wait_ms, 0, request.suspects_held > 0 ? 0 : wait_ms_max);
   checkInteger('waited_ms', request.waited_ms, 0);
   checkKey('subscription_id', request.subscription_id);

@@ -82,7 +82,7 @@ export class LeaseReply {
   }
 
   /** Whether a message must stay away from the suspects of the worker's process. `earlier` is its last delivery. */
-  passesOver(ref: MessageRef, earlier: Delivery | undefined): boolean {
+  skips(ref: MessageRef, earlier: Delivery | undefined): boolean {
     if (!this.joins_suspects) return false;
     const attempt = (earlier ?? ref).attempts + 1;
     return this.#suspects > otherSuspectsMax(this.#group, ref.id, attempt, earlier?.expiries ?? 0);

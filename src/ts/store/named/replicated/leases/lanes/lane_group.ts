@@ -270,7 +270,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     scheduler.advance(now.clock_ms);
     const search = reply.children_from === 0 ? null : { from: reply.children_from, steps: now.steps() };
     const may_have_runs = search === null && has_space && this.#allows_runs && !reply.joins_suspects;
-    const passed_over: MessageRef[] = [];
+    const skipped: MessageRef[] = [];
     for (let last: MessageRef | undefined; !reply.is_full && this.#canLease(has_space); ) {
       const out_of_turn = search ? this.nextChild(search) : this.#follower(reply, last);
       const ref = search ? out_of_turn : (out_of_turn ?? this.#next());
@@ -284,9 +284,9 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
         this.discard(ref, 'superseded');
         continue;
       }
-      if (reply.passesOver(ref, earlier)) {
+      if (reply.skips(ref, earlier)) {
         if (!now.steps().take(SCHEDULE_COST)) break;
-        if (scheduler.withdraw(ref.lane, ref.position)) passed_over.push(ref);
+        if (scheduler.withdraw(ref.lane, ref.position)) skipped.push(ref);
         continue;
       }
       if (!reply.admits(ref, earlier?.expiries ?? 0)) break;
@@ -298,7 +298,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       this.#timedControl()?.started(ref.id);
       last = ref;
     }
-    for (const { lane, position } of passed_over) scheduler.offer(lane, position, false);
+    for (const { lane, position } of skipped) scheduler.offer(lane, position, false);
   }
 
   /**
