@@ -111,3 +111,14 @@ test.serial('when the rate falls, the sends that no longer fit fail with a known
   t.true(timeout > 0);
   t.is(unknown, 0);
 });
+
+test.serial('confirmations resume if an overload follows an outage that has outlasted the time limit', async (t) => {
+  const { disk, offer, tally } = setUp(t);
+  disk.free_ms = 32_000;
+  await offer(2, 60_000);
+  const later = await offer(2, 20_000);
+  await offer(2, 30_000);
+  const { confirmed = 0, unknown = 0 } = await tally(later);
+  t.true(confirmed > 500, `${confirmed}`);
+  t.is(unknown, 0);
+});

@@ -6,6 +6,11 @@ export interface Flight {
   readonly confirmed_before: number;
 }
 
+/** The `target_ms` of a client whose sends have this time limit. It stays well below the time limit of one attempt. */
+export function clientTargetMs(timeout_ms: number): number {
+  return Math.min(500, timeout_ms / 10);
+}
+
 /**
  * Bounds the bytes in flight to what the receiver confirms within `target_ms`. More would only wait there, where
  * their sender can no longer withdraw them.
@@ -13,7 +18,7 @@ export interface Flight {
 export class CongestionWindow {
   /** The bytes of the unfinished requests. */
   bytes = 0;
-  /** How long the latest finished request took. */
+  /** How long the latest successful request took. */
   latency_ms = 0;
   readonly #target_ms: number;
   #bytes_max: number;
@@ -42,10 +47,11 @@ export class CongestionWindow {
   end({ bytes, began_ms, confirmed_before }: Flight, confirmed_bytes: number, now_ms: number): void {
     this.bytes -= bytes;
     this.#confirmed_bytes += confirmed_bytes;
-    this.latency_ms = now_ms - began_ms;
-    const bytes_per_ms = (this.#confirmed_bytes - confirmed_before) / Math.max(1, this.latency_ms);
+    const elapsed_ms = now_ms - began_ms;
+    if (confirmed_bytes > 0) this.latency_ms = elapsed_ms;
+    const bytes_per_ms = (this.#confirmed_bytes - confirmed_before) / Math.max(1, elapsed_ms);
     const bytes_max = bytes_per_ms * this.#target_ms;
     // After a quick reply, a low rate means that the sender had little to send.
-    if (this.latency_ms > this.#target_ms || bytes_max > this.#bytes_max) this.#bytes_max = bytes_max;
+    if (elapsed_ms > this.#target_ms || bytes_max > this.#bytes_max) this.#bytes_max = bytes_max;
   }
 }

@@ -58,7 +58,7 @@ for (const [callers, options] of [
 ] as const) {
   test(`a lasting overload is refused early, and costs only the excess, if callers ${callers}`, async (t) => {
     const { offer, tally } = setUp();
-    await offer(5, 14_000, options);
+    await offer(5, 24_000, options);
     const peak = await offer(5, 10_000, options);
     await offer(0.5, 2_000, options);
     t.like(await tally(await offer(0.5, 2_000, options)), { refused: 0, unknown: 0 });
@@ -76,6 +76,23 @@ test('a burst that takes nine seconds is stored whole, and another queue does no
   t.true((await tally([send({ queue: 'other' })])).longest_ms < 600);
   t.like(await tally(burst), { confirmed: 450 });
   t.is(clock.timer_count, 0);
+});
+
+test('one impatient caller does not cut short the wait of a burst', async (t) => {
+  const { send, tally } = setUp();
+  const burst = Array.from({ length: 400 }, (_, at) => send(at === 200 ? { patience_ms: 3_000 } : {}));
+  t.like(await tally(burst), { confirmed: 399 });
+});
+
+test("a store's quick refusal lets one more send start, and not all", async (t) => {
+  const admission = new SendAdmission(new VirtualClock());
+  const begin = async () => admission.begin('q', 2 ** 20, { is_gone: false, left_ms: Infinity });
+  const first = await begin();
+  let started = 0;
+  for (let count = 0; count < 5; count += 1) void begin().then(() => started++);
+  admission.end(first as never, true);
+  await new Promise(setImmediate);
+  t.is(started, 1);
 });
 
 test('the sends that arrive during an outage of fifteen seconds are all stored', async (t) => {

@@ -13,7 +13,7 @@ class OneItem extends BatchEntry {
 test('a closed batch releases its entries and items', (t) => {
   const route = { topic_id: 1, store_id: 1, queue_id: 0, addrs: [] };
   const limits = { items_max: 10, bytes_max: 1_000, delay_ms: 0 };
-  const batch = new OpenBatch('queue', route, limits, new SendQueue('queue', null));
+  const batch = new OpenBatch('queue', route, limits, new SendQueue('queue', null, Infinity));
   const bytes = new Uint8Array(8);
   const calls = [1, 2].map(() => new OneItem(new CallDeadline(60_000)));
   for (const call of calls) batch.put(call, [{ bytes, length: bytes.length, sequence: 0, due: null }], bytes.length);

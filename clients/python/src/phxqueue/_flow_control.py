@@ -5,6 +5,7 @@ from collections import deque
 from dataclasses import dataclass
 
 from ._errors import PhxQueueError
+from ._limits import BATCH_MESSAGES_MAX
 
 # The size of the unfinished sends from which further calls fail.
 _BUFFER_BYTES_MAX = 256 * 1024 * 1024
@@ -22,6 +23,8 @@ _SAMPLE_SHARE = 1 / 30
 _DRAIN_SHARE = 0.9
 # New sends may always replace this share of the confirmed ones, so that a falling estimate never refuses all of them.
 _REFILL_SHARE = 0.75
+# A request that took longer has met an outage, which says nothing about the next one.
+_NEEDED_S_MAX = 3
 
 
 @dataclass(slots=True)
@@ -56,8 +59,12 @@ class FlowControl:
 
     @property
     def needed_s(self) -> float:
-        """Under a lasting backlog, a send with less time left than this would probably end with an unknown outcome."""
-        return 0 if self._total is None else min(2 * self._latency_s, self._timeout_s / 4)
+        """Under a backlog, a send with less time left than this would probably end with an unknown outcome."""
+        if self._total is not None:
+            return min(2 * self._latency_s, _NEEDED_S_MAX, self._timeout_s / 4)
+        # Without an estimate the margin is generous, because requests that all time out would never give one.
+        has_backlog = self._messages > BATCH_MESSAGES_MAX or self._size > self.request_bytes_max
+        return (1 - _DRAIN_SHARE) * self._timeout_s if has_backlog else 0
 
     def admit(self, messages: int, size: int) -> None:
         """Counts the sends of a call, or raises `buffer_full` or `overloaded`."""
@@ -81,7 +88,8 @@ class FlowControl:
 
     def record(self, messages: int, size: int, latency_s: float, *, was_full: bool) -> None:
         """Takes what a request has stored. One that was not full shows what the application sends, and no limit."""
-        self._latency_s = latency_s
+        if messages > 0:
+            self._latency_s = latency_s
         bytes_max = _EXTRA_BYTES + size * self._target_s / max(0.001, latency_s)
         # After a quick reply, a low rate means that the sender had little to send.
         if latency_s > self._target_s or bytes_max > self.request_bytes_max:

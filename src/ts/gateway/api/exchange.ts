@@ -15,8 +15,8 @@ const SMALL_BYTES_MAX = 16 * 1024;
 const AT_ONCE_SEND_BYTES_MAX = 1024 * 1024;
 /** How long a send waits for memory before it is refused. */
 const SEND_WAIT_MS_MAX = 10_000;
-/** A request counts as having been on its way for at least this long, which is how long clients wait for one attempt. */
-const TRANSIT_MS_MIN = 5_000;
+/** A client's clock may be this far ahead without making its repeated send look younger than it is. */
+const CLOCK_MARGIN_MS = 2_000;
 
 /** What a client has said about the times of an attempt. A value of 0 says nothing. */
 export interface AttemptTimes {
@@ -24,8 +24,8 @@ export interface AttemptTimes {
   readonly timeout_ms?: number | undefined;
   /** The time from the first attempt to this one. */
   readonly age_ms?: number | undefined;
-  /** The time since this attempt left, if the client's clock is right. */
-  readonly transit_ms?: number;
+  /** When this attempt left, by the client's wall clock. */
+  readonly sent_ms?: number | undefined;
 }
 
 /** The options of all calls to stores that one administrative change makes. */
@@ -70,6 +70,7 @@ export abstract class Exchange implements WaitingCaller {
   /** The number of things that keep the exchange in flight: the handler, the response and a running `undo`. */
   #holds = 2;
   #is_closed = false;
+  #has_failed = false;
   #is_cancelled = false;
   #is_interrupted = false;
   #interruption: AbortController | undefined;
@@ -97,15 +98,18 @@ export abstract class Exchange implements WaitingCaller {
     return this.#is_closed || this.#is_cancelled || this.left_ms <= 0;
   }
 
+  /** The time limit counts from the arrival, so that a sender with a wrong clock is not refused. */
   get left_ms(): number {
     return this.arrived_ms + (this.times.timeout_ms || TIMEOUT_MS) - performance.now();
   }
 
   /** For a repeated request: the longest time that can have passed since its first attempt. */
   get age_ms(): number {
-    const { age_ms, transit_ms = 0 } = this.times;
-    if (!age_ms) return ASSUMED_AGE_MS;
-    const since_sent_ms = Math.max(transit_ms, TRANSIT_MS_MIN) + performance.now() - this.arrived_ms;
+    const { age_ms, sent_ms } = this.times;
+    if (!age_ms || !sent_ms) return ASSUMED_AGE_MS;
+    const since_sent_ms = this.now_ms - sent_ms + CLOCK_MARGIN_MS;
+    // A clock that is further ahead does not tell how long the request was on its way.
+    if (since_sent_ms < performance.now() - this.arrived_ms) return ASSUMED_AGE_MS;
     return Math.ceil(Math.min(age_ms + since_sent_ms, ASSUMED_AGE_MS));
   }
 
@@ -123,6 +127,10 @@ export abstract class Exchange implements WaitingCaller {
   interrupt(): void {
     this.#is_interrupted = true;
     this.#interruption?.abort();
+  }
+
+  noteFailure(): void {
+    this.#has_failed = true;
   }
 
   /** Reports that the client no longer waits for the outcome. */
@@ -255,7 +263,8 @@ export abstract class Exchange implements WaitingCaller {
   /** Reports that the handler has ended. */
   end(): void {
     if (this.#send_bytes > 0) this.#sendsOf(this.#send_bytes).release(this.queue, this.#send_bytes);
-    if (this.#admitted !== undefined) this.#admissionOf(this.#admitted.flight.bytes).end(this.#admitted);
+    const admitted = this.#admitted;
+    if (admitted !== undefined) this.#admissionOf(admitted.flight.bytes).end(admitted, this.#has_failed);
     this.#release();
   }
 
@@ -295,6 +304,7 @@ export abstract class Exchange implements WaitingCaller {
 
   /** The bytes stop counting at once. Otherwise, all bodies that arrive together with this one could be refused. */
   #refuseBody(): never {
+    this.noteFailure();
     this.#setBodyBytes(0);
     throw overloaded();
   }

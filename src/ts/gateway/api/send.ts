@@ -191,7 +191,7 @@ export function toSequence(
     first_sequence,
     settled_below,
     repeated,
-    age_ms: repeated ? exchange.age_ms : undefined,
+    attempt: exchange,
   };
 }
 

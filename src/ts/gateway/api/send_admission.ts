@@ -12,7 +12,7 @@ const TARGET_MS = 250;
 const EXTRA_BYTES = { shared: 1024 * 1024, min: 64 * 1024 } as const;
 /** The longest queueing delay of a burst, and that of a queue which has lately had to refuse sends. */
 const DELAY_MS_MAX = { burst: 10_000, overload: 1_000 } as const;
-/** The shorter delay applies for this long after a refusal. */
+/** The shorter delay applies to the sends that arrive this soon after a refusal. */
 const OVERLOAD_MS = 3_000;
 /** A pause between two replies of the stores adds at most this to the delay, because a failover is no overload. */
 const PAUSE_MS_MAX = 1_000;
@@ -30,6 +30,7 @@ interface WaitingSend {
   readonly caller: WaitingCaller;
   /** The queue's `busy_ms` when the send arrived. */
   readonly arrived_ms: number;
+  readonly delay_ms_max: number;
   readonly resolve: (admitted: AdmittedSend | null) => void;
   readonly cancelTimer: () => void;
 }
@@ -65,18 +66,21 @@ export class SendAdmission {
     return new Promise((resolve) => {
       const wait_ms = Math.max(0, Math.min(TIMEOUT_MS, WAIT_SHARE * caller.left_ms));
       const cancelTimer = this.#clock.after(wait_ms, () => refuse(sends, send));
-      const send = { bytes, caller, arrived_ms: sends.busy_ms, resolve, cancelTimer };
+      const delay_ms_max = sends.busy_ms < sends.overloaded_until_ms ? DELAY_MS_MAX.overload : DELAY_MS_MAX.burst;
+      const send = { bytes, caller, arrived_ms: sends.busy_ms, delay_ms_max, resolve, cancelTimer };
       sends.waiting.add(send);
     });
   }
 
   /** Ends a send, and starts or refuses those that wait behind it. */
-  end({ sends, flight }: AdmittedSend): void {
+  end({ sends, flight }: AdmittedSend, has_failed = false): void {
     const { window, waiting } = sends;
     const now_ms = this.#clock.monotonic_ms();
-    window.end(flight, flight.bytes, now_ms);
-    sends.busy_ms += Math.min(now_ms - sends.replied_ms, PAUSE_MS_MAX);
-    sends.replied_ms = now_ms;
+    window.end(flight, has_failed ? 0 : flight.bytes, now_ms);
+    if (!has_failed) {
+      sends.busy_ms += Math.min(now_ms - sends.replied_ms, PAUSE_MS_MAX);
+      sends.replied_ms = now_ms;
+    }
     for (const send of waiting) {
       if (isTooLate(sends, send)) refuse(sends, send);
       else if (this.#hasRoom(sends)) endWait(sends, send, { sends, flight: window.begin(send.bytes, now_ms) });
@@ -99,8 +103,7 @@ export class SendAdmission {
 }
 
 /** Whether a send has waited too long, or its caller would no longer get the confirmation. */
-function isTooLate({ window, busy_ms, overloaded_until_ms }: QueueSends, { caller, arrived_ms }: WaitingSend): boolean {
-  const delay_ms_max = busy_ms < overloaded_until_ms ? DELAY_MS_MAX.overload : DELAY_MS_MAX.burst;
+function isTooLate({ window, busy_ms }: QueueSends, { caller, arrived_ms, delay_ms_max }: WaitingSend): boolean {
   const needed_ms = Math.min(1.5 * window.latency_ms, PAUSE_MS_MAX);
   return caller.is_gone || caller.left_ms < needed_ms || busy_ms - arrived_ms > delay_ms_max;
 }

@@ -72,11 +72,10 @@ export function checkStampedQueue(reply: FastifyReply, queue: QueueEntry, now_ms
 }
 
 /** Reads the times of a send from its header, which may be missing or malformed. */
-export function stampedTimes({ headers }: FastifyRequest, now_ms: number): AttemptTimes {
+export function stampedTimes({ headers }: Pick<FastifyRequest, 'headers'>): AttemptTimes {
   const [, , sent, timeout, age] = STAMP.exec(String(headers['phxqueue-change'])) ?? [];
   if (sent === undefined) return {};
-  // The time limit counts from the arrival, so that a sender with a wrong clock is not refused.
-  return { timeout_ms: Number(timeout), age_ms: Number(age), transit_ms: now_ms - Number(sent) };
+  return { timeout_ms: Number(timeout), age_ms: Number(age), sent_ms: Number(sent) };
 }
 
 function parseStamp(text: string): ChangeStamp {

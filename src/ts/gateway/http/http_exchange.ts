@@ -79,7 +79,7 @@ export class HttpExchange extends Exchange {
   }
 
   protected override get times(): AttemptTimes {
-    this.#times ??= stampedTimes(this.reply.request, this.now_ms);
+    this.#times ??= stampedTimes(this.#request);
     return this.#times;
   }
 

@@ -13,6 +13,7 @@
 import { setMaxListeners } from 'node:events';
 import { assert } from '../../errors.js';
 import { ADDS_MAX } from '../../protocol/limits.js';
+import { RetCode } from '../../protocol/ret_code.js';
 import type { Due } from '../../store_client/add_body.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';
 import {
@@ -22,6 +23,7 @@ import {
   routeKey,
   type StoreClient,
 } from '../../store_client/store_client.js';
+import type { Amount } from './flow_control.js';
 import { type AddLimits, type BatchEntry, type BatchItem, OpenBatch, SendQueue } from './open_batch.js';
 import type { Sequences } from './sequences.js';
 
@@ -63,6 +65,8 @@ export class Accumulator {
    * hidden classes in V8. The pool never exceeds the peak number of requests in flight.
    */
   readonly #spare_controllers: AbortController[] = [];
+  /** The time limit of the latest call, which a new send queue takes for the usual one. */
+  #timeout_ms = 0;
 
   /** `sequences` is null if the producer is not idempotent. */
   constructor(client: StoreClient, sequences: Sequences | null) {
@@ -78,7 +82,13 @@ export class Accumulator {
     // These items may be the retry that the parked batches wait for, and may join a parked batch. Recheck the parked
     // batches, or the retry would wait for itself.
     if (this.#parked.size > 0) this.#unpark(route_key);
+    this.#timeout_ms = entry.deadline.timeout_ms;
     const batch = this.#batchFor(key, route, items.length, bytes, limits);
+    if (!batch.send_queue.flow.admit(items.length, entry.deadline)) {
+      const problem = `store ${route.store_id} cannot take the earlier items and this one within ${this.#timeout_ms} ms`;
+      entry.fail(new EnqueueError(RetCode.PROPOSE_FAST_REJECT, `${problem}; try again later`));
+      return;
+    }
     batch.put(entry, items, bytes);
     if (!batch.ready && batch.half_full) this.#markReady(batch);
     const { send_queue } = batch;
@@ -139,7 +149,7 @@ export class Accumulator {
     const queue_key = master === null ? key : `${master.ip}:${master.port}`;
     let send_queue = this.#send_queues.get(queue_key);
     if (send_queue === undefined) {
-      send_queue = new SendQueue(queue_key, master);
+      send_queue = new SendQueue(queue_key, master, this.#timeout_ms);
       this.#send_queues.set(queue_key, send_queue);
     }
     return send_queue;
@@ -167,6 +177,7 @@ export class Accumulator {
 
   /** Sends one request. Returns false if no batch was ready. */
   #sendNext(send_queue: SendQueue): boolean {
+    dropNearlyExpired(send_queue);
     const batches = this.#take(send_queue);
     if (batches.length > 0) void this.#send(send_queue, batches);
     return batches.length > 0;
@@ -177,6 +188,7 @@ export class Accumulator {
     const batches: OpenBatch[] = [];
     const batches_max = send_queue.master === null ? 1 : ADDS_MAX;
     const { waiting } = send_queue;
+    const { room_bytes } = send_queue.flow;
     send_queue.waiting = [];
     send_queue.items = 0;
     send_queue.bytes = 0;
@@ -184,7 +196,8 @@ export class Accumulator {
     let bytes = 0;
     let is_full = false;
     for (const batch of waiting) {
-      is_full ||= batches.length > 0 && (bytes + batch.bytes > batch.limits.bytes_max || items >= REQUEST_ITEMS_MAX);
+      const bytes_max = Math.min(batch.limits.bytes_max, room_bytes);
+      is_full ||= batches.length > 0 && (bytes + batch.bytes > bytes_max || items >= REQUEST_ITEMS_MAX);
       if (batch.entries.length === 0) {
         // All of its calls have expired.
         this.#seal(batch);
@@ -243,6 +256,8 @@ export class Accumulator {
 
   async #send(send_queue: SendQueue, batches: readonly OpenBatch[]): Promise<void> {
     const done = this.#trackRequest(send_queue);
+    const sent = amountOf(batches);
+    const flight = send_queue.flow.begin(sent);
     const request = { controller: this.#spare_controllers.pop() ?? new AbortController(), entries: 0 };
     const { signal } = request.controller;
     // Each Add that falls back to a request of its own listens to this signal, so lift the listener limit.
@@ -256,7 +271,8 @@ export class Accumulator {
       send_queue.master === null || adds.length === 1
         ? adds.map(({ route, items, options }) => this.#client.add(route, items, { signal, ...options }))
         : this.#client.addMany(send_queue.master, adds, signal);
-    await Promise.all(batches.map((batch, index) => this.#complete(batch, added[index], signal)));
+    const are_stored = await Promise.all(batches.map((batch, index) => this.#complete(batch, added[index], signal)));
+    send_queue.flow.end(flight, sent, amountOf(batches.filter((_, index) => are_stored[index])));
     for (const batch of batches) batch.close();
     if (!signal.aborted) this.#spare_controllers.push(request.controller);
     done();
@@ -280,8 +296,8 @@ export class Accumulator {
     };
   }
 
-  /** Reports the result of an Add to each entry of its batch. */
-  async #complete(batch: OpenBatch, reply: Promise<AddedItems> | undefined, signal: AbortSignal) {
+  /** Reports the result of an Add to each entry of its batch, and resolves to whether the Add has succeeded. */
+  async #complete(batch: OpenBatch, reply: Promise<AddedItems> | undefined, signal: AbortSignal): Promise<boolean> {
     const { entries } = batch;
     try {
       const added = await reply;
@@ -291,9 +307,11 @@ export class Accumulator {
         entry.succeed(added, first);
         first += entry.size;
       }
+      return true;
     } catch (cause) {
       if (entries.length > 1 && isPermanentRejection(cause)) await this.#sendEach(batch, signal);
       else for (const entry of entries) entry.fail(cause);
+      return false;
     }
   }
 
@@ -325,7 +343,26 @@ export class Accumulator {
   }
 }
 
-function maySend({ requests, slow_requests, items, bytes }: SendQueue): boolean {
+/** Items that are almost out of time give way to later ones. Without those, they may as well try. */
+function dropNearlyExpired({ waiting, flow: { needed_ms } }: SendQueue): void {
+  if (needed_ms === 0) return;
+  const now_ms = performance.now();
+  const latest = waiting.findLast(({ entries }) => entries.length > 0)?.entries.at(-1);
+  if (latest === undefined || latest.deadline.until_ms <= now_ms + needed_ms) return;
+  for (const batch of waiting) batch.dropDueBy(now_ms + needed_ms, now_ms);
+}
+
+function amountOf(batches: readonly OpenBatch[]): Amount {
+  const amount = { items: 0, bytes: 0 };
+  for (const { items, bytes } of batches) {
+    amount.items += items.length;
+    amount.bytes += bytes;
+  }
+  return amount;
+}
+
+function maySend({ requests, slow_requests, items, bytes, flow }: SendQueue): boolean {
+  if (flow.room_bytes <= 0) return false;
   const is_large = items >= PIPELINE_ITEMS_MIN || bytes >= PIPELINE_BYTES_MIN;
   return slow_requests < SLOW_REQUESTS_MAX && (requests === 0 || (requests < REQUESTS_MAX && is_large));
 }

@@ -19,7 +19,7 @@ const SHORT_TIMEOUT_MS = 100;
  * has no timer: each batch sets one from `until_ms`, so one timer serves many calls.
  */
 export class CallDeadline {
-  readonly #timeout_ms: number;
+  readonly timeout_ms: number;
   /** When the call started, by `performance.now()`. */
   readonly started_ms = performance.now();
   readonly signal: AbortSignal | undefined;
@@ -32,13 +32,13 @@ export class CallDeadline {
   readonly #listeners: (() => void)[] = [];
 
   constructor(timeout_ms: number, signal?: AbortSignal) {
-    this.#timeout_ms = timeout_ms;
+    this.timeout_ms = timeout_ms;
     this.signal = signal;
   }
 
   /** When the call times out, by `performance.now()`. */
   get until_ms(): number {
-    return this.started_ms + this.#timeout_ms;
+    return this.started_ms + this.timeout_ms;
   }
 
   /**
@@ -46,7 +46,7 @@ export class CallDeadline {
    * clock, which is costly.
    */
   get may_expire_soon(): boolean {
-    return this.#timeout_ms <= SHORT_TIMEOUT_MS || this.signal?.aborted === true;
+    return this.timeout_ms <= SHORT_TIMEOUT_MS || this.signal?.aborted === true;
   }
 
   /** Registers a call that uses this deadline. */
@@ -101,7 +101,7 @@ export class CallDeadline {
       const cause: unknown = this.signal.reason;
       return new EnqueueError(RetCode.SYS, 'aborted by the caller', { code: 'ABORTED', outcome_unknown, cause });
     }
-    const message = `not enqueued within ${this.#timeout_ms} ms`;
+    const message = `not enqueued within ${this.timeout_ms} ms`;
     return new EnqueueError(TransportResult.SOCKET_TIMEOUT, message, { code: 'RPC_TIMEOUT', outcome_unknown });
   }
 }

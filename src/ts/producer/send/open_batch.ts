@@ -4,6 +4,7 @@ import type { Addr } from '../../protocol/messages.js';
 import type { Due } from '../../store_client/add_body.js';
 import type { AddedItems, Route } from '../../store_client/store_client.js';
 import type { CallDeadline, Waiter } from './call_deadline.js';
+import { FlowControl } from './flow_control.js';
 
 /**
  * Size limits of a batch that several calls share, if the store supports AddMany. Such a batch may exceed the topic's
@@ -68,6 +69,10 @@ export abstract class BatchEntry implements Waiter {
   putInto(batch: OpenBatch): void {
     this.#batch = batch;
     this.deadline.watch(this);
+  }
+
+  leaveBatch(): void {
+    this.#batch = null;
   }
 
   succeed(added: AddedItems, first: number): void {
@@ -152,6 +157,19 @@ export class OpenBatch {
     return false;
   }
 
+  /** Fails the unsent entries that time out by `until_ms`, unless they have most of their own time left. */
+  dropDueBy(until_ms: number, now_ms: number): void {
+    if (this.#deadline_timer_ms > until_ms) return;
+    for (const entry of [...this.entries]) {
+      const { deadline } = entry;
+      if (deadline.until_ms > Math.min(until_ms, now_ms + deadline.timeout_ms / 2)) continue;
+      this.withdraw(entry);
+      // The call may retry at once, which would change the batches that the caller is going through.
+      entry.leaveBatch();
+      queueMicrotask(() => entry.fail(deadline.error(false)));
+    }
+  }
+
   /** Records that one entry has stopped waiting for the request. */
   entryDone(): void {
     if (this.request !== null) this.request.entries -= 1;
@@ -220,8 +238,11 @@ export class SendQueue {
   requests = 0;
   /** The number of requests in flight that have taken so long that batches stopped waiting for them. */
   slow_requests = 0;
+  readonly flow: FlowControl;
 
-  constructor(key: string, master: Addr | null) {
+  /** `timeout_ms` is the usual time limit of a call. */
+  constructor(key: string, master: Addr | null, timeout_ms: number) {
+    this.flow = new FlowControl(this, timeout_ms);
     this.key = key;
     this.master = master;
   }

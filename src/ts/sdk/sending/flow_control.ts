@@ -1,16 +1,14 @@
 /** Decides how much a sender accepts and has in flight, so that an overload costs only the excess. */
-import { CongestionWindow, type Flight } from '../../common/congestion_window.js';
+import { CongestionWindow, clientTargetMs, type Flight } from '../../common/congestion_window.js';
+import { DrainRate } from '../../common/drain_rate.js';
 import { PhxQueueError } from '../errors.js';
 import { BATCH_MESSAGES_MAX } from '../limits.js';
-import { DrainRate } from './drain_rate.js';
 import type { PendingSend } from './send_request.js';
 
 /** The size of the unfinished sends from which further calls fail. */
 const BUFFER_BYTES_MAX = 256 * 1024 * 1024;
 /** The memory that an unfinished send needs besides its content. */
 const SEND_OVERHEAD_BYTES = 512;
-/** A request should take at most this long, and at most this share of a send's time limit. */
-const REQUEST_TIME = { ms_max: 500, share_max: 0.1 } as const;
 /** See `CongestionWindow.room`. */
 const EXTRA_BYTES = 192 * 1024;
 
@@ -26,8 +24,7 @@ export class FlowControl {
 
   constructor(timeout_ms: number) {
     this.#timeout_ms = timeout_ms;
-    const target_ms = Math.min(REQUEST_TIME.ms_max, REQUEST_TIME.share_max * timeout_ms);
-    this.#window = new CongestionWindow(target_ms, Number.POSITIVE_INFINITY);
+    this.#window = new CongestionWindow(clientTargetMs(timeout_ms), Number.POSITIVE_INFINITY);
     this.#rate = new DrainRate(timeout_ms);
   }
 
@@ -41,9 +38,9 @@ export class FlowControl {
     return this.#window.room(EXTRA_BYTES);
   }
 
-  /** Under a lasting backlog, a send with less time left than this would probably end with an unknown outcome. */
+  /** See `DrainRate.neededMs`. It is 0 without a backlog. */
   get needed_ms(): number {
-    return this.#rate.is_known ? Math.min(2 * this.#window.latency_ms, this.#timeout_ms / 4) : 0;
+    return this.#hasBacklog() ? this.#rate.neededMs(this.#window.latency_ms) : 0;
   }
 
   /** Throws `buffer_full` or `overloaded` unless the sender can take a call with this many sends. */

@@ -56,6 +56,8 @@ export interface WaitingCaller {
   readonly is_gone: boolean;
   /** How much longer the client waits. One that has not said counts as waiting for `TIMEOUT_MS`. */
   readonly left_ms: number;
+  /** Is told that a call has given up on a store that is overloaded or unavailable. */
+  noteFailure?(): void;
 }
 
 /** Options of one operation. */
@@ -448,9 +450,12 @@ export class QueueConnection {
       const may_retry = is_transient && (is_repeatable || !retries.outcome_unknown) && !options.is_long_poll;
       const is_too_late = failure.reason === 'overloaded' && (caller?.left_ms ?? Infinity) < OVERLOADED_ATTEMPT_MS;
       const pause_ms = is_too_late ? undefined : retries.nextPause();
-      if (!may_retry || pause_ms === undefined) throw finalError(failure, partition, retries.outcome_unknown);
-      await sleep(environment, pause_ms);
-      if (caller?.is_gone === true) throw finalError(failure, partition, retries.outcome_unknown);
+      if (may_retry && pause_ms !== undefined) {
+        await sleep(environment, pause_ms);
+        if (caller?.is_gone !== true) continue;
+      }
+      if (is_transient) caller?.noteFailure?.();
+      throw finalError(failure, partition, retries.outcome_unknown);
     }
   }
 

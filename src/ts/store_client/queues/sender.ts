@@ -22,10 +22,10 @@ export interface ProducerSequence {
   /** Whether an earlier attempt may have been stored. The store then refuses the send unless it can tell. */
   readonly repeated?: boolean | undefined;
   /**
-   * With `repeated`: the longest time that can have passed since the first attempt.
+   * With `repeated`: tells, whenever it is read, the longest time that can have passed since the first attempt.
    * @default ten minutes
    */
-  readonly age_ms?: number | undefined;
+  readonly attempt?: { readonly age_ms: number };
 }
 
 /** Options of a send. */
@@ -183,11 +183,11 @@ export function splitByPartition(
 
 /** The numbers of the messages at some positions of a send, and the age that a repetition states. */
 function numberingOf(
-  { first_sequence, settled_below, repeated, age_ms = ASSUMED_AGE_MS }: ProducerSequence,
+  { first_sequence, settled_below, repeated, attempt }: ProducerSequence,
   positions: readonly number[],
 ): { sequences: number[]; settled_below: number; age_ms: number | undefined } {
   const sequences = positions.map((position) => first_sequence + position);
-  return { sequences, settled_below, age_ms: repeated ? age_ms : undefined };
+  return { sequences, settled_below, age_ms: repeated ? (attempt?.age_ms ?? ASSUMED_AGE_MS) : undefined };
 }
 
 function checkProducer({ id, first_sequence, settled_below }: ProducerSequence): void {

@@ -6,6 +6,8 @@ const SAMPLE_SHARE = 1 / 30;
 const DRAIN_SHARE = 0.9;
 /** New sends may always replace this share of the confirmed ones, so that a falling estimate never refuses all of them. */
 const REFILL_SHARE = 0.75;
+/** A request that took longer has met an outage, which says nothing about the next one. */
+const NEEDED_MS_MAX = 3_000;
 
 interface Sample {
   duration_ms: number;
@@ -25,14 +27,19 @@ export class DrainRate {
   /** The number of sends that may join the backlog whatever its length. */
   #credit = 0;
 
-  /** `timeout_ms` is the time limit of a send. */
+  /** `timeout_ms` is the usual time limit of a send. */
   constructor(timeout_ms: number) {
     this.#timeout_ms = timeout_ms;
   }
 
-  /** Whether the backlog has lasted long enough for an estimate. */
-  get is_known(): boolean {
-    return this.#total !== undefined;
+  /**
+   * Under a backlog, a send with less time left than this would probably end with an unknown outcome. Without an estimate
+   * the margin is generous, because requests that all time out would never give one.
+   */
+  neededMs(latency_ms: number): number {
+    if (!Number.isFinite(this.#timeout_ms)) return 0;
+    if (this.#total === undefined) return (1 - DRAIN_SHARE) * this.#timeout_ms;
+    return Math.min(2 * latency_ms, NEEDED_MS_MAX, this.#timeout_ms / 4);
   }
 
   /** Records a confirmation that has arrived while further messages were waiting for their turn. */
@@ -60,12 +67,12 @@ export class DrainRate {
   }
 
   /** Decides whether `count` sends may join a backlog of this size. Without an estimate, they may. */
-  admit(count: number, messages: number, bytes: number): boolean {
+  admit(count: number, messages: number, bytes: number, timeout_ms = this.#timeout_ms): boolean {
     const total = this.#total;
     if (total === undefined) return true;
     // It is unknown whether the number or the size limits the rate, so the more hopeful estimate counts.
     const drain_ms = total.duration_ms * Math.min(messages / total.messages, bytes / total.bytes);
-    if (drain_ms > DRAIN_SHARE * this.#timeout_ms && count > this.#credit) return false;
+    if (drain_ms > DRAIN_SHARE * timeout_ms && count > this.#credit) return false;
     this.#credit = Math.max(0, this.#credit - count);
     return true;
   }
