@@ -58,7 +58,8 @@ for (const [callers, options] of [
 ] as const) {
   test(`a lasting overload is refused early, and costs only the excess, if callers ${callers}`, async (t) => {
     const { offer, tally } = setUp();
-    await offer(5, 24_000, options);
+    await offer(5, 5_000, options);
+    await offer(2, 42_000, options);
     const peak = await offer(5, 10_000, options);
     await offer(0.5, 2_000, options);
     t.like(await tally(await offer(0.5, 2_000, options)), { refused: 0, unknown: 0 });
@@ -68,6 +69,15 @@ for (const [callers, options] of [
     t.true(longest_ms < 2_000, `${longest_ms}`);
   });
 }
+
+test('the first refusals of an overload come at once, and a lighter load is accepted right after a short peak', async (t) => {
+  const { clock, offer, tally } = setUp();
+  const peak = await offer(5, 5_000);
+  await offer(0.5, 1_000);
+  t.like(await tally(await offer(0.5, 4_000)), { refused: 0 });
+  const refused = (await clock.finish(Promise.all(peak))).filter(({ outcome }) => outcome === 'refused');
+  t.deepEqual(new Set(refused.map(({ took_ms }) => took_ms)), new Set([0]));
+});
 
 test('a burst that takes nine seconds is stored whole, and another queue does not wait behind it', async (t) => {
   const { clock, send, tally } = setUp();
