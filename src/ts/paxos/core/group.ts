@@ -227,6 +227,11 @@ export class Group {
     return role.type === 'leader' && isChangeComplete(this.#state, role);
   }
 
+  /** Whether this replica has begun a leadership transfer, and has neither given up its lease nor resumed. */
+  get is_transferring(): boolean {
+    return this.#state.transfer !== null;
+  }
+
   /** Whether a leader has notified this replica of its removal. */
   get removed(): boolean {
     return this.#state.removed;

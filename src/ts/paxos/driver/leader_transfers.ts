@@ -10,6 +10,8 @@ type TransferOutcome = 'done' | 'reelected' | 'failed';
 
 /** Number of rounds in which `transferAll` tries to transfer the remaining groups. */
 const ATTEMPTS_MAX = 3;
+/** How long a caller waits for a transfer that a slow disk prolongs. A shutdown must have time for several such waits. */
+const SLOW_TRANSFER_MS_MAX = 3_000;
 
 interface PendingTransfer {
   /** The highest ballot known to this replica when the transfer began. */
@@ -34,6 +36,7 @@ export type GroupView = Pick<
   | 'configurations'
   | 'applied_through'
   | 'lease_ms'
+  | 'is_transferring'
   | 'isResponsive'
   | 'appliedAt'
 >;
@@ -42,7 +45,7 @@ export type GroupView = Pick<
 export interface LeaderTransfersOptions {
   readonly groups: readonly GroupView[];
   readonly core: Pick<CoreOptions, 'candidate_lag_max'>;
-  readonly runtime: Pick<Runtime, 'after'>;
+  readonly runtime: Pick<Runtime, 'after' | 'monotonic_ms'>;
   readonly isConnected: (replica: number) => boolean;
   /** Starts a transfer to member `to`, or to the most caught-up voter if null. Returns false if it cannot start. */
   readonly requestTransfer: (group: number, to: number | null) => boolean;
@@ -59,17 +62,18 @@ export class LeaderTransfers {
 
   /**
    * Transfers every group that this replica leads to its most caught-up voter. Resolves to the number of groups
-   * transferred, after at most `ATTEMPTS_MAX` lease durations.
+   * transferred, after at most `SLOW_TRANSFER_MS_MAX` plus `ATTEMPTS_MAX` lease durations.
    */
   async transferAll(): Promise<number> {
     const { groups, runtime } = this.#options;
+    const until_ms = runtime.monotonic_ms() + SLOW_TRANSFER_MS_MAX;
     let transferred = 0;
     // Retry transfers that timed out: another replica may be the best candidate by then.
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
       const led = [...groups.entries()].filter(([, group]) => group.role === 'leader');
       if (led.length === 0) break;
       const lease_ms = Math.max(...led.map(([, group]) => group.lease_ms));
-      const stop = runtime.after(lease_ms, () => this.cancelAll());
+      const stop = this.#startTimeout(groups, lease_ms, until_ms, () => this.cancelAll());
       const outcomes = await Promise.all(led.map(([group, state]) => this.#transferAway(group, state)));
       stop();
       transferred += outcomes.filter((outcome) => outcome === 'done').length;
@@ -87,8 +91,9 @@ export class LeaderTransfers {
     if (state?.role !== 'leader') return false;
     const to = replica === null ? null : votersOf(state).find((id) => replicaNumberOf(id) === replica);
     if (to === undefined) return false;
+    const until_ms = runtime.monotonic_ms() + SLOW_TRANSFER_MS_MAX;
     // Allow time for the core's own transfer timeout and for an election after it.
-    const stop = runtime.after(2 * state.lease_ms, () => this.#settle(group, 'failed'));
+    const stop = this.#startTimeout([state], 2 * state.lease_ms, until_ms, () => this.#settle(group, 'failed'));
     const outcome = await this.#attempt(group, state, to);
     stop();
     return outcome === 'done';
@@ -108,8 +113,20 @@ export class LeaderTransfers {
     return others.map((id) => ({ replica: replicaNumberOf(id), is_eligible: isEligible(id) }));
   }
 
+  /** Calls `expire` after `delay_ms`, or at `until_ms` if a core is still transferring. The result cancels it. */
+  #startTimeout(cores: readonly GroupView[], delay_ms: number, until_ms: number, expire: () => void): () => void {
+    const { runtime } = this.#options;
+    let stop: () => void = runtime.after(delay_ms, () => {
+      const left_ms = until_ms - runtime.monotonic_ms();
+      if (left_ms > 0 && cores.some((core) => core.is_transferring)) stop = runtime.after(left_ms, expire);
+      else expire();
+    });
+    return () => stop();
+  }
+
   async #transferAway(group: number, state: GroupView): Promise<TransferOutcome> {
-    let outcome: TransferOutcome = 'reelected';
+    // The core would refuse a second transfer, so wait for the one in progress.
+    let outcome = await (state.is_transferring ? this.#begin(group, state) : this.#attempt(group, state, null));
     while (outcome === 'reelected') outcome = await this.#attempt(group, state, null);
     return outcome;
   }
