@@ -1,4 +1,4 @@
-/** A member list in which release 0.4.0 has listed one node under two addresses. The peers and Paxos are fakes. */
+/** Which members count as ready: second addresses from release 0.4.0, and nodes that lag. Peers and Paxos are fakes. */
 import { mock } from 'node:test';
 import test, { type ExecutionContext } from 'ava';
 import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
@@ -26,12 +26,15 @@ function peersOf(list: MemberList, nodes: Record<string, string>) {
   };
 }
 
-/** Asks the first member for a change, and resolves to a refusal's text or the members' states. */
-async function outcomeOf(
-  t: ExecutionContext,
-  change: MemberChange,
-  { addresses, nodes, replicas }: { addresses: string[]; nodes: Record<string, string>; replicas: number[] },
-): Promise<string> {
+interface Cluster {
+  addresses: string[];
+  nodes: Record<string, string>;
+  replicas: number[];
+  lag_reason?: string;
+}
+
+/** Starts the first member. */
+function startMember(t: ExecutionContext, { addresses, nodes, replicas, lag_reason = '' }: Cluster): Members {
   const list = listOfAddresses('c0', addresses);
   const members = new Members({
     self: { id: 1, replica: 1, address: 'a:1', state: 'member' },
@@ -48,6 +51,7 @@ async function outcomeOf(
   const node = {
     votes: true,
     not_ready_reason: '',
+    lag_reason,
     mastership: () => ({ role: 'master' }),
     featureLevel: () => 4,
     propose: async () => ({ result: true }),
@@ -56,7 +60,12 @@ async function outcomeOf(
   };
   members.start({ node, log: {}, machine: { features: () => ({ member_list: { revision: 0 } }) } } as never);
   t.teardown(() => members.close());
-  const answer = await members.methods['ChangeMembers']?.(encodeJson(change), {} as never);
+  return members;
+}
+
+/** Asks the first member for a change, and resolves to a refusal's text or the members' states. */
+async function outcomeOf(t: ExecutionContext, change: MemberChange, cluster: Cluster): Promise<string> {
+  const answer = await startMember(t, cluster).methods['ChangeMembers']?.(encodeJson(change), {} as never);
   const reply: ChangeReply = JSON.parse(Buffer.concat(answer?.body ?? []).toString());
   return 'code' in reply ? reply.detail : reply.list.members.map(({ state }) => state).join();
 }
@@ -81,4 +90,27 @@ test('the list of members shows a second address as not ready', async (t) => {
     { ready: true },
     { ready: false, reason: 'it is another address of the node a:1' },
   ]);
+});
+
+const LAGGING: Cluster = {
+  addresses: ['a:1', 'b:1', 'c:1'],
+  nodes: { 'b:1': 'b:1' },
+  replicas: [1, 2, 3],
+  lag_reason: 'catching up',
+};
+
+test('a dead node can be replaced while another one lags', async (t) => {
+  t.is(await outcomeOf(t, { action: 'replace', address: 'c:1', by: 'd:1' }, LAGGING), 'member,member,member');
+});
+
+test.serial('a node that lags is a working voter to its peers, but is listed as not ready', async (t) => {
+  const answer = await startMember(t, LAGGING).methods['MemberList']?.(encodeJson({}), {} as never);
+  const body = Buffer.concat(answer?.body ?? []);
+  t.is(JSON.parse(body.toString()).reason, '');
+  const call = mock.method(RpcClient.prototype, 'call', async () => ({ result: RetCode.OK, body }));
+  t.teardown(() => call.mock.restore());
+  const list = listOfAddresses('c0', LAGGING.addresses);
+  const context = { topology: () => topologyOfMap(mapOfList(list)) };
+  const [first] = await ClusterLists.use(context as never, (lists) => lists.describe(list));
+  t.deepEqual([first?.ready, first?.reason], [false, 'catching up']);
 });

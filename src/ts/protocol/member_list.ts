@@ -65,8 +65,10 @@ export interface MemberListReply {
   readonly list: MemberList | null;
   /** The `--peers` of a node that belongs to no cluster. */
   readonly peers: readonly string[];
-  /** Why the node is not a voter that has caught up. Empty if it is. */
+  /** Why the node is not a working voter. Empty if it is. */
   readonly reason: string;
+  /** Set while the node is behind its masters. Its vote still counts. Releases before 0.6.0 do not send it. */
+  readonly lag?: string;
   /** The node has finished every change of the Paxos groups that an older version of the list made it propose. */
   readonly acted_on: number;
   /** The replica numbers in the node's Paxos groups. Null while one of the groups is changing its members. */

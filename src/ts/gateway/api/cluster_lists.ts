@@ -99,7 +99,7 @@ export class ClusterLists {
     const members = list.members.map(async ({ address, state }) => {
       const [target] = address === '' ? this.nodesOf(replicaSetOf(list).store_id) : [address];
       const reply = target === undefined ? null : await askMember(this.rpc, target, request, LIST_TIMEOUT_MS);
-      const reason = whyNotReady(list, address, reply) || whyBehind(reply, initial_level);
+      const reason = whyNotReady(list, address, reply) || reply?.lag || whyBehind(reply, initial_level);
       const site = reply?.site;
       return {
         address: address || null,
