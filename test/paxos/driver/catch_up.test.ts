@@ -39,13 +39,41 @@ test('neither load nor a change of master ends readiness', (t) => {
   follower.isReadyAfter(1_500, 5, 5);
   follower.has_master = true;
   t.true(follower.isReadyAfter(500, 5, 5_000, 4_990));
-  t.true(follower.isReadyAfter(10_000, 100, 9_000, 8_990));
+  t.true(follower.isReadyAfter(5_000, 50, 7_000, 6_990));
+  t.true(follower.isReadyAfter(5_000, 100, 9_000, 8_990));
 });
 
-test('a long fetch ends readiness', (t) => {
+test('a hung disk ends readiness, but an idle group does not', (t) => {
+  const follower = new Follower();
+  for (let poll = 0; poll < 5; poll += 1) t.true(follower.isReadyAfter(5_000, 5, 5));
+  t.true(follower.isReadyAfter(500, 5, 6, 6));
+  t.true(follower.isReadyAfter(5_000, 5, 200, 200));
+  t.false(follower.isReadyAfter(5_500, 5, 450, 450));
+  t.false(follower.isReadyAfter(500, 30, 450, 450));
+  t.true(follower.isReadyAfter(500, 450, 450));
+});
+
+test('a loaded follower stays ready while it drains its disk and then fetches a gap', (t) => {
   const follower = new Follower();
   t.true(follower.isReadyAfter(0, 5, 5));
-  t.true(follower.isReadyAfter(500, 5, 450));
+  for (const applied of [10, 40, 70, 100]) t.true(follower.isReadyAfter(4_000, applied, 450, 100));
+  t.true(follower.isReadyAfter(4_000, 200, 900, 300));
+});
+
+test('a loaded follower is ready after a short election', (t) => {
+  const follower = new Follower();
+  t.true(follower.isReadyAfter(0, 5, 5));
+  for (const applied of [10, 40]) t.true(follower.isReadyAfter(4_000, applied, 450, 450));
+  follower.has_master = false;
+  follower.isReadyAfter(500, 50, 450, 450);
+  follower.has_master = true;
+  t.true(follower.isReadyAfter(500, 60, 450, 450));
+});
+
+test('a replica that was frozen has to catch up again', (t) => {
+  const follower = new Follower();
+  t.true(follower.isReadyAfter(0, 5, 5));
+  t.false(follower.isReadyAfter(60_000, 10, 450));
   t.false(follower.isReadyAfter(3_500, 30, 450));
   t.true(follower.isReadyAfter(60_000, 450, 450));
 });

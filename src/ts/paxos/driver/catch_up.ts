@@ -2,12 +2,14 @@ import type { Group } from '../core/group.js';
 
 /** A Paxos group has caught up if it applies an announced commit index this soon: a second, plus the delay of a poll. */
 const CAUGHT_UP_MS = 1_250;
-/** It is behind again if it has no master for this long, or still lacks values that were announced this long ago. */
-const MISSING_MS = 3_000;
+/** It is behind again if it has no master for this long. */
+const MASTERLESS_MS = 3_000;
+/** It is also behind again if it applies none of the announced values for this long, as with a hung disk. */
+const STALLED_MS = 10_000;
 
 /** Dependencies of `CatchUp`. */
 export interface CatchUpOptions {
-  readonly groups: readonly Pick<Group, 'announced_through' | 'chosen_through' | 'applied_through'>[];
+  readonly groups: readonly Pick<Group, 'announced_through' | 'applied_through'>[];
   readonly hasMaster: (group: number) => boolean;
   /** See `StateTransfer.receivedThrough`. */
   readonly receivedThrough: (group: number) => number | null;
@@ -18,14 +20,18 @@ interface Progress {
   /** The commit index that the group has to apply next. A busy follower always trails the current one. */
   target: number;
   target_at_ms: number;
+  applied_through: number;
+  /** When the group last applied a value, or had none to apply. */
+  applied_at_ms: number;
+  had_master_at_ms: number;
   has_reached_target: boolean;
   is_behind: boolean;
 }
 
 /**
  * Tracks whether this replica is close enough to its masters to stand in for a peer that stops. It measures the
- * distance in time, because log entries vary widely in size. Once a group has caught up, values that merely wait for
- * the local disk do not count: load would otherwise take every node out of its load balancer.
+ * distance in time, because log entries vary widely in size. Once a group has caught up, it only has to keep
+ * applying values: load would otherwise take every node out of its load balancer.
  */
 export class CatchUp {
   readonly #options: CatchUpOptions;
@@ -62,21 +68,35 @@ export class CatchUp {
   poll(): void {
     const { groups, hasMaster, receivedThrough, monotonic_ms } = this.#options;
     const now_ms = monotonic_ms();
-    for (const [group, { announced_through, chosen_through, applied_through }] of groups.entries()) {
+    for (const [group, { announced_through, applied_through }] of groups.entries()) {
       const has_master = hasMaster(group);
       let progress = this.#progress.get(group);
       if (progress === undefined) {
         if (!has_master) continue;
-        progress = { target: announced_through, target_at_ms: now_ms, has_reached_target: false, is_behind: true };
+        progress = {
+          target: announced_through,
+          target_at_ms: now_ms,
+          applied_through,
+          applied_at_ms: now_ms,
+          had_master_at_ms: now_ms,
+          has_reached_target: false,
+          is_behind: true,
+        };
         this.#progress.set(group, progress);
       }
+      // This check precedes the update, so that it also notices a process that was frozen.
+      if (now_ms - progress.applied_at_ms > STALLED_MS) progress.is_behind = true;
+      if (applied_through > progress.applied_through || applied_through >= announced_through)
+        progress.applied_at_ms = now_ms;
+      progress.applied_through = applied_through;
+      if (has_master) progress.had_master_at_ms = now_ms;
       const waited_ms = now_ms - progress.target_at_ms;
       if (has_master && applied_through >= progress.target) {
         if (waited_ms <= CAUGHT_UP_MS || applied_through >= announced_through) progress.is_behind = false;
         progress.has_reached_target = true;
         progress.target = announced_through;
         progress.target_at_ms = now_ms;
-      } else if (waited_ms > MISSING_MS && (!has_master || chosen_through < progress.target)) {
+      } else if (now_ms - progress.had_master_at_ms > MASTERLESS_MS) {
         progress.is_behind = true;
       }
       if (receivedThrough(group) !== null) progress.is_behind = true;
