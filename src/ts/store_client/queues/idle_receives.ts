@@ -6,6 +6,7 @@ const BURST_MS = 250;
 
 interface Waiting {
   readonly since_ms: number;
+  readonly asks_again: boolean;
 }
 
 /**
@@ -36,17 +37,24 @@ export class IdleReceives {
     return this.#waiters.findLastIndex(({ since_ms }) => since_ms <= idle_since_ms) + 1;
   }
 
+  /** The idle workers for which a master should keep shares. A watch outlasts the receives that do not ask again. */
+  get announced(): number {
+    const { count, returning } = this;
+    return returning + this.#waiters.filter(({ asks_again }, at) => asks_again && at < count - returning).length;
+  }
+
   get #is_burst(): boolean {
     return this.#environment.monotonic_ms() < this.#burst_until_ms;
   }
 
   /** Records that a receive has begun to wait. */
-  noteArrival(): void {
-    this.#returning = Math.max(0, this.returning - 1);
+  noteArrival({ asks_again }: Waiting): void {
+    if (asks_again) this.#returning = Math.max(0, this.returning - 1);
   }
 
   /** Records that a receive leaves for fewer messages than it has asked for. */
-  noteSpareCredit({ since_ms }: Waiting): void {
+  noteSpareCredit({ since_ms, asks_again }: Waiting): void {
+    if (!asks_again) return;
     const now_ms = this.#environment.monotonic_ms();
     this.#returning = this.returning + 1;
     if (now_ms - since_ms >= IDLE_WAIT_MS) this.#burst_until_ms = now_ms + BURST_MS;

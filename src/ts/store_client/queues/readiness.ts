@@ -34,6 +34,8 @@ export interface Wait {
   readonly max: number;
   /** See `ReceiveOptions.per_key`. */
   readonly per_key: number;
+  /** Whether its worker is expected back at once if it gets fewer than `max`. A poller first handles its batch. */
+  readonly asks_again: boolean;
   /** When it began and when it ends, by the monotonic clock. */
   readonly since_ms: number;
   readonly until_ms: number;
@@ -125,8 +127,8 @@ export class Readiness {
       const cancelTimer = environment.after(left_ms, giveUp);
       wait.signal?.addEventListener('abort', giveUp);
       this.#waiters.splice(this.#waiters.findLastIndex(({ since_ms }) => since_ms <= wait.since_ms) + 1, 0, waiter);
-      this.#idle.noteArrival();
-      this.#recountSoon();
+      this.#idle.noteArrival(wait);
+      if (wait.asks_again) this.#recountSoon();
       this.#dispatch();
     });
   }
@@ -138,8 +140,16 @@ export class Readiness {
       this.split.noteDelivery(reply);
     }
     // The rest of a burst includes the shares of other clients, so it is left to the next watch to divide.
-    if (this.#has_rivals && this.#idle.returning > 0 && reply.available > 0) this.#latest = undefined;
+    const is_shared = this.#has_rivals && this.#idle.returning > 0 && reply.available > 0;
+    if (is_shared && !this.#affectsOrder(index, reply)) this.#latest = undefined;
     else this.report(index, reply);
+  }
+
+  /** Whether a receive could take less urgent messages first if this report were discarded. */
+  #affectsOrder(index: number, ready: Ready): boolean {
+    return [...this.#available].some(([other, { next_priority }]) =>
+      other === index ? next_priority !== ready.next_priority : next_priority < ready.next_priority,
+    );
   }
 
   /** Records what a partition has reported. */
@@ -180,11 +190,11 @@ export class Readiness {
   }
 
   /** Holds a receive to an even share among `workers` of the messages that this client may lease. */
-  #creditOf({ max, per_key }: Waiter, workers: number): number {
+  #creditOf({ max, per_key, asks_again }: Waiter, workers: number): number {
     let [total, is_shared] = [0, workers > 1];
     for (const { available, is_share } of this.#available.values()) {
       total += available;
-      is_shared ||= is_share;
+      is_shared ||= is_share && asks_again;
     }
     // The counts leave out the later messages of a key, so a worker that takes those too is not held to its share.
     return is_shared && per_key === 1 ? Math.min(max, Math.ceil(total / workers)) : max;
@@ -201,9 +211,10 @@ export class Readiness {
   /** A watch begins with the first receive, so it is renewed if it has announced far too few idle workers. */
   #recountSoon(): void {
     if (this.#cancelRecount !== undefined || !this.#exceedsAnnounced(this.#waiters.length)) return;
+    if (!this.#exceedsAnnounced(this.#waiters.filter(({ asks_again }) => asks_again).length)) return;
     this.#cancelRecount = this.#connection.environment.after(IDLE_WAIT_MS, () => {
       this.#cancelRecount = undefined;
-      if (this.#exceedsAnnounced(this.#idle.count)) {
+      if (this.#exceedsAnnounced(this.#idle.announced)) {
         this.#endWatches();
         this.#dispatch();
       }
@@ -269,7 +280,7 @@ export class Readiness {
 
   async #watch(addr: Addr, indexes: readonly number[]): Promise<void> {
     const key = `${addr.ip}:${addr.port}`;
-    const idle_workers = this.#idle.count;
+    const idle_workers = this.#idle.announced;
     this.#watching.set(key, idle_workers);
     this.#recountSoon();
     const { signal } = this.#ending;

@@ -213,7 +213,8 @@ export class Receiver {
     };
     const now_ms = this.#connection.environment.monotonic_ms();
     const since_ms = options.has_waited === true ? now_ms - CONFIRMED_WAIT_MS : now_ms;
-    const wait = { max, per_key, since_ms, until_ms: now_ms + wait_ms, signal, master_wait_ms, joins_partitions };
+    const [until_ms, asks_again] = [now_ms + wait_ms, worker?.is_shared === false];
+    const wait = { max, per_key, since_ms, until_ms, asks_again, signal, master_wait_ms, joins_partitions };
     return this.#catalog.withGroup(name, group, options, async (target) => {
       options.checkQueue?.(target.queue);
       this.#connection.checkReachable(target.queue);

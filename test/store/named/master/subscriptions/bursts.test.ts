@@ -14,11 +14,12 @@ async function startWorkers(t: ExecutionContext, layout: readonly number[]) {
     const gateway = cluster.connect();
     return Array.from({ length: count }, () => gateway);
   });
-  const deliveries = gateways.map((gateway) => {
+  const deliveries = gateways.map((gateway, at) => {
+    const worker = { name: `worker-${at}`, is_shared: false };
     const sizes: number[] = [];
     const work = async () => {
       for (let left = 1_000; left > 0; left -= 1) {
-        sizes.push((await gateway.receive('jobs', { max: SLOTS, wait_ms: 30_000, lease_ms: 600_000 })).length);
+        sizes.push((await gateway.receive('jobs', { worker, max: SLOTS, wait_ms: 30_000, lease_ms: 600_000 })).length);
       }
     };
     void work();
@@ -67,3 +68,26 @@ test('the single messages of several partitions go to different clients', (t) =>
   t.deepEqual(burst.take(queue_ids, 1), [1, 0, 0]);
   t.deepEqual(burst.take(queue_ids, 2), [0, 1, 1]);
 });
+
+for (const gateway_count of [1, 3]) {
+  test(`nothing is kept for pollers that are busy (gateways: ${gateway_count})`, async (t) => {
+    const { cluster, clock, client, run } = startVirtual(t, 1, 4);
+    await run(client.catalog.createQueue('jobs', { partitions: 4 }));
+    const gateways = Array.from({ length: gateway_count }, () => cluster.connect());
+    const options = { worker: { name: 'host', is_shared: true }, max: SLOTS, wait_ms: 30_000 };
+    const polls = Array.from({ length: 10 }, (_, at) => gateways[at % gateway_count]?.receive('jobs', options));
+    await run(sleep(clock, 1_000));
+    const sizes = [1, 1, 1, 1, 1, 1, 1, 1, 1, 10];
+    for (const length of sizes) {
+      await run(
+        client.send(
+          'jobs',
+          Array.from({ length }, () => ({ body: Buffer.from('job') })),
+        ),
+      );
+      await run(sleep(clock, 70));
+    }
+    const replies = await run(Promise.all(polls));
+    t.deepEqual(replies.map((reply) => reply?.length).sort(), sizes);
+  });
+}
