@@ -131,6 +131,7 @@ test('decoding gives missing scalars their defaults and leaves missing sub-messa
     session_state: 0,
     isolated_cursor_id: 0n,
     delay_ms: 0n,
+    next_digest: 0n,
   });
   t.deepEqual(decode('GetResponse', new Uint8Array()).items, []);
   const context = decode('ConsumerContext', new Uint8Array());

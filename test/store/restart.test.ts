@@ -1,6 +1,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test from 'ava';
+import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { Caller, fillAndConsume, firstRetained } from './caller.js';
 import { NO_CURSOR } from './requests.js';
 import { StoreCluster } from './store_fixture.js';
@@ -86,14 +87,20 @@ test('an acknowledgement made just before a leadership transfer reaches the next
 test('a consumer gets no item twice if the leadership moves away and back while it handles items', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 3, topic: { store_paxos_master_lease: 5_000 } });
   const caller = new Caller(t, cluster);
+  await cluster.until('the digests have begun', async () => {
+    const report = await caller.call('Reconcile', encode('StringValue', { value: '' }));
+    return JSON.parse(decode('StringValue', report).value).not_begun === 0;
+  });
   await caller.add(0, [...'abcdefgh']);
-  await caller.get(0, NO_CURSOR, NO_CURSOR, { limit: 1 });
-  await caller.get(0, 1n, 1n, { limit: 1 });
+  const one = { limit: 1, process_id: 1n };
+  await caller.get(0, NO_CURSOR, NO_CURSOR, one);
+  let last = await caller.get(0, 1n, 1n, one);
   // With three replicas, four transfers reach some master for the second time.
   for (let handled = 2n; handled < 6n; handled += 1n) {
     await cluster.until('another replica leads', async () => (await caller.handOver()) > 0);
-    const { items, prev_cursor_id } = await caller.get(0, handled, handled, { limit: 1 });
-    t.deepEqual([prev_cursor_id, items[0]?.cursor_id], [handled, handled + 1n]);
+    const next_digest = last.session?.next_digest ?? 0n;
+    last = await caller.get(0, handled, handled, { ...one, session_state: 1, next_digest });
+    t.deepEqual([last.prev_cursor_id, last.items[0]?.cursor_id], [handled, handled + 1n]);
   }
   t.notRegex(cluster.lines.join('\n'), /mismatch/);
 });

@@ -245,12 +245,14 @@ function readText(reader: ResponseReader): string {
 
 function readSession(reader: WireReader, previous: Session | undefined): Session {
   const outer_end = reader.enter();
-  const session = previous ?? { standby: false, lag_ms: 0n, crashes: [] };
+  const session = previous ?? { standby: false, lag_ms: 0n, crashes: [], next_digest: 0n, diverged: false };
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === SessionTag.standby) session.standby = reader.uint32() !== 0;
     else if (tag === SessionTag.lag_ms) session.lag_ms = reader.uint64();
     else if (tag === SessionTag.crashes) session.crashes.push(readCrash(reader));
+    else if (tag === SessionTag.next_digest) session.next_digest = reader.fixed64();
+    else if (tag === SessionTag.diverged) session.diverged = reader.bool();
     else reader.skip(tag);
   }
   reader.end = outer_end;

@@ -26,7 +26,13 @@ async function searchAcrossFailover(t: ExecutionContext): Promise<number[]> {
       poll: async ({ limit = 0 }) => {
         const is_first = limits.push(limit) === 1;
         const items = limit > 0 ? [{ ...queueItem('suspect', 7n), cursor_id: 6n }] : [];
-        const session = { standby: false, lag_ms: 0n, crashes: is_first ? [crash, crash] : [] };
+        const session = {
+          standby: false,
+          lag_ms: 0n,
+          next_digest: 0n,
+          diverged: false,
+          crashes: is_first ? [crash, crash] : [],
+        };
         // The new master goes back to the acknowledged cursor.
         const cursors = { prev_cursor_id: 5n, next_cursor_id: limit > 0 ? 6n : 5n };
         return { ret: 0, response: { items, session, redirect_addr: undefined, ...cursors }, waited: false };

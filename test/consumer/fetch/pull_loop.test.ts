@@ -30,15 +30,18 @@ interface Scenario {
    * cursor.
    */
   readonly skips_to?: bigint;
+  /** If true, the store loses its data after each Get, so every item has cursor 1. */
+  readonly diverged?: boolean;
 }
 
-async function serve(t: ExecutionContext, { wait_ms, items, pause_ms, slow = false, draining, skips_to }: Scenario) {
+async function serve(t: ExecutionContext, scenario: Scenario) {
+  const { wait_ms, items, pause_ms, slow = false, draining, skips_to, diverged = false } = scenario;
   const { global_config_path } = await deploy(t, {
     queue_infos: [fastPollingQueue(1, '0', { sleep_us_on_get_size_too_small: 1_000 * pause_ms })],
   });
   const config = loadGlobalConfig(global_config_path, { onWarning: () => undefined });
   const { topic } = config.requireTopic('test', { file: 'test', key: 'topic' });
-  const seen = { gets: 0, acknowledged: 0n, next: 0n, heartbeats: 0 };
+  const seen = { gets: 0, delivered: 0, acknowledged: 0n, next: 0n, digest: 0n, heartbeats: 0 };
   const running: (() => void)[] = [];
   const drained = gate();
   let now_ms = 0;
@@ -63,11 +66,13 @@ async function serve(t: ExecutionContext, { wait_ms, items, pause_ms, slow = fal
           const cursors = { prev_cursor_id: 0n, next_cursor_id: skips_to ?? 0n };
           return { ret: 0, response: { items: [], ...cursors, redirect_addr: undefined }, waited: true };
         }
-        const item = { ...queueItem('a', 7n), cursor_id: BigInt(seen.gets) };
-        const cursors = { prev_cursor_id: BigInt(seen.gets - 1), next_cursor_id: BigInt(seen.gets) };
-        return { ret: 0, response: { items: [item], ...cursors, redirect_addr: undefined }, waited: true };
+        const item = { ...queueItem('a', 7n), cursor_id: diverged ? 1n : BigInt(seen.gets) };
+        const cursors = { prev_cursor_id: item.cursor_id - 1n, next_cursor_id: item.cursor_id };
+        const session = { standby: false, lag_ms: 0n, crashes: [], diverged, next_digest: 100n + item.cursor_id };
+        return { ret: 0, response: { items: [item], session, ...cursors, redirect_addr: undefined }, waited: true };
       },
-      get: async ({ prev_cursor_id, next_cursor_id }) => {
+      get: async ({ prev_cursor_id, next_cursor_id, next_digest }) => {
+        seen.digest = next_digest ?? 0n;
         seen.heartbeats += 1;
         seen.acknowledged = prev_cursor_id ?? 0n;
         seen.next = next_cursor_id ?? 0n;
@@ -75,6 +80,7 @@ async function serve(t: ExecutionContext, { wait_ms, items, pause_ms, slow = fal
       },
       delivery: {
         deliver: (fetched, _keyless, onDone) => {
+          seen.delivered += fetched.length;
           const finish = (): void => {
             for (const item of fetched) onDone(item, 'handled');
           };
@@ -145,4 +151,18 @@ test.serial('a stopping loop sends its first heartbeat early, so that no standby
   await last;
   await loop.stop(LONG_MS);
   t.true(heartbeats > 0);
+});
+
+test.serial('returns the digest of the latest reply with its cursor', async (t) => {
+  const { loop, last, seen } = await serve(t, { wait_ms: 0, items: 2, pause_ms: 0 });
+  await last;
+  await loop.stop(0);
+  t.deepEqual([seen.next, seen.digest], [2n, 102n]);
+});
+
+test.serial('handles an item that has got the cursor of an unfinished one after a rollback', async (t) => {
+  const { loop, last, seen } = await serve(t, { wait_ms: 0, items: 2, pause_ms: 0, slow: true, diverged: true });
+  await last;
+  await loop.stop(0);
+  t.is(seen.delivered, 2);
 });

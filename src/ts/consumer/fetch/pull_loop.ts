@@ -120,6 +120,8 @@ export class PullLoop implements ServedQueue {
   #acknowledged_cursor_id = WIRE_CURSOR_NONE;
   #finished_cursor_id = WIRE_CURSOR_NONE;
   #next_cursor_id = WIRE_CURSOR_NONE;
+  /** Proves to a new master which items `#next_cursor_id` stands for. */
+  #next_digest = 0n;
   /** Outcomes of the items that the next Get acknowledges. */
   readonly #handled = new HandlingCounts();
   /** Items to ask for. A failed Get halves it, and a successful one raises it by a tenth of `batch_limit`. */
@@ -331,7 +333,7 @@ export class PullLoop implements ServedQueue {
   }
 
   /** Adopts the cursors of a response. If the store has lost acknowledgements, the loop moves back with it. */
-  #adopt({ prev_cursor_id, next_cursor_id }: GetResponse): void {
+  #adopt({ prev_cursor_id, next_cursor_id, session: reported }: GetResponse): void {
     const { session } = this.#options;
     // A standby gets no cursors. It cancels the items that it has not started, because the serving process will get
     // them.
@@ -340,11 +342,14 @@ export class PullLoop implements ServedQueue {
     this.#acknowledged_cursor_id = prev_cursor_id;
     this.#handled.restart(prev_cursor_id);
     this.#next_cursor_id = next_cursor_id;
+    this.#next_digest = reported?.next_digest ?? 0n;
     if (this.#finished_cursor_id === WIRE_CURSOR_NONE || prev_cursor_id === WIRE_CURSOR_NONE) {
       this.#finished_cursor_id = prev_cursor_id;
     }
     if (prev_cursor_id < this.#finished_cursor_id) this.#finished_cursor_id = prev_cursor_id;
-    if (comparable(prev_cursor_id) < this.#evicted_cursor_id) this.#startOver(comparable(prev_cursor_id));
+    // After a rollback, the window would take new items for those in flight that have the same cursors.
+    if (reported?.diverged || comparable(prev_cursor_id) < this.#evicted_cursor_id)
+      this.#startOver(comparable(prev_cursor_id));
   }
 
   /**
@@ -374,6 +379,7 @@ export class PullLoop implements ServedQueue {
       process_id,
       session_state,
       isolated_cursor_id,
+      next_digest: this.#next_digest,
       ...(handled_report === null ? {} : { handled_report }),
       ...(fence_token === 0n ? {} : { fence_token }),
     };

@@ -65,7 +65,13 @@ test("a worker continues from its predecessor's history when a new master knows 
   };
   const items = [5n, 9n].map((cursor_id) => queueItem('a', 1n, { cursor_id }));
   const response = { items, prev_cursor_id: 4n, next_cursor_id: 9n, redirect_addr: undefined };
-  session.endGet({ ret: 0, response: { session: { standby: false, lag_ms: 0n, crashes: [] }, ...response } }, false);
+  session.endGet(
+    {
+      ret: 0,
+      response: { session: { standby: false, lag_ms: 0n, next_digest: 0n, diverged: false, crashes: [] }, ...response },
+    },
+    false,
+  );
   t.is(session.isolation.crashesOf(5n), 3);
   t.deepEqual(saved, [...crashes(2, 1), ...crashes(1)]);
 });

@@ -24,7 +24,7 @@ import type { DeliveryMark } from '../reconciliation/consumer_ledger.js';
 import type { LongPolls } from './long_polls.js';
 import { type ReadResult, readQueue, type Timestamp, toTimestamp } from './read_queue.js';
 import { type ReplyBudget, singleBudget } from './reply_budget.js';
-import { isResumable, readFormerDeliveries } from './resume.js';
+import { digestThrough, isResumable, readFormerDeliveries } from './resume.js';
 import { firstReadable } from './retained_range.js';
 
 const MS_PER_S = 1_000;
@@ -139,6 +139,7 @@ class GetOperation {
   readonly #until_ms: number;
   #waited_ms = 0;
   #skipped_items = 0;
+  #diverged = false;
 
   constructor(request: GetRequest, dependencies: GetDependencies) {
     this.#request = request;
@@ -169,6 +170,13 @@ class GetOperation {
     return { prev: cursorFromWire(prev_cursor_id), next: cursorFromWire(next_cursor_id) };
   }
 
+  /** Cursors from before a rollback may equal the stored ones, if the reply that rewound the consumer was lost. */
+  #namesOtherItems(): boolean {
+    const { next_digest } = this.#request;
+    const digest = next_digest === 0n ? 0n : digestThrough(this.#queue(), this.#asked().next);
+    return digest !== 0n && digest !== next_digest;
+  }
+
   #term(): number {
     return this.#dependencies.log.term?.(this.#group) ?? 0;
   }
@@ -178,7 +186,7 @@ class GetOperation {
     const queue = this.#queue();
     if (random || queue.cursors.wasServedIn(consumer_group_id, this.#term())) return false;
     const { replays } = this.#dependencies.machine.features(this.#group);
-    return isResumable(queue, replays, consumer_group_id, this.#asked());
+    return isResumable(queue, replays, consumer_group_id, this.#asked(), this.#request.next_digest);
   }
 
   /** Records the items through the request's `next` cursor as delivered. It acknowledges none of them. */
@@ -200,7 +208,8 @@ class GetOperation {
   #start(): CursorPair {
     const { random, consumer_group_id } = this.#request;
     const queue = this.#queue();
-    const asked = this.#asked();
+    this.#diverged = this.#namesOtherItems();
+    const asked = this.#diverged ? { prev: CURSOR_NONE, next: CURSOR_NONE } : this.#asked();
     const { prev, next } = random
       ? queue.cursors.reconcileRandom(consumer_group_id, asked)
       : queue.cursors.reconcile(consumer_group_id, asked);
@@ -357,6 +366,10 @@ class GetOperation {
     if (!hasSession(this.#request)) return got;
     const { sessions, wall_ms } = this.#dependencies;
     const lag_ms = last_appended_ms === null ? 0n : BigInt(Math.max(0, wall_ms() - last_appended_ms));
-    return { session: { lag_ms, crashes: sessions.crashesOf(this.#request) }, ...got };
+    const next_digest = digestThrough(this.#queue(), end.next);
+    return {
+      session: { lag_ms, next_digest, diverged: this.#diverged, crashes: sessions.crashesOf(this.#request) },
+      ...got,
+    };
   }
 }

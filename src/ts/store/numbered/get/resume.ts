@@ -2,7 +2,6 @@
  * Lets a consumer continue at a new master. Only acknowledgements are replicated, and with a delay, so the new master
  * takes the position from the consumer group's first Get instead of delivering the items in between again.
  */
-import { CURSOR_NONE } from '../../shared/cursor.js';
 import type { QueueState } from '../../state/state_machine.js';
 import type { CursorPair } from '../queue/cursors.js';
 import type { GroupReplays } from '../replay/state.js';
@@ -19,17 +18,29 @@ export interface FormerDelivery {
   readonly read: ReadResult;
 }
 
+/**
+ * A hash of the queue's items through `cursor`, or 0n if it is unknown. A cursor alone proves nothing: once all replicas
+ * have returned to older data, other items get the same cursors, instances and terms.
+ */
+export function digestThrough({ index, ledger }: QueueState, cursor: number): bigint {
+  if (cursor < index.digestKnownFrom) return 0n;
+  const { a, b } = index.digestAt(cursor, ledger.appended);
+  return (BigInt(a >>> 0) << 32n) | BigInt(b >>> 0);
+}
+
 /** Whether a former master may have returned the cursors `asked`, and they still hold. */
 export function isResumable(
   queue: QueueState,
   replays: GroupReplays,
   consumer_group: number,
   asked: CursorPair,
+  next_digest: bigint,
 ): boolean {
   const { prev, next } = queue.cursors.of(consumer_group);
   if (asked.next <= prev || asked.next === next || asked.prev > asked.next) return false;
-  // Without any acknowledgement, this may be a new cluster, in which the same cursors name other items.
-  if (prev === CURSOR_NONE) return false;
+  if (next_digest === 0n || next_digest !== digestThrough(queue, asked.next)) return false;
+  // The digest must cover every item that the consumer would pass.
+  if (prev < queue.index.digestKnownFrom) return false;
   // The consumer may not have heard of the replay yet.
   if (replays.isUnderWay(queue.queue_id, consumer_group, prev)) return false;
   return firstReadable(queue, prev) === prev && queue.index.after(asked.next - 1)?.cursor === asked.next;
