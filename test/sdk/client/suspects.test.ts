@@ -1,7 +1,9 @@
 // Suspects that share their process, where the conformance suite cannot arrange the server's answers.
+import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
+import { Isolation } from '../../../src/ts/sdk/working/isolation.js';
 import { until } from '../../support/waiting.js';
-import { gate } from './fixture.js';
+import { gate, range } from './fixture.js';
 import { scripted } from './scripted_worker.js';
 
 const SUSPECT = { id: 'suspect', isolate: true, may_share: true };
@@ -29,4 +31,19 @@ test('a suspect waits until the ack of a last attempt is confirmed, and close re
   await worker.close();
   confirmed.open(undefined);
   t.deepEqual(server.actions, ['ack last', 'release suspect']);
+});
+
+test('suspects that take turns keep last attempts away beyond the time limit, but one that hangs does not', async (t) => {
+  const isolation = new Isolation();
+  // The limit is a third of this timeout. Each turn's timer is due before it, even on a busy machine.
+  isolation.workers.add({ load: 0, is_at_risk: false, timeout_ms: 300, stopReceiving: () => undefined });
+  const ends = range(20).map(() => gate());
+  for (const end of [...ends, gate()]) void isolation.runShared(1, new AbortController().signal, () => end.opened);
+  for (const [ended, end] of ends.entries()) {
+    await sleep(20);
+    t.is(isolation.suspects_held, ends.length + 1 - ended);
+    end.open();
+  }
+  await isolation.changes.until(() => !isolation.is_sharing);
+  t.is(isolation.suspects_held, 0);
 });

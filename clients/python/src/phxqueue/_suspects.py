@@ -22,6 +22,8 @@ class SharedSuspects:
         self._workers = workers
         self._changes = changes
         self._suspects: set[Held] = set()
+        # Whether suspects have arrived since the time limit of the sharing last began.
+        self._has_new = False
         # Set during the sharing. It ends once no worker is at risk.
         self._turn: asyncio.Task[None] | None = None
 
@@ -41,21 +43,28 @@ class SharedSuspects:
         `limit_s` limits both waits, because a handler may be waiting for a message that is kept away.
         """
         self._suspects.update(suspects)
+        self._has_new = True
+        self._changes.notify()
         if self._turn is None:
             for worker in self._workers:
                 worker.end_poll()
             self._turn = spawn(self._wait_for_workers(limit_s))
-        spawn(self._watch(suspects, self._turn, limit_s))
+            spawn(self._watch(self._turn, limit_s))
         return self._turn
 
     async def _wait_for_workers(self, limit_s: float) -> None:
         await self._changes.until(lambda: not any(worker.is_at_risk for worker in self._workers), limit_s)
 
-    async def _watch(self, suspects: list[Held], turn: asyncio.Task[None], limit_s: float) -> None:
+    def _has_progress(self) -> bool:
+        return self._has_new or any(held.is_forgotten for held in self._suspects)
+
+    async def _watch(self, turn: asyncio.Task[None], limit_s: float) -> None:
         await turn
-        await self._changes.until(lambda: all(held.is_forgotten for held in suspects), limit_s)
-        await asyncio.sleep(_LINGER_S)
-        self._suspects.difference_update(suspects)
-        if not self._suspects:
-            self._turn = None
+        # The limit begins again with each suspect's end, because those of a batch worker run one after the other.
+        while self._has_progress():
+            self._has_new = False
+            self._suspects = {held for held in self._suspects if not held.is_forgotten}
+            await self._changes.until(self._has_progress, limit_s if self._suspects else _LINGER_S)
+        self._suspects.clear()
+        self._turn = None
         self._changes.notify()

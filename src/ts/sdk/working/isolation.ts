@@ -35,27 +35,28 @@ export class Isolation {
   is_taken = false;
   /** Whether suspects share the process. A worker gives back a message that must run alone while this is set. */
   is_sharing = false;
-  #suspects = 0;
+  /** The calls of `runShared` whose suspects keep last attempts away. */
+  readonly #shared = new Set<{ readonly count: number }>();
+  /** Whether a suspect has arrived or ended since the time limit of the sharing last began. */
+  #has_progress = false;
   #may_start_suspects = false;
 
   /** The field of that name for a receive. It is above 0 for as long as `is_sharing` is set. */
   get suspects_held(): number {
-    return Math.max(this.#suspects, Number(this.is_sharing));
+    let suspects = 0;
+    for (const { count } of this.#shared) suspects += count;
+    return Math.max(suspects, Number(this.is_sharing));
   }
 
   /** Like `runAlone` for `count` suspects, but it waits only until no worker is at risk, and pauses none. */
   async runShared(count: number, closing: AbortSignal, handle: () => Promise<unknown>): Promise<void> {
-    this.#suspects += count;
+    const call = { count };
+    this.#shared.add(call);
+    this.#noteProgress();
     if (!this.is_sharing) void this.#share();
     await this.changes.until(() => closing.aborted || this.#may_start_suspects);
-    let timer: NodeJS.Timeout | undefined;
-    await new Promise<void>((resolve) => {
-      timer = startTimer(resolve, WAIT_PERIODS * this.#pause_ms);
-      void handle().then(() => resolve());
-    });
-    stopTimer(timer);
-    this.#suspects -= count;
-    this.changes.notify();
+    await handle();
+    if (this.#shared.delete(call)) this.#noteProgress();
   }
 
   /**
@@ -90,11 +91,18 @@ export class Isolation {
     await this.within(WAIT_PERIODS * this.#pause_ms, () => ![...this.workers].some((worker) => worker.is_at_risk));
     this.#may_start_suspects = true;
     this.changes.notify();
-    do {
-      await this.changes.until(() => this.#suspects === 0);
-      await this.within(LINGER_MS, () => this.#suspects > 0);
-    } while (this.#suspects > 0);
+    // The limit begins again with each suspect's end, because those of a batch worker run one after the other.
+    while (this.#has_progress) {
+      this.#has_progress = false;
+      await this.within(this.#shared.size > 0 ? WAIT_PERIODS * this.#pause_ms : LINGER_MS, () => this.#has_progress);
+    }
+    this.#shared.clear();
     this.is_sharing = this.#may_start_suspects = false;
+    this.changes.notify();
+  }
+
+  #noteProgress(): void {
+    this.#has_progress = true;
     this.changes.notify();
   }
 
