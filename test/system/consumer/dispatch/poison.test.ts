@@ -111,3 +111,17 @@ test('ends isolation after its time limit, and in all queues once the poison ite
   short?.foundPoison();
   t.false(long?.isSuspect(5n));
 });
+
+test('ends isolation with the last suspect, however much of its time is left', async (t) => {
+  const isolation = new Isolation(
+    async () => true,
+    new HandlerGate(),
+    () => 0,
+  );
+  isolation.begin([...crashes(8), { cursor_id: 20n, isolated: false }]);
+  t.is(await isolation.enter(9n, NEVER), 'isolated');
+  t.false(isolation.tryEnter(10n));
+  await isolation.leaveIsolated();
+  t.false(isolation.isUnresolvedSuspect(10n), 'fetching resumes');
+  t.true([10n, 20n, 21n].every((cursor_id) => isolation.tryEnter(cursor_id)));
+});
