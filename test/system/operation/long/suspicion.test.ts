@@ -1,4 +1,4 @@
-/** Suspicion ends quickly. Messages whose workers have crashed twice run alone, although these are harmless. */
+/** Suspicion ends quickly. Messages whose workers have crashed twice are suspects, although these are harmless. */
 // This file needs an idle machine, because it compares durations.
 import test, { type ExecutionContext } from 'ava';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
@@ -31,8 +31,6 @@ async function assertSuspicionEnds(
   const jobs = await assertHandledOnce(t, workers, [...suspects, ...backlog]);
   const suspected = jobs.filter(({ attempt }) => attempt > 1);
   t.is(suspected.length, suspects.length, 'the crashes count against the messages that were running, and no others');
-  // The first job of each worker starts alone in any case.
-  t.true(suspected.filter(({ running }) => running === 1).length > workers.length, 'suspects have run alone');
 
   const job_ms = median(jobs.map(({ started_ms, ended_ms }) => ended_ms - started_ms));
   const needed_ms = job_ms * (suspects.length + backlog.length / (workers.length * CONCURRENCY));
@@ -74,4 +72,7 @@ test.serial('a Consumer is soon back at full speed after it was killed twice', a
   // Until the new process serves the queue, a waiting Get of the old one could take the backlog.
   await until('the consumer has a job', () => consumer.jobs.length > 0);
   await assertSuspicionEnds(t, [consumer], suspects, await sendAll(t, sender, BACKLOG_PER_WORKER));
+  // Unlike a worker, a Consumer runs its suspects alone. Its first job starts alone in any case.
+  const solitary = consumer.jobs.filter(({ attempt, running }) => attempt > 1 && running === 1);
+  t.true(solitary.length > 1, 'suspects have run alone');
 });
