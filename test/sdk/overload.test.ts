@@ -47,12 +47,12 @@ function setUp(t: ExecutionContext, sender_count = 1) {
     }
     return sends;
   }
-  async function tally(sends: Promise<string>[]) {
+  async function countOutcomes(sends: Promise<string>[]) {
     const counts: Record<string, number> = {};
     for (const outcome of await clock.finish(Promise.all(sends))) counts[outcome] = (counts[outcome] ?? 0) + 1;
     return counts;
   }
-  return { clock, disk, send, offer, tally };
+  return { clock, disk, send, offer, countOutcomes };
 }
 
 for (const [factor, senders, key] of [
@@ -63,12 +63,12 @@ for (const [factor, senders, key] of [
   test.serial(
     `only the excess of ${factor} times the capacity is refused (senders: ${senders}, ${key ?? 'no key'})`,
     async (t) => {
-      const { offer, tally } = setUp(t, senders);
+      const { offer, countOutcomes } = setUp(t, senders);
       await offer(factor, 40_000, key);
       const peak = await offer(factor, 40_000, key);
       await offer(0.5, 3_000, key);
-      t.deepEqual(await tally(await offer(0.5, 5_000, key)), { confirmed: 100 });
-      const { confirmed = 0, overloaded = 0, unknown = 0, timeout = 0 } = await tally(peak);
+      t.deepEqual(await countOutcomes(await offer(0.5, 5_000, key)), { confirmed: 100 });
+      const { confirmed = 0, overloaded = 0, unknown = 0, timeout = 0 } = await countOutcomes(peak);
       t.true(confirmed > 0.9 * 1_600, `${confirmed}`);
       t.is(unknown, 0);
       t.true(timeout < overloaded / 20, `${timeout} late failures`);
@@ -77,48 +77,48 @@ for (const [factor, senders, key] of [
 }
 
 test.serial('a burst that needs almost all of its time is stored whole', async (t) => {
-  const { send, tally } = setUp(t);
-  t.deepEqual(await tally(Array.from({ length: 1_190 }, () => send())), { confirmed: 1_190 });
+  const { send, countOutcomes } = setUp(t);
+  t.deepEqual(await countOutcomes(Array.from({ length: 1_190 }, () => send())), { confirmed: 1_190 });
 });
 
 test.serial('an outage during a backlog does not count as a low rate', async (t) => {
-  const { disk, offer, tally } = setUp(t);
+  const { disk, offer, countOutcomes } = setUp(t);
   const before = await offer(2, 6_000);
   disk.free_ms += 12_000;
-  t.deepEqual(await tally([...before, ...(await offer(0.8, 30_000))]), { confirmed: 1_440 });
+  t.deepEqual(await countOutcomes([...before, ...(await offer(0.8, 30_000))]), { confirmed: 1_440 });
 });
 
 test.serial('the rate of a light load does not limit a later burst', async (t) => {
-  const { offer, tally } = setUp(t);
+  const { offer, countOutcomes } = setUp(t);
   await offer(0.1, 20_000, 'key');
-  t.deepEqual(await tally(await offer(10, 2_500, 'key')), { confirmed: 1_000 });
+  t.deepEqual(await countOutcomes(await offer(10, 2_500, 'key')), { confirmed: 1_000 });
 });
 
 test.serial('the rate of large messages does not limit the number of small ones', async (t) => {
-  const { send, offer, tally } = setUp(t);
+  const { send, offer, countOutcomes } = setUp(t);
   await offer(2, 10_000);
-  t.deepEqual(await tally(Array.from({ length: 5_000 }, () => send(100))), { confirmed: 5_000 });
+  t.deepEqual(await countOutcomes(Array.from({ length: 5_000 }, () => send(100))), { confirmed: 5_000 });
 });
 
 test.serial('when the rate falls, the sends that no longer fit fail with a known outcome', async (t) => {
-  const { disk, offer, tally } = setUp(t);
+  const { disk, offer, countOutcomes } = setUp(t);
   const sends = await offer(3, 20_000);
   for (let step = 0; step < 120; step += 1) {
     disk.free_ms += STEP_MS / 3;
     sends.push(...(await offer(3, STEP_MS)));
   }
-  const { timeout = 0, unknown = 0 } = await tally(sends);
+  const { timeout = 0, unknown = 0 } = await countOutcomes(sends);
   t.true(timeout > 0);
   t.is(unknown, 0);
 });
 
 test.serial('confirmations resume if an overload follows an outage that has outlasted the time limit', async (t) => {
-  const { disk, offer, tally } = setUp(t);
+  const { disk, offer, countOutcomes } = setUp(t);
   disk.free_ms = 32_000;
   await offer(2, 60_000);
   const later = await offer(2, 20_000);
   await offer(2, 30_000);
-  const { confirmed = 0, unknown = 0 } = await tally(later);
+  const { confirmed = 0, unknown = 0 } = await countOutcomes(later);
   t.true(confirmed > 500, `${confirmed}`);
   t.is(unknown, 0);
 });

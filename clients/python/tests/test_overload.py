@@ -50,7 +50,7 @@ class Node:
             self.advance(self.arrivals[-1])
             await self.sender.run()
 
-    def tally(self, began=0, ended=1_000):
+    def outcomes(self, began=0, ended=1_000):
         errors = [send.error for time, send in self.calls if began <= time < ended]
         return Counter("confirmed" if not each else "unknown" if each.outcome_unknown else each.code for each in errors)
 
@@ -75,21 +75,21 @@ def offer(monkeypatch):
 @pytest.mark.parametrize("factor", [2, 5])
 def test_a_lasting_overload_is_refused_at_once_and_costs_only_the_excess(offer, factor):
     node = offer(load(factor, 0, 60) + load(0.5, 60, 70))
-    peak = node.tally(40, 60)
+    peak = node.outcomes(40, 60)
     assert peak.keys() == {"confirmed", "overloaded"}
     assert peak["confirmed"] > 0.9 * 20 / WRITE_S
-    assert node.tally(63).keys() == {"confirmed"}
+    assert node.outcomes(63).keys() == {"confirmed"}
 
 
 def test_a_burst_that_needs_almost_all_of_its_time_is_stored_whole_after_a_light_load(offer):
-    assert offer(load(0.1, 0, 20) + [20] * 740).tally() == {"confirmed": 790}
+    assert offer(load(0.1, 0, 20) + [20] * 740).outcomes() == {"confirmed": 790}
 
 
 def test_an_outage_during_a_backlog_does_not_count_as_a_low_rate(offer):
-    assert offer(load(2, 0, 8) + load(0.8, 8, 40), outage=(8, 20)).tally() == {"confirmed": 1_040}
+    assert offer(load(2, 0, 8) + load(0.8, 8, 40), outage=(8, 20)).outcomes() == {"confirmed": 1_040}
 
 
 def test_sends_that_no_longer_fit_fail_with_a_known_outcome(offer):
-    outcomes = offer([at / 1_000 for at in range(1_000)] + load(2, 1, 40)).tally()
+    outcomes = offer([at / 1_000 for at in range(1_000)] + load(2, 1, 40)).outcomes()
     assert outcomes["timeout"] > 0
     assert outcomes["unknown"] == 0

@@ -42,13 +42,13 @@ function setUp() {
     }
     return sends;
   }
-  async function tally(sends: ReturnType<typeof send>[]) {
+  async function countOutcomes(sends: ReturnType<typeof send>[]) {
     const ended = await clock.finish(Promise.all(sends));
     const count = (wanted: string) => ended.filter(({ outcome }) => outcome === wanted).length;
     const longest_ms = Math.max(...ended.map(({ took_ms }) => took_ms));
     return { confirmed: count('confirmed'), refused: count('refused'), unknown: count('unknown'), longest_ms };
   }
-  return { clock, disk, send, offer, tally };
+  return { clock, disk, send, offer, countOutcomes };
 }
 
 for (const [callers, options] of [
@@ -57,13 +57,13 @@ for (const [callers, options] of [
   ['state their time limit', { patience_ms: 5_000, states_time: true }],
 ] as const) {
   test(`a lasting overload is refused early, and costs only the excess, if callers ${callers}`, async (t) => {
-    const { offer, tally } = setUp();
+    const { offer, countOutcomes } = setUp();
     await offer(5, 5_000, options);
     await offer(2, 42_000, options);
     const peak = await offer(5, 10_000, options);
     await offer(0.5, 2_000, options);
-    t.like(await tally(await offer(0.5, 2_000, options)), { refused: 0, unknown: 0 });
-    const { confirmed, unknown, longest_ms } = await tally(peak);
+    t.like(await countOutcomes(await offer(0.5, 2_000, options)), { refused: 0, unknown: 0 });
+    const { confirmed, unknown, longest_ms } = await countOutcomes(peak);
     t.true(confirmed >= 490, `${confirmed}`);
     t.is(unknown, 0);
     t.true(longest_ms < 2_000, `${longest_ms}`);
@@ -71,27 +71,27 @@ for (const [callers, options] of [
 }
 
 test('the first refusals of an overload come at once, and a lighter load is accepted right after a short peak', async (t) => {
-  const { clock, offer, tally } = setUp();
+  const { clock, offer, countOutcomes } = setUp();
   const peak = await offer(5, 5_000);
   await offer(0.5, 1_000);
-  t.like(await tally(await offer(0.5, 4_000)), { refused: 0 });
+  t.like(await countOutcomes(await offer(0.5, 4_000)), { refused: 0 });
   const refused = (await clock.finish(Promise.all(peak))).filter(({ outcome }) => outcome === 'refused');
   t.deepEqual(new Set(refused.map(({ took_ms }) => took_ms)), new Set([0]));
 });
 
 test('a burst that takes nine seconds is stored whole, and another queue does not wait behind it', async (t) => {
-  const { clock, send, tally } = setUp();
+  const { clock, send, countOutcomes } = setUp();
   const burst = Array.from({ length: 450 }, () => send());
   await clock.advance(2_000);
-  t.true((await tally([send({ queue: 'other' })])).longest_ms < 600);
-  t.like(await tally(burst), { confirmed: 450 });
+  t.true((await countOutcomes([send({ queue: 'other' })])).longest_ms < 600);
+  t.like(await countOutcomes(burst), { confirmed: 450 });
   t.is(clock.timer_count, 0);
 });
 
 test('one impatient caller does not cut short the wait of a burst', async (t) => {
-  const { send, tally } = setUp();
+  const { send, countOutcomes } = setUp();
   const burst = Array.from({ length: 400 }, (_, at) => send(at === 200 ? { patience_ms: 3_000 } : {}));
-  t.like(await tally(burst), { confirmed: 399 });
+  t.like(await countOutcomes(burst), { confirmed: 399 });
 });
 
 test("a store's quick refusal lets one more send start, and not all", async (t) => {
@@ -106,22 +106,22 @@ test("a store's quick refusal lets one more send start, and not all", async (t) 
 });
 
 test('the sends that arrive during an outage of fifteen seconds are all stored', async (t) => {
-  const { disk, offer, tally } = setUp();
+  const { disk, offer, countOutcomes } = setUp();
   disk.free_ms = 15_000;
-  t.like(await tally(await offer(0.5, 30_000)), { confirmed: 750 });
+  t.like(await countOutcomes(await offer(0.5, 30_000)), { confirmed: 750 });
 });
 
 test('a send that cannot start is refused while its caller still waits', async (t) => {
-  const { disk, send, offer, tally } = setUp();
+  const { disk, send, offer, countOutcomes } = setUp();
   disk.free_ms = 20_000;
   await offer(1, 1_000);
-  const { refused, longest_ms } = await tally([send({ patience_ms: 2_000, states_time: true })]);
+  const { refused, longest_ms } = await countOutcomes([send({ patience_ms: 2_000, states_time: true })]);
   t.is(refused, 1);
   t.true(longest_ms < 2_000);
 });
 
 test('a send whose caller has left while it waited is not stored', async (t) => {
-  const { send, tally } = setUp();
+  const { send, countOutcomes } = setUp();
   const burst = Array.from({ length: 45 }, () => send());
-  t.like(await tally([...burst, send({ patience_ms: 50 })]), { confirmed: 45, refused: 1 });
+  t.like(await countOutcomes([...burst, send({ patience_ms: 50 })]), { confirmed: 45, refused: 1 });
 });

@@ -48,31 +48,31 @@ function setUp(t: ExecutionContext) {
     }
     return entries;
   }
-  async function tally(entries: Entry[]) {
+  async function countOutcomes(entries: Entry[]) {
     await clock.until('the disk is idle', () => clock.timer_count === 0);
     const counts: Record<string, number> = {};
     for (const { outcome } of entries) counts[outcome] = (counts[outcome] ?? 0) + 1;
     return counts;
   }
-  return { offer, tally };
+  return { offer, countOutcomes };
 }
 
 test.serial('a lasting overload is refused at once, and costs only the excess', async (t) => {
-  const { offer, tally } = setUp(t);
+  const { offer, countOutcomes } = setUp(t);
   await offer(3, 10_000);
-  const { confirmed = 0, ...failures } = await tally(await offer(3, 10_000));
+  const { confirmed = 0, ...failures } = await countOutcomes(await offer(3, 10_000));
   t.true(confirmed > 900, `${confirmed}`);
   t.deepEqual(Object.keys(failures), ['PROPOSE_FAST_REJECT']);
 });
 
 test.serial('a burst that needs almost all of its time is stored whole', async (t) => {
-  const { offer, tally } = setUp(t);
-  t.deepEqual(await tally(await offer(98, 100)), { confirmed: 980 });
+  const { offer, countOutcomes } = setUp(t);
+  t.deepEqual(await countOutcomes(await offer(98, 100)), { confirmed: 980 });
 });
 
-test.serial('the items of a burst that no longer fit give way to later ones, with a known outcome', async (t) => {
-  const { offer, tally } = setUp(t);
+test.serial('the items of a burst that no longer fit make room for later ones, with a known outcome', async (t) => {
+  const { offer, countOutcomes } = setUp(t);
   const burst = await offer(150, 100);
   await offer(1, 12_000);
-  t.deepEqual(Object.keys(await tally(burst)), ['confirmed', 'RPC_TIMEOUT']);
+  t.deepEqual(Object.keys(await countOutcomes(burst)), ['confirmed', 'RPC_TIMEOUT']);
 });

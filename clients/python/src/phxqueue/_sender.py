@@ -143,7 +143,7 @@ class Sender:
         sends: list[_Send] = []
         size, size_max = 0, min(self._request_bytes_max, self._flow.request_bytes_max)
         too_late = now()
-        # A send that is almost out of time gives way to later ones. Without those, it may as well try.
+        # A send that is almost out of time makes room for later ones. Without those, it may as well try.
         if self._backlog and self._backlog[-1].call.until > too_late + self._flow.needed_s:
             too_late += self._flow.needed_s
         while self._backlog and len(sends) < BATCH_MESSAGES_MAX:

@@ -343,7 +343,7 @@ export class Accumulator {
   }
 }
 
-/** Items that are almost out of time give way to later ones. Without those, they may as well try. */
+/** Items that are almost out of time make room for later ones. Without those, they may as well try. */
 function dropNearlyExpired({ waiting, flow: { needed_ms } }: SendQueue): void {
   if (needed_ms === 0) return;
   const now_ms = performance.now();
