@@ -108,7 +108,7 @@ export abstract class Exchange implements WaitingCaller {
     const { age_ms, sent_ms } = this.times;
     if (!age_ms || !sent_ms) return ASSUMED_AGE_MS;
     const since_sent_ms = this.now_ms - sent_ms + CLOCK_MARGIN_MS;
-    // A clock that is further ahead does not tell how long the request was on its way.
+    // A clock that is further ahead does not tell how long the request was in transit.
     if (since_sent_ms < performance.now() - this.arrived_ms) return ASSUMED_AGE_MS;
     return Math.ceil(Math.min(age_ms + since_sent_ms, ASSUMED_AGE_MS));
   }

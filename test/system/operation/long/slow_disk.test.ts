@@ -1,4 +1,4 @@
-/** One slow disk slows nobody for long. */
+/** One slow disk slows no client for long. */
 // This file needs an idle machine, because it compares latencies.
 import type { ExecutionContext } from 'ava';
 import { type Deployment, deployFiles, deployServe, testWith } from '../deployment.js';

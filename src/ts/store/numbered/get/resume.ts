@@ -42,7 +42,7 @@ export function isResumable(
   // The digest must cover every item that the consumer would pass.
   if (prev < queue.index.digestKnownFrom) return false;
   // The consumer may not have heard of the replay yet.
-  if (replays.isUnderWay(queue.queue_id, consumer_group, prev)) return false;
+  if (replays.isInProgress(queue.queue_id, consumer_group, prev)) return false;
   return firstReadable(queue, prev) === prev && queue.index.after(asked.next - 1)?.cursor === asked.next;
 }
 

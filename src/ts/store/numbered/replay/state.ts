@@ -42,7 +42,7 @@ export class GroupReplays {
   }
 
   /** Whether the latest replay has items left for a consumer group that is at `cursor`. */
-  isUnderWay(queue_id: number, consumer_group: number, cursor: number): boolean {
+  isInProgress(queue_id: number, consumer_group: number, cursor: number): boolean {
     return cursor < (this.#records.get(keyOf(queue_id, consumer_group))?.through ?? CURSOR_NONE);
   }
 
@@ -57,7 +57,7 @@ export class GroupReplays {
    * only if a replay was still in progress at `cursor`.
    */
   countSkipped(queue_id: number, consumer_group: number, cursor: number, items: number): void {
-    if (!this.isUnderWay(queue_id, consumer_group, cursor)) return;
+    if (!this.isInProgress(queue_id, consumer_group, cursor)) return;
     this.#skipped.set(keyOf(queue_id, consumer_group), this.skippedItems(queue_id, consumer_group) + items);
   }
 
