@@ -67,7 +67,7 @@ export class DrainRate {
   }
 
   /** Decides whether `count` sends may join a backlog of this size. Without an estimate, they may. */
-  admit(count: number, messages: number, bytes: number, timeout_ms = this.#timeout_ms): boolean {
+  admit(count: number, messages: number, bytes: number, timeout_ms: number): boolean {
     const total = this.#total;
     if (total === undefined) return true;
     // It is unknown whether the number or the size limits the rate, so the more hopeful estimate counts.

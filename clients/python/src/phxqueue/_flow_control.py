@@ -120,4 +120,5 @@ class FlowControl:
             return True
         # It is unknown whether the number or the size limits the rate, so the more hopeful estimate counts.
         drain_s = total.duration_s * min(self._messages / total.messages, self._size / total.size)
-        return drain_s <= _DRAIN_SHARE * self._timeout_s
+        # The backlog's time includes one request, which is half of the time that a send must have left at its turn.
+        return drain_s <= _DRAIN_SHARE * (self._timeout_s - self.needed_s / 2)

@@ -78,7 +78,9 @@ export class SendAdmission {
   }
 
   #hasRoom(window: CongestionWindow): boolean {
-    return window.room(Math.max(EXTRA_BYTES.min, EXTRA_BYTES.shared / this.#windows.size)) > 0;
+    // On a very slow disk, the extra bytes of several gateways would outlast an attempt, and be written again.
+    const slowness = Math.max(1, window.latency_ms / (2 * TARGET_MS));
+    return window.room(Math.max(EXTRA_BYTES.min, EXTRA_BYTES.shared / this.#windows.size / slowness)) > 0;
   }
 }
 
