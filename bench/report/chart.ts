@@ -52,7 +52,7 @@ export function loadChartOf(points: readonly LoadPoint[], capacity_per_s: number
   const yOf = (share: number): number => Math.round(bottom - ((bottom - TOP) * share) / y_max);
   const line = (style: string, ...corners: (readonly [number, number])[]): string =>
     `<polyline points="${corners.map(([x, y]) => `${xOf(x)},${yOf(y)}`).join(' ')}" fill="none" ${style}/>`;
-  const title = `Confirmed load, as a multiple of the capacity of ${whole(capacity_per_s)} messages a second. The dashed line is the ideal.`;
+  const title = `Confirmed load, relative to the capacity (${whole(capacity_per_s)}/s). The dashed line is the ideal.`;
   const parts = [
     text(left, 18, title, 'start'),
     text(right, bottom + 34, 'Offered load, as a multiple of the capacity', 'end'),

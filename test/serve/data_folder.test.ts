@@ -7,7 +7,6 @@ import test, { type ExecutionContext } from 'ava';
 import { Registry } from 'prom-client';
 import { freePorts } from '../../harness/free_ports.js';
 import { decodeChecked, encodeChecked } from '../../src/ts/common/checked_json.js';
-import { FEATURE_LEVEL_MAX } from '../../src/ts/common/feature_levels.js';
 import { lineLogger } from '../../src/ts/common/logger.js';
 import { mapOfList, mergeMaps } from '../../src/ts/protocol/cluster_map.js';
 import { listOfAddresses } from '../../src/ts/protocol/member_list.js';
@@ -78,7 +77,7 @@ test.serial('an added store starts at the level in its record, and a node with l
   const rpc = new RpcClient();
   t.teardown(() => rpc.close());
   const request = { map: { ...record.map, store_list: raised } };
-  const hasLevel = async () => (await askMember(rpc, self, request, TEST_TIMEOUT_MS))?.level === FEATURE_LEVEL_MAX;
+  const hasLevel = async () => (await askMember(rpc, self, request, TEST_TIMEOUT_MS))?.level === 5;
   await until('the store follows the level of store 1', hasLevel, 200);
 });
 

@@ -2,6 +2,7 @@
 import test from 'ava';
 import { sleep } from '../../../src/ts/common/environment.js';
 import { SendAdmission } from '../../../src/ts/gateway/api/send_admission.js';
+import { like } from '../../support/like.js';
 import { VirtualClock } from '../../support/virtual_clock.js';
 
 /** The disk writes one send in this time, and so 50 in a second. */
@@ -62,7 +63,7 @@ for (const [callers, options] of [
     await offer(2, 42_000, options);
     const peak = await offer(5, 10_000, options);
     await offer(0.5, 2_000, options);
-    t.like(await countOutcomes(await offer(0.5, 2_000, options)), { refused: 0, unknown: 0 });
+    like(t, await countOutcomes(await offer(0.5, 2_000, options)), { refused: 0, unknown: 0 });
     const { confirmed, unknown, longest_ms } = await countOutcomes(peak);
     t.true(confirmed >= 490, `${confirmed}`);
     t.is(unknown, 0);
@@ -74,7 +75,7 @@ test('the first refusals of an overload come at once, and a lighter load is acce
   const { clock, offer, countOutcomes } = setUp();
   const peak = await offer(5, 5_000);
   await offer(0.5, 1_000);
-  t.like(await countOutcomes(await offer(0.5, 4_000)), { refused: 0 });
+  like(t, await countOutcomes(await offer(0.5, 4_000)), { refused: 0 });
   const refused = (await clock.finish(Promise.all(peak))).filter(({ outcome }) => outcome === 'refused');
   t.deepEqual(new Set(refused.map(({ took_ms }) => took_ms)), new Set([0]));
 });
@@ -84,14 +85,14 @@ test('a burst that takes nine seconds is stored whole, and another queue does no
   const burst = Array.from({ length: 450 }, () => send());
   await clock.advance(2_000);
   t.true((await countOutcomes([send({ queue: 'other' })])).longest_ms < 600);
-  t.like(await countOutcomes(burst), { confirmed: 450 });
+  like(t, await countOutcomes(burst), { confirmed: 450 });
   t.is(clock.timer_count, 0);
 });
 
 test('one impatient caller does not cut short the wait of a burst', async (t) => {
   const { send, countOutcomes } = setUp();
   const burst = Array.from({ length: 400 }, (_, at) => send(at === 200 ? { patience_ms: 3_000 } : {}));
-  t.like(await countOutcomes(burst), { confirmed: 399 });
+  like(t, await countOutcomes(burst), { confirmed: 399 });
 });
 
 test("a store's quick refusal lets one more send start, and not all", async (t) => {
@@ -108,7 +109,7 @@ test("a store's quick refusal lets one more send start, and not all", async (t) 
 test('the sends that arrive during an outage of fifteen seconds are all stored', async (t) => {
   const { disk, offer, countOutcomes } = setUp();
   disk.free_ms = 15_000;
-  t.like(await countOutcomes(await offer(0.5, 30_000)), { confirmed: 750 });
+  like(t, await countOutcomes(await offer(0.5, 30_000)), { confirmed: 750 });
 });
 
 test('a send that cannot start is refused while its caller still waits', async (t) => {
@@ -123,5 +124,5 @@ test('a send that cannot start is refused while its caller still waits', async (
 test('a send whose caller has left while it waited is not stored', async (t) => {
   const { send, countOutcomes } = setUp();
   const burst = Array.from({ length: 45 }, () => send());
-  t.like(await countOutcomes([...burst, send({ patience_ms: 50 })]), { confirmed: 45, refused: 1 });
+  like(t, await countOutcomes([...burst, send({ patience_ms: 50 })]), { confirmed: 45, refused: 1 });
 });

@@ -6,6 +6,7 @@ import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { connect } from '../../../src/ts/sdk/client.js';
 import { Transport } from '../../../src/ts/sdk/transport/transport.js';
 import type { OwnStore } from '../../../src/ts/store_client/queues/direct_calls.js';
+import { like } from '../../support/like.js';
 import { FaultProxy } from '../../support/proxy.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { addGateway, HOUR_MS, shareGateway } from '../fixture.js';
@@ -55,7 +56,7 @@ for (const transport of ['http', 'stream'] as const) {
     t.teardown(() => servers.close());
     const call = { kind: FrameKind.SEND, queue: name };
     const { results } = await servers.call<{ results: object[] }>(call, { body: { messages: [{ body: 'a' }] } });
-    t.like(results[0], { error: { code: 'overloaded', outcome_unknown: false } });
+    like(t, results[0], { error: { code: 'overloaded', outcome_unknown: false } });
   });
 }
 

@@ -3,25 +3,37 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+from collections.abc import Collection
+from typing import Protocol
 
 from ._io import Changes, spawn
-
-if TYPE_CHECKING:
-    from ._job import Held
-    from ._session import SessionWorker
 
 # Sharing outlasts its suspects by this time. Otherwise quick handlers would get one suspect in each reply.
 _LINGER_S = 0.25
 
 
+class _Suspect(Protocol):
+    @property
+    def is_forgotten(self) -> bool:
+        """Whether its worker no longer holds it."""
+
+
+class _Worker(Protocol):
+    @property
+    def is_at_risk(self) -> bool:
+        """Whether it has a message on its last attempt, or a receive that may bring one."""
+
+    def end_poll(self) -> None:
+        """Ends its receive in progress."""
+
+
 class SharedSuspects:
     """Keeps a client's suspects apart from messages on their last attempts, which a crash would make dead letters."""
 
-    def __init__(self, workers: set[SessionWorker], changes: Changes) -> None:
+    def __init__(self, workers: Collection[_Worker], changes: Changes) -> None:
         self._workers = workers
         self._changes = changes
-        self._suspects: set[Held] = set()
+        self._suspects: set[_Suspect] = set()
         # Whether suspects have arrived since the time limit of the sharing last began.
         self._has_new = False
         # Set during the sharing. It ends once no worker is at risk.
@@ -37,7 +49,7 @@ class SharedSuspects:
         """The value of `suspects_held`. It is above 0 throughout the sharing."""
         return max(1, sum(not held.is_forgotten for held in self._suspects)) if self.is_sharing else 0
 
-    def add(self, suspects: list[Held], limit_s: float) -> asyncio.Task[None]:
+    def add(self, suspects: Collection[_Suspect], limit_s: float) -> asyncio.Task[None]:
         """Counts suspects until they are settled, and returns the task after which they may start.
 
         `limit_s` limits both waits, because a handler may be waiting for a message that is kept away.
