@@ -120,5 +120,5 @@ class FlowControl:
             return True
         # It is unknown whether the number or the size limits the rate, so the more hopeful estimate counts.
         drain_s = total.duration_s * min(self._messages / total.messages, self._size / total.size)
-        # The backlog's time includes one request, which is half of the time that a send must have left at its turn.
+        # A send must have time for two requests at its turn, and the estimate already includes one.
         return drain_s <= _DRAIN_SHARE * (self._timeout_s - self.needed_s / 2)

@@ -61,17 +61,17 @@ export async function beginChange(reply: FastifyReply, clock: () => number): Pro
 }
 
 /** Implements `Exchange.checkQueue`. Earlier releases ignore the header of a send or receive, so it may be malformed. */
-export function checkStampedQueue(reply: FastifyReply, queue: QueueEntry, now_ms: number): void {
-  const [, , sent, , age] = STAMP.exec(String(reply.request.headers['phxqueue-change'])) ?? [];
-  if (sent === undefined) return;
-  checkSameQueue(queue, Number(age), now_ms);
+export function checkStampedQueue(reply: FastifyReply, times: AttemptTimes, queue: QueueEntry, now_ms: number): void {
+  const { sent_ms, age_ms = 0 } = times;
+  if (sent_ms === undefined) return;
+  checkSameQueue(queue, age_ms, now_ms);
   // This is a late copy, or its sender's clock is behind. A sender that still waits corrects its clock and tries again.
-  if (!isCreatedAfter(queue, Number(sent) - Number(age), now_ms)) return;
+  if (!isCreatedAfter(queue, sent_ms - age_ms, now_ms)) return;
   reply.header('phxqueue-time', now_ms);
   throw new LateAttemptError(now_ms);
 }
 
-/** Reads the times of a send from its header, which may be missing or malformed. */
+/** Reads the times of a send or receive from its header, which may be missing or malformed. */
 export function stampedTimes({ headers }: Pick<FastifyRequest, 'headers'>): AttemptTimes {
   const [, , sent, timeout, age] = STAMP.exec(String(headers['phxqueue-change'])) ?? [];
   if (sent === undefined) return {};

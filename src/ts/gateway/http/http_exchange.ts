@@ -75,7 +75,7 @@ export class HttpExchange extends Exchange {
   }
 
   checkQueue(queue: QueueEntry): void {
-    checkStampedQueue(this.reply, queue, this.now_ms);
+    checkStampedQueue(this.reply, this.times, queue, this.now_ms);
   }
 
   protected override get times(): AttemptTimes {

@@ -41,7 +41,7 @@ export class FlowControl {
   /** Decides whether `count` items may wait behind the others. */
   admit(count: number, { timeout_ms }: CallDeadline): boolean {
     const { items, bytes } = this.#waiting;
-    // The backlog's time includes one request, which is half of the time that a send must have left at its turn.
+    // A send must have time for two requests at its turn, and the estimate already includes one.
     const drain_ms_max = timeout_ms - this.needed_ms / 2;
     return this.#rate.admit(count, items + this.#items_in_flight, bytes + this.#window.bytes, drain_ms_max);
   }

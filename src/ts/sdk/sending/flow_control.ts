@@ -50,7 +50,7 @@ export class FlowControl {
       const problem = `unfinished sends fill the client's buffer of ${BUFFER_BYTES_MAX} bytes: await some of them first`;
       throw new PhxQueueError('buffer_full', problem, { retryable: true });
     }
-    // The backlog's time includes one request, which is half of the time that a send must have left at its turn.
+    // A send must have time for two requests at its turn, and the estimate already includes one.
     if (this.#rate.admit(count, this.#messages, buffered_bytes, this.#timeout_ms - this.needed_ms / 2)) return;
     const problem = `the cluster cannot store the ${this.#messages} earlier sends and this one within ${this.#timeout_ms} ms`;
     throw new PhxQueueError('overloaded', `${problem}: send more slowly, or try again later`, { retryable: true });
