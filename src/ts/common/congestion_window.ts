@@ -6,10 +6,12 @@ export interface Flight {
   readonly confirmed_before: number;
 }
 
-/** The `target_ms` of a client whose sends have this time limit. It stays well below the time limit of one attempt. */
-export function clientTargetMs(timeout_ms: number): number {
-  return Math.min(500, timeout_ms / 10);
-}
+/** A request that took longer has met an outage, which says nothing about the next one. */
+const LATENCY_MS_MAX = 3_000;
+/** Above this latency, a master is close to refusing sends. */
+const SLOW_MS = 500;
+/** `latency_ms` falls by at most this share of the time that passes. */
+const LATENCY_DECAY = 0.25;
 
 /**
  * Bounds the bytes in flight to what the receiver confirms within `target_ms`. More would only wait there, where
@@ -18,11 +20,12 @@ export function clientTargetMs(timeout_ms: number): number {
 export class CongestionWindow {
   /** The bytes of the unfinished requests. */
   bytes = 0;
-  /** How long the latest successful request took. */
+  /** How long the slowest of the recent requests took. A master that sheds load answers a few lucky ones quickly. */
   latency_ms = 0;
   readonly #target_ms: number;
   #bytes_max: number;
   #confirmed_bytes = 0;
+  #ended_ms = 0;
 
   constructor(target_ms: number, first_bytes_max: number) {
     this.#target_ms = target_ms;
@@ -30,11 +33,13 @@ export class CongestionWindow {
   }
 
   /**
-   * The bytes that may start now. It is positive while nothing is in flight. `extra_bytes` are allowed beyond the
-   * measured rate, so that the window can grow, and competing senders reach equal shares.
+   * The bytes that may be in flight, which are more than 0. Up to `extra_bytes` are allowed beyond the measured rate, so
+   * that the window can grow, and competing senders reach equal shares.
    */
-  room(extra_bytes: number): number {
-    return this.#bytes_max + extra_bytes - this.bytes;
+  size(extra_bytes: number): number {
+    // On a very slow disk, the extra bytes of several senders would outlast an attempt, and be written again.
+    const slowness = Math.max(1, this.latency_ms / SLOW_MS);
+    return this.#bytes_max + extra_bytes / slowness ** 2;
   }
 
   /** Counts a request, whether or not there is room. Pass the result to `end`. */
@@ -48,7 +53,9 @@ export class CongestionWindow {
     this.bytes -= bytes;
     this.#confirmed_bytes += confirmed_bytes;
     const elapsed_ms = now_ms - began_ms;
-    if (confirmed_bytes > 0) this.latency_ms = elapsed_ms;
+    const earlier_ms = this.latency_ms - LATENCY_DECAY * (now_ms - this.#ended_ms);
+    this.latency_ms = Math.min(Math.max(elapsed_ms, earlier_ms), LATENCY_MS_MAX);
+    this.#ended_ms = now_ms;
     const bytes_per_ms = (this.#confirmed_bytes - confirmed_before) / Math.max(1, elapsed_ms);
     const bytes_max = bytes_per_ms * this.#target_ms;
     // After a quick reply, a low rate means that the sender had little to send.

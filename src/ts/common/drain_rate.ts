@@ -6,7 +6,7 @@ const SAMPLE_SHARE = 1 / 30;
 const DRAIN_SHARE = 0.9;
 /** New sends may always replace this share of the confirmed ones, so that a falling estimate never refuses all of them. */
 const REFILL_SHARE = 0.75;
-/** A request that took longer has met an outage, which says nothing about the next one. */
+/** The time limit of a gateway's first attempt. */
 const NEEDED_MS_MAX = 3_000;
 
 interface Sample {
@@ -71,7 +71,9 @@ export class DrainRate {
     const total = this.#total;
     if (total === undefined) return true;
     // It is unknown whether the number or the size limits the rate, so the more hopeful estimate counts.
-    const drain_ms = total.duration_ms * Math.min(messages / total.messages, bytes / total.bytes);
+    // Each message counts one more byte, because bodies may be empty.
+    const drain_ms =
+      total.duration_ms * Math.min(messages / total.messages, (bytes + messages) / (total.bytes + total.messages));
     if (drain_ms > DRAIN_SHARE * timeout_ms && count > this.#credit) return false;
     this.#credit = Math.max(0, this.#credit - count);
     return true;

@@ -69,6 +69,8 @@ export abstract class Exchange implements WaitingCaller {
   #admitted: AdmittedSend | undefined;
   /** The number of things that keep the exchange in flight: the handler, the response and a running `undo`. */
   #holds = 2;
+  /** When the body of a send was complete. */
+  #uploaded_ms = this.arrived_ms;
   #is_closed = false;
   #has_failed = false;
   #is_cancelled = false;
@@ -98,9 +100,10 @@ export abstract class Exchange implements WaitingCaller {
     return this.#is_closed || this.#is_cancelled || this.left_ms <= 0;
   }
 
-  /** The time limit counts from the arrival, so that a sender with a wrong clock is not refused. */
+  /** A stated time limit counts from the arrival, so that a sender with a wrong clock is not refused. */
   get left_ms(): number {
-    return this.arrived_ms + (this.times.timeout_ms || TIMEOUT_MS) - performance.now();
+    const { timeout_ms } = this.times;
+    return (timeout_ms ? this.arrived_ms + timeout_ms : this.#uploaded_ms + TIMEOUT_MS) - performance.now();
   }
 
   /** For a repeated request: the longest time that can have passed since its first attempt. */
@@ -161,6 +164,7 @@ export abstract class Exchange implements WaitingCaller {
    * ones, and that may reject with ApiError. The steps and follow-ups of workers wait only for memory.
    */
   waitToSend(bytes: number): Promise<void> | undefined {
+    this.#uploaded_ms = performance.now();
     if (!this.may_send || bytes === 0) return this.#takeRoom(bytes);
     const turn = this.#admissionOf(bytes).begin(this.queue, bytes, this);
     return turn instanceof Promise ? turn.then((admitted) => this.#onTurn(admitted)) : this.#onTurn(turn);

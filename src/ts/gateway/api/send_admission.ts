@@ -78,9 +78,7 @@ export class SendAdmission {
   }
 
   #hasRoom(window: CongestionWindow): boolean {
-    // On a very slow disk, the extra bytes of several gateways would outlast an attempt, and be written again.
-    const slowness = Math.max(1, window.latency_ms / (2 * TARGET_MS));
-    return window.room(Math.max(EXTRA_BYTES.min, EXTRA_BYTES.shared / this.#windows.size / slowness)) > 0;
+    return window.bytes < window.size(Math.max(EXTRA_BYTES.min, EXTRA_BYTES.shared / this.#windows.size));
   }
 }
 

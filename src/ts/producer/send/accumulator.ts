@@ -11,6 +11,7 @@
  *   it could make the store forget that item's number, which deduplication needs (see sequences.ts).
  */
 import { setMaxListeners } from 'node:events';
+import type { Amount } from '../../common/flow_control.js';
 import { assert } from '../../errors.js';
 import { ADDS_MAX } from '../../protocol/limits.js';
 import { RetCode } from '../../protocol/ret_code.js';
@@ -23,12 +24,16 @@ import {
   routeKey,
   type StoreClient,
 } from '../../store_client/store_client.js';
-import type { Amount } from './flow_control.js';
-import { type AddLimits, type BatchEntry, type BatchItem, OpenBatch, SendQueue } from './open_batch.js';
+import {
+  type AddLimits,
+  type BatchEntry,
+  type BatchItem,
+  OpenBatch,
+  REQUEST_ITEMS_MAX,
+  SendQueue,
+} from './open_batch.js';
 import type { Sequences } from './sequences.js';
 
-/** With this many items a request is sent without waiting for the end of the current tick. */
-const REQUEST_ITEMS_MAX = 3_000;
 /**
  * With this many items a request is sent before the previous reply arrives, which keeps the store busy. Smaller
  * requests wait, because merging them saves CPU on both sides.
@@ -84,7 +89,7 @@ export class Accumulator {
     if (this.#parked.size > 0) this.#unpark(route_key);
     this.#timeout_ms = entry.deadline.timeout_ms;
     const batch = this.#batchFor(key, route, items.length, bytes, limits);
-    if (!batch.send_queue.flow.admit(items.length, entry.deadline)) {
+    if (!batch.send_queue.flow.admit(items.length, this.#timeout_ms)) {
       const problem = `store ${route.store_id} cannot take the earlier items and this one within ${this.#timeout_ms} ms`;
       entry.fail(new EnqueueError(RetCode.PROPOSE_FAST_REJECT, `${problem}; try again later`));
       return;
@@ -272,7 +277,7 @@ export class Accumulator {
         ? adds.map(({ route, items, options }) => this.#client.add(route, items, { signal, ...options }))
         : this.#client.addMany(send_queue.master, adds, signal);
     const are_stored = await Promise.all(batches.map((batch, index) => this.#complete(batch, added[index], signal)));
-    send_queue.flow.end(flight, sent, amountOf(batches.filter((_, index) => are_stored[index])));
+    send_queue.flow.end(flight, sent.items, amountOf(batches.filter((_, index) => are_stored[index])));
     for (const batch of batches) batch.close();
     if (!signal.aborted) this.#spare_controllers.push(request.controller);
     done();

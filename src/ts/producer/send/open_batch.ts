@@ -1,10 +1,10 @@
 /** The accumulator's data structures: a batch (one future Add), its entries (one per call), and send queues. */
 
+import { FlowControl } from '../../common/flow_control.js';
 import type { Addr } from '../../protocol/messages.js';
 import type { Due } from '../../store_client/add_body.js';
 import type { AddedItems, Route } from '../../store_client/store_client.js';
 import type { CallDeadline, Waiter } from './call_deadline.js';
-import { FlowControl } from './flow_control.js';
 
 /**
  * Size limits of a batch that several calls share, if the store supports AddMany. Such a batch may exceed the topic's
@@ -13,6 +13,8 @@ import { FlowControl } from './flow_control.js';
  */
 const SHARED_ITEMS_MAX = 1_000;
 const SHARED_BYTES_MAX = 512 * 1024;
+/** With this many items a request is sent without waiting for the end of the current tick. */
+export const REQUEST_ITEMS_MAX = 3_000;
 
 /** An item in a batch. */
 export interface BatchItem {
@@ -179,7 +181,8 @@ export class OpenBatch {
   hasCapacity(items: number, bytes: number): boolean {
     const all_items = this.items.length + items;
     const all_bytes = this.bytes + bytes;
-    if (all_bytes > this.limits.bytes_max) return false;
+    // A batch is sent whole, however little room the window has left.
+    if (all_bytes > Math.min(this.limits.bytes_max, this.send_queue.flow.window_bytes / 2)) return false;
     if (this.send_queue.master === null) return all_items <= this.limits.items_max;
     return all_items <= Math.max(this.limits.items_max, SHARED_ITEMS_MAX) && all_bytes <= SHARED_BYTES_MAX;
   }
@@ -242,7 +245,7 @@ export class SendQueue {
 
   /** `timeout_ms` is the usual time limit of a call. */
   constructor(key: string, master: Addr | null, timeout_ms: number) {
-    this.flow = new FlowControl(this, timeout_ms);
+    this.flow = new FlowControl(this, REQUEST_ITEMS_MAX, timeout_ms);
     this.key = key;
     this.master = master;
   }

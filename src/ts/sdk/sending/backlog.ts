@@ -7,16 +7,21 @@ export type Verdict = 'take' | 'drop' | 'full';
 
 /** Hands out sends in the order of their calls, but lets the sends of other keys pass those of a busy key. */
 export class Backlog {
+  /** The number of waiting sends, and their size. */
+  items = 0;
+  bytes = 0;
   readonly #waiting: PendingSend[] = [];
   /** The sends that others have passed, by key. They are older than all of `#waiting`. */
   readonly #passed = new Map<string | undefined, PendingSend[]>();
 
   get is_empty(): boolean {
-    return this.#waiting.length === 0 && this.#passed.size === 0;
+    return this.items === 0;
   }
 
   push(send: PendingSend): void {
     this.#waiting.push(send);
+    this.items += 1;
+    this.bytes += send.bytes;
   }
 
   /** Removes and returns the sends of the next request. It skips `busy_keys`, and stops at the first verdict `full`. */
@@ -24,8 +29,11 @@ export class Backlog {
     const taken: PendingSend[] = [];
     const offer = (send: PendingSend): boolean => {
       const verdict = judge(send);
+      if (verdict === 'full') return false;
       if (verdict === 'take') taken.push(send);
-      return verdict !== 'full';
+      this.items -= 1;
+      this.bytes -= send.bytes;
+      return true;
     };
     for (const [key, sends] of this.#passed) {
       if (busy_keys.has(key)) continue;

@@ -37,6 +37,8 @@ interface Subject {
   readonly sender: Sender;
   /** The outcome with which the excess must fail. */
   readonly refusal: string;
+  /** The known outcome of a send that a client has accepted, and then had no time to start. */
+  readonly expiry?: string;
   readonly countStored: () => Promise<number | undefined>;
 }
 
@@ -53,7 +55,7 @@ async function measureCapacity(t: ExecutionContext, sender: Sender): Promise<num
 
 async function assertOnlyExcessFails(
   t: ExecutionContext,
-  { deployment, sender, refusal, countStored }: Subject,
+  { deployment, sender, refusal, expiry = '', countStored }: Subject,
 ): Promise<void> {
   for (const node of deployment.nodes) node.setDisk({ bytes_per_s: DISK_BYTES_PER_S });
   const capacity_per_s = await measureCapacity(t, sender);
@@ -73,10 +75,14 @@ async function assertOnlyExcessFails(
   const outcomes = outcomesOf(sends);
   const [confirmed, refused] = [outcomes[CONFIRMED] ?? 0, outcomes[refusal] ?? 0];
   const unknown = sends.filter(({ outcome }) => outcome.startsWith(UNKNOWN)).length;
-  t.log({ capacity_per_s, confirmed_per_s, refusal_ms, outcomes });
+  // A client accepts every send until it has measured the rate, so that it refuses no burst that would fit.
+  const early = outcomesOf(sends.filter(({ ended_ms, took_ms }) => ended_ms - took_ms < middle_ms));
+  const expired = outcomes[expiry] ?? 0;
+  t.log({ capacity_per_s, confirmed_per_s, refusal_ms, outcomes, early });
   t.true(refused > sends.length / 10, 'there is an excess, and it is refused');
   t.true(confirmed_per_s >= KEPT_SHARE_MIN * capacity_per_s, 'the cluster keeps confirming at its capacity');
-  t.is(confirmed + refused + unknown, sends.length, 'no send fails for another reason');
+  t.is(confirmed + refused + unknown + expired, sends.length, 'no send fails for another reason');
+  t.true(expired - (early[expiry] ?? 0) <= UNKNOWN_SHARE_MAX * sends.length, 'a lasting excess does not wait');
   t.true(unknown <= UNKNOWN_SHARE_MAX * sends.length, 'senders know what has become of their messages');
   const excess_ms = (1_000 * refused) / capacity_per_s;
   t.true(refusal_ms < excess_ms / 8, 'a refusal takes a small part of the time that storing the excess would take');
@@ -144,6 +150,7 @@ testWith('cc', 'python')(
       deployment,
       sender,
       refusal: 'overloaded',
+      expiry: 'timeout',
       countStored: async () => (await queue.info()).sent,
     });
   },
@@ -156,6 +163,7 @@ testWith('cc')('a Producer keeps the capacity of a store, and only the excess fa
     deployment,
     sender,
     refusal: 'PROPOSE_FAST_REJECT',
+    expiry: 'RPC_TIMEOUT',
     countStored: () => storedItems(deployment),
   });
 });
