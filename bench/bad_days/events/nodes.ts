@@ -1,18 +1,13 @@
 /** Events that strike the nodes. */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ServeProcess } from '../../../harness/serve_cluster.js';
-import { usageOf } from '../../common/usage.js';
+import { starve } from '../../common/starve.js';
 import { SYNC_MS } from '../cluster.js';
-import type { Day } from '../day.js';
 import { type SteadyLoad, secondsIn, strike } from '../steady_load.js';
 import { quantile, windowsOf } from '../timeline.js';
 import { noFailedSend, target, type Verdict, WINDOW_S } from '../verdict.js';
 import { waitFor } from '../waiting.js';
 
 const MISSED_BODY_BYTES = 50_000;
-const STARVED_SHARE = 1 / 20;
-/** Together they are the default period of a container's CPU quota. */
-const [STOPPED_MS, RUNNING_MS] = [90, 10];
 
 /** Kills the master of the first queue. The event lasts until a later send has its outcome. */
 export async function failover(load: SteadyLoad): Promise<Verdict> {
@@ -71,27 +66,11 @@ export async function starvation(load: SteadyLoad): Promise<Verdict> {
   const { day } = load;
   let shares: number[] = [];
   const impact = await strike(load, async () => {
-    shares = await Promise.all(day.cluster.nodes.map((node) => starve(day, node, day.scaleTime(60))));
+    shares = await Promise.all(day.cluster.nodes.map((node) => starve(node, day.scaleTime(60))));
   });
   return {
     impact,
     details: { lowest_core_percent: 100 * Math.min(...shares), highest_core_percent: 100 * Math.max(...shares) },
     targets: () => [target('seconds until normal', impact.recovery_s, '<=', 15)],
   };
-}
-
-/** Resolves to the share of a core that the node has really had. */
-async function starve(day: Day, node: ServeProcess, seconds: number): Promise<number> {
-  const cpuSeconds = async (): Promise<number> => (await usageOf(node.pid))?.cpu_s ?? Number.NaN;
-  const [from_s, before_s] = [day.now(), await cpuSeconds()];
-  const share = async (): Promise<number> => ((await cpuSeconds()) - before_s) / (day.now() - from_s);
-  while (day.now() < from_s + seconds) {
-    node.signal('SIGSTOP');
-    await delay(STOPPED_MS);
-    // Timers fire late and a node has several threads, so fixed periods would give it too much.
-    if ((await share()) < STARVED_SHARE) node.signal('SIGCONT');
-    await delay(RUNNING_MS);
-  }
-  node.signal('SIGCONT');
-  return share();
 }
