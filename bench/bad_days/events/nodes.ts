@@ -2,8 +2,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { starve } from '../../common/starve.js';
 import { SYNC_MS } from '../cluster.js';
-import { type SteadyLoad, secondsIn, strike } from '../steady_load.js';
-import { quantile, windowsOf } from '../timeline.js';
+import { awaitRecovery, type SteadyLoad, secondsIn, strike } from '../steady_load.js';
+import { NORMAL_RATE_SHARE, quantile, windowsOf } from '../timeline.js';
 import { noFailedSend, target, type Verdict, WINDOW_S } from '../verdict.js';
 import { waitFor } from '../waiting.js';
 
@@ -68,9 +68,15 @@ export async function starvation(load: SteadyLoad): Promise<Verdict> {
   const impact = await strike(load, async () => {
     shares = await Promise.all(day.cluster.nodes.map((node) => starve(node, day.scaleTime(60))));
   });
+  const rate_min = NORMAL_RATE_SHARE * load.first.rate_per_s;
+  const rate_normal_after_s = await awaitRecovery(load, impact.to_s, ({ confirmed }) => confirmed >= rate_min);
   return {
     impact,
-    details: { lowest_core_percent: 100 * Math.min(...shares), highest_core_percent: 100 * Math.max(...shares) },
+    details: {
+      rate_normal_after_s,
+      lowest_core_percent: 100 * Math.min(...shares),
+      highest_core_percent: 100 * Math.max(...shares),
+    },
     targets: () => [target('seconds until normal', impact.recovery_s, '<=', 15)],
   };
 }
