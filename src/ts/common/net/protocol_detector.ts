@@ -9,6 +9,8 @@ import type { Credentials, LoadedCredentials } from './credentials.js';
 const FIRST_BYTES = 2;
 /** The type of the record with which a TLS client begins. Neither HTTP nor Paxos begins with this byte. */
 const TLS_HANDSHAKE = 0x16;
+/** A connection that waits for its handshake is read up to this size, which is that of a TLS record. */
+const HELLO_BYTES_MAX = 16 * 1024;
 
 /** Options of a {@link ProtocolDetector}. */
 export interface ProtocolDetectorOptions {
@@ -45,20 +47,23 @@ export class ProtocolDetector {
     const key = connectionKey(socket);
     let first_bytes = Buffer.alloc(0);
     const abandon = (): void => void socket.destroy();
+    const stopReading = (): Socket => socket.off('data', onData).off('end', abandon);
+    const shakeHands = (own: Credentials): void => {
+      if (socket.destroyed) return;
+      stopReading().pause().unshift(first_bytes);
+      this.#tlsServer(own.current).emit('connection', socket);
+    };
     const onData = (bytes: Buffer): void => {
+      const is_waiting = first_bytes.length >= FIRST_BYTES;
       first_bytes = Buffer.concat([first_bytes, bytes]);
-      if (first_bytes.length < FIRST_BYTES) return;
-      socket.off('data', onData).off('end', abandon);
+      if (is_waiting && first_bytes.length > HELLO_BYTES_MAX) socket.pause();
+      if (is_waiting || first_bytes.length < FIRST_BYTES) return;
       if (credentials !== undefined && first_bytes[0] === TLS_HANDSHAKE) {
-        socket.pause().unshift(first_bytes);
-        const shakeHands = (): void => {
-          if (!socket.destroyed) this.#tlsServer(credentials.current).emit('connection', socket);
-        };
-        if (this.#handshakes.hasTime()) shakeHands();
-        else this.#handshakes.defer(shakeHands);
+        // The next read shows whether the client has left. A starved server's listen queue is full of such connections.
+        this.#handshakes.defer(() => shakeHands(credentials));
       } else {
         this.#release(key);
-        onPlain(socket, first_bytes);
+        onPlain(stopReading(), first_bytes);
       }
     };
     // A fixed deadline, because a client could extend an idle timeout by sending single bytes.
