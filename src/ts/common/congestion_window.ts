@@ -8,10 +8,12 @@ export interface Flight {
 
 /** A request that took longer has met an outage, which says nothing about the next one. */
 const LATENCY_MS_MAX = 3_000;
-/** Above this latency, a master is close to refusing sends. */
-const SLOW_MS = 500;
-/** `latency_ms` falls by at most this share of the time that passes. */
-const LATENCY_DECAY = 0.25;
+/** A latency counts as congestion above the lowest one so far, which is kept within these limits. */
+const SLOW_MS = { min: 500, max: 1_000 } as const;
+/** A window always has this many extra bytes, so that batches stay efficient. */
+const EXTRA_BYTES_MIN = 64 * 1024;
+/** `latency_ms` falls by at most half in this time. */
+const HALF_LIFE_MS = 1_000;
 
 /**
  * Bounds the bytes in flight to what the receiver confirms within `target_ms`. More would only wait there, where
@@ -26,6 +28,7 @@ export class CongestionWindow {
   #bytes_max: number;
   #confirmed_bytes = 0;
   #ended_ms = 0;
+  #slow_ms: number = SLOW_MS.max;
 
   constructor(target_ms: number, first_bytes_max: number) {
     this.#target_ms = target_ms;
@@ -33,13 +36,13 @@ export class CongestionWindow {
   }
 
   /**
-   * The bytes that may be in flight, which are more than 0. Up to `extra_bytes` are allowed beyond the measured rate, so
+   * The bytes that may be in flight. Without congestion, `extra_bytes` are allowed beyond the measured rate, so
    * that the window can grow, and competing senders reach equal shares.
    */
   size(extra_bytes: number): number {
     // On a very slow disk, the extra bytes of several senders would outlast an attempt, and be written again.
-    const slowness = Math.max(1, this.latency_ms / SLOW_MS);
-    return this.#bytes_max + extra_bytes / slowness ** 2;
+    const slowness = Math.max(1, this.latency_ms / this.#slow_ms);
+    return this.#bytes_max + Math.max(EXTRA_BYTES_MIN, extra_bytes / slowness ** 2);
   }
 
   /** Counts a request, whether or not there is room. Pass the result to `end`. */
@@ -53,7 +56,8 @@ export class CongestionWindow {
     this.bytes -= bytes;
     this.#confirmed_bytes += confirmed_bytes;
     const elapsed_ms = now_ms - began_ms;
-    const earlier_ms = this.latency_ms - LATENCY_DECAY * (now_ms - this.#ended_ms);
+    if (confirmed_bytes > 0) this.#slow_ms = Math.max(SLOW_MS.min, Math.min(this.#slow_ms, elapsed_ms));
+    const earlier_ms = this.latency_ms / 2 ** ((now_ms - this.#ended_ms) / HALF_LIFE_MS);
     this.latency_ms = Math.min(Math.max(elapsed_ms, earlier_ms), LATENCY_MS_MAX);
     this.#ended_ms = now_ms;
     const bytes_per_ms = (this.#confirmed_bytes - confirmed_before) / Math.max(1, elapsed_ms);

@@ -9,8 +9,8 @@ import { TIMEOUT_MS, type WaitingCaller } from '../../store_client/queues/connec
 
 /** A queue has about as many bytes in flight as its stores confirm in this time. */
 const TARGET_MS = 250;
-/** The queues with sends in progress share the first number of bytes beyond that, and each gets at least the second. */
-const EXTRA_BYTES = { shared: 1024 * 1024, min: 64 * 1024 } as const;
+/** The queues with sends in progress share this many bytes beyond that. */
+const EXTRA_BYTES = 1024 * 1024;
 /** The time in which the waiting sends must be able to drain: in a burst, and once the queue has had to refuse some. */
 const DRAIN_MS_MAX = { burst: 12_000, overload: 1_000 } as const;
 /** The shorter time applies for this long after a refusal. */
@@ -78,7 +78,7 @@ export class SendAdmission {
   }
 
   #hasRoom(window: CongestionWindow): boolean {
-    return window.bytes < window.size(Math.max(EXTRA_BYTES.min, EXTRA_BYTES.shared / this.#windows.size));
+    return window.bytes < window.size(EXTRA_BYTES / this.#windows.size);
   }
 }
 

@@ -1,0 +1,32 @@
+import test from 'ava';
+import { CongestionWindow } from '../../src/ts/common/congestion_window.js';
+
+const EXTRA_BYTES = 2 ** 20;
+
+/** Returns the share of the extra bytes that a window allows after consecutive requests with these latencies. */
+function extraShareAfter(latencies_ms: number[]) {
+  const window = new CongestionWindow(250, 0);
+  let now_ms = 0;
+  for (const latency_ms of latencies_ms) {
+    const flight = window.begin(1, now_ms);
+    now_ms += latency_ms;
+    window.end(flight, 1, now_ms);
+  }
+  return Math.floor(window.size(EXTRA_BYTES)) / EXTRA_BYTES;
+}
+
+test('one quick reply among slow ones does not reopen the window', (t) => {
+  t.true(extraShareAfter([20, 2_000, 20]) < 0.1);
+});
+
+test('a long round trip does not count as congestion', (t) => {
+  t.is(extraShareAfter([900, 900, 900]), 1);
+});
+
+test('the window reopens within three seconds after an outage', (t) => {
+  t.is(extraShareAfter([20, 10_000, ...Array(10).fill(300)]), 1);
+});
+
+test('an outage leaves room for a batch of ordinary messages', (t) => {
+  t.true(extraShareAfter([20, 10_000]) * EXTRA_BYTES >= 64 * 1024);
+});
