@@ -11,7 +11,6 @@ import { withPreloads } from '../../harness/server_process.js';
 import { assert } from '../../src/ts/errors.js';
 import type { ClusterJson } from '../../src/ts/gateway/cluster/schemas.js';
 import { withCleanup, withFolder } from '../common/cleanup.js';
-import { progress } from '../common/output.js';
 import type { Security } from '../common/secure.js';
 import { waitFor } from './waiting.js';
 
@@ -86,16 +85,6 @@ export class Cluster {
     const master = this.nodes[rises.indexOf(Math.max(...rises))];
     assert(master !== undefined, 'one node must have sent most');
     return master;
-  }
-
-  /** Returns a function that counts how often a node has become master since this call, and prints the log of that. */
-  watchMasters(): () => number {
-    for (const node of this.nodes) node.output = [];
-    return () => {
-      const lines = this.nodes.flatMap(({ listen, output }) => output.map((line) => `${line} (${listen})`)).sort();
-      for (const line of lines) if (/MASTERSTAT|leadership/.test(line)) progress(line);
-      return lines.filter((line) => line.includes('this replica is master')).length;
-    };
   }
 
   /** Measures the nodes in turn, because each pauses for a garbage collection. */

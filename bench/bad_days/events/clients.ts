@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Application, WorkerPlan } from '../application.js';
 import { type Day, SMALL, STEADY_WORKERS } from '../day.js';
 import type { Flow } from '../flow.js';
+import { watchMasters } from '../masters.js';
 import { awaitRecovery, type SteadyLoad, strike } from '../steady_load.js';
 import { NORMAL_RATE_SHARE } from '../timeline.js';
 import { noFailedSend, target, type Verdict } from '../verdict.js';
@@ -94,7 +95,7 @@ export async function reconnects(load: SteadyLoad): Promise<Verdict> {
   let fleet = await day.launch(task).ready();
   flow.offer(10);
   await day.pass(30);
-  const countChanges = day.cluster.watchMasters();
+  const countMasters = watchMasters(day.cluster.nodes);
   let connected_s = 0;
   const impact = await strike(load, async () => {
     await fleet.kill();
@@ -103,10 +104,11 @@ export async function reconnects(load: SteadyLoad): Promise<Verdict> {
     // The workers open their streams after `connect` has resolved.
     await day.pass(15);
   });
+  const { changes, lapses } = countMasters();
   return {
     impact,
-    details: { connected_after_s: connected_s - impact.from_s, failed_connects: fleet.counts.failed_connects },
-    targets: () => [target('changes of master', countChanges(), '=', 0), noFailedSend(day)],
+    details: { lapses, connected_after_s: connected_s - impact.from_s, failed_connects: fleet.counts.failed_connects },
+    targets: () => [target('changes of master', changes, '=', 0), noFailedSend(day)],
   };
 }
 
@@ -117,7 +119,7 @@ export async function oneTimeSenders(load: SteadyLoad): Promise<Verdict> {
   const senders = day.scaleCount(50_000);
   while (flow.ledger.count < senders) flow.ledger.add();
   await day.launch({ workers: [{ queue: 'once', concurrency: 100 }] }).ready();
-  const countChanges = day.cluster.watchMasters();
+  const countMasters = watchMasters(day.cluster.nodes);
   const impact = await strike(load, async () => {
     const application = day.launch({ queue: 'once', senders });
     // On a slow machine, all handshakes together take longer than one wait may.
@@ -126,9 +128,10 @@ export async function oneTimeSenders(load: SteadyLoad): Promise<Verdict> {
     }
     await application.ready();
   });
+  const { changes, lapses } = countMasters();
   return {
     impact,
-    details: { senders_per_s: senders / (impact.to_s - impact.from_s) },
-    targets: () => [target('changes of master', countChanges(), '=', 0), noFailedSend(day)],
+    details: { lapses, senders_per_s: senders / (impact.to_s - impact.from_s) },
+    targets: () => [target('changes of master', changes, '=', 0), noFailedSend(day)],
   };
 }
