@@ -24,7 +24,7 @@ class Entry extends BatchEntry {
   }
 }
 
-function setUp(t: ExecutionContext) {
+function setUp(t: ExecutionContext, queues = 1) {
   const clock = new VirtualClock();
   performance.now = () => clock.monotonic_ms();
   t.teardown(() => void Reflect.deleteProperty(performance, 'now'));
@@ -34,14 +34,16 @@ function setUp(t: ExecutionContext) {
     await sleep(clock, free_ms - clock.monotonic_ms());
     return {};
   };
-  const accumulator = new Accumulator({ add, masterForAddMany: () => null } as never, null);
+  const addMany = (_master: object, adds: { items: unknown[] }[]) => adds.map(({ items }) => add({}, items));
+  const master = queues === 1 ? null : { ip: '127.0.0.1', port: 1 };
+  const accumulator = new Accumulator({ add, addMany, masterForAddMany: () => master } as never, null);
   /** Offers a multiple of the disk's rate. */
   async function offer(factor: number, duration_ms: number) {
     const entries = [];
     for (let at_ms = 0; at_ms < duration_ms; at_ms += 10 * WRITE_MS) {
       for (let count = 0; count < 10 * factor; count += 1) {
         const entry = new Entry(new CallDeadline(10_000));
-        accumulator.append('queue', ROUTE as never, entry, [ITEM], LIMITS);
+        accumulator.append(`queue-${(7 * entries.length) % queues}`, ROUTE as never, entry, [ITEM], LIMITS);
         entries.push(entry);
       }
       await clock.advance(10 * WRITE_MS);
@@ -63,6 +65,14 @@ test.serial('a lasting overload is refused at once, and costs only the excess', 
   const { confirmed = 0, ...failures } = await countOutcomes(await offer(3, 10_000));
   t.true(confirmed > 900, `${confirmed}`);
   t.deepEqual(Object.keys(failures), ['PROPOSE_FAST_REJECT']);
+});
+
+test.serial('items do not expire because later ones join the batches of other queues ahead of them', async (t) => {
+  const { offer, countOutcomes } = setUp(t, 67);
+  await offer(3, 20_000);
+  const peak = await offer(3, 10_000);
+  await offer(3, 10_000);
+  t.deepEqual(Object.keys(await countOutcomes(peak)).sort(), ['PROPOSE_FAST_REJECT', 'confirmed']);
 });
 
 test.serial('a burst that needs almost all of its time is stored whole', async (t) => {

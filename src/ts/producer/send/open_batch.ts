@@ -15,6 +15,8 @@ const SHARED_ITEMS_MAX = 1_000;
 const SHARED_BYTES_MAX = 512 * 1024;
 /** With this many items a request is sent without waiting for the end of the current tick. */
 export const REQUEST_ITEMS_MAX = 3_000;
+/** Under a backlog, an older batch takes no items. They would overtake accepted items, which could then run out of time. */
+const JOIN_MS_MAX = 500;
 
 /** An item in a batch. */
 export interface BatchItem {
@@ -120,6 +122,7 @@ export class OpenBatch {
   /** The send queue that the batch waits in. */
   send_queue: SendQueue;
   request: Request | null = null;
+  readonly #opened_ms = performance.now();
   /**
    * Fires at the earliest deadline of the entries. Most calls have the same timeout, so it is usually set only once.
    */
@@ -181,8 +184,10 @@ export class OpenBatch {
   hasCapacity(items: number, bytes: number): boolean {
     const all_items = this.items.length + items;
     const all_bytes = this.bytes + bytes;
+    const { flow } = this.send_queue;
+    if (this.ready && flow.needed_ms > 0 && performance.now() - this.#opened_ms > JOIN_MS_MAX) return false;
     // A batch is sent whole, however little room the window has left.
-    if (all_bytes > Math.min(this.limits.bytes_max, this.send_queue.flow.window_bytes / 2)) return false;
+    if (all_bytes > Math.min(this.limits.bytes_max, flow.window_bytes / 2)) return false;
     if (this.send_queue.master === null) return all_items <= this.limits.items_max;
     return all_items <= Math.max(this.limits.items_max, SHARED_ITEMS_MAX) && all_bytes <= SHARED_BYTES_MAX;
   }
