@@ -6,8 +6,14 @@ import { DrainRate } from './drain_rate.js';
 
 /** See `CongestionWindow.size`. */
 const EXTRA_BYTES = 192 * 1024;
-/** A request should take at most this long, and this share of a send's time limit. An attempt may take far longer. */
-const TARGET = { ms: 500, share: 0.1 } as const;
+/** A request should take at most this share of a send's time limit. */
+const TARGET_SHARE = 0.1;
+
+/** The number of messages that fill a request, and the time that one should take at most. */
+export interface RequestLimits {
+  readonly items_max: number;
+  readonly target_ms: number;
+}
 
 /** A number of messages, and their size. */
 export interface Amount {
@@ -24,10 +30,10 @@ export class FlowControl {
   #items_in_flight = 0;
 
   /** `waiting` is the caller's own count of the unsent messages. `timeout_ms` is the usual time limit of a send. */
-  constructor(waiting: Amount, request_items_max: number, timeout_ms: number) {
+  constructor(waiting: Amount, { items_max, target_ms }: RequestLimits, timeout_ms: number) {
     this.#waiting = waiting;
-    this.#request_items_max = request_items_max;
-    this.#window = new CongestionWindow(Math.min(TARGET.ms, TARGET.share * timeout_ms), Number.POSITIVE_INFINITY);
+    this.#request_items_max = items_max;
+    this.#window = new CongestionWindow(Math.min(target_ms, TARGET_SHARE * timeout_ms), Number.POSITIVE_INFINITY);
     this.#rate = new DrainRate(timeout_ms);
   }
 

@@ -15,6 +15,8 @@ const SHARED_ITEMS_MAX = 1_000;
 const SHARED_BYTES_MAX = 512 * 1024;
 /** With this many items a request is sent without waiting for the end of the current tick. */
 export const REQUEST_ITEMS_MAX = 3_000;
+/** A request should stay well below the delay at which a master refuses Adds, because a retry waits behind the backlog. */
+const REQUEST_TARGET_MS = 250;
 /** Under a backlog, an older batch takes no items. They would overtake accepted items, which could then run out of time. */
 const JOIN_MS_MAX = 500;
 
@@ -250,7 +252,7 @@ export class SendQueue {
 
   /** `timeout_ms` is the usual time limit of a call. */
   constructor(key: string, master: Addr | null, timeout_ms: number) {
-    this.flow = new FlowControl(this, REQUEST_ITEMS_MAX, timeout_ms);
+    this.flow = new FlowControl(this, { items_max: REQUEST_ITEMS_MAX, target_ms: REQUEST_TARGET_MS }, timeout_ms);
     this.key = key;
     this.master = master;
   }
