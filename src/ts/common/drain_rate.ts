@@ -1,5 +1,7 @@
-/** The rate needs at least the first number of samples, and uses at most the second. */
-const SAMPLES = { min: 3, max: 6 } as const;
+/** The rate needs at least the first number of samples, and usually uses the second. */
+const SAMPLES = { min: 3, usual: 6, max: 18 } as const;
+/** It uses more of them to cover this time, because a slow disk confirms in bursts. */
+const COVERED_MS = 6_000;
 /** A sample lasts at least this share of a send's time limit. */
 const SAMPLE_SHARE = 1 / 30;
 /** A backlog must drain within this share of a send's time limit, because the rate varies. */
@@ -18,6 +20,7 @@ interface Sample {
 /** Measures how fast a sender's backlog drains, so that the sender can refuse at once what it could not send in time. */
 export class DrainRate {
   readonly #timeout_ms: number;
+  readonly #samples_max: number;
   #samples: Sample[] = [];
   /** The sample in progress, and when it began. */
   #current: Sample | undefined;
@@ -30,6 +33,8 @@ export class DrainRate {
   /** `timeout_ms` is the usual time limit of a send. */
   constructor(timeout_ms: number) {
     this.#timeout_ms = timeout_ms;
+    const covering = Math.round(COVERED_MS / (SAMPLE_SHARE * timeout_ms));
+    this.#samples_max = Math.min(Math.max(covering, SAMPLES.usual), SAMPLES.max);
   }
 
   /**
@@ -51,7 +56,7 @@ export class DrainRate {
       current.messages += messages;
       current.bytes += bytes;
       if (current.duration_ms < SAMPLE_SHARE * this.#timeout_ms) return;
-      this.#samples = [...this.#samples, current].slice(-SAMPLES.max);
+      this.#samples = [...this.#samples, current].slice(-this.#samples_max);
       if (this.#samples.length >= SAMPLES.min) this.#total = sumWithoutLongest(this.#samples);
     }
     this.#current = { duration_ms: 0, messages: 0, bytes: 0 };
