@@ -45,6 +45,11 @@ export class CongestionWindow {
     return this.#bytes_max + Math.max(EXTRA_BYTES_MIN, extra_bytes / slowness ** 2);
   }
 
+  /** Continues with the size of another window, unless this one has a limit of its own. */
+  inherit(other: CongestionWindow): void {
+    if (this.#bytes_max === Number.POSITIVE_INFINITY) this.#bytes_max = other.#bytes_max;
+  }
+
   /** Counts a request, whether or not there is room. Pass the result to `end`. */
   begin(bytes: number, now_ms: number): Flight {
     this.bytes += bytes;

@@ -69,6 +69,11 @@ export class FlowControl {
     return this.#rate.admit(count, this.items, this.bytes, timeout_ms - this.needed_ms / 2);
   }
 
+  /** Call this when messages move here from another backlog. They would otherwise all leave at once. */
+  inherit(other: FlowControl): void {
+    this.#window.inherit(other.#window);
+  }
+
   /** Counts a request as in flight. Pass the result to `end`. */
   begin({ items, bytes }: Amount): Flight {
     this.#items_in_flight += items;

@@ -56,7 +56,7 @@ function setUp(t: ExecutionContext, queues = 1) {
     for (const { outcome } of entries) counts[outcome] = (counts[outcome] ?? 0) + 1;
     return counts;
   }
-  return { offer, countOutcomes };
+  return { offer, countOutcomes, master, queuedMs: () => free_ms - clock.monotonic_ms() };
 }
 
 test.serial('a lasting overload is refused at once, and costs only the excess', async (t) => {
@@ -73,6 +73,16 @@ test.serial('items do not expire because later ones join the batches of other qu
   const peak = await offer(3, 10_000);
   await offer(3, 10_000);
   t.deepEqual(Object.keys(await countOutcomes(peak)).sort(), ['PROPOSE_FAST_REJECT', 'confirmed']);
+});
+
+test.serial('a new master does not get the whole backlog at once', async (t) => {
+  const { offer, master, queuedMs } = setUp(t, 4);
+  await offer(3, 15_000);
+  Object.assign(master ?? {}, { port: 2 });
+  for (let step = 0; step < 20; step += 1) {
+    await offer(3, 100);
+    t.true(queuedMs() < 1_000, `${queuedMs()}`);
+  }
 });
 
 test.serial('a burst that needs almost all of its time is stored whole', async (t) => {

@@ -249,6 +249,7 @@ export class Accumulator {
   #keepOrMove(batch: OpenBatch, send_queue: SendQueue): boolean {
     const current = this.#sendQueueOf(batch.key, batch.route);
     if (current === send_queue) return true;
+    current.flow.inherit(send_queue.flow);
     this.#enqueue(batch, current);
     return false;
   }
