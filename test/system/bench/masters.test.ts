@@ -1,5 +1,5 @@
 import test from 'ava';
-import { watchMasters } from '../../bench/bad_days/masters.js';
+import { watchMasters } from '../../../bench/bad_days/masters.js';
 
 const leads = (time: number, groups: string) =>
   JSON.stringify({ time, msg: `MASTERSTAT: INFO: ${groups}: this replica is master` });
