@@ -30,3 +30,9 @@ test('the window reopens within three seconds after an outage', (t) => {
 test('an outage leaves room for a batch of ordinary messages', (t) => {
   t.true(extraShareAfter([20, 10_000]) * EXTRA_BYTES >= 64 * 1024);
 });
+
+test('a small first request that waits for its connection does not limit the window', (t) => {
+  const window = new CongestionWindow(250, Infinity);
+  window.end(window.begin(100, 0), 100, 2_000);
+  t.is(window.size(EXTRA_BYTES), Infinity);
+});

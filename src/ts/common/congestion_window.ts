@@ -12,6 +12,8 @@ const LATENCY_MS_MAX = 3_000;
 const SLOW_MS = { min: 500, max: 1_000 } as const;
 /** A window always has this many extra bytes, so that batches stay efficient. */
 const EXTRA_BYTES_MIN = 64 * 1024;
+/** A window without a limit gets none from less traffic than this. */
+const LIGHT_BYTES_MAX = 4 * 1024;
 /** `latency_ms` falls by at most half in this time. */
 const HALF_LIFE_MS = 1_000;
 
@@ -65,7 +67,11 @@ export class CongestionWindow {
     const earlier_ms = this.latency_ms / 2 ** ((now_ms - this.#ended_ms) / HALF_LIFE_MS);
     this.latency_ms = Math.min(Math.max(elapsed_ms, earlier_ms), LATENCY_MS_MAX);
     this.#ended_ms = now_ms;
-    const bytes_per_ms = (this.#confirmed_bytes - confirmed_before) / Math.max(1, elapsed_ms);
+    const drained_bytes = this.#confirmed_bytes - confirmed_before;
+    // So few bytes were not the cause of a delay. The request may have waited for its connection.
+    const is_light = confirmed_bytes > 0 && drained_bytes + this.bytes < LIGHT_BYTES_MAX;
+    if (is_light && this.#bytes_max === Number.POSITIVE_INFINITY) return;
+    const bytes_per_ms = drained_bytes / Math.max(1, elapsed_ms);
     const bytes_max = bytes_per_ms * this.#target_ms;
     // After a quick reply, a low rate means that the sender had little to send.
     if (elapsed_ms > this.#target_ms || bytes_max > this.#bytes_max) this.#bytes_max = bytes_max;
