@@ -12,8 +12,6 @@ const LATENCY_MS_MAX = 3_000;
 const SLOW_MS = { min: 500, max: 1_000 } as const;
 /** A window always has this many extra bytes, so that batches stay efficient. */
 const EXTRA_BYTES_MIN = 64 * 1024;
-/** A window without a limit gets none from less traffic than this. */
-const LIGHT_BYTES_MAX = 4 * 1024;
 /** `latency_ms` falls by at most half in this time. */
 const HALF_LIFE_MS = 1_000;
 
@@ -69,7 +67,7 @@ export class CongestionWindow {
     this.#ended_ms = now_ms;
     const drained_bytes = this.#confirmed_bytes - confirmed_before;
     // So few bytes were not the cause of a delay. The request may have waited for its connection.
-    const is_light = confirmed_bytes > 0 && drained_bytes + this.bytes < LIGHT_BYTES_MAX;
+    const is_light = confirmed_bytes > 0 && drained_bytes + this.bytes < EXTRA_BYTES_MIN;
     if (is_light && this.#bytes_max === Number.POSITIVE_INFINITY) return;
     const bytes_per_ms = drained_bytes / Math.max(1, elapsed_ms);
     const bytes_max = bytes_per_ms * this.#target_ms;
