@@ -8,7 +8,7 @@ export interface Flight {
 
 /** A request that took longer has met an outage, which says nothing about the next one. */
 const LATENCY_MS_MAX = 3_000;
-/** A latency counts as congestion above the lowest one so far, which is kept within these limits. */
+/** The range of the threshold for congestion. Within it, the threshold is the lowest latency so far. */
 const SLOW_MS = { min: 500, max: 1_000 } as const;
 /** A window always has this many extra bytes, so that batches stay efficient. */
 const EXTRA_BYTES_MIN = 64 * 1024;

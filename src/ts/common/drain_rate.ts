@@ -1,6 +1,6 @@
-/** The rate needs at least the first number of samples, and usually uses the second. */
+/** The number of samples from which the rate is computed. */
 const SAMPLES = { min: 3, usual: 6, max: 18 } as const;
-/** It uses more of them to cover this time, because a slow disk confirms in bursts. */
+/** More samples than usual are kept until they cover this time, because a slow disk confirms in bursts. */
 const COVERED_MS = 6_000;
 /** A sample lasts at least this share of a send's time limit. */
 const SAMPLE_SHARE = 1 / 30;
@@ -8,7 +8,7 @@ const SAMPLE_SHARE = 1 / 30;
 const DRAIN_SHARE = 0.9;
 /** New sends may always replace this share of the confirmed ones, so that a falling estimate never refuses all of them. */
 const REFILL_SHARE = 0.75;
-/** The time limit of a gateway's first attempt. */
+/** The longest measured margin of `neededMs`. A gateway's first attempt ends after this time. */
 const NEEDED_MS_MAX = 3_000;
 
 interface Sample {

@@ -1,5 +1,5 @@
 /** Decides how much a client accepts and has in flight, so that an overload costs only the excess. */
-// The global object may be a fake of the application's tests.
+// An application's tests may replace the global `performance` with a fake.
 import { performance } from 'node:perf_hooks';
 import { CongestionWindow, type Flight } from './congestion_window.js';
 import { DrainRate } from './drain_rate.js';
