@@ -36,3 +36,14 @@ test('a small first request that waits for its connection does not limit the win
   window.end(window.begin(100, 0), 100, 2_000);
   t.is(window.size(EXTRA_BYTES), Infinity);
 });
+
+test('a request that begins between the replies of one commit does not inflate the window', (t) => {
+  // The receiver confirms 1,000 bytes per millisecond throughout.
+  const window = new CongestionWindow(250, 0);
+  const [first, second] = [window.begin(100_000, 0), window.begin(300_000, 0)];
+  window.end(first, 100_000, 400);
+  const small = window.begin(50_000, 400);
+  window.end(second, 300_000, 400);
+  window.end(small, 50_000, 450);
+  t.is(window.size(EXTRA_BYTES) - EXTRA_BYTES, 250_000);
+});

@@ -4,6 +4,8 @@ export interface Flight {
   readonly began_ms: number;
   /** The window's total of confirmed bytes when the request began. */
   readonly confirmed_before: number;
+  /** How long the requests that were still in flight then may already have been at the receiver. */
+  readonly overlap_ms: number;
 }
 
 /** A request that took longer has met an outage, which says nothing about the next one. */
@@ -28,6 +30,8 @@ export class CongestionWindow {
   #bytes_max: number;
   #confirmed_bytes = 0;
   #ended_ms = 0;
+  /** When the last finished request began, or the first one after an idle time. */
+  #round_began_ms = 0;
   #slow_ms: number = SLOW_MS.max;
 
   constructor(target_ms: number, first_bytes_max: number) {
@@ -52,12 +56,14 @@ export class CongestionWindow {
 
   /** Counts a request, whether or not there is room. Pass the result to `end`. */
   begin(bytes: number, now_ms: number): Flight {
+    if (this.bytes === 0) this.#round_began_ms = now_ms;
     this.bytes += bytes;
-    return { bytes, began_ms: now_ms, confirmed_before: this.#confirmed_bytes };
+    const overlap_ms = now_ms - this.#round_began_ms;
+    return { bytes, began_ms: now_ms, confirmed_before: this.#confirmed_bytes, overlap_ms };
   }
 
   /** Ends a request, and adjusts the window to the rate of confirmations while it was in flight. */
-  end({ bytes, began_ms, confirmed_before }: Flight, confirmed_bytes: number, now_ms: number): void {
+  end({ bytes, began_ms, confirmed_before, overlap_ms }: Flight, confirmed_bytes: number, now_ms: number): void {
     this.bytes -= bytes;
     this.#confirmed_bytes += confirmed_bytes;
     const elapsed_ms = now_ms - began_ms;
@@ -65,11 +71,13 @@ export class CongestionWindow {
     const earlier_ms = this.latency_ms / 2 ** ((now_ms - this.#ended_ms) / HALF_LIFE_MS);
     this.latency_ms = Math.min(Math.max(elapsed_ms, earlier_ms), LATENCY_MS_MAX);
     this.#ended_ms = now_ms;
+    this.#round_began_ms = Math.max(this.#round_began_ms, began_ms);
     const drained_bytes = this.#confirmed_bytes - confirmed_before;
     // So few bytes were not the cause of a delay. The request may have waited for its connection.
     const is_light = confirmed_bytes > 0 && drained_bytes + this.bytes < EXTRA_BYTES_MIN;
     if (is_light && this.#bytes_max === Number.POSITIVE_INFINITY) return;
-    const bytes_per_ms = drained_bytes / Math.max(1, elapsed_ms);
+    // One commit answers many requests at once. As in TCP's BBR, their bytes count over the time that they took.
+    const bytes_per_ms = drained_bytes / Math.max(1, elapsed_ms, overlap_ms);
     const bytes_max = bytes_per_ms * this.#target_ms;
     // After a quick reply, a low rate means that the sender had little to send.
     if (elapsed_ms > this.#target_ms || bytes_max > this.#bytes_max) this.#bytes_max = bytes_max;
