@@ -74,10 +74,16 @@ const FEATURE_LEVELS = {
 
   // Release 0.6.0
   shared_suspects: [6, 'running the suspects of a crash beside other messages'],
+  strict_order: [6, 'strict_order'],
+  moves_at_level_6: [6, 'taking a partition from a store at feature level 6'],
+  control_right: [6, 'the right "control"'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */
 export type LeveledFeature = keyof typeof FEATURE_LEVELS;
+
+/** The features that the target of a move needs if its source has them, newest first. */
+export const PARTITION_FORMATS: readonly LeveledFeature[] = ['moves_at_level_6', 'moves_at_level_5'];
 
 /** The feature level that introduced a feature. */
 export function levelOf(feature: LeveledFeature): number {

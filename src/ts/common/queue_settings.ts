@@ -72,6 +72,12 @@ const EDITABLE = {
     description: 'The longest wait before a retry.',
     details: 'It wins over `backoff_min_ms`.',
   },
+  strict_order: {
+    kind: 'boolean', default: false, scope: 'group', feature: 'strict_order',
+    flag: '--strict-order', label: 'Strict order',
+    description: 'Whether a dead letter blocks the later messages of its key until it is redriven or dropped.',
+    details: '[Strict order](#strict-order) excludes `dead_letter_queue` and `retention_ms`.',
+  },
   rate_per_s: {
     ...RATE, default: 0, is_nullable: true, scope: 'group',
     flag: '--rate', label: 'Rate limit',

@@ -13,6 +13,7 @@ const WAITS = [
   'delay',
   'retry',
   'key',
+  'dead_letter',
   'tenant',
   'rate',
   'pause',
@@ -50,6 +51,8 @@ export const Status = Type.Object({
     started_at: instant('With `keep_results`: when the last attempt began.'),
     finished_at: instant('With `keep_results`: when the last attempt or the abort ended the message.'),
     waiting_for: Type.Enum(WAITS, { description: 'Why no worker has the message yet.' }),
+    blocked_by: Type.String({ description: 'With `strict_order`: the id of the dead letter that blocks the key.' }),
+    blocks_key: Type.Boolean({ description: 'Set for a dead letter that blocks the later messages of its key.' }),
     due_at: instant('The end of the delay, the backoff or the lease.'),
     errors: Type.Array(FailedAttempt, { description: 'The last five failed attempts, oldest first.' }),
     errors_omitted: Type.Boolean({ description: 'Set if the store had no space for some errors.' }),
@@ -101,6 +104,7 @@ export function statusJson({
   attempts,
   reason,
   replaced_by,
+  blocked_by,
   details,
 }: MessageStatus): Static<typeof Status> {
   const json: Static<typeof Status> = {
@@ -122,6 +126,8 @@ export function statusJson({
   if (details.started_ms > 0) json.started_at = formatInstant(details.started_ms);
   if (details.finished_ms > 0) json.finished_at = formatInstant(details.finished_ms);
   if (waiting_for !== undefined) json.waiting_for = waiting_for;
+  if (blocked_by !== undefined) json.blocked_by = blocked_by;
+  if (details.blocks_key) json.blocks_key = true;
   if (due_ms > 0) json.due_at = formatInstant(due_ms);
   if (errors.length > 0)
     json.errors = errors.map(({ attempt, at_ms, reason }) => ({ attempt, at: formatInstant(at_ms), reason }));

@@ -113,6 +113,18 @@ export function checkConcurrency(queue: QueueEntry): void {
   }
 }
 
+/** Throws `invalid_argument` if a queue or a group has `strict_order` and a setting that would break the order. */
+export function checkStrictOrder(queue: QueueEntry): void {
+  for (const group of [undefined, ...queue.groups]) {
+    const settings = settingsOf(queue, group);
+    const other = (['dead_letter_queue', 'retention_ms'] as const).find((name) => settings[name]);
+    if (!settings.strict_order || other === undefined) continue;
+    const subject = group === undefined ? 'strict_order' : `the strict_order of group "${group.name}"`;
+    const rule = `${subject} excludes ${other}, which would let a later message pass: turn one of them off`;
+    checkArgument(false, rule, 'strict_order');
+  }
+}
+
 /** Converts a subset of the settings to its wire form. */
 export function toPatch(settings: Partial<QueueSettings>): Init<SettingsPatch> {
   const fields = Object.entries(settings).flatMap(([field, value]) => (value === undefined ? [] : [field]));

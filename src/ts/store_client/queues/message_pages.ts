@@ -19,6 +19,8 @@ export interface MessageStatus {
   readonly reason: string;
   /** For a replaced message: the id of the last message of its series. */
   readonly replaced_by?: string;
+  /** The id of the dead letter that blocks the message's key. */
+  readonly blocked_by?: string;
   /** Absent in the reply of a store of release 0.2.0. */
   readonly details?: MessageDetails | undefined;
 }
@@ -108,6 +110,7 @@ export function statusOf(
 ): MessageStatus {
   const group = queue.groups.find((each) => each.group_id === group_id && !each.uses_cursors)?.name ?? '';
   const status = { group, state: state as MessageState, attempts, reason, details };
+  if (details?.blocked_by) return { blocked_by: formatMessageId(queue, { index, id: details.blocked_by }), ...status };
   return details?.replaced_by
     ? { replaced_by: formatMessageId(queue, { index, id: details.replaced_by }), ...status }
     : status;

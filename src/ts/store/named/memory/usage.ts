@@ -66,9 +66,9 @@ export function usageOf(partition: Partition): Usage {
   let heap_bytes = dedup.count * STATE_WEIGHTS.dedup_id + (1 - history_share) * lanes_bytes;
   const future_lanes_bytes = delayed.lane_count * LIST_BYTES;
   heap_bytes += future_lanes_bytes + partition.delayed_tenant_bytes + (partition.schedules?.heap_bytes ?? 0);
-  for (const { unsettled, leases, dead, reasons } of groups.values()) {
-    heap_bytes += unsettled.count * UNSETTLED_HEAP_BYTES + leases.size * STATE_WEIGHTS.ended_lease;
-    usage.dead_bytes += dead.state_bytes + reasons.state_bytes;
+  for (const { unsettled, blocked_keys, leases, dead, reasons } of groups.values()) {
+    heap_bytes += (unsettled.count + blocked_keys) * UNSETTLED_HEAP_BYTES + leases.size * STATE_WEIGHTS.ended_lease;
+    usage.dead_bytes += dead.state_bytes + reasons.state_bytes + blocked_keys * STATE_WEIGHTS.unsettled;
   }
   for (const { scheduler, outcomes, unsettled, dead, ends } of shared?.groups ?? []) {
     history_bytes += history_share * (ends?.state_bytes ?? 0);

@@ -63,16 +63,18 @@ export function skipCounters(partition: Partition, raise: (counter: number) => n
  * is also the sequence number for the target, which may have seen a higher one without ever storing this message.
  */
 export function renumberOutgoing(partition: Partition): void {
-  for (const { dead, reasons } of partition.groups.values()) renumber(partition, dead, reasons);
+  for (const group of partition.groups.values()) renumber(partition, group.dead, group.reasons, group);
   renumber(partition, partition.returning, partition.control?.returning_steps.refs);
 }
 
-/** `details` has further references at some of the positions of `table`. */
-function renumber(partition: Partition, table: MessageTable, details: MessageTable | undefined): void {
+/** `details` has further references at some of the positions of `table`, and so may the placeholders of `group`. */
+function renumber(partition: Partition, table: MessageTable, details?: MessageTable, group?: LeaseGroup): void {
   for (let left = table.count, ref = table.first; left > 0 && ref !== undefined; left -= 1, ref = table.first) {
     const [position, detail] = [partition.newPosition(), details?.get(ref.position)];
     table.remove(ref.position);
     table.append({ ...ref, position });
+    const placeholder = group?.placeholderOf(ref);
+    if (placeholder !== undefined) placeholder.dead_position = position;
     if (detail === undefined) continue;
     details?.remove(ref.position);
     details?.append({ ...detail, position });

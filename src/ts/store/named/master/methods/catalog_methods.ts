@@ -15,7 +15,7 @@ import { checkArgument, checkInteger, QueueError } from '../../../../protocol/qu
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
 import { withoutCredentials } from '../../../../protocol/queues/push.js';
 import { countFitting } from '../../../../protocol/queues/queue_pages.js';
-import { checkConcurrency, featuresOf, fromPatch } from '../../../../protocol/queues/settings.js';
+import { checkConcurrency, checkStrictOrder, featuresOf, fromPatch } from '../../../../protocol/queues/settings.js';
 import type { QueueContext } from '../../context.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
 import type { Handlers } from '../../service.js';
@@ -64,6 +64,7 @@ export function catalogMethods(
   const checkLevel = (entry: QueueEntry): QueueEntry => {
     for (const use of featuresOf(entry)) context.checkFeature(CATALOG_GROUP, use);
     checkConcurrency(entry);
+    checkStrictOrder(entry);
     return entry;
   };
   const changeGroup = (

@@ -53,6 +53,7 @@ export function groupStats(partition: Partition, group: LeaseGroup, wall_ms: num
     in_flight: in_flight.size,
     delayed: partition.delayedCount(group) - (group.control?.aborted_delay_count ?? 0) + delayed_count,
     dead: group.dead.count,
+    blocked_keys: group.blocked_keys,
     oldest_ready_age_ms: ready_count === 0 ? 0 : oldestReadyAgeMs(group, wall_ms),
     received: group.leases.issued,
     acknowledged,

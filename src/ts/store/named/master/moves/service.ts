@@ -3,6 +3,7 @@
  * master runs driver.ts, and the master of a move's source runs upload.ts.
  */
 
+import { PARTITION_FORMATS } from '../../../../common/feature_levels.js';
 import type {
   CancelMoveRequest,
   CancelMoveResponse,
@@ -217,8 +218,10 @@ export class MoveService {
     await levels.check('moves', STEP_OPTIONS, stores);
     // The source checks again before it sends the state, because its level may rise meanwhile.
     for (const move of new Map(moves.map((each) => [`${each.from_store} ${each.to_store}`, each])).values()) {
-      if (await levels.has('moves_at_level_5', STEP_OPTIONS, [sourceOf(move)]))
-        await levels.check('moves_at_level_5', STEP_OPTIONS, [destinationOf(move)]);
+      for (const feature of PARTITION_FORMATS) {
+        if (await levels.has(feature, STEP_OPTIONS, [sourceOf(move)]))
+          await levels.check(feature, STEP_OPTIONS, [destinationOf(move)]);
+      }
     }
     const measure = async (move: Move): Promise<void> => {
       if (lost.includes(move.index)) return;

@@ -1,6 +1,7 @@
 /** The work of a move on the master of its source: it sends the records, freezes the partition, and sends the state. */
 
 import { sleep } from '../../../../common/environment.js';
+import { PARTITION_FORMATS } from '../../../../common/feature_levels.js';
 import {
   type CopyStatus,
   decode,
@@ -184,8 +185,8 @@ export class Upload {
 
   /** Rejects with `upgrade_required` if the partition may have state that the target's feature level does not allow. */
   async #checkTargetLevel(): Promise<void> {
-    if (!this.#context.hasFeature(this.#paxos_group, 'moves_at_level_5')) return;
-    await this.#connection.levels.check('moves_at_level_5', STEP_OPTIONS, [destinationOf(this.move)]);
+    const feature = PARTITION_FORMATS.find((each) => this.#context.hasFeature(this.#paxos_group, each));
+    if (feature !== undefined) await this.#connection.levels.check(feature, STEP_OPTIONS, [destinationOf(this.move)]);
   }
 
   #encodeState(): Uint8Array[] {

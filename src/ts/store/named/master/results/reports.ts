@@ -87,8 +87,8 @@ export class Reporter {
     return reports.map(({ group_id, status, local, children, steps }, at) => {
       const { state, ref, outcome, waiting_for, due_ms, failures, errors_omitted, note, reason = null } = status;
       const errors = failures.map(({ attempt, at_ms, location }) => ({ attempt, at_ms, reason: errorAt(location) }));
-      const { abort_requested, replaced_by, started_ms, finished_ms } = status;
-      const control = { abort_requested, replaced_by, started_ms, finished_ms };
+      const { abort_requested, replaced_by, started_ms, finished_ms, blocked_by, blocks_key } = status;
+      const control = { abort_requested, replaced_by, started_ms, finished_ms, blocked_by, blocks_key };
       const names = steps && { waiting_step: nameAt(steps.waiting_step), failed_step: nameAt(steps.failed_step) };
       const result = status.result === null ? undefined : contents.get(status.result);
       return {

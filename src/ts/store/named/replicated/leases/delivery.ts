@@ -5,7 +5,7 @@ import { PositionSet } from './collections/position_set.js';
 import { type MessageRef, RefField, readRef, writeRef } from './message_ref.js';
 
 /** The states of a {@link Delivery}. Snapshots store these numbers. */
-export const DeliveryState = { WAITING: 0, IN_FLIGHT: 1, BACKOFF: 2 } as const;
+export const DeliveryState = { WAITING: 0, IN_FLIGHT: 1, BACKOFF: 2, PLACEHOLDER: 3 } as const;
 
 /** One of the values of `DeliveryState`. */
 export type DeliveryState = (typeof DeliveryState)[keyof typeof DeliveryState];
@@ -99,6 +99,14 @@ export class DeliveryRows {
     writeRef(view, index * ROW_BYTES, ref);
     view.setFloat64(index * ROW_BYTES + RowField.lane, ref.lane, true);
     return row;
+  }
+
+  /** Makes a row like a new one with this reference, but keeps its place among the rows of its key. */
+  reset(row: number, ref: MessageRef): void {
+    writeRef(this.#pageOf(row).writable(), offsetOf(row), ref);
+    for (const field of [RowField.due_ms, RowField.lease, RowField.first_received_ms]) this.setFloat(row, field, 0);
+    for (const field of [RowField.state, RowField.expiries, RowField.earlier, RowField.later])
+      this.setUint(row, field, 0);
   }
 
   /** Puts a new row in flight, and counts the attempt. */
@@ -358,6 +366,15 @@ export class Delivery {
   /** When the lease or the backoff ends, by the Paxos group's clock unless `is_on_wall_clock`. 0 for a waiting message. */
   get due_ms(): number {
     return this.#rows.float(this.row, RowField.due_ms);
+  }
+
+  /** For a placeholder: the position of its dead letter. It is stored in the field of the deadline. */
+  get dead_position(): number {
+    return this.#rows.float(this.row, RowField.due_ms);
+  }
+
+  set dead_position(value: number) {
+    this.#rows.setFloat(this.row, RowField.due_ms, value);
   }
 
   /** The number of deliveries that count against `max_attempts`. */

@@ -316,7 +316,9 @@ function removeDeadLetters(
   if (is_forwarded) for (const { id } of selected) group.workflows?.forwarded(group, id);
   if (redrive && group instanceof LaneGroup && hasFeature(now.level, 'complete_returns'))
     for (const ref of selected) group.outcomes.restoreError(ref, group.reasons.get(ref.position));
+  // A replay of a dead letter may be running, and then owns the journal.
+  const restarted = redrive ? selected.filter(({ id }) => !group.unsettled.has(id)) : [];
   for (const ref of selected) group.removeDeadLetter(ref, redrive, now.wall_ms);
-  if (redrive) for (const { id } of selected) restart(group, id, from_step_hash, now);
+  for (const { id } of restarted) restart(group, id, from_step_hash, now);
   return selected.length;
 }

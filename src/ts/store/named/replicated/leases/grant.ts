@@ -61,7 +61,7 @@ export class LeaseReply {
     this.deadline_ms = now.clock_ms + (command.lease_ms || group.settings.lease_ms);
     this.children_from = command.children_from;
     this.#group = group;
-    this.#per_key = command.per_key;
+    this.#per_key = group.settings.strict_order ? 1 : command.per_key;
     this.#suspects = command.suspects_held;
     this.#wall_ms = now.wall_ms;
     this.#max = Math.min(command.max, now.budget?.leases_max ?? command.max);

@@ -74,7 +74,12 @@ export abstract class LeaseGroup {
   get state_bytes(): number {
     const { group, unsettled, ended_lease } = STATE_WEIGHTS;
     const dead_bytes = this.dead.state_bytes + this.reasons.state_bytes;
-    return group + dead_bytes + this.unsettled.count * unsettled + this.leases.size * ended_lease;
+    return group + dead_bytes + (this.unsettled.count + this.blocked_keys) * unsettled + this.leases.size * ended_lease;
+  }
+
+  /** The number of dead letters that block their keys because of `strict_order`. */
+  get blocked_keys(): number {
+    return this.unsettled.placeholders.count;
   }
 
   /** By the Paxos group's clock: when the next lease or backoff ends, or Infinity if none is running. */
@@ -200,7 +205,9 @@ export abstract class LeaseGroup {
   settle(delivery: Delivery, outcome: Outcome, _result?: Details): MessageRef {
     if (outcome === 'acknowledged') this.leases.acknowledge(delivery.lease);
     else this.endLease(delivery);
-    const ref = this.unsettled.remove(delivery);
+    const { unsettled, settings, dead } = this;
+    const blocks_key = outcome === 'dead_lettered' && settings.strict_order && delivery.ref.key_hash !== 0;
+    const ref = blocks_key ? unsettled.leavePlaceholder(delivery, dead.last_position) : unsettled.remove(delivery);
     this.ledger.settle(ref, outcome);
     return ref;
   }
@@ -219,6 +226,12 @@ export abstract class LeaseGroup {
     this.dead.append(ref);
     if (reason !== null) this.reasons.append({ ...ref, lane: 0, ...reason });
     this.settle(delivery, 'dead_lettered');
+  }
+
+  /** The placeholder of a dead letter, if it blocks its key. An older dead letter of the same message does not. */
+  placeholderOf({ id, position }: MessageRef): Delivery | undefined {
+    const placeholder = this.unsettled.placeholder(id);
+    return placeholder?.dead_position === position ? placeholder : undefined;
   }
 
   /** Deletes a dead letter. With `redrive`, its message joins the end of the backlog with no attempts. */

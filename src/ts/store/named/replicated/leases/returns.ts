@@ -65,6 +65,7 @@ export function storeReturned(partition: Partition, send: SendCommand, index: nu
   if (group !== undefined && retry !== undefined) partition.useControl().setRetries(id, retry);
   // A copy that left below level 5 has lost some fields. The original record has them, if it is still in the history.
   group?.enterAgain(original ?? copy, now.wall_ms);
-  if (group !== undefined) restart(group, id, send.returned?.from_step_hashes[index] ?? 0, now);
+  // A replay of the message may be running, and then owns the journal.
+  if (group?.unsettled.has(id) === false) restart(group, id, send.returned?.from_step_hashes[index] ?? 0, now);
   return id;
 }

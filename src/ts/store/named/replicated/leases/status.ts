@@ -17,6 +17,8 @@ export interface MessageCopies {
   readonly shared: readonly MessageRef[];
 }
 
+type ReadyReason = 'key' | 'tenant' | 'pause' | 'concurrency' | 'worker';
+
 /** The status of a message in one group. */
 export interface MessageStatus {
   readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead' | 'settled';
@@ -24,7 +26,11 @@ export interface MessageStatus {
   readonly ref: MessageRef;
   /** Set if the group is done with the message. */
   readonly outcome?: MessageOutcome;
-  readonly waiting_for?: 'delay' | 'retry' | 'key' | 'tenant' | 'pause' | 'concurrency' | 'worker' | WaitKind;
+  readonly waiting_for?: 'delay' | 'retry' | 'dead_letter' | ReadyReason | WaitKind;
+  /** The id of the dead letter that blocks the key of a ready message. */
+  readonly blocked_by?: number;
+  /** Set for a dead letter that blocks its key. */
+  readonly blocks_key?: boolean;
   /** By the wall clock: the end of the delay, the backoff or the lease. */
   readonly due_ms?: number;
   /** The last failed attempts, oldest first. */
@@ -97,7 +103,8 @@ export function statusOf(
 }
 
 function deadStatus(group: LeaseGroup | undefined, dead: MessageRef): Progress {
-  return { state: 'dead', ref: dead, outcome: 'dead_lettered', reason: group?.reasons.get(dead.position) };
+  const blocking = group?.placeholderOf(dead) && { blocks_key: true };
+  return { state: 'dead', ref: dead, outcome: 'dead_lettered', reason: group?.reasons.get(dead.position), ...blocking };
 }
 
 function withDetails(group: LeaseGroup | undefined, progress: Progress, dead?: MessageRef): MessageStatus {
@@ -163,6 +170,8 @@ function unsettledStatus(
   const ref = delivery?.ref ?? group.backlogWith(id, shared)[0];
   if (ref === undefined) return undefined;
   if (delivery === undefined || delivery.state === DeliveryState.WAITING) {
+    const blocked_by = blockerOf(group, ref, delivery);
+    if (blocked_by !== 0) return { state: 'ready', ref, waiting_for: 'dead_letter', blocked_by };
     return { state: 'ready', ref, waiting_for: readyReason(group, ref, delivery, now) };
   }
   const due_ms = delivery.is_on_wall_clock ? delivery.due_ms : now.wall_ms + delivery.due_ms - now.clock_ms;
@@ -176,12 +185,21 @@ function unsettledStatus(
   return { state: 'delayed', ref, due_ms, waiting_for: delivery.is_postponed ? 'delay' : 'retry' };
 }
 
+/** The id of the first dead letter that a ready message waits behind, or 0. */
+function blockerOf(group: LeaseGroup, { key_hash }: MessageRef, delivery: Delivery | undefined): number {
+  if (group.blocked_keys === 0) return 0;
+  let id = 0;
+  for (let each = delivery ?? group.unsettled.lastOf(key_hash); each !== null; each = each.previous)
+    if (each.state === DeliveryState.PLACEHOLDER) id = each.id;
+  return id;
+}
+
 function readyReason(
   group: LeaseGroup,
   ref: MessageRef,
   delivery: Delivery | undefined,
   { clock_ms }: Times,
-): 'key' | 'tenant' | 'pause' | 'concurrency' | 'worker' {
+): ReadyReason {
   if (group.entry.paused) return 'pause';
   const if_eligible = group instanceof LaneGroup && group.free_slots <= 0 ? 'concurrency' : 'worker';
   if (!(group instanceof LaneGroup) || group.is_behind) return delivery?.previous ? 'key' : if_eligible;

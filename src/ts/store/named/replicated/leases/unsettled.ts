@@ -1,5 +1,6 @@
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { NumberMap } from './collections/number_map.js';
+import { PositionSet } from './collections/position_set.js';
 import { Delivery, DeliveryRows, DeliveryState, type LeaseBatch, RowField } from './delivery.js';
 import { DeliveryHeap } from './delivery_heap.js';
 import { digestText } from './digests.js';
@@ -33,6 +34,9 @@ export interface RunLeases {
  * The messages that a group has taken from its backlog and has not settled yet. The messages of one key form a list in
  * the order in which they were taken, and only the first of that list can be ready. Each message is in exactly one of
  * the five heaps. Callers read the heaps, but change them only through the methods of this class.
+ *
+ * With `strict_order`, a dead letter leaves a placeholder in the list of its key. The message is settled, so no heap,
+ * count or lookup of the unsettled messages has it.
  */
 export class Unsettled implements Relocatable {
   readonly #rows = new DeliveryRows();
@@ -44,9 +48,12 @@ export class Unsettled implements Relocatable {
   readonly backoff = new DeliveryHeap(this.#rows);
   /** From feature level 5 on: the workflows that wait, by their deadlines on the wall clock. */
   readonly suspended = new DeliveryHeap(this.#rows);
+  /** The positions in the partition's table of the messages that have placeholders. */
+  readonly placeholders = new PositionSet();
   readonly sum = new MessageSum();
   listener: UnsettledListener | null = null;
   readonly #row_of_id = new NumberMap();
+  readonly #placeholder_of_id = new NumberMap();
   readonly #last_of_key = new NumberMap();
   readonly #batches = new Map<string, LeaseBatch>();
   /** The ends of the list of all rows, which is in the order in which the messages were taken. */
@@ -166,17 +173,53 @@ export class Unsettled implements Relocatable {
 
   /** Removes a message, which unblocks the next one of its key if it was the first. Returns its reference. */
   remove(delivery: Delivery): MessageRef {
-    const rows = this.#rows;
     const { row, ref } = delivery;
-    this.#retakeSlot(delivery);
-    const place = this.#placeOf(row);
-    this.#leaveHeap(delivery, place);
-    this.#leaveBatch(row);
-    this.sum.add(ref, -1);
+    const place = this.#leave(delivery, ref);
     this.#unlink(row, ref);
     this.listener?.moved(delivery, place, null);
-    rows.free(row);
+    this.#rows.free(row);
     return ref;
+  }
+
+  /** Like `remove`, but the key stays blocked by the dead letter at `dead_position`. */
+  leavePlaceholder(delivery: Delivery, dead_position: number): MessageRef {
+    const { row, ref } = delivery;
+    const place = this.#leave(delivery, ref);
+    this.#unlist(row, ref.id);
+    this.#rows.setState(row, DeliveryState.PLACEHOLDER);
+    delivery.dead_position = dead_position;
+    this.#indexPlaceholder(row, ref);
+    this.listener?.moved(delivery, place, null);
+    return ref;
+  }
+
+  /** The placeholder of the message with this id, if it has one. */
+  placeholder(id: number): Delivery | undefined {
+    const row = this.#placeholder_of_id.get(id);
+    return row === 0 ? undefined : new Delivery(this.#rows, row);
+  }
+
+  /** Unblocks the next message of a placeholder's key. */
+  removePlaceholder({ row, ref }: Delivery): void {
+    this.#forgetPlaceholder(ref);
+    this.#leaveKey(row, ref.key_hash);
+    this.#rows.free(row);
+  }
+
+  /** Lets a message wait in the place of its placeholder. `ref` has the current location of its record. */
+  fillPlaceholder(placeholder: Delivery, ref: MessageRef): void {
+    const { row } = placeholder;
+    this.#forgetPlaceholder(ref);
+    this.#rows.reset(row, ref);
+    this.#list(row, ref.id);
+    this.sum.add(ref);
+    this.#enterHeap(row, null);
+  }
+
+  /** The last unsettled message or placeholder of a key. */
+  lastOf(key_hash: number): Delivery | null {
+    const row = key_hash === 0 ? 0 : this.#last_of_key.get(key_hash);
+    return row === 0 ? null : new Delivery(this.#rows, row);
   }
 
   setState(delivery: Delivery, state: DeliveryState, due_ms = 0): void {
@@ -312,30 +355,63 @@ export class Unsettled implements Relocatable {
       this.#passSuccessor(previous, row);
       this.#last_of_key.set(ref.key_hash, row);
     }
+    this.#list(row, ref.id);
+    return row;
+  }
+
+  /** Adds a row to the list of all rows and to the map of ids. */
+  #list(row: number, id: number): void {
     this.#join(this.#latest, row, RowField.earlier, RowField.later);
     this.#earliest ||= row;
     this.#latest = row;
-    this.#row_of_id.set(ref.id, row);
-    return row;
+    this.#row_of_id.set(id, row);
+  }
+
+  /** Takes a message out of its heap, its batch and the sum. Returns the name of the heap. */
+  #leave(delivery: Delivery, ref: MessageRef): Place {
+    this.#retakeSlot(delivery);
+    const place = this.#placeOf(delivery.row);
+    this.#leaveHeap(delivery, place);
+    this.#leaveBatch(delivery.row);
+    this.sum.add(ref, -1);
+    return place;
   }
 
   /** Takes a row out of the maps and both lists. */
   #unlink(row: number, { id, key_hash }: MessageRef): void {
+    this.#unlist(row, id);
+    if (key_hash !== 0) this.#leaveKey(row, key_hash);
+  }
+
+  #unlist(row: number, id: number): void {
     this.#row_of_id.set(id, 0);
     const earlier = this.#rows.uint(row, RowField.earlier);
     const later = this.#rows.uint(row, RowField.later);
     this.#join(earlier, later, RowField.earlier, RowField.later);
     if (earlier === 0) this.#earliest = later;
     if (later === 0) this.#latest = earlier;
-    if (key_hash !== 0) this.#leaveKey(row, key_hash);
+  }
+
+  #indexPlaceholder(row: number, { id, position }: MessageRef): void {
+    this.#placeholder_of_id.set(id, row);
+    this.placeholders.add(position);
+  }
+
+  #forgetPlaceholder({ id, position }: MessageRef): void {
+    this.#placeholder_of_id.set(id, 0);
+    this.placeholders.delete(position);
   }
 
   /** Adds a decoded row to the maps and its heap. */
   #index(row: number, ref: MessageRef): void {
     const rows = this.#rows;
+    if (ref.key_hash !== 0 && rows.uint(row, RowField.next) === 0) this.#last_of_key.set(ref.key_hash, row);
+    if (rows.state(row) === DeliveryState.PLACEHOLDER) {
+      this.#indexPlaceholder(row, ref);
+      return;
+    }
     this.#row_of_id.set(ref.id, row);
     this.sum.add(ref);
-    if (ref.key_hash !== 0 && rows.uint(row, RowField.next) === 0) this.#last_of_key.set(ref.key_hash, row);
     if (rows.uint(row, RowField.earlier) === 0) this.#earliest = row;
     if (rows.uint(row, RowField.later) === 0) this.#latest = row;
     this[rows.isOnWallClock(row) ? 'suspended' : this.#placeOf(row)].add(row);
@@ -387,7 +463,7 @@ export class Unsettled implements Relocatable {
     }
   }
 
-  #enterHeap(row: number, from: Place): void {
+  #enterHeap(row: number, from: Place | null): void {
     const to = this.#placeOf(row);
     this[to].add(row);
     if (to !== from) this.listener?.moved(new Delivery(this.#rows, row), from, to);

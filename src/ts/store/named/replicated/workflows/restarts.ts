@@ -73,8 +73,6 @@ export function restart(group: LeaseGroup, id: number, from_step_hash: number, n
   const journals = group.workflows?.journals;
   const journal = journals?.get(group, id);
   if (journal === undefined || journals === undefined || !hasFeature(now.level, 'workflow_control')) return;
-  // A replay of the dead letter may be running, and then owns the journal.
-  if (group.unsettled.get(id) !== undefined) return;
   if (journals.failedStepOf(group, id) !== undefined) group.workflows?.forgetFailedStep(journal);
   if (from_step_hash === 0 && journal.entries === journal.finished) return;
   const { restart: section } = journals.sections;

@@ -59,7 +59,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   #waiting_sum = new MessageSum();
   /** The messages of the backlog from this position on have not been scheduled yet. See `catchUp`. */
   #unscheduled_from = NONE;
-  /** The unsettled messages that have not been scheduled yet. After a replay, they may also be in `waiting`. */
+  /** The unsettled messages and placeholders that are not scheduled yet. After a replay, they may also be in `waiting`. */
   readonly #unscheduled_taken = new PositionSet();
 
   constructor(source: MessageSource, shared: SharedBacklog, entry: GroupEntry, settings: QueueSettings) {
@@ -89,6 +89,11 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   /** Whether some messages have yet to be scheduled. */
   get is_behind(): boolean {
     return this.#unscheduled_from !== NONE || this.#unscheduled_taken.count > 0;
+  }
+
+  /** Whether `strict_order` has been turned off, and `unblockKeys` has work. */
+  get has_keys_to_unblock(): boolean {
+    return this.blocked_keys > 0 && !this.settings.strict_order;
   }
 
   /** Whether the current command records when attempts begin and end. */
@@ -121,9 +126,14 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     return this.waiting.has(position) || this.taken.has(position);
   }
 
-  /** Whether the group has yet to settle a message from `first` to `last`. */
-  holdsAny(first: number, last: number): boolean {
-    return this.waiting.countIn(first, last) > 0 || this.taken.countIn(first, last) > 0;
+  /** Whether the message at a position must stay in the table: the group holds it, or a redrive would return it there. */
+  needs(position: number): boolean {
+    return this.holds(position) || (this.blocked_keys > 0 && this.unsettled.placeholders.has(position));
+  }
+
+  /** Whether the group `needs` a message from `first` to `last`. */
+  needsAny(first: number, last: number): boolean {
+    return [this.waiting, this.taken, this.unsettled.placeholders].some((set) => set.countIn(first, last) > 0);
   }
 
   /** Whether the message at a position is a redriven copy rather than the original. */
@@ -210,7 +220,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.#shared.hold(positions);
     this.scheduler.clear();
     this.#unscheduled_from = this.waiting.first;
-    this.#unscheduled_taken.addAll(this.taken);
+    this.#unscheduled_taken.addAll(this.taken).addAll(this.unsettled.placeholders);
     return sum;
   }
 
@@ -345,6 +355,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   dropAll(): PositionSet {
     const positions = new PositionSet().addAll(this.waiting).addAll(this.taken);
     this.#shared.drop(positions);
+    this.#shared.drop(this.unsettled.placeholders);
     for (const part of [this.waiting, this.taken, this.#unscheduled_taken, this.scheduler]) part.clear();
     this.#waiting_sum = new MessageSum();
     this.#unscheduled_from = NONE;
@@ -381,6 +392,37 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   withdrawFrom(ref: MessageRef): void {
     this.discard(ref, 'discarded');
     this.outcomes.clearBulk(ref.position);
+  }
+
+  /** A dead letter that blocks its key is redriven in its old place, and otherwise frees the key. */
+  override removeDeadLetter(dead: MessageRef, redrive: boolean, wall_ms: number): void {
+    const placeholder = this.placeholderOf(dead);
+    if (placeholder === undefined || !redrive) {
+      if (placeholder !== undefined) this.unblockKey(placeholder);
+      super.removeDeadLetter(dead, redrive, wall_ms);
+      return;
+    }
+    for (const table of [this.dead, this.reasons]) table.remove(dead.position);
+    const ref = { ...this.#shared.at(placeholder.position), attempts: 0 };
+    this.ledger.entered.add(ref);
+    this.#reopen(ref, () => this.unsettled.fillPlaceholder(placeholder, ref));
+  }
+
+  /** Removes a placeholder. Its dead letter becomes an ordinary one. */
+  unblockKey(placeholder: Delivery): void {
+    const { position } = placeholder;
+    this.#unscheduled_taken.delete(position);
+    this.unsettled.removePlaceholder(placeholder);
+    this.#shared.release(this.#shared.at(position));
+  }
+
+  /** After `strict_order` has been turned off: unblocks as many keys as `steps` allows. */
+  unblockKeys(steps: StepBudget): void {
+    while (this.has_keys_to_unblock && steps.take()) {
+      const placeholder = this.unsettled.placeholder(this.#shared.at(this.unsettled.placeholders.first).id);
+      assert(placeholder !== undefined, 'a listed placeholder exists');
+      this.unblockKey(placeholder);
+    }
   }
 
   override revive(delivery: Delivery, now: CommandContext): void {
@@ -439,7 +481,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     if (from === null) this.taken.add(position);
     else if (to === null) this.taken.delete(position);
     if (this.#unscheduled_taken.count > 0 && this.#unscheduled_taken.has(position)) {
-      if (to === null) this.#unscheduled_taken.delete(position);
+      if (to === null && delivery.state !== DeliveryState.PLACEHOLDER) this.#unscheduled_taken.delete(position);
       return;
     }
     if (from === 'ready') this.scheduler.withdraw(lane, position);
@@ -476,17 +518,11 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   }
 
   protected redrive(ref: MessageRef): void {
-    this.#clearBulkOfOriginal(ref);
-    // The journal has the error of a caught abort, so the handler will run its clean-up again.
-    const is_caught = this.workflows?.aborts.stateOf(this, ref.id) === AbortState.caught;
-    if (this.unsettled.get(ref.id) === undefined && !is_caught) this.control?.dropAbort(ref.id);
-    this.outcomes.summarize(ref, 'open', NO_DETAILS);
-    this.workflows?.redriven(this, ref.id);
-    this.#shared.redriven.add(ref.position);
-    this.#shared.append(ref, [this]);
-    this.#shared.first_copies.added(ref);
-    this.source.control?.redriven(ref);
-    this.workflows?.countHistory(ref.id);
+    this.#reopen(ref, () => {
+      this.#shared.redriven.add(ref.position);
+      this.#shared.append(ref, [this]);
+      this.#shared.first_copies.added(ref);
+    });
   }
 
   protected withdraw(ref: MessageRef): void {
@@ -511,6 +547,19 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       reasons,
       outcomes,
     ];
+  }
+
+  /** Takes back the end of a message that is redriven. `enter` makes the message wait again. */
+  #reopen(ref: MessageRef, enter: () => void): void {
+    this.#clearBulkOfOriginal(ref);
+    // The journal has the error of a caught abort, so the handler will run its clean-up again.
+    const is_caught = this.workflows?.aborts.stateOf(this, ref.id) === AbortState.caught;
+    if (this.unsettled.get(ref.id) === undefined && !is_caught) this.control?.dropAbort(ref.id);
+    this.outcomes.summarize(ref, 'open', NO_DETAILS);
+    this.workflows?.redriven(this, ref.id);
+    enter();
+    this.source.control?.redriven(ref);
+    this.workflows?.countHistory(ref.id);
   }
 
   #canLease(has_space: boolean): boolean {
@@ -591,10 +640,13 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     return !hasFeature(this.source.level, 'replay_of_redriven') || !this.#shared.first_copies.positions.has(position);
   }
 
-  /** Schedules an unsettled message. If a replay has put it back into the backlog, this ends its lease instead. */
+  /**
+   * Schedules an unsettled message. If a replay has put it back into the backlog, this ends its lease instead. Such a
+   * replay also replaces a dead letter that blocks its key.
+   */
   #scheduleTaken(position: number, steps: StepBudget): void {
     const ref = this.#shared.at(position);
-    const delivery = this.unsettled.get(ref.id);
+    const delivery = this.unsettled.get(ref.id) ?? this.unsettled.placeholder(ref.id);
     assert(delivery !== undefined, 'a taken message is unsettled');
     if (ref.key_hash !== 0) this.unsettled.setSuccessor(ref.key_hash, 0);
     const is_redriven = this.isRedriven(position);
@@ -602,7 +654,12 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     const originals = is_redriven
       ? this.source.messages.withId(ref.id).filter((each) => !this.#isDuplicate(each.position))
       : [ref];
-    if (originals.some((each) => this.waiting.has(each.position))) {
+    const is_replayed = originals.some((each) => this.waiting.has(each.position));
+    if (delivery.state === DeliveryState.PLACEHOLDER) {
+      this.#unscheduled_taken.delete(position);
+      const dead = this.dead.get(delivery.dead_position);
+      if (is_replayed && dead !== undefined) this.removeDeadLetter(dead, false, 0);
+    } else if (is_replayed) {
       this.settle(delivery, 'superseded');
       this.control?.endIfAborted(ref.id);
       this.workflows?.clearJournal(this, ref.id);

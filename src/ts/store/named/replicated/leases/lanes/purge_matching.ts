@@ -2,6 +2,7 @@ import { hasFeature } from '../../../../../common/feature_levels.js';
 import type { PurgeMatchingCommand } from '../../../../../protocol/messages.js';
 import type { ChangeRecords } from '../../changes/records.js';
 import { PositionSet } from '../collections/position_set.js';
+import { DeliveryState } from '../delivery.js';
 import type { MessageRef } from '../message_ref.js';
 import type { Partition } from '../partition.js';
 import type { StepBudget } from '../step_budget.js';
@@ -52,7 +53,7 @@ function purgeMatching(
   const { delayed } = partition;
   group.catchUp(steps);
   if (group.is_behind) return { count: 0, next: Math.max(from, 1) };
-  const open = new PositionSet().addAll(group.waiting).addAll(group.taken);
+  const open = new PositionSet().addAll(group.waiting).addAll(group.taken).addAll(group.unsettled.placeholders);
   // The items of a pub have no delays, and their ids are cursors.
   const covers_delayed = partition.purges_delayed && partition.queue.pub_id === 0;
   const nextDelayed = (position: number): MessageRef | undefined =>
@@ -67,14 +68,27 @@ function purgeMatching(
     const is_selected = tenantOf(ref.lane) === tenant_hash && (key_hash === 0 || ref.key_hash === key_hash);
     const matches = is_selected && isCovered(ref) && !group.hasPurgedDelayed(ref.position);
     if (!steps.take(matches ? 1 : EXAMINE_COST)) return { count, next: ref.position };
-    if (matches) count += 1;
+    // A placeholder's message stays as a dead letter.
+    const is_discarded = matches && (ref !== held || group.holds(ref.position));
+    if (is_discarded) count += 1;
     if (ref === held) {
-      if (matches) discardHeld(partition, group, ref);
+      if (is_discarded) discardHeld(partition, group, ref);
+      if (matches) unblockPurgedKey(group, ref.key_hash, before);
       held = ready.next().value;
     } else {
       if (matches) partition.purgeDelayed(group, ref);
       later = nextDelayed(ref.position + 1);
     }
+  }
+}
+
+/** Unblocks a key after its last purged message, so that none of them can start between two steps of the purge. */
+function unblockPurgedKey(group: LaneGroup, key_hash: number, before: number): void {
+  const { unsettled } = group;
+  for (let last = unsettled.lastOf(key_hash); last !== null; last = unsettled.lastOf(key_hash)) {
+    const has_more = (unsettled.successorOf(key_hash) || before) < before;
+    if (last.state !== DeliveryState.PLACEHOLDER || last.position >= before || has_more) return;
+    group.unblockKey(last);
   }
 }
 

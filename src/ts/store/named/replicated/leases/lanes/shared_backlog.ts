@@ -23,7 +23,7 @@ export class SharedBacklog {
   groups: readonly LaneGroup[] = [];
   readonly chains: KeyChains;
   readonly lanes: LaneLists;
-  /** The messages that a group has not settled, or that are in `#dropped`. The other messages are the history. */
+  /** The messages that a group needs, or that are in `#dropped`. The other messages are the history. */
   readonly held = new PositionSet();
   readonly held_sum = new MessageSum();
   /** The references that a redrive has added for one group. */
@@ -55,7 +55,8 @@ export class SharedBacklog {
 
   /** Whether `catchUp` has work. */
   get is_behind(): boolean {
-    return this.#dropped.count > 0 || this.groups.some((group) => group.is_behind || group.ends?.unrecorded.count);
+    if (this.#dropped.count > 0) return true;
+    return this.groups.some((group) => group.is_behind || group.has_keys_to_unblock || group.ends?.unrecorded.count);
   }
 
   /** Appends a message to the table and to the backlogs of some groups. */
@@ -91,7 +92,7 @@ export class SharedBacklog {
   /** Notes that a group has finished with a message, which becomes history unless another group needs it. */
   release(ref: MessageRef): void {
     const { position, key_hash } = ref;
-    for (const group of this.groups) if (group.holds(position)) return;
+    for (const group of this.groups) if (group.needs(position)) return;
     if (!this.held.delete(position)) return;
     this.held_sum.add(ref, -1);
     if (this.#dropped.count > 0) this.#dropped.delete(position);
@@ -100,7 +101,7 @@ export class SharedBacklog {
 
   /** Like `release`, for messages that the group `by` has held until now. */
   releaseRun({ refs, keyed, first, last, sum }: MessageRun, by: LaneGroup): void {
-    if (this.#dropped.count > 0 || this.groups.some((group) => group !== by && group.holdsAny(first, last))) {
+    if (this.#dropped.count > 0 || this.groups.some((group) => group !== by && group.needsAny(first, last))) {
       for (const ref of refs) this.release(ref);
       return;
     }
@@ -114,11 +115,12 @@ export class SharedBacklog {
     this.#dropped.addAll(positions);
   }
 
-  /** Continues the work that a purge, a replay, a new group or an upgrade has left. */
+  /** Continues the work that a purge, a replay, a change of the groups or an upgrade has left. */
   catchUp(steps: StepBudget): void {
     for (const group of this.groups) group.catchUp(steps);
     if (!this.groups.some((group) => group.is_behind)) this.chains.dropHints();
     for (const group of this.groups) group.recordPurged(steps);
+    for (const group of this.groups) group.unblockKeys(steps);
     while (this.#dropped.count > 0 && steps.take(RELEASE_COST)) {
       const position = this.#dropped.first;
       this.#dropped.delete(position);
