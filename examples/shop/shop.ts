@@ -30,4 +30,5 @@ const settings = { maxAttempts: 30, ifExists: 'keep' } as const;
 // No customer has more than two orders with the workers, so a large customer cannot hold up the others.
 export const orders = await client.createQueue<Order>('orders', { schema: Order, tenantConcurrency: 2, ...settings });
 export const shipments = await client.createQueue<Order>('shipments', settings);
+export const ledger = await client.createQueue<{ cents: number }>('ledger', { strictOrder: true, ...settings });
 export const reports = await client.createQueue<null>('reports', settings);

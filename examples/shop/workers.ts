@@ -1,11 +1,12 @@
-/** The shop's background work: each order's workflow and the nightly report. Any number of these programs may run. */
+/** The shop's background work: each order's workflow, the ledger and the nightly report. Several copies may run. */
 import { once } from 'node:events';
 import { type Message, NonRetryableError } from 'phxqueue/client';
-import { inbox } from 'phxqueue/postgres';
-import { client, type Order, orders, pool, reports, shipments } from './shop.js';
+import { inbox, outbox } from 'phxqueue/postgres';
+import { client, ledger, type Order, orders, pool, reports, shipments } from './shop.js';
 
 const CARD_LIMIT_CENTS = 100_000;
 const sendEmail = (to: string, text: string): void => console.log(`e-mail to ${to}: ${text}`);
+const postToBank = (idempotency_key: string, entry: string): void => console.log(`bank: ${entry} (${idempotency_key})`);
 
 // The booking commits once, wherever this program crashes.
 const charge = inbox.once<Order, number>(pool, async ({ body: order }, tx) => {
@@ -13,6 +14,7 @@ const charge = inbox.once<Order, number>(pool, async ({ body: order }, tx) => {
   const [{ cents }] = (await tx.query(book, [order.id, order.product])).rows;
   // Any error rolls the booking back. This one also skips the retries.
   if (cents > CARD_LIMIT_CENTS) throw new NonRetryableError('the card was declined');
+  await outbox.send(tx, ledger, { cents }, { key: order.customer });
   return cents;
 });
 
@@ -25,6 +27,8 @@ async function fulfil(message: Message<Order>): Promise<void> {
   await pool.query('update orders set shipped_at = coalesce(shipped_at, now()) where id = $1', [order.id]);
 }
 orders.work(fulfil, { concurrency: 10 });
+
+ledger.work(({ id, key, body }) => postToBank(id, `${body.cents} cents for ${key}`), { concurrency: 10 });
 
 await reports.schedule('nightly', { cron: '0 3 * * *', timezone: 'Europe/Berlin', body: null });
 reports.work(async () => {

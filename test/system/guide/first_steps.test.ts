@@ -8,6 +8,7 @@ import { HAS_PYTHON, PYTHON } from '../../../harness/python.js';
 import { startServer } from '../../../src/ts/testing.js';
 import { scratchFolder } from '../../support/folders.js';
 import { Run } from '../../support/processes.js';
+import { until } from '../../support/waiting.js';
 import { pythonBlocksOf, snippetsOf } from './snippets.js';
 
 /** Starts a server, and returns functions that start programs against it. */
@@ -21,6 +22,7 @@ async function setUp(t: ExecutionContext) {
     return run;
   };
   return {
+    url,
     start,
     node: (code: string) => start(process.execPath, '--input-type=module', '--eval', code),
     shell: (code: string) => start('sh', '-ec', code),
@@ -43,19 +45,25 @@ test('the program and the curl commands of the README each deliver a message', a
   t.regex((await shell(curl).succeeded()).stdout, /"body":"Hello, world"/);
 });
 
-test('the getting-started page retries a payment in order, and redrives its dead letter', async (t) => {
-  const { node, shell } = await setUp(t);
+test('the getting-started page blocks an account until its dead letter is dropped', async (t) => {
+  const { url, node, shell } = await setUp(t);
+  const isBlocked = async () => /"blocked_keys":1/.test(await (await fetch(`${url}/v1/queues/payments`)).text());
   const page = 'docs/getting-started.md';
-  const [sender = '', handler = '', redrive = '', ...rest] = blocksOf(page);
+  const [sender = '', handler = '', redrive = '', drop = '', ...rest] = blocksOf(page);
   t.deepEqual(rest, []);
   for (let run = 0; run < 2; run += 1) await node(sender).succeeded();
   const worker = node(handler);
-  await worker.prints('b: 900 cents, attempt 1\n');
+  await worker.prints('attempt 3\n');
+  await until('the account is blocked', isBlocked, 100);
   const [, documented = ''] = /^```text\n(.*?)^```/ms.exec(readFileSync(page, 'utf8')) ?? [];
   t.is(worker.stdout, documented);
 
   t.regex((await shell(redrive).succeeded()).stdout, /negative amount/);
   await worker.prints(`${documented}b: -1 cents, attempt 1`);
+  await until('the account is blocked again', isBlocked, 100);
+  t.notRegex(worker.stdout, /900/);
+  await shell(drop).succeeded();
+  await worker.prints('b: 900 cents, attempt 1\n');
   worker.child.kill('SIGINT');
   await worker.succeeded();
 });

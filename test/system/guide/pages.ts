@@ -11,7 +11,7 @@ interface OwnTests {
 /** The pages that have tests of their own. coverage.test.ts fails if one of them gets a further block. */
 export const OWN_TESTS: Readonly<Record<string, OwnTests>> = {
   // The first block is `npm start`, which test/system/package/long/installs.test.ts runs in a fresh clone.
-  'docs/getting-started.md': { blocks: 'console js js text sh', tests: ['test/system/guide/first_steps.test.ts'] },
+  'docs/getting-started.md': { blocks: 'console js js text sh sh', tests: ['test/system/guide/first_steps.test.ts'] },
   'docs/guide/cli.md': { blocks: `${'console '.repeat(7)}sh`, tests: ['test/system/cli/phxqueue/guide.test.ts'] },
   'docs/guide/django.md': {
     blocks: 'python python python python sh python sh python python',
@@ -19,7 +19,7 @@ export const OWN_TESTS: Readonly<Record<string, OwnTests>> = {
   },
   'docs/guide/nestjs.md': { blocks: 'ts ts ts sh ts', tests: ['test/system/guide/long/frameworks.test.ts'] },
   'docs/guide/payments.md': {
-    blocks: 'console ts console ts ts ts ts ts',
+    blocks: 'console ts console ts ts ts ts ts ts ts',
     tests: ['test/system/postgres/shop_cases.ts'],
   },
   'docs/guide/python.md': { blocks: 'sh python python python python', tests: ['test/system/clients/python.test.ts'] },

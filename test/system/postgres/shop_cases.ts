@@ -54,6 +54,7 @@ export function shopCases(url: string): void {
       t.is(await curl(showing?.command), onPort(showing?.output));
       await assertEventually(t, () => call('/orders/1003'), 'not paid: NonRetryableError: the card was declined');
       await printed('e-mail to c-42: We have charged 350 cents for order 1001.');
+      await printed('bank: 350 cents for c-42');
       t.is((await client.queue('orders').info()).sent, 2);
       await until('the schedule exists', async () => (await client.queue('reports').schedules()).length > 0);
       await client.queue('reports').runSchedule('nightly');

@@ -4,8 +4,10 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { blockKeys } from '../../../../harness/blocked_keys.js';
 import { PHXQUEUE, type ServeProcess } from '../../../../harness/serve_cluster.js';
 import type { ClusterJson } from '../../../../src/ts/gateway/cluster/schemas.js';
+import { Transport } from '../../../../src/ts/sdk/transport/transport.js';
 import { releaseBuild } from '../../../compat/release_build.js';
 import { send } from '../../../gateway/auth/fixture.js';
 import { type Received, request } from '../../../serve/fixture.js';
@@ -61,6 +63,14 @@ function untilHealth(nodes: readonly ServeProcess[], pattern: RegExp): Promise<u
   return until(`the status matches ${pattern}`, matches, POLL_MS);
 }
 
+function capMemory({ pid }: ServeProcess, bytes: number): void {
+  execFileSync('prlimit', [`--pid=${pid}`, '--core=0', `--data=${bytes}`]);
+}
+
+function peakMib({ pid }: ServeProcess): number {
+  return Number(/VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]) >> 10;
+}
+
 const FULL = /Queue "large" has used up its share of the memory/;
 const HEALTHY = /^(The node is|All \d nodes are) ready\.$/;
 
@@ -92,9 +102,7 @@ capped('a node under a memory cap survives a full queue, failing workers and a r
   const cap_bytes = 640 * MIB;
   const { nodes } = await startCluster(t, { args: ['--memory', String(cap_bytes)] });
   const [node] = nodes as [ServeProcess];
-  const cap = (): unknown => execFileSync('prlimit', [`--pid=${node.pid}`, '--core=0', `--data=${cap_bytes}`]);
-  const peak = (): number => Number(/VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${node.pid}/status`, 'utf8'))?.[1]) >> 10;
-  cap();
+  capMemory(node, cap_bytes);
   const groups = Array.from({ length: 8 }, (_, at) => `g${at}`);
   await createQueues(nodes, { groups });
   const count = await fill(t, node, heavy);
@@ -109,17 +117,45 @@ capped('a node under a memory cap survives a full queue, failing workers and a r
   }
   t.true(failed >= groups.length * BATCH && failed < count);
   await useOtherQueue(t, nodes);
-  t.log(`${count} messages, ${failed} retries; peak ${peak()} MiB`);
+  t.log(`${count} messages, ${failed} retries; peak ${peakMib(node)} MiB`);
 
   await node.kill();
-  node.start();
-  cap();
+  capMemory(node.start(), cap_bytes);
   await node.ready();
   await untilHealth(nodes, FULL);
   await useOtherQueue(t, nodes);
-  t.log(`peak after the restart ${peak()} MiB`);
+  t.log(`peak after the restart ${peakMib(node)} MiB`);
   await request(nodes, 'DELETE', LARGE);
   await untilHealth(nodes, HEALTHY);
+});
+
+capped('100,000 blocked keys with a million messages fit a node of 1 GiB, also after a restart', async (t) => {
+  t.timeout(5 * TEST_TIMEOUT_MS);
+  const [cap_bytes, keys, waiting] = [1024 * MIB, 100_000, 10];
+  const { nodes, url } = await startCluster(t, { args: ['--memory', String(cap_bytes)] });
+  const [node] = nodes as [ServeProcess];
+  capMemory(node, cap_bytes);
+  await createQueues(nodes, { strict_order: true });
+  const api = new Transport(url, { timeoutMs: TEST_TIMEOUT_MS });
+  await blockKeys(api, 'large', keys, waiting).finally(() => api.close());
+  await useOtherQueue(t, nodes);
+  t.log(`peak ${peakMib(node)} MiB`);
+
+  await node.kill();
+  capMemory(node.start(), cap_bytes);
+  await node.ready();
+  await untilHealth(nodes, HEALTHY);
+  const counts = async (): Promise<number[]> => {
+    const { body } = await send(url, `GET ${LARGE}/groups/default`, {});
+    return [body.blocked_keys, body.ready, body.deliverable];
+  };
+  t.deepEqual(await counts(), [keys, keys * waiting, 0]);
+  await request(nodes, 'POST', `${LARGE}/messages`, { messages: [{ key: 'free', body: '' }] });
+  t.is((await receive(nodes, LARGE)).length, 1);
+  await request(nodes, 'POST', `${LARGE}/dead-letters/redrive`, { all: true });
+  t.deepEqual(await counts(), [0, keys * (waiting + 1), keys]);
+  await useOtherQueue(t, nodes);
+  t.log(`peak after the restart and the redrive ${peakMib(node)} MiB`);
 });
 
 test.serial(
