@@ -115,6 +115,29 @@ tests:
           - { labels: '{alertname="PhxQueueDeadLetters"}', value: 1 }
           - { labels: '{alertname="PhxQueueMessagesExpired"}', value: 1 }
 
+  - name: a blocked key raises its own alert, and hides no backlog of other keys
+    interval: 1m
+    input_series:
+      - series: 'phxqueue_group_blocked_keys{job="phxqueue", instance="db1", queue="a", group="g"}'
+        values: 1x30 0x10
+      - series: 'phxqueue_group_deliverable{job="phxqueue", instance="db1", queue="a", group="g"}'
+        values: 0x15 50x14 0x10
+      - series: 'phxqueue_group_oldest_ready_age_seconds{job="phxqueue", instance="db1", queue="a", group="g"}'
+        values: 700+60x30 0x10
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="PhxQueueKeysBlocked"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{alertname="PhxQueueKeysBlocked"}', value: 1 }
+          - { labels: '{alertname="PhxQueueMessagesWaiting"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples: []
+
   - name: a node that catches up raises no alert for old dead letters or expired messages
     interval: 1m
     input_series:
@@ -234,6 +257,7 @@ tests:
       - { series: 'phxqueue_store_master_replica{job="phxqueue", instance="db2", group="0"}', values: 0x30 }
       - { series: 'phxqueue_cluster_store_down{job="phxqueue", instance="db2", store_id="2"}', values: 1x30 }
       - { series: 'phxqueue_queue_memory_full{job="phxqueue", instance="db2", queue="a"}', values: 1x30 }
+      - { series: 'phxqueue_group_blocked_keys{job="phxqueue", instance="db2", queue="a", group="g"}', values: 1x30 }
       - series: 'phxqueue_group_oldest_ready_age_seconds{job="phxqueue", instance="db2", queue="a", group="g"}'
         values: 0+60x30
       - series: 'phxqueue_queue_oldest_waiting_send_age_seconds{job="phxqueue", instance="db2", queue="a"}'

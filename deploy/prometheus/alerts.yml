@@ -162,16 +162,28 @@ groups:
   - name: phxqueue-queues
     rules:
       # The nodes of a store report the same counts, so these rules take the maximum. Adjust the age to your queues.
+      # A blocked key has its own alert. If it kept this one firing, nobody would notice when the workers stop.
       - alert: PhxQueueMessagesWaiting
         expr: |
           max by (job, queue, group) (
             phxqueue_group_oldest_ready_age_seconds unless on (job, instance) (phxqueue_store_master_replica == 0)
+            unless (phxqueue_group_blocked_keys > 0 and phxqueue_group_deliverable == 0)
           ) > 600
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "Messages of {{ $labels.queue }} have waited 10 minutes for the group {{ $labels.group }}."
           runbook: docs/guide/stuck-messages.md
+      - alert: PhxQueueKeysBlocked
+        expr: |
+          max by (job, queue, group) (
+            phxqueue_group_blocked_keys unless on (job, instance) (phxqueue_store_master_replica == 0)
+          ) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Dead letters block keys of {{ $labels.queue }} in the group {{ $labels.group }}."
+          runbook: docs/operations/monitoring.md#keys-are-blocked
       - alert: PhxQueueUnusable
         expr: max by (job) (phxqueue_cluster_unusable_queues) > 0
         for: 2m

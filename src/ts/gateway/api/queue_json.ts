@@ -42,6 +42,11 @@ export const GROUP_FIELDS = {
     in_flight: Count,
     delayed: Count,
     dead: Count,
+    blocked_keys: Type.Integer({ minimum: 0, description: 'With `strict_order`: the keys that a dead letter blocks.' }),
+    deliverable: Type.Integer({
+      minimum: 0,
+      description: 'An upper bound on the ready messages that do not wait for their key, a pause or `concurrency`.',
+    }),
     oldest_ready_age_ms: Count,
     workers: Count,
     received: Count,

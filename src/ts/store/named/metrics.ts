@@ -50,6 +50,11 @@ const GROUP_GAUGES: readonly GaugeEntry<[partition: Partition, group: LeaseGroup
     'Messages that wait for a worker of a lease group, or for an earlier one of their key',
     (...at) => groupStats(...at).ready,
   ],
+  [
+    'deliverable',
+    'Upper bound on the ready messages that do not wait for their key, a pause or the concurrency of a lease group',
+    (...at) => groupStats(...at).deliverable,
+  ],
   ['in_flight', 'Messages that the workers of a lease group hold', (...at) => groupStats(...at).in_flight],
   ['delayed', 'Messages that wait for their delivery time or for a retry', (...at) => groupStats(...at).delayed],
   [
@@ -58,6 +63,11 @@ const GROUP_GAUGES: readonly GaugeEntry<[partition: Partition, group: LeaseGroup
     (_, group) => (group.workflows === null ? undefined : group.unsettled.suspended_count),
   ],
   ['dead', 'Dead letters of a lease group', (...at) => groupStats(...at).dead],
+  [
+    'blocked_keys',
+    'Keys that a dead letter blocks in a lease group with strict_order',
+    (_, { settings, blocked_keys }) => (settings.strict_order || blocked_keys > 0 ? blocked_keys : undefined),
+  ],
   [
     'oldest_ready_age_seconds',
     'Time since the oldest ready message became ready',

@@ -1,9 +1,10 @@
 /** Adds up the counts of a queue's partitions. */
 import type { GroupEntry, GroupStats, PartitionStats, QueueEntry } from '../../protocol/messages.js';
+import { settingsOf } from '../../protocol/queues/settings.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { eachPartition } from './each_partition.js';
 
-/** The counts of a group over all partitions. A cursor group of a pub has only `ready`. */
+/** The counts of a group over all partitions. A cursor group of a pub has only `ready` and `deliverable`. */
 export type GroupCounts = Omit<GroupStats, 'group_id'> & Pick<GroupEntry, 'name' | 'paused'>;
 
 /** A queue and its counts over all partitions. */
@@ -17,6 +18,7 @@ const SUMMED = [
   'in_flight',
   'delayed',
   'dead',
+  'blocked_keys',
   'workers',
   'received',
   'acknowledged',
@@ -37,7 +39,7 @@ export async function readStats(
   // Without its uid, a pub's partition reports the queue that the cursor groups read.
   const of_cursors = queue.pub_id === 0 ? [] : await read({ ...queue, queue_uid: 0 });
   const of_leases = queue.queue_uid === 0 ? [] : await read(queue);
-  const groups = queue.groups.map((group) => groupCounts(group, group.uses_cursors ? of_cursors : of_leases));
+  const groups = queue.groups.map((group) => groupCounts(queue, group, group.uses_cursors ? of_cursors : of_leases));
   const sent = sum(queue.pub_id === 0 ? of_leases : of_cursors, 'sent');
   const oldest_waiting_send_age_ms = Math.max(0, ...of_leases.map((part) => part.oldest_waiting_send_age_ms));
   const history_starts = of_leases.flatMap(({ history_since_ms }) => history_since_ms || []);
@@ -58,9 +60,13 @@ function sum<Field extends string>(parts: readonly Record<Field, number>[], fiel
   return parts.reduce((total, part) => total + part[field], 0);
 }
 
-function groupCounts({ group_id, name, paused }: GroupEntry, partitions: readonly PartitionStats[]): GroupCounts {
+function groupCounts(queue: QueueEntry, group: GroupEntry, partitions: readonly PartitionStats[]): GroupCounts {
+  const { group_id, name, paused } = group;
   const parts = partitions.flatMap(({ groups }) => groups.filter((each) => each.group_id === group_id));
   const sums = Object.fromEntries(SUMMED.map((field) => [field, sum(parts, field)]));
   const oldest_ready_age_ms = Math.max(0, ...parts.map((part) => part.oldest_ready_age_ms));
-  return { name, paused, oldest_ready_age_ms, ...(sums as Record<(typeof SUMMED)[number], number>) };
+  // Where a master omits the count, `ready` is the best upper bound.
+  const bound = parts.reduce((total, part) => total + (part.deliverable < 0 ? part.ready : part.deliverable), 0);
+  const deliverable = paused ? 0 : Math.min(bound, settingsOf(queue, group).concurrency || bound);
+  return { name, paused, deliverable, oldest_ready_age_ms, ...(sums as Record<(typeof SUMMED)[number], number>) };
 }

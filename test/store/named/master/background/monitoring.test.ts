@@ -31,6 +31,7 @@ test.serial('the metrics add up the partitions of each queue and group, and end 
     queue_unconsumed_bytes: (await client.admin.stats('jobs')).bytes,
     queue_expired_without_group_total: 0,
     'group_ready audit': 9,
+    'group_deliverable audit': 9,
     'group_tenants audit': 3,
     'group_ready default': 2,
     'group_in_flight default': 1,
@@ -46,6 +47,10 @@ test.serial('the metrics add up the partitions of each queue and group, and end 
   const age_s = values['group_oldest_ready_age_seconds audit'] ?? 0;
   t.true(age_s > 0 && age_s <= age_ms / 1_000);
   t.true((await cluster.metric(0, 'phxqueue_store_queue_state_bytes')) > 0);
+  t.false('group_blocked_keys audit' in values);
+  await client.catalog.putGroup('jobs', 'default', { strict_order: true });
+  await client.leases.nack('jobs', receipts.slice(6), { dead: true });
+  like(t, await scrape(), { 'group_blocked_keys default': 1 });
   await client.catalog.deleteQueue('jobs');
   t.deepEqual(await scrape(), {});
   t.is(await cluster.metric(0, 'phxqueue_store_queue_state_bytes'), 0);

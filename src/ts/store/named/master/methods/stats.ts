@@ -54,6 +54,7 @@ export function groupStats(partition: Partition, group: LeaseGroup, wall_ms: num
     delayed: partition.delayedCount(group) - (group.control?.aborted_delay_count ?? 0) + delayed_count,
     dead: group.dead.count,
     blocked_keys: group.blocked_keys,
+    deliverable: deliverableCount(group, ready_count),
     oldest_ready_age_ms: ready_count === 0 ? 0 : oldestReadyAgeMs(group, wall_ms),
     received: group.leases.issued,
     acknowledged,
@@ -62,6 +63,18 @@ export function groupStats(partition: Partition, group: LeaseGroup, wall_ms: num
     expired,
     discarded,
   };
+}
+
+/**
+ * Like `available`, but without the waits that end by themselves, such as a tenant's rate limit or the scheduling of a
+ * replay. An autoscaler that saw 0 during one of them would stop the workers.
+ */
+function deliverableCount(group: LeaseGroup, ready_count: number): number {
+  if (group.entry.paused) return 0;
+  if (!(group instanceof LaneGroup)) return ready_count - group.unsettled.blocked.size;
+  const eligible_count = group.is_behind ? ready_count : group.scheduler.eligible_count;
+  // A limit that was just lowered can be below the number of messages in flight.
+  return Math.max(0, Math.min(eligible_count, group.free_slots));
 }
 
 function oldestReadyAgeMs(group: LeaseGroup, wall_ms: number): number {

@@ -52,7 +52,12 @@ export class Scheduler {
 
   /** An upper bound on the messages that can be leased now. It is 0 only if there is none. */
   get available(): number {
-    return this.next === undefined ? 0 : this.#plain.count + this.#laned.count;
+    return this.next === undefined ? 0 : this.eligible_count;
+  }
+
+  /** The number of eligible messages, including those of tenants that are at their limits. */
+  get eligible_count(): number {
+    return this.#plain.count + this.#laned.count;
   }
 
   /** The lane whose head is leased next. */
