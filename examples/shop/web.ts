@@ -64,6 +64,7 @@ const server = createServer(async (request, response) => {
   response.writeHead(status, { 'content-type': 'text/plain; charset=utf-8' }).end(`${line}\n`);
 });
 await once(server.listen(Number(PORT), '127.0.0.1'), 'listening');
+// With API keys, move this call to your deployment: it needs the right `admin`, and the cluster stores the URL.
 await shipments.group().push({ url: `${url}/warehouse`, secret: WEBHOOK_SECRET });
 console.log(`listening on ${url}`);
 

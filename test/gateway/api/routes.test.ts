@@ -50,7 +50,10 @@ test('PUT creates a queue with the defaults, confirms it, and refuses other sett
     partitions: 1, lease_ms: 30_000, max_attempts: 5, backoff_min_ms: 1_000, backoff_max_ms: 300_000, rate_per_s: null,
     dedup_window_ms: 300_000, history_ms: 24 * HOUR_MS, max_bytes: null, delay_ms: 0, retention_ms: null,
     dead_letter_queue: null,
-    groups: [{ name: 'default', ready: 0, in_flight: 0, delayed: 0, dead: 0, blocked_keys: 0, deliverable: 0, oldest_ready_age_ms: 0, paused: false, workers: 0 }],
+    groups: [{
+      name: 'default', ready: 0, in_flight: 0, delayed: 0, dead: 0, blocked_keys: 0, deliverable: 0,
+      oldest_ready_age_ms: 0, paused: false, workers: 0,
+    }],
   });
   like(t, await api.call('PUT', '/v1/queues/defaults', { max_attempts: 5, max_bytes: null }), { status: 200 });
   const other = await api.call('PUT', '/v1/queues/defaults', { max_attempts: 6 });

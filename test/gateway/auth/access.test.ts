@@ -24,13 +24,15 @@ const RULES: Readonly<Record<string, string>> = {
   'any on some queue': 'listQueues whoami getOpenApi openStream',
   'monitor on some queue': 'getStats getMetrics awaitIdle',
   'admin on some queue': 'listMoves',
-  any: 'createQueue getQueue getQueueCluster getGroup',
+  any: 'createQueue getQueue getQueueCluster getGroup putGroup',
   send: 'sendMessages sendRaw listSources getSource deleteSource signalMessage signalMessageByDedupId',
   receive:
     'receive ack nack extend release watchLeases recordStep suspend spawn checkWorkflowSupport failStep continueAsNew reportRunningSteps',
   read: 'listMessages getMessage getMessageByDedupId listDeadLetters listChildren',
-  monitor:
-    'getQueueStats getPush listWorkers getCluster reconcileCluster listMembers listStores listTenants listSchedules getSchedule',
+  monitor: 'getQueueStats getPush listWorkers getCluster reconcileCluster listMembers listStores listTenants',
+  'monitor or control': 'listSchedules getSchedule',
+  control:
+    'abortMessage cancelMessage rescheduleMessage putSchedule deleteSchedule pauseSchedule resumeSchedule runSchedule previewSchedule',
 };
 
 const QUEUE = 'orders';
@@ -65,9 +67,10 @@ function ruleOf({ name = '' }: Endpoint): string {
 }
 
 function shouldAllow(endpoint: Endpoint, right: Right, pattern: string): boolean {
-  const [needed, scope] = ruleOf(endpoint).split(' on ');
+  const [needed = '', scope] = ruleOf(endpoint).split(' on ');
   const covering = endpoint.url.includes(':queue') ? PATTERNS.slice(0, 3) : ['*'];
-  const sufficient = needed === 'read' ? ['read', 'receive', 'admin'] : [needed, 'admin'];
+  const including: Record<string, string[]> = { read: ['receive', 'control'], send: ['control'] };
+  const sufficient = [...needed.split(' or '), ...(including[needed] ?? []), 'admin'];
   return (needed === 'any' || sufficient.includes(right)) && (scope !== undefined || covering.includes(pattern));
 }
 

@@ -108,7 +108,7 @@ for (const right of RIGHTS) {
     t.deepEqual((await sqs.listQueues({})).QueueUrls?.map(nameOf), [own.name]);
     for (const [needed, operations] of Object.entries(RULES)) {
       for (const operation of operations) {
-        const is_allowed = right === 'admin' || needed === right || needed === 'any';
+        const is_allowed = right === 'admin' || needed === (right === 'control' ? 'send' : right) || needed === 'any';
         const code = await perform(sqs, operation, own.name);
         t.is(code !== 'AccessDenied', is_allowed, `${operation}: ${code}`);
         t.false(['InvalidClientTokenId', 'SignatureDoesNotMatch', 'InternalFailure'].includes(code), operation);

@@ -21,7 +21,9 @@ test.serial('the runbook backs up a node and restores it with its keys, and fail
   const ids = await api.send('orders', 'a1', 'a2', 'b1', 'c1');
   const operator = new Operator();
   const options = { cwd, env: { PHXQUEUE_URL: old.url, PHXQUEUE_API_KEY: key } };
-  const shop_key = (await operator.run("phxqueue key create shop --receive '*'", options)).stdout.trim();
+  const shop_key = (
+    await operator.run("phxqueue key create shop --receive '*' --control orders", options)
+  ).stdout.trim();
   const steps = [...runbook('Take a backup'), ...runbook('Restore a single node')];
   t.is(steps.pop()?.command, 'phxqueue serve --data restored');
   for (const { command, output } of steps) t.is(stable((await operator.run(command, options)).stdout), stable(output));
@@ -50,5 +52,9 @@ test.serial('the runbook backs up a node and restores it with its keys, and fail
   await restored.start(['--data', join(cwd, 'restored')]).ready();
   const delivered = (await new Api([restored], shop_key).drain('orders')).map(({ id, body }) => [body, id]);
   t.deepEqual(Object.fromEntries(delivered), { a1: ids[0], a2: ids[1], b1: ids[2], c1: ids[3] });
+  await new Api([restored], shop_key).call('PUT', 'orders/schedules/daily', {
+    cron: '0 3 * * *',
+    message: { body: '' },
+  });
   await t.throwsAsync(new Api([restored]).drain('orders'), { code: 'unauthorized' });
 });

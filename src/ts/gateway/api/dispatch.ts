@@ -2,7 +2,7 @@
 import type { Exchange } from './exchange.js';
 import { measureJsonBody, parseJsonBody, VALUE_BYTES } from './json_body.js';
 import { LISTING_ROUTES } from './listings.js';
-import type { Caller } from './operation.js';
+import { type Caller, isAdministrative } from './operation.js';
 import { ApiError } from './problem.js';
 import type { GatewayContext, RequestHead, Route } from './route.js';
 import { NO_FIELDS, parseQuery, type SchemaCompiler, validate, validateLoosely } from './validation.js';
@@ -81,5 +81,5 @@ export async function runRoute(
 
 /** These routes refuse null. An absent field often means "all", so an unset variable could widen a purge or an abort. */
 function isAdminAction({ method, access }: Route): boolean {
-  return method === 'POST' && access !== 'public' && access.right === 'admin';
+  return method === 'POST' && access !== 'public' && isAdministrative(access.right);
 }

@@ -17,6 +17,7 @@ import {
   QueueParams,
   shortText,
 } from './fields.js';
+import { requireRight } from './operation.js';
 import { ApiError, invalidField } from './problem.js';
 import {
   checkSameName,
@@ -53,8 +54,9 @@ const putGroup = route({
   method: 'PUT',
   url: URL,
   name: 'putGroup',
-  summary: 'Create a group, or replace the settings that it overrides',
-  access: ADMIN,
+  summary:
+    'Create a group, or replace the settings that it overrides. A request that changes anything needs the right `admin`',
+  access: { right: 'any', on_queue: true },
   params: GroupParams,
   body: Type.Object(
     Type.AllOptional({
@@ -70,15 +72,17 @@ const putGroup = route({
   ),
   replies: { 200: Group, 201: Group },
   async handle(call) {
-    const { client, params, body } = call;
+    const { client, caller, params, body } = call;
     const { start = 'earliest', if_exists, paused, ...json } = body;
     checkSameName(json, params.group);
     const overrides = settingsFromJson(json);
     const options = await call.exchange.beginChange();
     const entry = await client.catalog.getQueue(params.queue, options);
-    // An application that confirms its groups at its start must also start while the catalog's store is down.
-    if (client.catalog.withoutCatalog(params.queue) && isUnchangedBy(entry, params.group, overrides, body))
+    // An application that confirms its groups at its start needs neither the right `admin` nor the catalog's store.
+    const can_change = caller.may('admin', params.queue) && !client.catalog.withoutCatalog(params.queue);
+    if (!can_change && isUnchangedBy(entry, params.group, overrides, body))
       return describe(client, entry, params.group);
+    requireRight(caller, 'admin', params.queue);
     const before = overridesOf(entry, params.group);
     const {
       queue,

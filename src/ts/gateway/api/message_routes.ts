@@ -36,6 +36,7 @@ import { Status, statusJson } from './status_json.js';
 
 const PAGE_SIZE = 100;
 const READ = { right: 'read', on_queue: true, by_group: true } as const;
+const CONTROL = { right: 'control', on_queue: true } as const;
 const ADMIN = { right: 'admin', on_queue: true } as const;
 
 /** The schema of a page of messages. */
@@ -133,7 +134,7 @@ const rescheduleMessage = route({
   url: '/v1/queues/:queue/messages/:id/reschedule',
   name: 'rescheduleMessage',
   summary: 'Run a delayed, retrying or suspended message now, or move its time',
-  access: ADMIN,
+  access: CONTROL,
   params: MessageParams,
   body: Type.Object(
     Type.AllOptional({
@@ -184,7 +185,7 @@ const cancelMessage = route({
   url: '/v1/queues/:queue/messages/:id',
   name: 'cancelMessage',
   summary: 'Remove a message for all groups, in any state',
-  access: ADMIN,
+  access: CONTROL,
   params: MessageParams,
   replies: { 204: null },
   handle: async (call) =>
@@ -196,7 +197,7 @@ const abortMessage = route({
   url: '/v1/queues/:queue/messages/:id/abort',
   name: 'abortMessage',
   summary: 'End a waiting message, or ask the handler of a running one to stop',
-  access: ADMIN,
+  access: CONTROL,
   params: MessageParams,
   body: Type.Object(
     Type.AllOptional({

@@ -9,7 +9,12 @@ import { ApiError } from './problem.js';
 import type { PubSender } from './pub_sender.js';
 
 /** What a caller may do. `any` stands for at least one of the others. */
-export type Right = 'send' | 'receive' | 'read' | 'monitor' | 'admin' | 'any';
+export type Right = 'send' | 'receive' | 'read' | 'monitor' | 'control' | 'admin' | 'any';
+
+/** Whether the operations that need a right are administrative changes, which are audited. */
+export function isAdministrative(right: Right | undefined): boolean {
+  return right === 'admin' || right === 'control';
+}
 
 /** The sender of a request. */
 export interface Caller {

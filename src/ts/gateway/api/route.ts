@@ -19,11 +19,17 @@ import type { Traffic } from './traffic.js';
  * The right that a route needs. With `on_queue`, the right must cover the queue in the `:queue` parameter. Otherwise
  * it must cover all queues, unless it is `any`. A route with `lists` shows only the queues on which the caller has that
  * right, and refuses a caller who has it on none. A route with `by_group` also admits a caller whose right covers only
- * some groups, and checks the group itself (group_rights.ts).
+ * some groups, and checks the group itself (group_rights.ts). `or` is a second right that is also enough.
  */
 export type Access =
   | 'public'
-  | { readonly right: Right; readonly on_queue: boolean; readonly lists?: Right; readonly by_group?: boolean };
+  | {
+      readonly right: Right;
+      readonly or?: Right;
+      readonly on_queue: boolean;
+      readonly lists?: Right;
+      readonly by_group?: boolean;
+    };
 
 /** The request that carries a call. For a call on a stream, it is the request that has opened the stream. */
 export interface RequestHead {

@@ -15,7 +15,7 @@ export const SCHEDULE_PREVIEW_ROUTE: Route = route({
   url: '/v1/queues/:queue/schedule-preview',
   name: 'previewSchedule',
   summary: 'Show the first runs that a new schedule with these times would have',
-  access: { right: 'admin', on_queue: true },
+  access: { right: 'control', on_queue: true },
   params: QueueParams,
   query: Type.Object({ cron, timezone, every_ms }),
   replies: { 200: Type.Object({ next_runs: SCHEDULE_FIELDS.next_runs }) },

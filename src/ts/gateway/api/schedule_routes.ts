@@ -6,8 +6,8 @@ import { definitionFromJson, NewSchedule, SCHEDULE_FIELDS, Schedule, scheduleJso
 import { Type } from './schema.js';
 
 const URL = '/v1/queues/:queue/schedules/:schedule';
-const ADMIN = { right: 'admin', on_queue: true } as const;
-const MONITOR = { right: 'monitor', on_queue: true } as const;
+const CONTROL = { right: 'control', on_queue: true } as const;
+const VIEW = { right: 'monitor', or: 'control', on_queue: true } as const;
 const PAGE_SIZE = 100;
 /** Maximum size of the JSON text of a schedule. An escape makes six bytes of one. */
 const SCHEDULE_JSON_BYTES_MAX = 512 * 1024;
@@ -18,7 +18,7 @@ const putSchedule = route({
   url: URL,
   name: 'putSchedule',
   summary: 'Create or change a schedule. It stays paused if it was, and keeps its next run if its times are the same',
-  access: ADMIN,
+  access: CONTROL,
   params: ScheduleParams,
   body: NewSchedule,
   body_bytes_max: SCHEDULE_JSON_BYTES_MAX,
@@ -40,7 +40,7 @@ const getSchedule = route({
   url: URL,
   name: 'getSchedule',
   summary: 'Show a schedule and its next runs',
-  access: MONITOR,
+  access: VIEW,
   params: ScheduleParams,
   replies: { 200: Schedule },
   async handle(call) {
@@ -54,7 +54,7 @@ const listSchedules = route({
   url: '/v1/queues/:queue/schedules',
   name: 'listSchedules',
   summary: 'List the schedules of a queue, sorted by name',
-  access: MONITOR,
+  access: VIEW,
   params: QueueParams,
   query: Type.Object(PAGE_QUERY),
   replies: { 200: Type.Object({ schedules: Type.Array(Schedule), next: Next }) },
@@ -72,7 +72,7 @@ const deleteSchedule = route({
   url: URL,
   name: 'deleteSchedule',
   summary: 'Delete a schedule. The messages of its earlier runs stay',
-  access: ADMIN,
+  access: CONTROL,
   params: ScheduleParams,
   replies: { 204: null },
   handle: async (call) =>
@@ -85,7 +85,7 @@ function pauseRoute(action: 'pause' | 'resume', summary: string): Route {
     url: `${URL}/${action}`,
     name: `${action}Schedule`,
     summary,
-    access: ADMIN,
+    access: CONTROL,
     params: ScheduleParams,
     replies: { 200: Schedule },
     async handle(call) {
@@ -101,7 +101,7 @@ const runSchedule = route({
   url: `${URL}/run`,
   name: 'runSchedule',
   summary: 'Send the message of a schedule now, even if it is paused or its last run is not settled',
-  access: ADMIN,
+  access: CONTROL,
   params: ScheduleParams,
   replies: {
     200: Type.Object({

@@ -11,7 +11,7 @@ import type { KeyEntry } from '../../protocol/messages.js';
 import { digestOf, isSecret, keyIdOf, SOME_GROUP } from '../../protocol/queues/keys.js';
 import { pubIdOfName } from '../../protocol/queues/settings.js';
 import type { Exchange } from '../api/exchange.js';
-import { type Caller, type OperationCall, type Right, requireRight } from '../api/operation.js';
+import { type Caller, isAdministrative, type OperationCall, type Right, requireRight } from '../api/operation.js';
 import { ApiError, problemOf, RateLimitError } from '../api/problem.js';
 import type { GatewayContext, Guard, RequestHead, Route } from '../api/route.js';
 import { AuditLog } from './audit.js';
@@ -69,13 +69,14 @@ export class Auth implements Guard {
 
   async authenticate(context: GatewayContext, route: Route, request: RequestHead, params: object): Promise<KeyCaller> {
     assert(route.access !== 'public', 'the route has an access rule');
-    const { right, on_queue, lists, by_group } = route.access;
+    const { right, or, on_queue, lists, by_group } = route.access;
     const caller = new KeyCaller(this.keys, request, route.name, params);
     if (on_queue) caller.queue = String(Reflect.get(params, 'queue'));
     caller.is_monitoring = route.method === 'GET' && ((lists ?? right) === 'monitor' || route.name === 'whoami');
     try {
       await this.#identify(caller, bearerCredential);
-      await authorize(caller, right, context, by_group === true ? SOME_GROUP : undefined);
+      const needed = or !== undefined && !caller.may(right, caller.queue) && caller.may(or, caller.queue) ? or : right;
+      await authorize(caller, needed, context, by_group === true ? SOME_GROUP : undefined);
       if (lists !== undefined && !caller.hasSomewhere(lists)) requireRight(caller, lists);
       return caller;
     } catch (error) {
@@ -100,9 +101,9 @@ export class Auth implements Guard {
   ): Promise<Result> {
     assert(access !== 'public', 'the route has an access rule');
     const caller = callerOf(call);
-    const is_administrative = access.right === 'admin' || (access.right === 'any' && method !== 'GET');
-    // A caller who may not create a queue can still confirm with PUT that it exists, which changes nothing.
-    const is_audited = is_administrative && caller.may('admin', caller.queue);
+    // A caller who may not create a queue or a group can still confirm with PUT that it exists, which changes nothing.
+    const may_create = access.right === 'any' && method !== 'GET' && caller.may('admin', caller.queue);
+    const is_audited = may_create || isAdministrative(access.right);
     // The routes of members have the new node's address in their body.
     if (is_audited && 'body' in call) caller.subject = Reflect.get(Object(call.body), 'address');
     return this.#run(caller, call.exchange, is_audited, () => operation(call));

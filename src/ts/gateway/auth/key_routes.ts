@@ -4,6 +4,7 @@ import { QueueError } from '../../protocol/queues/errors.js';
 import {
   checkGrant,
   digestOf,
+  featureOfGrants,
   GRANTS_MAX,
   grantTerms,
   isSecret,
@@ -28,7 +29,9 @@ const Grants = Type.Array(
   Type.Object(
     {
       right: Type.Enum(RIGHTS, {
-        description: '`receive` includes `read`. `admin` includes all others, and on `*` also covers keys and nodes.',
+        description:
+          '`receive` includes `read`, and `control` includes `read` and `send`. ' +
+          '`admin` includes all others, and on `*` also covers keys and nodes.',
       }),
       queues: Type.String({ description: 'A name, a prefix followed by `*`, or `*` alone.' }),
       group: Type.Optional(Type.String({ description: 'Limits `read` or `receive` to the group with this name.' })),
@@ -147,11 +150,12 @@ export function keyRoutes({ cache, connection, clock }: ClusterKeys): Route[] {
           digest: digestOf(secret),
         };
         caller.subject = keyIdOf(wanted.digest);
-        const { key, created } = await connection.callCatalog(
-          'CreateKey',
-          { key: wanted },
-          await call.exchange.beginChange(),
-        );
+        const options = await call.exchange.beginChange();
+        const feature = featureOfGrants(grants);
+        // A master of an older release would call a new right invalid, instead of asking for an upgrade.
+        if (feature !== undefined)
+          await connection.levels.check(feature, options, [await connection.findCatalog(options)]);
+        const { key, created } = await connection.callCatalog('CreateKey', { key: wanted }, options);
         if (key === undefined) {
           const problem = 'an earlier attempt created the key with another secret, which cannot be shown again';
           throw new QueueError('key_exists', `${problem}: revoke that key, and create a new one`, true);

@@ -1,5 +1,6 @@
 /** Generates the OpenAPI document from the route table. */
 import { type FastifySchema, fastify } from 'fastify';
+import { isAdministrative } from '../api/operation.js';
 import { PROBLEM_TYPE, Problem } from '../api/problem.js';
 import { Reply, type Route, route } from '../api/route.js';
 import { type TSchema, Type } from '../api/schema.js';
@@ -57,19 +58,21 @@ export async function buildOpenApi(routes: readonly Route[]): Promise<object> {
 function operationOf(each: Route): FastifySchema {
   const { name, summary, access, params, query, body, replies, reply_type = 'application/json' } = each;
   const right = access === 'public' ? undefined : (access.lists ?? access.right);
+  const other = access === 'public' || access.or === undefined ? '' : ` or \`${access.or}\``;
+  const needed = right === 'any' ? 'any right' : `the right \`${right}\`${other}`;
   const content = (type: string, schema: TSchema): object => ({ content: { [type]: { schema } } });
   const successes = Object.entries(replies).map(([status, schema]) => [
     status,
     schema === null ? { description: 'Done.', type: 'null' } : { description: 'Done.', ...content(reply_type, schema) },
   ]);
   const failure = { description: 'The request failed.', ...content(PROBLEM_TYPE, Problem) };
-  // The creation of a queue checks the right `admin` in its handler.
-  const is_change = each.method === 'PUT' || (each.method !== 'GET' && right === 'admin');
+  // The creation of a queue or a group checks the right `admin` in its handler.
+  const is_change = each.method === 'PUT' || (each.method !== 'GET' && isAdministrative(right));
   return {
     operationId: name,
     summary,
     ...(right !== undefined && {
-      description: `If the server uses API keys, this needs ${right === 'any' ? 'any right' : `the right \`${right}\``}.`,
+      description: `If the server uses API keys, this needs ${needed}.`,
       security: [{ api_key: [] }, {}],
     }),
     ...(is_change && { headers: CHANGE_HEADERS }),

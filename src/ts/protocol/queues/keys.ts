@@ -1,14 +1,22 @@
 /** The secrets, rights and limits of API keys (docs/operations/security.md). Stores and gateways share them. */
 import { createHash, randomBytes } from 'node:crypto';
+import type { LeveledFeature } from '../../common/feature_levels.js';
 import type { Grant, KeyEntry } from '../messages.js';
 import { checkArgument, checkInteger } from './errors.js';
 import { isValidName } from './settings.js';
 
-/** The rights that a key can have on queues. `admin` includes the others, and `receive` includes `read`. */
-export const RIGHTS = ['send', 'receive', 'read', 'monitor', 'admin'] as const;
+/** The rights that a key can have on queues. */
+export const RIGHTS = ['send', 'receive', 'read', 'monitor', 'control', 'admin'] as const;
 
 /** One of {@link RIGHTS}. */
 export type Right = (typeof RIGHTS)[number];
+
+/** The other rights that a right includes. */
+const INCLUDED = new Map<string, readonly Right[]>([
+  ['receive', ['read']],
+  ['control', ['read', 'send']],
+  ['admin', RIGHTS],
+]);
 
 /** A grant as the HTTP API shows it. Without `group`, it covers all groups. */
 export interface GrantTerms extends Grant {
@@ -84,9 +92,10 @@ export function grantTerms({ right, queues }: Grant): GrantTerms {
   return { right, queues: queues.slice(0, slash), ...(group !== '' && { group }) };
 }
 
-/** Whether some stored grants use the right `read` or name a group. */
-export function hasGroupGrants(grants: readonly Grant[]): boolean {
-  return grants.some(({ queues }) => queues.includes('/'));
+/** The newest feature that some stored grants need, if any. */
+export function featureOfGrants(grants: readonly Grant[]): LeveledFeature | undefined {
+  if (grants.some(({ right }) => right === 'control')) return 'control_right';
+  return grants.some(({ queues }) => queues.includes('/')) ? 'group_grants' : undefined;
 }
 
 /**
@@ -95,8 +104,7 @@ export function hasGroupGrants(grants: readonly Grant[]): boolean {
  */
 export function allows(grants: readonly Grant[], right: Right | 'any', queue?: string, group?: string): boolean {
   return grants.some((grant) => {
-    const is_implied = grant.right === 'admin' || (grant.right === 'receive' && right === 'read');
-    if (right !== 'any' && grant.right !== right && !is_implied) return false;
+    if (right !== 'any' && grant.right !== right && !INCLUDED.get(grant.right)?.includes(right)) return false;
     const { queues: pattern, group: only } = grantTerms(grant);
     if (only !== undefined && right !== 'any' && group !== only && group !== SOME_GROUP) return false;
     if (queue === undefined) return pattern === '*';
