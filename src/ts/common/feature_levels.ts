@@ -74,6 +74,7 @@ const FEATURE_LEVELS = {
 
   // Release 0.6.0
   shared_suspects: [6, 'running the suspects of a crash beside other messages'],
+  search: [6, 'searching with contains'],
   strict_order: [6, 'strict_order'],
   moves_at_level_6: [6, 'taking a partition from a store at feature level 6'],
   control_right: [6, 'the right "control"'],

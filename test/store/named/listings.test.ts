@@ -25,6 +25,9 @@ const [KEYS, TENANTS, STEPS, REASONS] = [
   ['pack', 'ship'],
   ['declined', 'timed out'],
 ];
+/** A body or a header may have one of these texts. The search for "a" also finds a key. */
+const TEXTS = ['', 'A-1001', 'Zoë "Z"'];
+const SEARCHES = ['a', 'zOë "', '.'];
 const GROUPS = ['default', 'audit'];
 const HOUR_MS = 3_600_000;
 /** Without `keep_results`, the order of ends between partitions is exact only to 50 ms. */
@@ -37,6 +40,8 @@ interface Job {
   readonly group: string;
   readonly key: string;
   readonly tenant: string;
+  /** The body before its encoding as JSON, the key and the value of the header. */
+  readonly texts: readonly string[];
   readonly index: number;
   /** A message is `unlisted` if the group has ended it before it was due, and it has yet to enter the history. */
   state: NonNullable<ListOptions['state']> | 'unlisted';
@@ -92,10 +97,13 @@ async function generate(t: ExecutionContext, seed: number, action_count = ACTION
   async function send(): Promise<void> {
     const [key, tenant, is_due] = [random.pick(KEYS), random.pick(TENANTS), random.chance(0.85)];
     const fields = { key, tenant, priority: random.pick([4, 4, 7]), delay_ms: is_due ? 0 : HOUR_MS };
-    const [id = ''] = await sendAll(client, 'jobs', message('.'.repeat(random.integer(1, 60)), fields));
+    const [body, value] = [random.pick(TEXTS) + '.'.repeat(random.integer(1, 60)), random.pick(['', ...TEXTS])];
+    const json = JSON.stringify(body).replace('ë', random.pick(['ë', '\\u00eb', '\\u00EB']));
+    const [headers, texts] = [[{ name: 'a', value: Buffer.from(value) }], [body, key, value]];
+    const [id = ''] = await sendAll(client, 'jobs', message(json, { headers, ...fields }));
     const index = parseMessageId(queue, id)?.index ?? 0;
     for (const group of GROUPS)
-      jobs.push({ id, group, key, tenant, index, is_due, placed: now, state: is_due ? 'ready' : 'delayed' });
+      jobs.push({ id, group, key, tenant, texts, index, is_due, placed: now, state: is_due ? 'ready' : 'delayed' });
   }
   async function receive(): Promise<void> {
     const group = random.pick(['default', ...GROUPS]);
@@ -155,7 +163,7 @@ async function generate(t: ExecutionContext, seed: number, action_count = ACTION
 /** The plain filter. */
 function isSelected(
   job: Job,
-  { group, state, outcome, key = '', tenant = '', reason = '', waiting_step }: ListOptions,
+  { group, state, outcome, key = '', tenant = '', reason = '', waiting_step, contains = '' }: ListOptions,
 ): boolean {
   const has_state = job.state === state || (state === 'settled' && job.state === 'dead');
   return (
@@ -164,13 +172,14 @@ function isSelected(
     (outcome === undefined || job.outcome === outcome) &&
     (key === '' || job.key === key) &&
     ((key === '' && tenant === '') || job.tenant === tenant) &&
+    job.texts.some((text) => text.toLowerCase().includes(contains.toLowerCase())) &&
     (job.reason ?? '').includes(reason) &&
     (waiting_step === undefined || job.waiting_step === waiting_step)
   );
 }
 
 /** Every combination of the filters and orders of a listing of messages. */
-function combinations(): ListOptions[] {
+function combinations(random: Random): ListOptions[] {
   const orders = ['asc', 'desc'] as const;
   const kinds: ListOptions[] = [
     ...LISTED_STATES.map((state) => ({ state })),
@@ -180,7 +189,13 @@ function combinations(): ListOptions[] {
       [{}, ...OUTCOMES.map((outcome) => ({ outcome }))].map((each) => ({ state: 'settled' as const, order, ...each })),
     ),
   ];
-  const filters = [{}, { key: 'a' }, { tenant: 'x' }, { key: 'b', tenant: 'y' }];
+  const filters = [{}, { key: 'a' }, { tenant: 'x' }, { key: 'b', tenant: 'y' }].flatMap((filter) => [
+    filter,
+    ...(IS_SOAK || Object.keys(filter).length === 0 ? SEARCHES : [random.pick(SEARCHES)]).map((contains) => ({
+      contains,
+      ...filter,
+    })),
+  ]);
   return GROUPS.flatMap((group) => kinds.flatMap((kind) => filters.map((filter) => ({ group, ...kind, ...filter }))));
 }
 
@@ -218,7 +233,7 @@ for (let seed = SEED; seed < SEED + QUEUES; seed += 1) {
       const byEnd = (one: Job, other: Job): number =>
         (one.ended ?? 0) - (other.ended ?? 0) || finished.indexOf(one.id) - finished.indexOf(other.id);
       const byPlace = (one: Job, other: Job): number => one.index - other.index || one.placed - other.placed;
-      for (const options of combinations().filter((each) => each.group === group)) {
+      for (const options of combinations(random).filter((each) => each.group === group)) {
         const selected = jobs
           .filter((job) => isSelected(job, options))
           .sort(options.state === 'settled' ? byEnd : byPlace);

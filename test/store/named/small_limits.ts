@@ -85,10 +85,11 @@ export function watchBounds(queues: NamedQueues, onExcess: (problem: string) => 
     }),
     async ListMessages(...call) {
       const reply = await ListMessages(...call);
-      const [[, { state, reason }], { messages = [] }] = [call, reply];
+      const [[, { state, reason, contains }], { messages = [] }] = [call, reply];
       const bytes = messages.reduce((sum, { message }) => sum + (message?.length ?? 0), 0);
       if (messages.length > 1) check('bytes of a page', bytes, limits.page_bytes_max);
-      if (state === 'settled') check('finished messages of a page', messages.length, limits.examined_finished_max);
+      if (contains) check('searched messages of a page', reply.scanned, 2 * limits.searched_messages_max);
+      else if (state === 'settled') check('finished messages of a page', messages.length, limits.examined_finished_max);
       else if (state === 'dead')
         check(
           'dead letters of a page',

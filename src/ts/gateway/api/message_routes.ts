@@ -8,7 +8,7 @@ import {
 import { LISTED_STATES, OUTCOMES } from '../../protocol/queues/methods.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import { leaseGroups, removeDeadLetters } from '../../store_client/queues/dead_letter_removal.js';
-import { type ListOptions, type MessagePage, sizeOfPage } from '../../store_client/queues/message_pages.js';
+import { type ListOptions, type MessagePage, ScanTotals, sizeOfPage } from '../../store_client/queues/message_pages.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import type { FoundMessage, MessageSelector } from '../../store_client/queues/status_client.js';
 import {
@@ -43,7 +43,16 @@ const ADMIN = { right: 'admin', on_queue: true } as const;
 export const Page = Type.Object({
   messages: Type.Array(Type.Object({ ...MESSAGE_FIELDS, ...Status.properties }, { title: 'ListedMessage' })),
   next: Next,
+  ...Type.AllOptional({
+    scanned: Type.Integer({
+      description: 'With `contains`: the number of messages of the state that this request has examined.',
+    }),
+  }),
 });
+const Contains = shortText(
+  "Selects the messages that have this text in their body, their key or a header's value, also with the escapes of " +
+    'JSON. It ignores the case of ASCII letters. A page may be short or empty without being the last.',
+);
 const Reason = Type.String({
   minLength: 1,
   maxLength: REASON_BYTES_MAX,
@@ -73,6 +82,7 @@ const listMessages = route({
       key: shortText('Selects the messages with this key. Without `tenant`, they have no tenant.'),
       tenant: shortText('Selects the messages of this tenant.'),
       waiting_step: shortText('Selects the workflows that wait at this step. It implies the state `delayed`.'),
+      contains: Contains,
     }),
     ...PAGE_QUERY,
   }),
@@ -224,7 +234,7 @@ const listDeadLetters = route({
   summary: 'List the dead letters of one group, or of all groups',
   access: READ,
   params: QueueParams,
-  query: Type.Object({ ...Type.AllOptional({ group: Name, reason: Reason }), ...PAGE_QUERY }),
+  query: Type.Object({ ...Type.AllOptional({ group: Name, reason: Reason, contains: Contains }), ...PAGE_QUERY }),
   replies: { 200: Page },
   async handle({ client, caller, params: { queue }, query }) {
     if (query.group === undefined) return pageJson(await deadLettersOfAllGroups(client, caller, queue, query));
@@ -331,37 +341,40 @@ async function deadLettersOfAllGroups(
   client: QueueClient,
   caller: Caller,
   queue: string,
-  { after = '', limit = PAGE_SIZE, reason }: Pick<ListOptions, 'after' | 'limit' | 'reason'>,
+  { after = '', limit = PAGE_SIZE, reason, contains }: Pick<ListOptions, 'after' | 'limit' | 'reason' | 'contains'>,
 ): Promise<MessagePage> {
   const [first_group = '', position] = after.split('~');
   if (after !== '' && position === undefined) throw invalidField('after', 'must be the next of an earlier page');
   const messages: MessagePage['messages'] = [];
   let bytes = 0;
+  const totals = new ScanTotals({ contains });
   for (const group of leaseGroups(await client.catalog.getQueue(queue))) {
     if (group < first_group || !caller.may('read', queue, group)) continue;
-    if (messages.length === limit) return { messages, next: `${group}~` };
+    if (messages.length === limit || totals.is_exhausted) return totals.page(messages, `${group}~`);
     const start = group === first_group ? (position ?? '') : '';
     const page = await client.admin.listMessages(queue, {
       group,
       state: 'dead',
       reason,
+      contains,
       after: start,
       limit: limit - messages.length,
     });
     bytes += sizeOfPage(page);
-    if (messages.length > 0 && bytes > BATCH_BYTES_MAX) return { messages, next: `${group}~` };
+    if (messages.length > 0 && bytes > BATCH_BYTES_MAX) return totals.page(messages, `${group}~`);
+    totals.add(page);
     messages.push(...page.messages);
-    if (page.next !== '') return { messages, next: `${group}~${page.next}` };
+    if (page.next !== '') return totals.page(messages, `${group}~${page.next}`);
   }
-  return { messages, next: '' };
+  return totals.page(messages, '');
 }
 
 /** Items that would not fit into the reply after decompression stay compressed, because a page cannot be cut. */
-function pageJson({ messages, next }: MessagePage): Static<typeof Page> {
+function pageJson({ messages, next, scanned }: MessagePage): Static<typeof Page> {
   const plain = decompressFitting(messages);
   const listed = listOfMessages(
     messages.map((message, at) => plain[at] ?? message),
     (message) => ({ ...messageJson(message), ...statusJson(message) }),
   );
-  return { messages: listed, next: next || null };
+  return { messages: listed, next: next || null, ...(scanned !== undefined && { scanned }) };
 }

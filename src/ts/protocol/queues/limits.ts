@@ -11,6 +11,8 @@ export const FIRST_PARTITION_NUMBER = 2 ** 30;
 export const PUB_PARTITIONS_MAX = 4_096;
 /** The longest wait of a Lease request. It is short, because an aborted receive must wait for the request's outcome. */
 export const LEASE_WAIT_MS_MAX = 25;
+/** A page of a search ends once it has read records of this size. */
+export const SEARCHED_BYTES_MAX = 8 * 1024 * 1024;
 
 /** Makes the check of a message throw QueueError. */
 export const QUEUE_ERRORS: ErrorStyle = {

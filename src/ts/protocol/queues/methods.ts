@@ -100,7 +100,7 @@ export const QUEUE_METHODS = {
   RemoveMatchingDead: { kind: 'change', request: 'MatchingDeadRequest', response: 'ScanResponse' },
   ReturnMessages: { kind: 'change', request: 'ReturnRequest', response: 'ScanResponse' },
   ListWorkers: { kind: 'read', request: 'TargetRequest', response: 'WorkersResponse' },
-  ListMessages: { kind: 'read', request: 'ListMessagesRequest', response: 'MessagesResponse', lists_messages: true },
+  ListMessages: { kind: 'read', request: 'ListMessagesRequest', response: 'MessagesResponse' },
   ListSources: { kind: 'read', request: 'SourceRequest', response: 'SourcesResponse' },
   DeleteSource: { kind: 'change', request: 'SourceRequest', response: 'CountResponse' },
   ListWaitingSends: { kind: 'read', request: 'ListSendsRequest', response: 'ListSendsResponse', lists_messages: true },

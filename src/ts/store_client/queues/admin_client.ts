@@ -1,7 +1,8 @@
+import { checkText } from '../../common/message_check.js';
 import type { ListTenantsResponse, QueueEntry } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { parseMessageId } from '../../protocol/queues/ids.js';
-import { BATCH_MESSAGES_MAX, checkBatch } from '../../protocol/queues/limits.js';
+import { BATCH_MESSAGES_MAX, checkBatch, QUEUE_ERRORS } from '../../protocol/queues/limits.js';
 import { compareTenants, type TenantRank } from '../../protocol/queues/methods.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
@@ -170,6 +171,7 @@ export class AdminClient {
     checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
     checkArgument(state === 'settled' || !is_for_finished, 'state must be settled with outcome or order=desc', 'state');
     checkArgument(state === 'delayed' || !waiting_step, 'state must be delayed with waiting_step', 'state');
+    if (options.contains !== undefined) checkText('contains', options.contains, QUEUE_ERRORS);
     const read = state === 'settled' ? readFinishedPage : readPage;
     const list = (target: GroupOfQueue): Promise<MessagePage> =>
       read(this.#connection, target, limit, { ...options, state });

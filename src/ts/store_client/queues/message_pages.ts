@@ -3,7 +3,7 @@
 import type { MessageDetails, QueueEntry, StoredMessage } from '../../protocol/messages.js';
 import { checkArgument } from '../../protocol/queues/errors.js';
 import { formatMessageId } from '../../protocol/queues/ids.js';
-import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
+import { BATCH_BYTES_MAX, SEARCHED_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { mapRecords } from '../../protocol/queues/many_headers.js';
 import type { MessageOutcome, MessageState } from '../../protocol/queues/methods.js';
 import type { GroupOfQueue } from './catalog_client.js';
@@ -46,6 +46,8 @@ export interface ListOptions extends CallOptions {
   readonly reason?: string | undefined;
   /** Selects the workflows that wait at this step. */
   readonly waiting_step?: string | undefined;
+  /** A text that the body, the key or a header's value must contain, ignoring the case of ASCII letters. */
+  readonly contains?: string | undefined;
   /** The `next` of the previous page. */
   readonly after?: string;
   /** @default 100 */
@@ -56,6 +58,34 @@ export interface ListOptions extends CallOptions {
 export interface MessagePage {
   readonly messages: (Message & MessageStatus)[];
   readonly next: string;
+  /** With `contains`: the number of messages of the state that were examined, and the size of the searched records. */
+  readonly scanned?: number;
+  readonly scanned_bytes?: number;
+}
+
+/** Adds up what the parts of one page have searched. */
+export class ScanTotals {
+  readonly #is_search: boolean;
+  readonly #totals = { scanned: 0, scanned_bytes: 0 };
+
+  constructor({ contains }: Pick<ListOptions, 'contains'>) {
+    this.#is_search = contains !== undefined;
+  }
+
+  /** Whether the page has searched so much that it must not begin a further part. */
+  get is_exhausted(): boolean {
+    return this.#totals.scanned_bytes >= SEARCHED_BYTES_MAX;
+  }
+
+  add({ scanned = 0, scanned_bytes = 0 }: Pick<MessagePage, 'scanned' | 'scanned_bytes'>): void {
+    this.#totals.scanned += scanned;
+    this.#totals.scanned_bytes += scanned_bytes;
+  }
+
+  /** Returns the page, with the totals if it is that of a search. */
+  page(messages: MessagePage['messages'], next: string): MessagePage {
+    return { messages, next, ...(this.#is_search && this.#totals) };
+  }
 }
 
 /** The default of `ListOptions.limit`. */
@@ -68,8 +98,9 @@ export async function readPage(
   limit: number,
   options: ListOptions,
 ): Promise<MessagePage> {
-  const { state = 'ready', key, tenant, reason, waiting_step, after = '' } = options;
+  const { state = 'ready', key, tenant, reason, waiting_step, contains, after = '' } = options;
   checkArgument(/^(?:\d{1,4}-\d{1,16})?$/.test(after), 'after must be the next of an earlier page', 'after');
+  if (contains) await connection.levels.check('search', options, queue.partitions);
   if (tenant || reason)
     await connection.levels.check(
       { feature: 'errors', subject: 'selecting by tenant or by error' },
@@ -80,16 +111,27 @@ export async function readPage(
   const messages: MessagePage['messages'] = [];
   let [index = 0, position = 0] = after.split('-').map(Number);
   let bytes = 0;
+  const totals = new ScanTotals(options);
   for (; index < queue.partitions.length; index += 1, position = 0) {
-    if (messages.length === limit) return { messages, next: `${index}-0` };
-    const request = { state, key, tenant, reason, waiting_step, after: position, limit: limit - messages.length };
+    if (messages.length === limit || totals.is_exhausted) return totals.page(messages, `${index}-0`);
+    const request = {
+      state,
+      key,
+      tenant,
+      reason,
+      waiting_step,
+      contains,
+      after: position,
+      limit: limit - messages.length,
+    };
     const page = await connection.callPartition('ListMessages', { queue, index, group_id }, request, options);
     bytes += page.messages.reduce((total, stored) => total + sizeOfStored(stored), 0);
-    if (messages.length > 0 && bytes > BATCH_BYTES_MAX) return { messages, next: `${index}-0` };
+    if (messages.length > 0 && bytes > BATCH_BYTES_MAX) return totals.page(messages, `${index}-0`);
+    totals.add(page);
     messages.push(...(await mapRecords(page.messages, (stored) => listedMessage(queue, index, stored))));
-    if (page.next !== 0) return { messages, next: `${index}-${page.next}` };
+    if (page.next !== 0) return totals.page(messages, `${index}-${page.next}`);
   }
-  return { messages, next: '' };
+  return totals.page(messages, '');
 }
 
 /** Converts an element of a partition's page from its wire form. */

@@ -2,7 +2,7 @@
  * The limits on the work that a master does at once. No result depends on them, only the number of pages and steps. The
  * simulators therefore run with tiny values, so that a few messages cross every boundary.
  */
-import { BATCH_BYTES_MAX, BATCH_MESSAGES_MAX } from '../../../protocol/queues/limits.js';
+import { BATCH_BYTES_MAX, BATCH_MESSAGES_MAX, SEARCHED_BYTES_MAX } from '../../../protocol/queues/limits.js';
 
 /** The values that every server uses. */
 export const MASTER_LIMITS = {
@@ -51,6 +51,11 @@ export const MASTER_LIMITS = {
   unconfirmed_leases_max: 100_000,
   /** The leases that the watches of one replica may name. It bounds the work of one check. */
   watched_leases_max: 100_000,
+  /** The messages that one page with `contains` examines, and the size of the records after which it ends. */
+  searched_messages_max: 10_000,
+  searched_bytes_max: SEARCHED_BYTES_MAX,
+  /** The size of the records that such a page reads at once. A step always has space for one. */
+  search_step_bytes_max: 256 * 1024,
 };
 
 /** A value for each limit of a master. */

@@ -3,7 +3,7 @@ import { assert } from '../../../../errors.js';
 import type { Init, ListMessagesRequest, MessagesResponse, QueueTarget } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, checkKey } from '../../../../protocol/queues/limits.js';
-import { LISTED_STATES, type MessageState } from '../../../../protocol/queues/methods.js';
+import { LISTED_STATES, type MessageState, OUTCOMES } from '../../../../protocol/queues/methods.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import type { Times } from '../../replicated/leases/command.js';
@@ -21,21 +21,15 @@ import { messageFilter } from './message_filter.js';
 /** Looking for a wait in a journal counts as this many messages, and each entry of the journal as this much of one. */
 const [JOURNAL_COST, ENTRY_COST] = [20, 0.25];
 
-const STATE_OF_DELIVERY: Readonly<Record<DeliveryState, MessageState>> = {
+const STATE_OF_DELIVERY: Readonly<Partial<Record<DeliveryState, MessageState>>> = {
   [DeliveryState.WAITING]: 'ready',
   [DeliveryState.IN_FLIGHT]: 'in_flight',
   [DeliveryState.BACKOFF]: 'delayed',
 };
 
-/** Handles a ListMessages request. Pages are in the order of the messages' positions. */
-export async function listMessages(
-  context: QueueContext,
-  reader: RecordReader,
-  reporter: Reporter,
-  target: QueueTarget,
-  request: ListMessagesRequest,
-): Promise<Init<MessagesResponse>> {
-  const { after, limit, reason, waiting_step } = request;
+/** Checks the arguments of a ListMessages request, and returns its state. Throws QueueError. */
+export function checkListing(request: ListMessagesRequest): MessageState {
+  const { after, limit, reason, waiting_step, outcome } = request;
   const state = request.state === 'settled' ? 'settled' : LISTED_STATES.find((each) => each === request.state);
   checkArgument(state !== undefined, `state must be one of ${LISTED_STATES.join(', ')}, settled`);
   checkArgument(reason === '' || state === 'dead', 'only dead letters can be selected by their error', 'reason');
@@ -44,6 +38,22 @@ export async function listMessages(
   checkInteger('after', after, 0);
   checkKey('key', request.key);
   checkKey('tenant', request.tenant);
+  if (state !== 'settled') return state;
+  checkArgument(['', ...OUTCOMES].includes(outcome), `outcome must be one of ${OUTCOMES.join(', ')}`, 'outcome');
+  checkInteger('from_ms', request.from_ms, 0);
+  return state;
+}
+
+/** Handles a ListMessages request without `contains`. Pages are in the order of the messages' positions. */
+export async function listMessages(
+  context: QueueContext,
+  reader: RecordReader,
+  reporter: Reporter,
+  target: QueueTarget,
+  request: ListMessagesRequest,
+): Promise<Init<MessagesResponse>> {
+  const { after, limit, reason, waiting_step } = request;
+  const state = checkListing(request);
   if (state === 'settled') return listFinished(context, reporter, target, request);
   const partition = context.partition(target);
   const group = target.group_id === 0 ? undefined : partition.group(target.group_id);
@@ -61,13 +71,12 @@ export async function listMessages(
   const page: Report[] = [];
   let bytes = 0;
   for (const ref of matches.filter(isSelected)) {
-    const status = state === 'dead' ? statusOfDeadLetter(group, ref) : listedStatus(partition, group, ref, state, now);
+    const status = listedStatus(partition, group, ref, state, now);
     const report = reporter.report(group, status);
     bytes += sizeOfReport(report);
     if (page.length === limit || (page.length > 0 && bytes > page_bytes_max)) end = Math.min(end, ref.position);
     if (ref.position >= end) break;
-    // A message that this group has aborted or purged may still be delayed for the others.
-    if (status.outcome === 'aborted' || status.outcome === 'purged') continue;
+    if (hasEndedEarly(status)) continue;
     // A dead letter may have been removed while the search read the errors.
     if (state !== 'dead' || group?.dead.has(ref.position) === true) page.push(report);
   }
@@ -97,19 +106,50 @@ function select(
         break;
       }
       scanned += 1;
-      if (each instanceof Delivery && STATE_OF_DELIVERY[each.state] !== state) continue;
-      const ref = each instanceof Delivery ? each.ref : each;
-      if (!isSelected(ref)) continue;
+      const ref = refInState(each, state);
+      if (ref === undefined || !isSelected(ref)) continue;
       if (wait_hash !== 0) {
         const journals = group?.workflows?.journals;
         scanned += JOURNAL_COST + ENTRY_COST * ((group && journals?.get(group, ref.id)?.entries) ?? 0);
-        if (!group || !journals?.waitsOf(group, ref.id).some(({ name_hash }) => name_hash === wait_hash)) continue;
+        if (!waitsAt(group, ref.id, wait_hash)) continue;
       }
       matched += 1;
       matches.push(ref);
     }
   }
   return [matches.sort((one, other) => one.position - other.position), end];
+}
+
+/** The reference of an element of `sourcesOf`, unless it is in another state. */
+export function refInState(each: MessageRef | Delivery, state: string): MessageRef | undefined {
+  if (!(each instanceof Delivery)) return each;
+  return STATE_OF_DELIVERY[each.state] === state ? each.ref : undefined;
+}
+
+/** Whether the workflow of a message waits at the step whose name has this hash. */
+export function waitsAt(group: LeaseGroup | undefined, id: number, wait_hash: number): boolean {
+  return group?.workflows?.journals.waitsOf(group, id).some(({ name_hash }) => name_hash === wait_hash) === true;
+}
+
+/** The status of the message that the listing of a state has at a position, if it has one. */
+export function statusAt(
+  partition: Partition,
+  group: LeaseGroup | undefined,
+  position: number,
+  state: MessageState,
+  now: Times,
+): MessageStatus | undefined {
+  for (const [first] of sourcesOf(partition, group, state, position)) {
+    const ref = first?.position === position ? refInState(first, state) : undefined;
+    const status = ref && listedStatus(partition, group, ref, state, now);
+    if (status !== undefined && !hasEndedEarly(status)) return status;
+  }
+  return undefined;
+}
+
+/** A message that a group has aborted or purged may still be delayed for the others. */
+function hasEndedEarly({ outcome }: MessageStatus): boolean {
+  return outcome === 'aborted' || outcome === 'purged';
 }
 
 function listedStatus(
@@ -119,6 +159,7 @@ function listedStatus(
   state: MessageState,
   now: Times,
 ): MessageStatus {
+  if (state === 'dead') return statusOfDeadLetter(group, ref);
   const is_delayed = state === 'delayed' && partition.delayed.table.has(ref.position);
   const copies = { delayed: is_delayed ? ref : undefined, shared: [ref] };
   const status = statusOf(partition, group, ref.id, copies, undefined, now);
@@ -128,7 +169,7 @@ function listedStatus(
 }
 
 /** The lists that may hold messages in a state, each in ascending order from a position on. */
-function sourcesOf(
+export function sourcesOf(
   partition: Partition,
   group: LeaseGroup | undefined,
   state: MessageState,

@@ -1,7 +1,5 @@
 /** Lists the messages of the history that a group has finished with, in the order of their ends. */
 import type { Init, ListMessagesRequest, MessagesResponse, QueueTarget } from '../../../../protocol/messages.js';
-import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
-import { OUTCOMES } from '../../../../protocol/queues/methods.js';
 import type { QueueContext } from '../../context.js';
 import type { Times } from '../../replicated/leases/command.js';
 import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
@@ -24,8 +22,6 @@ export async function listFinished(
   request: ListMessagesRequest,
 ): Promise<Init<MessagesResponse>> {
   const { outcome, limit } = request;
-  checkArgument(['', ...OUTCOMES].includes(outcome), `outcome must be one of ${OUTCOMES.join(', ')}`, 'outcome');
-  checkInteger('from_ms', request.from_ms, 0);
   const partition = context.partition(target);
   const group = target.group_id === 0 ? undefined : partition.group(target.group_id);
   context.checkFeature(context.paxosGroupOf(target), 'finished_messages');
@@ -58,7 +54,7 @@ export async function listFinished(
 }
 
 /** The status of a message, if this is its first reference and it has the wanted outcome. '' stands for any outcome. */
-function finishedStatus(
+export function finishedStatus(
   partition: Partition,
   group: LeaseGroup | undefined,
   ref: MessageRef,

@@ -9,7 +9,7 @@ import type {
   RescheduleRequest,
 } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
-import { checkKey, REASON_BYTES_MAX } from '../../../../protocol/queues/limits.js';
+import { BATCH_BYTES_MAX, checkKey, REASON_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import type { RpcCaller } from '../../../../rpc/server/connection.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
@@ -25,6 +25,7 @@ import { listMessages } from '../methods/browse.js';
 import type { RateLimits } from '../methods/rate_limits.js';
 import { reserveReply } from '../methods/reply_room.js';
 import { dedupDigest } from '../methods/send.js';
+import { Searches } from '../search/searches.js';
 import { selectJournals } from '../workflows/journal_reader.js';
 import { optionalHash } from '../workflows/names.js';
 import { recordRemoval } from './dead_letter_removal.js';
@@ -56,6 +57,7 @@ export class StatusMethods {
 
   constructor(context: QueueContext, forwarder: Forwarder, reader: RecordReader, rates: RateLimits) {
     const reporter = new Reporter(context, reader, rates);
+    const searches = new Searches(context, reader, reporter);
     this.#context = context;
     this.#reporter = reporter;
     this.#reader = reader;
@@ -69,7 +71,11 @@ export class StatusMethods {
         const reports = await this.waits.wait(target, idOfRequest(context, target, request), request.wait_ms, caller);
         return this.#reply(target, reports, caller, request.steps_since_ms);
       },
-      ListMessages: (target, request) => listMessages(context, reader, reporter, target, request),
+      async ListMessages(target, request, caller) {
+        if (request.contains !== '') return searches.list(target, request, caller);
+        await reserveReply(caller, target, BATCH_BYTES_MAX);
+        return listMessages(context, reader, reporter, target, request);
+      },
       ListWorkers(target) {
         context.partition(target).group(target.group_id);
         return { workers: context.workers.names(target) };
