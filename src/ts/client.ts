@@ -21,6 +21,7 @@ export type {
   GroupInfo,
   GroupSettings,
   ListedMessage,
+  ListingOptions,
   NewGroupSettings,
   NewQueueSettings,
   PeekOptions,

@@ -47,6 +47,12 @@ export interface GroupSettings {
    * @default null (unlimited)
    */
   readonly tenantRatePerS?: number | null;
+  /**
+   * Whether a dead letter blocks the later messages of its key until it is redriven or dropped. It excludes
+   * `deadLetterQueue` and `retentionMs`, and needs feature level 6.
+   * @default false
+   */
+  readonly strictOrder?: boolean;
 }
 
 /** The settings of a queue that can be changed. */
@@ -139,6 +145,13 @@ export interface GroupInfo extends GroupSettings {
   readonly inFlight?: number;
   readonly delayed?: number;
   readonly dead?: number;
+  /** The keys that a dead letter blocks because of `strictOrder`. Servers before release 0.6.0 omit it. */
+  readonly blockedKeys?: number;
+  /**
+   * An upper bound of the ready messages that do not wait for their key. It is capped by `concurrency`, and is 0 during
+   * a pause. Servers before release 0.6.0 omit it.
+   */
+  readonly deliverable?: number;
   readonly oldestReadyAgeMs?: number;
   readonly workers?: number;
   readonly received?: number;
@@ -193,8 +206,19 @@ export interface ListedMessage<Body = unknown> extends StoredMessage<Body>, Stat
   readonly reason: string | undefined;
 }
 
+/** The options that all listings of messages and dead letters take. */
+export interface ListingOptions {
+  /**
+   * Selects the messages whose body, key or a header's value has this text of 1 to 256 bytes, ignoring the case of ASCII
+   * letters. The server scans the messages, so a large queue takes longer. It needs feature level 6.
+   */
+  readonly contains?: string | undefined;
+  /** Stops the listing, which then rejects with `aborted`. */
+  readonly signal?: AbortSignal | undefined;
+}
+
 /** Options of `Queue.peek`. */
-export interface PeekOptions {
+export interface PeekOptions extends ListingOptions {
   /** @default 'default' */
   readonly group?: string | undefined;
   /** @default 'ready', or 'delayed' with `waitingStep` */
@@ -208,7 +232,7 @@ export interface PeekOptions {
 }
 
 /** Options of `Queue.deadLetters`. */
-export interface DeadLetterOptions {
+export interface DeadLetterOptions extends ListingOptions {
   /** @default all groups */
   readonly group?: string | undefined;
   /** Selects the dead letters whose last error, without its stack, contains this text. */

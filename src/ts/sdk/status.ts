@@ -81,6 +81,7 @@ export interface StatusDetails {
     | 'delay'
     | 'retry'
     | 'key'
+    | 'dead_letter'
     | 'tenant'
     | 'rate'
     | 'pause'
@@ -89,6 +90,10 @@ export interface StatusDetails {
     | 'sleep'
     | 'signal'
     | 'children';
+  /** With `waitingFor: 'dead_letter'`: the id of the dead letter that blocks the message's key. */
+  readonly blockedBy?: string;
+  /** Set for a dead letter that blocks the later messages of its key, because of `strictOrder`. */
+  readonly blocksKey?: boolean;
   /** The name of the step that a workflow has been running for a second or more. A failover loses it for a while. */
   readonly runningStep?: string;
   /** The name of the step at which a workflow waits. */
@@ -248,7 +253,7 @@ export function groupOfSelector(selector: string | DedupSelector, { groups }: Fo
 /** Converts a status. */
 export function toGroupStatus<Result>(json: StatusJson): GroupStatus<Result> {
   const { group, state, attempts, reason, outcome, waiting_for, due_at, errors, worker, progress, parent } = json;
-  const { errors_omitted, abort_requested, replaced_by, started_at, finished_at } = json;
+  const { errors_omitted, abort_requested, replaced_by, started_at, finished_at, blocked_by, blocks_key } = json;
   return {
     group,
     state,
@@ -260,6 +265,8 @@ export function toGroupStatus<Result>(json: StatusJson): GroupStatus<Result> {
     ...(started_at !== undefined && { startedAt: new Date(started_at) }),
     ...(finished_at !== undefined && { finishedAt: new Date(finished_at) }),
     ...(waiting_for !== undefined && { waitingFor: waiting_for }),
+    ...(blocked_by !== undefined && { blockedBy: blocked_by }),
+    ...(blocks_key === true && { blocksKey: true }),
     ...(due_at !== undefined && { dueAt: new Date(due_at) }),
     ...(errors !== undefined && { errors: errors.map((error) => ({ ...error, at: new Date(error.at) })) }),
     ...(errors_omitted === true && { errorsOmitted: true }),

@@ -40,9 +40,9 @@ const IDLE_OPTIONS = new OptionReader<IdleOptions>('untilIdle', {
 
 /**
  * Resolves once no message of any queue is ready, in flight or being forwarded to another queue. What remains waits for a
- * time, a signal or its children, or is behind such a message of its key. It also waits for the handlers and the
- * `onDeadLetter` of this client's workers. It rejects with `timeout`, and then names a queue that has work. It covers the
- * queues on which the API key has the right `monitor`.
+ * time, a signal or its children, or is behind such a message or a dead letter of its key. It also waits for the handlers
+ * and the `onDeadLetter` of this client's workers. It rejects with `timeout`, and then names a queue that has work. It
+ * covers the queues on which the API key has the right `monitor`.
  */
 export async function untilIdle(client: Client, options: IdleOptions = {}): Promise<void> {
   if (!(client instanceof Client)) throw argumentError(`untilIdle needs a client, not ${describeValue(client)}`);

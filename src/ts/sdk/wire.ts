@@ -62,6 +62,8 @@ export interface StatusJson
   readonly started_at?: string;
   readonly finished_at?: string;
   readonly waiting_for?: GroupStatus['waitingFor'];
+  readonly blocked_by?: string;
+  readonly blocks_key?: boolean;
   readonly running_step?: string;
   readonly waiting_step?: string;
   readonly failed_step?: string;

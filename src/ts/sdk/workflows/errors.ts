@@ -133,7 +133,7 @@ export function isRefusal(error: unknown): error is PhxQueueError {
   return error instanceof PhxQueueError && refusals.has(error);
 }
 
-/** Whether a server has refused a request because it is below feature level 5, or lacks a route or field of that level. */
+/** Whether a server has refused a request because its feature level is too low, or its release lacks a route or field. */
 export function isTooOld({ code, message, field }: PhxQueueError): boolean {
   if (code === 'upgrade_required' || code === 'route_not_found') return true;
   if (code === 'invalid_request') return message.includes('knows no field');
@@ -141,17 +141,22 @@ export function isTooOld({ code, message, field }: PhxQueueError): boolean {
 }
 
 /** Says what to do about a request that an older server has refused as malformed. */
-export function toUpgradeError(cause: PhxQueueError, what: string): PhxQueueError {
+export function toUpgradeError(cause: PhxQueueError, what: string, level: 5 | 6 = 5): PhxQueueError {
   if (cause.code === 'upgrade_required') return cause;
-  const problem = `${what} needs release 0.5.0 and feature level 5 on the server: upgrade it`;
+  const problem = `${what} needs release 0.${level}.0 and feature level ${level} on the server: upgrade it`;
   return new PhxQueueError('upgrade_required', problem, { status: cause.status, cause });
 }
 
 /** Awaits a reply, and says what to do if an older server has refused `field`, which carries `what`. */
-export function namingUpgrade<Reply>(what: string, field: string, reply: Promise<Reply>): Promise<Reply> {
+export function namingUpgrade<Reply>(
+  what: string,
+  field: string,
+  reply: Promise<Reply>,
+  level?: 5 | 6,
+): Promise<Reply> {
   return reply.catch((error: unknown) => {
     throw error instanceof PhxQueueError && error.field === field && isTooOld(error)
-      ? toUpgradeError(error, what)
+      ? toUpgradeError(error, what, level)
       : error;
   });
 }
