@@ -77,3 +77,33 @@ def test_a_message_is_aborted_by_its_dedup_id(queue):
     _, last = (queue.send(version, dedup_mode="replace", delay_ms=60_000, **selector) for version in (1, 2))
     aborted = queue.abort(**selector)
     assert (aborted["id"], aborted["groups"][0]["outcome"]) == (last.id, "aborted")
+
+
+def test_with_strict_order_a_dead_letter_blocks_its_key_until_a_redrive(queue):
+    assert queue.update(strict_order="True")["strict_order"] is True
+    assert queue.group("audit").create(strict_order=False)["strict_order"] is False
+    first, second = queue.send_batch({"body": body, "key": "a"} for body in (1, 2))
+    queue.receive()[0].nack(dead=True)
+    assert queue.receive() == []
+    assert [letter["blocks_key"] for letter in queue.dead_letters()] == [True]
+    [waiting] = queue.peek()
+    assert (waiting["id"], waiting["waiting_for"], waiting["blocked_by"]) == (second.id, "dead_letter", first.id)
+    info = queue.group().info()
+    assert (info["ready"], info["blocked_keys"], info["deliverable"]) == (1, 1, 0)
+    queue.redrive_dead_letters(all=True)
+    assert [message.body for message in queue.receive(2, per_key=2)] == [1]
+
+
+def test_a_search_finds_a_text_in_each_listing(queue):
+    queue.send_batch({"body": body} for body in ["Zoë +&% 1001", "other"])
+    assert [message.body for message in queue.peek(contains="zoë +&%")] == ["Zoë +&% 1001"]
+    for message in queue.receive(2):
+        message.nack(dead=True)
+    assert [message.body for message in queue.dead_letters(contains=1001)] == ["Zoë +&% 1001"]
+
+
+def test_a_search_refuses_what_is_not_a_valid_text(queue):
+    for text in ["", "x" * 257, "\ud83d", False, ["x"]]:
+        with pytest.raises(PhxQueueError, match="must") as raised:
+            list(queue.peek(contains=text))
+        assert (raised.value.code, raised.value.field) == ("invalid_argument", "contains")

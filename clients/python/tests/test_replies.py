@@ -50,6 +50,50 @@ def results(*each):
     return reply_with(200, json={"results": each})
 
 
+def test_a_search_follows_empty_pages_in_both_forms(url, queue, intercept):
+    pages = [{"messages": [{"body": "1"}], "next": None}, {"messages": [], "next": "a"}, {"messages": [], "next": "b"}]
+    intercept("/dead-letters", lambda _, number: reply_with(200, json=pages[number % 3]))
+
+    async def search(queue):
+        return [message.body async for message in queue.dead_letters(contains="1")]
+
+    assert [message.body for message in queue.dead_letters(contains="1")] == run_async(url, queue, search) == [1]
+
+
+@pytest.mark.parametrize("method", ["peek", "dead_letters"])
+def test_a_search_without_matches_ends_at_its_time_limit(queue, intercept, monkeypatch, method):
+    requests = intercept("", lambda _, number: number < 9 and reply_with(200, json={"messages": [], "next": "a"}))
+    # Each page takes a second.
+    monkeypatch.setattr("phxqueue._queue.now", lambda: len(requests))
+    with pytest.raises(PhxQueueError, match="within 3 s") as raised:
+        list(getattr(queue, method)(contains="x", timeout_ms=3_000))
+    assert (raised.value.code, len(requests)) == ("timeout", 3)
+
+
+def test_a_search_ends_when_its_task_is_cancelled(url, queue, intercept):
+    async def search(queue):
+        task = asyncio.ensure_future(anext(queue.peek(contains="x")))
+
+        def answer(_, number):
+            if number == 3:
+                task.get_loop().call_soon_threadsafe(task.cancel)
+            return reply_with(200, json={"messages": [], "next": "a" if number < 9 else None})
+
+        requests = intercept("/messages", answer)
+        await asyncio.wait([task])
+        return task.cancelled(), len(requests)
+
+    assert run_async(url, queue, search) == (True, 3)
+
+
+def test_a_search_on_an_older_server_asks_for_an_upgrade(queue, intercept):
+    refusal = {"code": "invalid_argument", "field": "contains", "detail": "contains is not a known query parameter"}
+    intercept("/messages", lambda *_: reply_with(400, json=refusal))
+    with pytest.raises(PhxQueueError, match="contains needs feature level 6") as raised:
+        list(queue.peek(contains="x"))
+    assert raised.value.code == "upgrade_required"
+
+
 def test_a_send_repeats_its_numbers_after_a_transient_failure_of_one_message(queue, intercept):
     bodies = intercept("/messages", lambda _, number: number == 1 and results({"error": UNAVAILABLE}))
     queue.send(1)

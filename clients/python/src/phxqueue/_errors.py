@@ -148,14 +148,14 @@ def is_too_old(error: PhxQueueError) -> bool:
 
 
 @contextlib.contextmanager
-def needing_level_5(feature: str | None) -> Generator[None]:
+def needing_level(level: int, feature: str | None) -> Generator[None]:
     """Encloses a request, and raises `upgrade_required` if it uses a feature for which the server is too old."""
     try:
         yield
     except PhxQueueError as error:
         if feature is None or not is_too_old(error):
             raise
-        problem = f"{feature} needs feature level 5: upgrade the nodes, and run `phxqueue cluster upgrade`"
+        problem = f"{feature} needs feature level {level}: upgrade the nodes, and run `phxqueue cluster upgrade`"
         raise PhxQueueError("upgrade_required", problem, status=error.status) from error
 
 

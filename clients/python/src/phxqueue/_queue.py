@@ -27,7 +27,7 @@ from ._bodies import (
 )
 from ._calls import Awaiting, Blocking, LightFuture, ReadPage, block_on, listing, operation, takes_reply, wait_on
 from ._delivery import QueueRef
-from ._errors import PhxQueueError, argument_error, closed_error, is_too_old, needing_level_5
+from ._errors import PhxQueueError, argument_error, closed_error, is_too_old, needing_level
 from ._group import AsyncGroup, Group
 from ._io import any_done, now, spawn
 from ._job import Batching, Job
@@ -270,7 +270,7 @@ class BaseQueue(QueueRef[Body]):
         session, request = self._client._session, to_json({**fields, "value": text})
 
         async def signal() -> Json:
-            with needing_level_5(None if signal_id is None else "the id of a signal"):
+            with needing_level(5, None if signal_id is None else "the id of a signal"):
                 reply = await session.transport.request("POST", path, request)
             # A server before release 0.5.0 cannot tell.
             return {**reply, "late": reply.get("late", False)}
@@ -313,19 +313,33 @@ class BaseQueue(QueueRef[Body]):
         key: str | None = None,
         tenant: str | None = None,
         waiting_step: str | None = None,
+        contains: str | None = None,
+        timeout_ms: float | None = None,
     ) -> _Listing[Body]:
         """Lists a group's messages in one state, by default the ready ones, without leasing them.
 
         `outcome` and `order="desc"` list finished messages, and `waiting_step` the workflows that wait at that step.
+        `contains` searches the bodies, keys and header values for a text, ignoring the case of ASCII letters.
+        Once `timeout_ms` has passed, the iterator raises `timeout` instead of requesting another page.
         """
         choices = {"state": as_choice(state), "outcome": as_choice(outcome), "order": as_choice(order)}
         texts = {"key": as_text(key), "tenant": as_tenant(tenant), "waiting_step": as_text(waiting_step)}
-        return self._pages("messages", group=group, **texts, **choices)
+        return self._pages("messages", contains, timeout_ms, group=group, **texts, **choices)
 
     @listing
-    def dead_letters(self, *, group: str | None = None, reason: str | None = None) -> _Listing[Body]:
-        """Lists the dead letters of one group or of all. `reason` is a text that their last error contains."""
-        return self._pages("dead-letters", group=group, reason=_as_reason(reason))
+    def dead_letters(
+        self,
+        *,
+        group: str | None = None,
+        reason: str | None = None,
+        contains: str | None = None,
+        timeout_ms: float | None = None,
+    ) -> _Listing[Body]:
+        """Lists the dead letters of one group or of all. `reason` is a text that their last error contains.
+
+        `contains` and `timeout_ms` work as in `peek`.
+        """
+        return self._pages("dead-letters", contains, timeout_ms, group=group, reason=_as_reason(reason))
 
     @operation
     def redrive_dead_letters(
@@ -333,13 +347,14 @@ class BaseQueue(QueueRef[Body]):
     ) -> Future[int]:
         """Delivers dead letters again with their attempts reset, and returns their number.
 
+        One that blocks its key runs before the later messages of that key.
         A workflow that has recorded the step `from_step` runs it again, and the steps that could depend on it.
         """
         step = {} if from_step is None else {"from_step": limits.check_step_name(from_step)}
         session, request = self._client._session, to_json({**_check_selection(selection), **step})
 
         async def redrive() -> int:
-            with needing_level_5("from_step" if step else None):
+            with needing_level(5, "from_step" if step else None):
                 path = f"{self._path}/dead-letters/redrive"
                 return int((await session.transport.request("POST", path, request, repeatable=False))["count"])
 
@@ -347,7 +362,7 @@ class BaseQueue(QueueRef[Body]):
 
     @operation
     def drop_dead_letters(self, **selection: Unpack[DeadLetterSelection]) -> Future[int]:
-        """Deletes dead letters, and returns their number."""
+        """Deletes dead letters, unblocks their keys, and returns their number."""
         return self._client._session.count(f"{self._path}/dead-letters/drop", _check_selection(selection))
 
     @operation
@@ -434,9 +449,21 @@ class BaseQueue(QueueRef[Body]):
             message["headers_base64"] = content["headers_base64"]
         return message
 
-    def _pages(self, route: str, **filter: object) -> _Listing[Body]:
+    def _pages(self, route: str, contains: object, timeout_ms: object, **filter: object) -> _Listing[Body]:
+        text = None if contains is None else _read_search_text(contains)
+        limit_s, began = to_seconds("timeout_ms", timeout_ms), now()
+
         def read(after: str | None) -> Future[Json]:
-            return self._client._session.request("GET", f"{self._path}/{route}?{_query(after=after, **filter)}")
+            if after is not None and now() - began >= limit_s:
+                problem = f"the listing has not reached its end within {limit_s:g} s"
+                raise PhxQueueError("timeout", problem, retryable=True)
+            session, query = self._client._session, _query(after=after, contains=text, **filter)
+
+            async def request() -> Json:
+                with needing_level(6, None if text is None else "contains"):
+                    return await session.transport.request("GET", f"{self._path}/{route}?{query}")
+
+            return session.call(request)
 
         return read, self._to_stored
 
@@ -602,6 +629,14 @@ def _query(**fields: object) -> str:
     """`urlencode` alone would write the name of an enum's member, whereas JSON has its value."""
     given = _given(**fields)
     return urlencode({name: value.encode() if isinstance(value, str) else value for name, value in given.items()})
+
+
+def _read_search_text(given: object) -> str:
+    """A query would turn any object, such as a pattern, into a text that finds nothing. The server checks the size."""
+    if isinstance(text := as_tenant(given), str) and text and text == well_formed(text):
+        return text
+    problem = f"contains must be a non-empty string of valid Unicode, not {given!r}"
+    raise PhxQueueError("invalid_argument", problem, field="contains")
 
 
 def _check_selection(selection: Mapping[str, Any]) -> Json:

@@ -25,7 +25,7 @@ from ._errors import (
     is_too_old,
     logger,
     mistake,
-    needing_level_5,
+    needing_level,
 )
 from ._io import backoff, complete, now
 from ._journal import Journal
@@ -654,7 +654,7 @@ class Scheduler:
     def _check_level(self, call: StepCall) -> bool:
         async def check() -> Json:
             try:
-                with needing_level_5(call.label if call.needs_level_5 else "on_abort"):
+                with needing_level(5, call.label if call.needs_level_5 else "on_abort"):
                     return await self.writer.check_level()
             except PhxQueueError as error:
                 if call.is_spawn:

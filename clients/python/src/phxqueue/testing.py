@@ -102,7 +102,7 @@ def until_idle(
 def until_idle(client: BaseClient, *, ignore: _Queues = (), timeout_ms: _Timeout = 30_000) -> object:
     """Returns once no message of any queue is ready, in flight or on its way to another queue. Await it in asyncio.
 
-    It also waits for the handlers and hooks of this client's workers.
+    It also waits for the handlers and hooks of this client's workers, but not for messages that a dead letter blocks.
     `ignore` lists the queues that have no worker, because the test inspects their messages. After `timeout_ms`, it
     raises `timeout` and names a queue that has work. It covers the queues on which the API key has the right `monitor`.
     """

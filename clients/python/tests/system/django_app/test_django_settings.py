@@ -114,6 +114,11 @@ def test_a_queue_is_created_after_the_one_that_takes_its_dead_letters():
         assert list(all_queues())[:2] == ["failed", "orders"]
 
 
+def test_strict_order_may_be_the_text_of_an_environment_variable():
+    with override_settings(PHXQUEUE={"QUEUES": {"ledger": {"strict_order": "True"}}}):
+        assert all_queues()["ledger"]["strict_order"] is True
+
+
 def test_the_process_shares_one_client_of_each_form(configure, queue):
     assert get_client() is get_client()
     assert isinstance(get_async_client(), phxqueue.AsyncClient)
