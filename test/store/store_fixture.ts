@@ -87,7 +87,10 @@ export class StoreCluster {
     await this.until('all replicas are ready', () => [...this.#stores.values()].every((store) => store.ready().ok));
   }
 
-  async startOne(replica: number, options: Pick<StoreOptions, 'openLog' | 'registry'> = {}): Promise<Store> {
+  async startOne(
+    replica: number,
+    options: Pick<StoreOptions, 'openLog' | 'registry' | 'initial_level_max'> = {},
+  ): Promise<Store> {
     const conf = loadStoreConf(this.confPath(replica));
     const logger = lineLogger((level, line) => this.lines.push(`${replica} ${level.toUpperCase()} ${line}`));
     const { registry = new Registry() } = options;
