@@ -88,7 +88,7 @@ def test_a_search_ends_when_its_task_is_cancelled(url, queue, intercept):
 
 def test_a_search_on_an_older_server_asks_for_an_upgrade(queue, intercept):
     refusal = {"code": "invalid_argument", "field": "contains", "detail": "contains is not a known query parameter"}
-    intercept("/messages", lambda *_: reply_with(400, json=refusal))
+    intercept("/messages", lambda *_: reply_with(400, json={**refusal, "status": 400, "retryable": False}))
     with pytest.raises(PhxQueueError, match="contains needs feature level 6") as raised:
         list(queue.peek(contains="x"))
     assert raised.value.code == "upgrade_required"

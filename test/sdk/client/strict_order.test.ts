@@ -204,7 +204,7 @@ for (const name of ['deadLetterQueue', 'retentionMs']) {
     await t.throwsAsync(queue.group('audit').create(strict), EXCLUDED);
     like(t, await queue.info(), { strictOrder: false, groups: [{ strictOrder: false }] });
 
-    await queue.update({ ...strict, [name]: null });
+    await queue.update({ ...strict, [name]: null } as object);
     await t.throwsAsync(queue.update(other), EXCLUDED);
     await queue.update({ strictOrder: false });
     await queue.group('audit').create(strict);
