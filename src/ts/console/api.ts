@@ -41,16 +41,23 @@ export function queuePath(queue: string, ...parts: readonly string[]): string {
   return ['queues', queue, ...parts].map(encodeURIComponent).join('/');
 }
 
+interface RequestOptions {
+  readonly secret?: string | null;
+  /** Cancels the request, which then rejects like one without a reply. */
+  readonly signal?: AbortSignal | undefined;
+  readonly may_repeat?: boolean;
+}
+
 /** Sends a request to a path below `/v1/`. Rejects with RequestError. A refused key ends the session. */
 export async function request<Reply>(
   method: 'GET' | 'PUT' | 'POST' | 'PATCH' | 'DELETE',
   path: string,
   body?: object,
-  secret = storedSecret(),
-  may_repeat = true,
+  { secret = storedSecret(), signal, may_repeat = true }: RequestOptions = {},
 ): Promise<Reply> {
   const is_write = method !== 'GET';
   const stamp = is_write ? new ChangeStamp(WRITE_TIMEOUT_MS) : null;
+  const timeout = AbortSignal.timeout(is_write ? WRITE_TIMEOUT_MS : READ_TIMEOUT_MS);
   let response: Response;
   let text: string;
   try {
@@ -63,7 +70,7 @@ export async function request<Reply>(
       },
       body: body === undefined ? null : JSON.stringify(body),
       cache: 'no-store',
-      signal: AbortSignal.timeout(is_write ? WRITE_TIMEOUT_MS : READ_TIMEOUT_MS),
+      signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout]),
     });
     text = await response.text();
   } catch {
@@ -77,7 +84,7 @@ export async function request<Reply>(
     : { code: 'no_reply', detail: `the server answered with status ${response.status}`, outcome_unknown: is_write };
   // The server refuses a stamp with a wrong time before it changes anything.
   if (had_wrong_time && may_repeat && problem.code === 'unavailable' && !problem.outcome_unknown) {
-    return request(method, path, body, secret, false);
+    return request(method, path, body, { secret, signal, may_repeat: false });
   }
   const error = new RequestError({ ...problem, outcome_unknown: is_write && problem.outcome_unknown });
   if (response.status === 401 && secret === storedSecret()) signOut(secret === null ? undefined : error.message);

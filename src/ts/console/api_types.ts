@@ -32,7 +32,15 @@ export type Group = Static<typeof queues.Group>;
 /** The counts of a group. They are missing if a partition did not answer. */
 export type GroupCounts = Pick<
   Group,
-  'ready' | 'in_flight' | 'delayed' | 'dead' | 'oldest_ready_age_ms' | 'workers' | 'acknowledged'
+  | 'ready'
+  | 'in_flight'
+  | 'delayed'
+  | 'dead'
+  | 'blocked_keys'
+  | 'deliverable'
+  | 'oldest_ready_age_ms'
+  | 'workers'
+  | 'acknowledged'
 >;
 
 type CurrentQueue = Static<typeof queues.Queue>;

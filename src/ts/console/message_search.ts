@@ -40,7 +40,7 @@ export async function searchMessages(paths: readonly string[], from = '', size =
 
 /** Some dead letters of a queue, and whether they are all of them. */
 export interface DeadLetterSample {
-  readonly letters: readonly (Pick<ListedMessage, 'id' | 'group' | 'dedup_id' | 'tenant'> & {
+  readonly letters: readonly (Pick<ListedMessage, 'id' | 'group' | 'dedup_id' | 'tenant' | 'blocks_key'> & {
     readonly reason: string;
   })[];
   readonly is_complete: boolean;

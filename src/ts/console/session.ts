@@ -5,6 +5,11 @@ import { noteClusterTime } from './change_stamp.js';
 import { SharedState } from './shared_state.js';
 
 const STORAGE_NAME = 'phxqueue.api_key';
+/** The rights that include a right, apart from `admin`, which includes all. */
+const INCLUDED_IN: Partial<Record<Grant['right'], readonly Grant['right'][]>> = {
+  read: ['receive', 'control'],
+  send: ['control'],
+};
 
 /** `signed_out` has the reason if the server has refused the key. */
 export type Session =
@@ -48,7 +53,7 @@ export function grants(): readonly Grant[] {
 export function may(right: Grant['right'], queue = '*', group?: string): boolean {
   const covers = (pattern: string): boolean =>
     pattern.endsWith('*') ? queue.startsWith(pattern.slice(0, -1)) : queue === pattern;
-  const implying = [right, 'admin', ...(right === 'read' ? ['receive'] : [])];
+  const implying = [right, 'admin', ...(INCLUDED_IN[right] ?? [])];
   return grants().some(
     (grant) => implying.includes(grant.right) && covers(grant.queues) && (grant.group ?? group) === group,
   );

@@ -1,7 +1,8 @@
 /** Shows the message counts of a group, of a queue or of all queues. */
 import type { JSX } from 'preact';
 import type { GroupCounts } from '../api_types.js';
-import { formatAge, formatNumber, NONE } from '../format.js';
+import { formatAge, formatNumber, NONE, plural } from '../format.js';
+import { Badge } from './feedback.js';
 import { type Column, Count } from './table.js';
 
 /** The counts in the order of their columns. */
@@ -16,7 +17,7 @@ export const COUNTS = [
 /** Adds up the counts of groups. The result has no counts if a group has none. */
 export function sumCounts(groups: readonly GroupCounts[]): GroupCounts {
   if (groups.some(({ ready }) => ready === undefined)) return {};
-  const sums = COUNTS.map(([field]) => {
+  const sums = [...COUNTS.map(([field]) => field), 'blocked_keys' as const].map((field) => {
     const values = groups.map((group) => group[field] ?? 0);
     return [field, field === 'oldest_ready_age_ms' ? Math.max(0, ...values) : values.reduce((a, b) => a + b, 0)];
   });
@@ -48,9 +49,11 @@ export function countColumns<Row extends GroupCounts>(
 export function CountTiles({ counts }: { counts: GroupCounts }): JSX.Element {
   const tiles = [
     ['Ready', formatNumber(counts.ready)],
+    ...(counts.deliverable === undefined ? [] : [['Deliverable', formatNumber(counts.deliverable)]]),
     ['In flight', formatNumber(counts.in_flight)],
     ['Delayed', formatNumber(counts.delayed)],
     ['Dead letters', formatNumber(counts.dead)],
+    ...(counts.blocked_keys ? [['Blocked keys', formatNumber(counts.blocked_keys)]] : []),
     ['Oldest ready', ageOf(counts)],
   ];
   return (
@@ -63,6 +66,11 @@ export function CountTiles({ counts }: { counts: GroupCounts }): JSX.Element {
       ))}
     </dl>
   );
+}
+
+/** The number of keys that dead letters block, unless there are none. */
+export function BlockedKeysBadge({ count }: { count: number | undefined }): JSX.Element | null {
+  return count ? <Badge tone="warning">{plural(count, 'blocked key')}</Badge> : null;
 }
 
 function ageOf({ ready, oldest_ready_age_ms }: GroupCounts): string {

@@ -21,6 +21,7 @@ const WAITS: Readonly<Record<NonNullable<MessageStatus['waiting_for']>, Wording>
   delay: ['Scheduled', 'info', 'The message waits for its time.'],
   retry: ['Retrying', 'warning', 'The message waits for its next attempt.'],
   key: ['Blocked by key', 'warning', 'The message waits for an earlier message with the same key.'],
+  dead_letter: ['Blocked by dead letter', 'warning', 'The message waits behind a dead letter with the same key.'],
   tenant: ['Blocked by tenant', 'warning', 'Its tenant has reached the limit of its concurrency or its rate.'],
   rate: ['Blocked by rate', 'warning', 'The group has reached its rate limit.'],
   pause: ['Blocked by pause', 'warning', 'The group is paused.'],
@@ -37,9 +38,15 @@ const STATES: Readonly<Record<MessageStatus['state'], Wording>> = {
   dead: ['Dead', 'bad', 'The message is a dead letter. No worker receives it until it is redriven.'],
   settled: OUTCOMES.unknown,
 };
+const BLOCKING: Wording = [
+  'Dead, blocks its key',
+  'bad',
+  'The later messages of its key wait for this dead letter. A redrive runs it first, and a drop lets them run without it.',
+];
 
 /** The label, the colour and the explanation of a status. Only an acknowledged message is green. */
-export function wordingOf({ state, outcome, waiting_for, abort_requested }: MessageStatus): Wording {
+export function wordingOf({ state, outcome, waiting_for, abort_requested, blocks_key }: MessageStatus): Wording {
+  if (blocks_key) return BLOCKING;
   if (abort_requested && state === 'in_flight')
     return ['Aborting', 'warning', 'The handler is asked to stop. Its ack would still count.'];
   if (abort_requested && outcome === undefined)

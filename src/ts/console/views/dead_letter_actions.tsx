@@ -9,7 +9,7 @@ import { formatNumber, plural } from '../format.js';
 import { may } from '../session.js';
 
 /** A message can be dead in several groups, so a dead letter is named by both. */
-export type Letter = Pick<ListedMessage, 'id' | 'group'>;
+export type Letter = Pick<ListedMessage, 'id' | 'group' | 'blocks_key'>;
 
 /** Selects the dead letters of a group or of all groups, and those whose last error contains `reason`. */
 export interface LetterFilter {
@@ -31,8 +31,11 @@ export function mayRedrive({ name, dead_letter_queue }: Queue): boolean {
 export function DeadLetterActions(props: {
   queue: string;
   letters: readonly Letter[];
-  /** `selection` has large buttons. Both it and `batch` name the number of letters. */
-  kind?: 'single' | 'batch' | 'selection';
+  /**
+   * `selection` has large buttons. Both it and `batch` name the number of letters. `blocker` is for the view of a
+   * message that waits behind the letter.
+   */
+  kind?: 'single' | 'batch' | 'selection' | 'blocker';
   /** False for letters that have moved to a dead-letter queue. */
   can_drop?: boolean;
   /** Is told of the letters once they have been redriven or dropped. */
@@ -44,13 +47,21 @@ export function DeadLetterActions(props: {
     ids: letters.filter((letter) => letter.group === group).map(({ id }) => id),
   }));
   const is_selection = kind === 'selection';
-  const suffix = kind === 'single' ? '' : ` ${formatNumber(letters.length)}${is_selection ? ' selected' : ''}`;
+  const count = formatNumber(letters.length);
+  const suffix = { single: '', batch: ` ${count}`, selection: ` ${count} selected`, blocker: ' the dead letter' }[kind];
   const run = async (action: 'redrive' | 'drop'): Promise<string> => {
     const result = await apply(queue, action, selections);
     onDone?.(letters);
     return result;
   };
-  const drop = <Drop queue={queue} what={plural(letters.length, 'dead letter')} submit={() => run('drop')} />;
+  const drop = (
+    <Drop
+      queue={queue}
+      what={plural(letters.length, 'dead letter')}
+      may_block={letters.some(({ blocks_key }) => blocks_key)}
+      submit={() => run('drop')}
+    />
+  );
   return (
     <div class="actions">
       <button type="button" class={is_selection ? 'primary' : 'small'} onClick={act(() => run('redrive'))}>
@@ -90,8 +101,14 @@ export function RedriveFromStep(props: { queue: string; id: string; status: Mess
 }
 
 /** The buttons for all dead letters that a filter selects. */
-export function AllActions(props: { queue: string; filter: LetterFilter; can_drop: boolean }): JSX.Element {
-  const { queue, filter, can_drop } = props;
+export function AllActions(props: {
+  queue: string;
+  filter: LetterFilter;
+  can_drop: boolean;
+  /** Whether some of the dead letters may block their keys. */
+  may_block: boolean;
+}): JSX.Element {
+  const { queue, filter, can_drop, may_block } = props;
   const { group, reason } = filter;
   const selections: Selection[] = [{ ...filter, all: true }];
   const owner = group === undefined ? queue : `the group ${group}`;
@@ -101,7 +118,12 @@ export function AllActions(props: { queue: string; filter: LetterFilter; can_dro
     apply(queue, 'redrive', [{ ...filter, all: true, from_step: field('from_step') || undefined }]);
   const redrive = (
     <FormDialog title={`Redrive ${what}`} verb="Redrive" submit={submit}>
-      <p>Each message returns to the end of its group's backlog, with its attempts reset. This includes other pages.</p>
+      <p>
+        {may_block
+          ? 'A dead letter that blocks its key runs before the later messages of that key. Any other'
+          : 'Each message'}{' '}
+        returns to the end of its group's backlog. The attempts are reset. This includes other pages.
+      </p>
       {scope}
       <Field
         label="From step"
@@ -112,7 +134,7 @@ export function AllActions(props: { queue: string; filter: LetterFilter; can_dro
     </FormDialog>
   );
   const drop = (
-    <Drop queue={queue} what={what} submit={() => apply(queue, 'drop', selections)}>
+    <Drop queue={queue} what={what} may_block={may_block} submit={() => apply(queue, 'drop', selections)}>
       {scope}
     </Drop>
   );
@@ -128,12 +150,14 @@ export function AllActions(props: { queue: string; filter: LetterFilter; can_dro
 function Drop(props: {
   queue: string;
   what: string;
+  may_block: boolean;
   submit: () => Promise<string>;
   children?: JSX.Element | false;
 }): JSX.Element {
   return (
     <FormDialog title={`Drop ${props.what}`} verb="Drop" confirm_name={props.queue} submit={props.submit}>
       <p>A dropped dead letter is deleted, and cannot be redriven.</p>
+      {props.may_block && <p>The messages that wait behind a dropped dead letter run without it.</p>}
       {props.children}
     </FormDialog>
   );

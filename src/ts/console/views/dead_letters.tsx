@@ -4,7 +4,7 @@ import { useLayoutEffect, useState } from 'preact/hooks';
 import { queuePath, withQuery } from '../api.js';
 import type { ListedMessage, Queue } from '../api_types.js';
 import { sumCounts } from '../components/counts.js';
-import { Empty, Loaded } from '../components/feedback.js';
+import { Badge, Empty, Loaded } from '../components/feedback.js';
 import { onSubmit, VERBATIM } from '../components/fields.js';
 import { Card } from '../components/layout.js';
 import { MessageSummary, Time } from '../components/message_cells.js';
@@ -24,7 +24,9 @@ export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
   const { name: queue, dead_letter_queue } = entry;
   const { group, reason, from } = place.value.query;
   const lease_groups = readableGroups(entry);
-  const { dead = 0 } = sumCounts(lease_groups.filter(({ name }) => group === undefined || name === group));
+  const { dead = 0, blocked_keys = 0 } = sumCounts(
+    lease_groups.filter(({ name }) => group === undefined || name === group),
+  );
   const path = withQuery(queuePath(queue, 'dead-letters'), { group, reason });
   // The list does not poll, so that no row moves under the pointer. It loads again when the first dead letter appears.
   const page = useResource(`${path} ${from} ${dead > 0}`, () => searchMessages([path], from), { poll_ms: null });
@@ -41,6 +43,7 @@ export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
   const untick = (letters: readonly Letter[]): void =>
     setTicked((keys) => keys.filter((key) => !letters.some((letter) => keyOf(letter) === key)));
   useLayoutEffect(() => setTicked((keys) => rows.map(keyOf).filter((key) => keys.includes(key))), [page.data]);
+  const has_blockers = rows.some(({ blocks_key }) => blocks_key);
   const is_admin = may('admin', queue);
   const columns: (Column<ListedMessage> | false)[] = [
     is_admin && {
@@ -65,6 +68,10 @@ export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
       ),
     },
     { label: 'Message', kind: 'title', cell: (row) => <MessageSummary queue={queue} message={row} /> },
+    has_blockers && {
+      label: 'Order',
+      cell: (row) => <div class="state">{row.blocks_key ? <Badge tone="warning">Blocks its key</Badge> : NONE}</div>,
+    },
     { label: 'Last error', kind: 'wide', cell: (row) => <div class="reason brief">{row.reason}</div> },
     rows.some(({ failed_step }) => failed_step !== undefined) && {
       label: 'Step',
@@ -114,7 +121,12 @@ export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
       </button>
       {selected.length > 0 && <DeadLetterActions queue={queue} letters={selected} onDone={untick} kind="selection" />}
       {selected.length === 0 && can_redrive_all && (
-        <AllActions queue={queue} filter={{ group, reason }} can_drop={rows.length > 0} />
+        <AllActions
+          queue={queue}
+          filter={{ group, reason }}
+          can_drop={rows.length > 0}
+          may_block={blocked_keys > 0 || has_blockers}
+        />
       )}
     </>
   );

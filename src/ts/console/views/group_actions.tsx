@@ -72,7 +72,7 @@ export function Purge({ queue, group, tenant }: { queue: string; group: string; 
     <FormDialog title={title} verb="Purge" confirm_name={queue} submit={submit}>
       <p>
         This discards the {tenant !== undefined && "tenant's "}messages that the group has not settled, including those
-        in flight. Dead letters stay.
+        in flight. Dead letters stay, but no longer block the purged keys.
       </p>
       <div class="field-grid">
         {tenant === undefined && <Field label="Only this tenant" name="tenant" placeholder="No filter" />}

@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { queuePath, request } from '../api.js';
 import type { Group, Queue, QueueStatsJson } from '../api_types.js';
 import { Charts } from '../components/charts.js';
-import { CountTiles, countColumns, sumCounts } from '../components/counts.js';
+import { BlockedKeysBadge, CountTiles, countColumns, sumCounts } from '../components/counts.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';
 import { Badge, Empty, Loaded } from '../components/feedback.js';
 import { Choice, Field, type FieldReader } from '../components/fields.js';
@@ -24,7 +24,7 @@ export function Groups({ queue: { name: queue, groups, pub_id } }: { queue: Queu
     {
       label: 'Group',
       kind: 'title',
-      cell: ({ name, paused, consumes_by, pushes }) => (
+      cell: ({ name, paused, consumes_by, pushes, blocked_keys }) => (
         <>
           {consumes_by === 'lease' && may('monitor', queue) ? (
             <a href={linkTo(queuePath(queue, 'groups', name))}>{name}</a>
@@ -34,6 +34,7 @@ export function Groups({ queue: { name: queue, groups, pub_id } }: { queue: Queu
           {consumes_by === 'cursor' && <Badge tone="neutral">By cursor</Badge>}
           {pushes && <PushBadge queue={queue} group={name} />}
           {paused && <Badge tone="neutral">Paused</Badge>}
+          <BlockedKeysBadge count={blocked_keys} />
           {stats.data?.queue.unattended_groups.includes(name) && <Badge tone="warning">No worker</Badge>}
         </>
       ),

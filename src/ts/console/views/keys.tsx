@@ -22,7 +22,7 @@ const KEY_STATES = {
   expired: ['warning', 'Expired'],
   revoked: ['neutral', 'Revoked'],
 } as const;
-const RIGHTS = ['send', 'receive', 'read', 'monitor', 'admin'];
+const RIGHTS = ['send', 'receive', 'read', 'control', 'monitor', 'admin'];
 
 const ownKey = (): Key | null => (session.value.state === 'signed_in' ? session.value.key : null);
 
@@ -148,6 +148,8 @@ function NewKey(): JSX.Element {
         ))}
         <small>
           Name one queue, a prefix such as orders-*, or * for all. The right read shows messages, but cannot take them.
+          The right control includes read and send. It can also abort, delete and reschedule a message, and manage
+          schedules.
         </small>
         <div>
           <button type="button" class="small" onClick={() => setRows([...rows, Math.max(...rows) + 1])}>

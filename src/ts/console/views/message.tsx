@@ -16,6 +16,7 @@ import { NONE, plural } from '../format.js';
 import { type FoundMessage, useMessage } from '../message_status.js';
 import { go, linkTo } from '../router.js';
 import { may, mayReadSome } from '../session.js';
+import { BlockerNotice } from './blocked_keys.js';
 import { DeadLetterActions, mayRedrive, RedriveFromStep } from './dead_letter_actions.js';
 import { Children, SendSignal } from './workflow.js';
 
@@ -24,14 +25,14 @@ export function MessageView({ queue, id }: { queue: Queue; id: string }): JSX.El
   const { name } = queue;
   const resource = useMessage(queuePath(name, 'messages', id));
   const groups = resource.data?.groups ?? [];
-  const actions = may('admin', name) && groups.some(({ state }) => state !== 'settled') && (
+  const actions = may('control', name) && groups.some(({ state }) => state !== 'settled') && (
     <div class="actions">
       {groups.some((each) => each.outcome === undefined && (!each.abort_requested || isWorkflow(each))) && (
         <DialogButton class="small" dialog={<AbortMessage queue={name} id={id} groups={groups} />}>
           Abort
         </DialogButton>
       )}
-      <DialogButton class="small" dialog={<DeleteMessage queue={name} id={id} />}>
+      <DialogButton class="small" dialog={<DeleteMessage queue={name} id={id} groups={groups} />}>
         Delete the message
       </DialogButton>
     </div>
@@ -53,8 +54,9 @@ export function MessageView({ queue, id }: { queue: Queue; id: string }): JSX.El
               <Card
                 title={status.group === '' ? 'No group' : `Group ${status.group}`}
                 badge={<StatusBadge status={status} />}
-                actions={may('admin', name) && <StatusActions queue={queue} id={id} status={status} />}
+                actions={may('control', name) && <StatusActions queue={queue} id={id} status={status} />}
               >
+                <BlockerNotice queue={name} status={status} />
                 <Timeline sent_at={message.sent_at} status={status} />
               </Card>
               <Children queue={name} id={id} status={status} />
@@ -69,12 +71,12 @@ export function MessageView({ queue, id }: { queue: Queue; id: string }): JSX.El
 }
 
 function StatusActions({ queue, id, status }: { queue: Queue; id: string; status: MessageStatus }): JSX.Element | null {
-  const { state, outcome, group, due_at, waiting_step } = status;
+  const { state, outcome, group, due_at, waiting_step, blocks_key = false } = status;
   const has_moved = outcome === 'dead_lettered' && queue.dead_letter_queue !== null;
-  if (state === 'dead' || (has_moved && mayRedrive(queue))) {
+  if (state === 'dead' ? may('admin', queue.name) : has_moved && mayRedrive(queue)) {
     return (
       <>
-        <DeadLetterActions queue={queue.name} letters={[{ id, group }]} can_drop={state === 'dead'} />
+        <DeadLetterActions queue={queue.name} letters={[{ id, group, blocks_key }]} can_drop={state === 'dead'} />
         <RedriveFromStep queue={queue.name} id={id} status={status} />
       </>
     );
@@ -226,7 +228,8 @@ function AbortMessage(props: { queue: string; id: string; groups: readonly Messa
   );
 }
 
-function DeleteMessage({ queue, id }: { queue: string; id: string }): JSX.Element {
+function DeleteMessage(props: { queue: string; id: string; groups: readonly MessageStatus[] }): JSX.Element {
+  const { queue, id, groups } = props;
   const submit = async (): Promise<string> => {
     await request('DELETE', queuePath(queue, 'messages', id));
     go(linkTo(queuePath(queue, 'messages')), { replace: true });
@@ -235,6 +238,7 @@ function DeleteMessage({ queue, id }: { queue: string; id: string }): JSX.Elemen
   return (
     <FormDialog title="Delete the message" verb="Delete" confirm_name={queue} submit={submit}>
       <p>This removes the message for all groups. A worker that already holds it may still handle it.</p>
+      {groups.some(({ blocks_key }) => blocks_key) && <p>The messages that wait behind it run without it.</p>}
     </FormDialog>
   );
 }

@@ -10,14 +10,17 @@ import { Field, type FieldReader } from '../components/fields.js';
 import { PageTitle, Tabs } from '../components/layout.js';
 import { formatBytes, formatTime, parseDurationField, plural, sentence } from '../format.js';
 import { useGet } from '../resource.js';
+import { place } from '../router.js';
 import { may, mayReadSome, readableGroups } from '../session.js';
+import { BlockedKeysNotice } from './blocked_keys.js';
 import { DeadLetters } from './dead_letters.js';
 import { GroupView } from './group.js';
 import { Groups } from './groups.js';
 import { MemoryNotice } from './memory.js';
 import { MessageView } from './message.js';
 import { Messages } from './messages.js';
-import { Schedules } from './schedules.js';
+import { maySeeSchedules, Schedules } from './schedules.js';
+import { SearchBox, SearchResults } from './search.js';
 import { SettingsView } from './settings.js';
 import { hasStuckSends, WaitingSends, WaitingSendsNotice } from './waiting_sends.js';
 
@@ -25,6 +28,7 @@ import { hasStuckSends, WaitingSends, WaitingSendsNotice } from './waiting_sends
 export function QueueView({ name, tab, id }: { name: string; tab: string; id: string | undefined }): JSX.Element {
   const resource = useGet<Queue>(queuePath(name));
   const { data: queue } = resource;
+  const shown_group = tab === 'groups' ? id : place.value.query['group'];
   const tabs = [
     { label: 'Summary', path: queuePath(name) },
     ...(mayReadSome(name)
@@ -37,7 +41,7 @@ export function QueueView({ name, tab, id }: { name: string; tab: string; id: st
           },
         ]
       : []),
-    ...(may('monitor', name) && queue?.pub_id === undefined
+    ...(maySeeSchedules(name) && queue?.pub_id === undefined
       ? [{ label: 'Schedules', path: queuePath(name, 'schedules') }]
       : []),
     ...(may('admin', name) && (tab === 'waiting-sends' || hasStuckSends(queue))
@@ -48,6 +52,9 @@ export function QueueView({ name, tab, id }: { name: string; tab: string; id: st
   return (
     <>
       <PageTitle title={name} is_queue detail={queue === undefined ? '\u00a0' : describe(queue)}>
+        {queue !== undefined && mayReadSome(name) && !hasOnlyCursors(queue) && (
+          <SearchBox queue={name} group={readableGroups(queue).find((group) => group.name === shown_group)?.name} />
+        )}
         {queue !== undefined && may('send', name) && (
           <DialogButton class="primary" dialog={<SendMessage queue={name} />}>
             Send a message
@@ -69,6 +76,7 @@ export function QueueView({ name, tab, id }: { name: string; tab: string; id: st
             )}
             {may('monitor') && <MemoryNotice queue={loaded.name} />}
             {tab !== 'waiting-sends' && <WaitingSendsNotice queue={loaded} />}
+            <BlockedKeysNotice queue={loaded} has_link={tab !== 'dead-letters'} />
             <TabContent queue={loaded} tab={tab} id={id} />
           </>
         )}
@@ -83,9 +91,10 @@ function TabContent({ queue, tab, id }: { queue: Queue; tab: string; id: string 
   if (tab === 'schedules') return <Schedules queue={queue} />;
   if (tab === 'waiting-sends') return <WaitingSends queue={queue} />;
   if (tab === 'settings') return <SettingsView queue={queue} />;
-  if (tab !== 'messages' && tab !== 'dead-letters') return <Empty title="The console has no page at this address" />;
+  if (!['messages', 'dead-letters', 'search'].includes(tab))
+    return <Empty title="The console has no page at this address" />;
   if (!mayReadSome(queue.name)) return <Empty title="Your key has no right to read the messages of this queue" />;
-  if (queue.pub_id !== undefined && queue.groups.every(({ consumes_by }) => consumes_by === 'cursor')) {
+  if (hasOnlyCursors(queue)) {
     return (
       <div class="card">
         <Empty title="The groups of this queue consume by cursor">
@@ -96,7 +105,12 @@ function TabContent({ queue, tab, id }: { queue: Queue; tab: string; id: string 
     );
   }
   if (tab === 'dead-letters') return <DeadLetters queue={queue} />;
+  if (tab === 'search') return <SearchResults queue={queue} />;
   return id === undefined ? <Messages queue={queue} /> : <MessageView key={id} queue={queue} id={id} />;
+}
+
+function hasOnlyCursors({ pub_id, groups }: Queue): boolean {
+  return pub_id !== undefined && groups.every(({ consumes_by }) => consumes_by === 'cursor');
 }
 
 function describe({ pub_id, partitions, placement, groups, sent, bytes, history_since }: Queue): string {

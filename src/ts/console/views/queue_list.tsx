@@ -4,7 +4,7 @@ import type { JSX } from 'preact';
 import { NAME_LENGTH_MAX } from '../../common/api_limits.js';
 import { type Query, queuePath, withQuery } from '../api.js';
 import type { GroupCounts, Queue, QueueSummaryJson, StatsJson } from '../api_types.js';
-import { countColumns, sumCounts } from '../components/counts.js';
+import { BlockedKeysBadge, countColumns, sumCounts } from '../components/counts.js';
 import { Badge, Empty, Loaded } from '../components/feedback.js';
 import { VERBATIM } from '../components/fields.js';
 import { Card } from '../components/layout.js';
@@ -22,10 +22,11 @@ type Row = GroupCounts &
 const NAME: Column<Row> = {
   label: 'Queue',
   kind: 'title',
-  cell: ({ name, paused_groups, unattended_groups, is_full }) => (
+  cell: ({ name, paused_groups, unattended_groups, is_full, blocked_keys }) => (
     <>
       <a href={linkTo(queuePath(name))}>{name}</a>
       {is_full && <Badge tone="bad">Refuses sends: memory</Badge>}
+      <BlockedKeysBadge count={blocked_keys} />
       {unattended_groups.length > 0 && <Badge tone="warning">No worker{whichGroups(unattended_groups)}</Badge>}
       {paused_groups.length > 0 && <Badge tone="neutral">Paused{whichGroups(paused_groups)}</Badge>}
     </>

@@ -56,18 +56,23 @@ const COLUMNS: readonly Column<Schedule>[] = [
   },
 ];
 
+/** Whether the key may list the schedules of a queue. */
+export function maySeeSchedules(queue: string): boolean {
+  return may('monitor', queue) || may('control', queue);
+}
+
 /** The Schedules tab. */
 export function Schedules({ queue: { name: queue } }: { queue: Queue }): JSX.Element {
   const path = withQuery(queuePath(queue, 'schedules'), { limit: PAGE_SIZE, after: place.value.query['from'] });
-  const page = useGet<{ schedules: Schedule[]; next: string | null }>(may('monitor', queue) ? path : null);
+  const page = useGet<{ schedules: Schedule[]; next: string | null }>(maySeeSchedules(queue) ? path : null);
   const links = usePageLinks(page.data?.next);
-  if (!may('monitor', queue)) return <Empty title="Your key has no right to monitor this queue" />;
-  const is_admin = may('admin', queue);
+  if (!maySeeSchedules(queue)) return <Empty title="Your key has no right to monitor this queue" />;
+  const can_change = may('control', queue);
   const columns: (Column<Schedule> | false)[] = [
     ...COLUMNS,
-    is_admin && { label: 'Actions', kind: 'actions', cell: (row) => <Actions queue={queue} schedule={row} /> },
+    can_change && { label: 'Actions', kind: 'actions', cell: (row) => <Actions queue={queue} schedule={row} /> },
   ];
-  const add = is_admin && page.data !== undefined && (
+  const add = can_change && page.data !== undefined && (
     <DialogButton class="small" dialog={<ScheduleForm queue={queue} />}>
       New schedule
     </DialogButton>

@@ -154,16 +154,26 @@ export function EditGroupSettings({ queue, group }: { queue: Queue; group: Group
     <FormDialog title={`Settings of the group ${group.name}`} verb="Save" submit={submit}>
       <p>An empty field follows the queue, and 0 turns a limit off. Write durations as 500ms, 30s, 10m, 2h or 7d.</p>
       <div class="field-grid">
-        {OVERRIDABLE_SETTINGS.map((setting) => (
-          <Field
-            key={setting.name}
-            label={setting.label}
-            name={setting.name}
-            title={meaningOf(setting)}
-            defaultValue={overrideOf(setting)}
-            placeholder={textOf(setting, queue[setting.name]) || 'None'}
-          />
-        ))}
+        {OVERRIDABLE_SETTINGS.map((setting) =>
+          setting.kind === 'boolean' ? (
+            <Choice
+              key={setting.name}
+              label={setting.label}
+              name={setting.name}
+              choices={{ '': `Follow the queue (${textOf(setting, queue[setting.name])})`, No: 'No', Yes: 'Yes' }}
+              initial={overrideOf(setting)}
+            />
+          ) : (
+            <Field
+              key={setting.name}
+              label={setting.label}
+              name={setting.name}
+              title={meaningOf(setting)}
+              defaultValue={overrideOf(setting)}
+              placeholder={textOf(setting, queue[setting.name]) || 'None'}
+            />
+          ),
+        )}
       </div>
     </FormDialog>
   );

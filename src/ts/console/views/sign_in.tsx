@@ -16,7 +16,7 @@ export function SignIn({ reason }: { reason: string | undefined }): JSX.Element 
     const secret = field('secret').trim();
     // A header cannot hold other characters, so the request would fail without a reply.
     if (!/^[!-~]+$/.test(secret)) return setError('An API key has only ASCII letters, digits and punctuation.');
-    await request<Identity>('GET', 'whoami', undefined, secret).then(
+    await request<Identity>('GET', 'whoami', undefined, { secret }).then(
       (identity) => signIn(identity, secret),
       (failure: Error) => setError(failure.message),
     );

@@ -1,0 +1,159 @@
+/** The search box of a queue, and the view of its results. */
+import type { JSX } from 'preact';
+import { useLayoutEffect, useMemo, useState } from 'preact/hooks';
+import { queuePath } from '../api.js';
+import type { GroupCounts, ListedMessage, Queue } from '../api_types.js';
+import { Empty, Notice } from '../components/feedback.js';
+import { onSubmit, VERBATIM } from '../components/fields.js';
+import { Card } from '../components/layout.js';
+import { MessageSummary, Time } from '../components/message_cells.js';
+import { StatusBadge } from '../components/status.js';
+import { type Column, Count, Table } from '../components/table.js';
+import { formatNumber, plural } from '../format.js';
+import { go, linkTo, linkWith, place } from '../router.js';
+import { readableGroups } from '../session.js';
+import { MATCHES_MAX, NO_PROGRESS, type SearchProgress, searchText, type TextQuery } from '../text_search.js';
+
+const STATE_NAMES = {
+  delayed: 'delayed messages',
+  ready: 'ready messages',
+  in_flight: 'messages in flight',
+  dead: 'dead letters',
+  settled: 'finished messages',
+} as const;
+const ENDINGS = {
+  complete: 'The search is complete.',
+  limit: `The search ends at ${MATCHES_MAX} messages, and there may be more. Enter a more specific text.`,
+  stopped: 'The search was stopped before it had covered all messages.',
+  failed: 'The search is incomplete.',
+} as const;
+
+interface Search extends SearchProgress {
+  /** Missing while the search runs. */
+  readonly ending?: keyof typeof ENDINGS;
+  readonly error?: string;
+}
+
+/** Starts a search in `group`, or else in the default group. */
+export function SearchBox({ queue, group }: { queue: string; group: string | undefined }): JSX.Element {
+  const { contains = '' } = place.value.query;
+  const [text, setText] = useState(contains);
+  useLayoutEffect(() => setText(contains), [contains]);
+  const search = (): void => {
+    const link = linkTo(queuePath(queue, 'search'), { contains: text, group });
+    go(link, { replace: link === location.hash });
+  };
+  return (
+    <form onSubmit={onSubmit(search)}>
+      <input
+        type="search"
+        aria-label="Search the messages"
+        placeholder="Search bodies, keys and headers"
+        size={32}
+        value={text}
+        onInput={(event) => setText(event.currentTarget.value)}
+        {...VERBATIM}
+      />
+    </form>
+  );
+}
+
+/** The results of the search that the URL describes. They appear while it runs. */
+export function SearchResults({ queue }: { queue: Queue }): JSX.Element {
+  const groups = readableGroups(queue).map(({ name }) => name);
+  const { contains: text = '', group = groups.includes('default') ? 'default' : groups[0] } = place.value.query;
+  const [search, stop] = useSearch({ queue: queue.name, group, text });
+  const { matches, ending, error } = search;
+  const columns: Column<ListedMessage>[] = [
+    { label: 'Message', kind: 'title', cell: (row) => <MessageSummary queue={queue.name} message={row} /> },
+    {
+      label: 'State',
+      cell: (row) => (
+        <div class="state">
+          <StatusBadge status={row} />
+        </div>
+      ),
+    },
+    { label: 'Attempts', kind: 'number', cell: ({ attempts }) => <Count value={attempts} /> },
+    { label: 'Sent', cell: ({ sent_at }) => <Time instant={sent_at} /> },
+  ];
+  const actions = (
+    <>
+      {groups.length > 1 && (
+        <select
+          aria-label="Group"
+          value={group}
+          onChange={(event) => go(linkWith({ group: event.currentTarget.value }))}
+        >
+          {groups.map((name) => (
+            <option key={name} value={name}>
+              Group {name}
+            </option>
+          ))}
+        </select>
+      )}
+      {ending === undefined && (
+        <button type="button" onClick={stop}>
+          Stop
+        </button>
+      )}
+    </>
+  );
+  return (
+    <Card title="Search results" actions={actions}>
+      {error !== undefined && <Notice tone="bad">{error}</Notice>}
+      {(error === undefined || matches.length > 0) && (
+        <div class="pager">
+          <span role="status">
+            Found {plural(matches.length, 'message')}
+            {ending === undefined ? ' so far.' : `. ${ENDINGS[ending]}`}
+          </span>
+          {ending === undefined && (
+            <Progress search={search} counts={queue.groups.find(({ name }) => name === group)} />
+          )}
+        </div>
+      )}
+      {matches.length > 0 && <Table label="Search results" columns={columns} rows={matches} keyOf={({ id }) => id} />}
+      {matches.length === 0 && ending === 'complete' && (
+        <Empty title={`No message contains “${text}”`}>
+          Finished messages are found while they are in the queue's history.
+        </Empty>
+      )}
+    </Card>
+  );
+}
+
+/** The number of finished messages is unknown, and the other counts change during the scan. */
+function Progress({ search, counts }: { search: SearchProgress; counts: GroupCounts | undefined }): JSX.Element {
+  const { state, scanned } = search;
+  const count = state === 'settled' ? undefined : counts?.[state];
+  const total = count === undefined ? 0 : Math.max(count, scanned);
+  return (
+    <div class="actions">
+      Searching the {STATE_NAMES[state]}: {formatNumber(scanned)} {total > 0 && `of ${formatNumber(total)} `}examined
+      {total > 0 && <progress aria-label="Progress of the search" value={scanned} max={total} />}
+    </div>
+  );
+}
+
+/** Returns the search and the function that stops it. Each navigation starts a new one, even to the same URL. */
+function useSearch(query: TextQuery): [Search, () => void] {
+  const [search, setSearch] = useState<Search>(NO_PROGRESS);
+  const controller = useMemo(() => new AbortController(), [place.value, query.group]);
+  const update = (change: Partial<Search>): void => {
+    if (!controller.signal.aborted) setSearch((old) => ({ ...old, ...change }));
+  };
+  useLayoutEffect(() => {
+    setSearch(NO_PROGRESS);
+    searchText(query, controller.signal, update).then(
+      (ending) => update({ ending }),
+      (error: Error) => update({ ending: 'failed', error: error.message }),
+    );
+    return () => controller.abort();
+  }, [controller]);
+  const stop = (): void => {
+    update({ ending: 'stopped' });
+    controller.abort();
+  };
+  return [search, stop];
+}
