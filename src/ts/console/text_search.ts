@@ -1,5 +1,5 @@
 /** Searches all states of a group for a text. The server scans a part with each request, and has no index. */
-import { CONTAINS_BYTES_MAX } from '../common/api_limits.js';
+import { KEY_BYTES_MAX } from '../common/api_limits.js';
 import { queuePath, request, withQuery } from './api.js';
 import type { ListedMessage, MessagePage } from './api_types.js';
 import { formatNumber } from './format.js';
@@ -58,10 +58,11 @@ export async function searchText(
   return 'complete';
 }
 
+/** The server limits the text like a key. */
 function checkText(text: string): void {
   const { length } = new TextEncoder().encode(text);
   if (length === 0) throw new Error('Enter a text to search for.');
-  if (length > CONTAINS_BYTES_MAX) {
-    throw new Error(`The search text has ${formatNumber(length)} bytes. Shorten it to at most ${CONTAINS_BYTES_MAX}.`);
+  if (length > KEY_BYTES_MAX) {
+    throw new Error(`The search text has ${formatNumber(length)} bytes. Shorten it to at most ${KEY_BYTES_MAX}.`);
   }
 }
