@@ -44,16 +44,17 @@ export function SearchBox({ queue, group }: { queue: string; group: string | und
     go(link, { replace: link === location.hash });
   };
   return (
-    <form onSubmit={onSubmit(search)}>
+    <form class="actions" onSubmit={onSubmit(search)}>
       <input
         type="search"
         aria-label="Search the messages"
-        placeholder="Search bodies, keys and headers"
-        size={32}
+        placeholder="Text in a body, key or header"
+        size={27}
         value={text}
         onInput={(event) => setText(event.currentTarget.value)}
         {...VERBATIM}
       />
+      <button type="submit">Search</button>
     </form>
   );
 }

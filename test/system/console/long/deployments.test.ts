@@ -44,10 +44,10 @@ browserTest('an admin creates a restricted key, which is offered only its action
   ]);
   const views = [
     ['', 'payouts', []],
-    ['queues/orders', 'Workers', []],
-    ['queues/orders/dead-letters', 'out of stock', ['Refresh']],
-    [`queues/orders/messages/${messages[0].id}`, 'Attempt 1 failed', ['JSON', 'Text', 'Hex', 'Copy']],
-    ['queues/orders/settings', 'Lease', []],
+    ['queues/orders', 'Workers', ['Search']],
+    ['queues/orders/dead-letters', 'out of stock', ['Search', 'Refresh']],
+    [`queues/orders/messages/${messages[0].id}`, 'Attempt 1 failed', ['Search', 'JSON', 'Text', 'Hex', 'Copy']],
+    ['queues/orders/settings', 'Lease', ['Search']],
     ['queues/payouts/messages', 'no right to read', ['Send a message']],
     ['keys', 'no right to see', []],
     ['cluster', 'no right to see', []],

@@ -212,7 +212,7 @@ browserTest('a key that may read one group sees only that group, and is offered 
   ] as const;
   for (const [path, buttons] of views) {
     await tab.visit(`queues/shared/${path}`);
-    await assertEventually(t, () => tab.buttons(), ['Sign out', ...buttons]);
+    await assertEventually(t, () => tab.buttons(), ['Sign out', 'Search', ...buttons]);
     await tab.sees('audit failed');
     t.is(await tab.page.getByText('default failed').count(), 0);
   }

@@ -110,7 +110,7 @@ browserTest(
     for (const [path, text, buttons] of views) {
       await tab.visit(`queues/app${path}`);
       await tab.sees(text);
-      await assertEventually(t, () => tab.buttons(), ['Sign out', 'Send a message', ...buttons]);
+      await assertEventually(t, () => tab.buttons(), ['Sign out', 'Search', 'Send a message', ...buttons]);
     }
     await tab.visit(`queues/app/messages/${results[0].id}`);
     await tab.press('Run now');
