@@ -14,6 +14,7 @@ import { printUpgradeResult } from '../../upgrade.js';
 import { withApi } from '../api.js';
 import { addClientCommand, type ClientOptions, findCommand } from '../command.js';
 import { type Cell, print, printable, printError, printResult, printTable } from '../output.js';
+import { findUnattendedGroups, unattendedWarnings } from '../unattended_groups.js';
 import { integerParser } from '../values.js';
 
 /** Long enough to pass two frozen nodes. A node that refuses the request keeps doing so until a majority is back. */
@@ -31,7 +32,8 @@ export function register(program: Command): void {
   addClientCommand(cluster, 'status', {
     summary: 'Show the nodes and the health of the cluster.',
     details: `It also works while nodes are down. The exit status is 0 only if the cluster is healthy: every node is
-      ready, and every queue can be used. A push receiver that is down gives only a warning.`,
+      ready, and every queue can be used. A group with a backlog and no worker gives only a warning, as does a push
+      receiver that is down.`,
     examples: ['phxqueue cluster status', 'phxqueue cluster status --json'],
   }).action(status);
   addClientCommand(cluster, 'reconcile', {
@@ -60,14 +62,18 @@ export function register(program: Command): void {
 }
 
 async function status(options: ClientOptions): Promise<void> {
-  const reply = await withApi(options, (api) =>
-    api.request<ClusterJson>('GET', '/v1/cluster', { timeoutMs: STATUS_MS_MAX }),
-  );
+  const reply = await withApi(options, async (api) => {
+    const cluster = await api.request<ClusterJson>('GET', '/v1/cluster', { timeoutMs: STATUS_MS_MAX });
+    // During an outage, idle workers are no news, and the verdict should not wait for the counts.
+    const unattended_groups = cluster.health.status === 'unavailable' ? null : await findUnattendedGroups(api);
+    return { ...cluster, unattended_groups };
+  });
   // A node of release 0.2.0 sends no warnings.
-  const { health, warnings = [], nodes, stores } = reply;
+  const { health, warnings = [], nodes, stores, unattended_groups } = reply;
   printResult(options, reply, () => {
     print(`${health.status}: ${printable(health.reason)}`);
-    for (const warning of warnings) print(`warning: ${printable(warning)}`);
+    for (const warning of [...warnings, ...unattendedWarnings(unattended_groups ?? [])])
+      print(`warning: ${printable(warning)}`);
     for (const { store_id, masters, feature_level, feature_level_max } of stores) {
       const own = nodes.filter((node) => node.store_id === store_id);
       print(stores.length > 1 ? `\nStore ${store_id}` : '');
