@@ -13,7 +13,7 @@ export function warnIfGiven(command: Command, flags: readonly string[], reason: 
 
 /** Makes a command and its subcommands warn if a repetition of a flag replaces its earlier value. */
 export function warnOfRepeatedFlags(command: Command): void {
-  for (const option of command.options.filter(({ required }) => required)) {
+  for (const option of command.options.filter(({ required, optional }) => required || optional)) {
     let earlier: unknown;
     // Commander's own listener has stored the value by then.
     command.on(`option:${option.name()}`, (text: string) => {

@@ -1,7 +1,7 @@
 /** Fetches and prints the messages of the HTTP API. */
 
 import { isUtf8 } from 'node:buffer';
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY } from '../../common/api_limits.js';
 import type { MessageJson } from '../../common/message_fields.js';
 import { currentStep, describeChildren, describeStep, describeStepError } from '../../common/step_text.js';
@@ -9,12 +9,15 @@ import type { StatusJson } from '../../sdk/wire.js';
 import { formatCount } from '../table.js';
 import { type Api, queuePath } from './api.js';
 import type { ClientOptions } from './command.js';
-import { type Cell, print, printable, printError, printFields, printResult } from './output.js';
-import { integerParser } from './values.js';
+import { unblockingCommands } from './dead_letter_hints.js';
+import { type Cell, print, printable, printError, printFields, printResult, withProgress } from './output.js';
+import { integerParser, parseSearchText } from './values.js';
 
 /** A listing is held in memory. `--after` continues a longer one. */
 const LISTED_MESSAGES_MAX = 100_000;
 const PREVIEW_CHARACTERS_MAX = 60;
+/** How much of a body a preview shows before a match that would otherwise be cut off. */
+const CONTEXT_CHARACTERS = 20;
 
 /** A message as the HTTP API returns it. */
 export type Message = MessageJson;
@@ -31,6 +34,8 @@ export interface MessageWithStatus extends Message {
 export interface MessagePage<Listed = Message & Progress> {
   readonly messages: readonly Listed[];
   readonly next: string | null;
+  /** With `contains`: the number of messages that the request has examined. */
+  readonly scanned?: number;
 }
 
 /** The values of the options that `addPaging` adds. */
@@ -41,9 +46,25 @@ export interface PagingOptions {
 
 /** Adds the options of a listing. */
 export function addPaging(command: Command): Command {
-  return command
-    .option('-n, --limit <count>', 'Show at most this many messages.', integerParser(1, LISTED_MESSAGES_MAX), 20)
-    .option('--after <position>', 'Continue an earlier listing.');
+  return addLimit(command).option('--after <position>', 'Continue an earlier listing.');
+}
+
+/** Adds the option that limits the number of messages. */
+export function addLimit(command: Command): Command {
+  return command.option(
+    '-n, --limit <count>',
+    'Show at most this many messages.',
+    integerParser(1, LISTED_MESSAGES_MAX),
+    20,
+  );
+}
+
+/** Returns the option that filters a listing by content. */
+export function containsOption(): Option {
+  return new Option(
+    '--contains <text>',
+    'Show only the messages with this text in the body, the key or a header value. The case of ASCII letters is ignored.',
+  ).argParser(parseSearchText);
 }
 
 /** Returns the field that carries a body in a request. */
@@ -67,22 +88,42 @@ export function preview(text: string): string {
   return characters.length > PREVIEW_CHARACTERS_MAX ? `${characters.slice(0, PREVIEW_CHARACTERS_MAX).join('')}…` : text;
 }
 
+/** Shortens a body for a table, to a part that has the text of a search if there is one. */
+export function bodyPreview(message: Message, contains?: string): string {
+  const text = bodyText(message);
+  if (contains === undefined || message.body === undefined) return preview(text);
+  const at = lowerAscii(text).indexOf(lowerAscii(contains));
+  if (at <= CONTEXT_CHARACTERS || at + contains.length <= PREVIEW_CHARACTERS_MAX) return preview(text);
+  // The cut may leave half of a surrogate pair.
+  return `…${preview(text.slice(at - CONTEXT_CHARACTERS).replace(/^\p{Surrogate}/u, ''))}`;
+}
+
+/** Unlike `toLowerCase`, this never changes the length of a text. */
+function lowerAscii(text: string): string {
+  return text.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
+}
+
 /** Returns the first `limit` messages of a listing. The server may cut a page short, or leave it empty. */
-export async function listMessages<Listed = Message & Progress>(
+export function listMessages<Listed = Message & Progress>(
   api: Api,
   path: string,
   query: Readonly<Record<string, string | undefined>>,
   { limit, after }: PagingOptions,
 ): Promise<MessagePage<Listed>> {
-  const messages: Listed[] = [];
-  let next = after ?? null;
-  do {
-    const paging = { after: next ?? undefined, limit: Math.min(limit - messages.length, BATCH_MESSAGES_MAX) };
-    const page: MessagePage<Listed> = await api.request('GET', path, { query: { ...query, ...paging } });
-    messages.push(...page.messages);
-    next = page.next;
-  } while (next !== null && messages.length < limit);
-  return { messages, next };
+  return withProgress(async (report) => {
+    const messages: Listed[] = [];
+    let scanned = 0;
+    let next = after ?? null;
+    do {
+      const paging = { after: next ?? undefined, limit: Math.min(limit - messages.length, BATCH_MESSAGES_MAX) };
+      const page: MessagePage<Listed> = await api.request('GET', path, { query: { ...query, ...paging } });
+      messages.push(...page.messages);
+      next = page.next;
+      scanned += page.scanned ?? 0;
+      if (scanned > 0) report(`Searching: ${scanned} examined, ${messages.length} found so far ...`);
+    } while (next !== null && messages.length < limit);
+    return { messages, next };
+  });
 }
 
 /** Says how to continue a listing that the limit has cut short. */
@@ -119,11 +160,11 @@ export function withSteps(
 
 /** Fetches and prints one message in full. */
 export async function showMessage(api: Api, queue: string, id: string, options: ClientOptions): Promise<void> {
-  printMessage(await api.request('GET', queuePath(queue, 'messages', id)), options);
+  printMessage(queue, await api.request('GET', queuePath(queue, 'messages', id)), options);
 }
 
 /** Prints one message in full, with its status in every group. */
-export function printMessage(message: MessageWithStatus, options: ClientOptions): void {
+export function printMessage(queue: string, message: MessageWithStatus, options: ClientOptions): void {
   const { key, sent_at, headers, headers_base64 = {}, origin, parent, groups } = message;
   printResult(options, message, () => {
     const fields: [string, Cell][] = [
@@ -140,7 +181,10 @@ export function printMessage(message: MessageWithStatus, options: ClientOptions)
     if (origin?.failed_step !== undefined) fields.push(['failed step', origin.failed_step]);
     if (parent !== undefined) fields.push(['parent', `${parent.id} in queue ${parent.queue}, group ${parent.group}`]);
     for (const each of groups) {
-      fields.push(['group', `${each.group}: ${each.state}, ${failures(each)}`], ...statusFields(each));
+      fields.push(
+        ['group', `${each.group}: ${each.state}, ${failures(each)}`],
+        ...statusFields(each, blockingFields(queue, message.id, each)),
+      );
     }
     printFields(fields);
     print(`\n${bodyText(message).split('\n').map(printable).join('\n')}`);
@@ -195,8 +239,14 @@ function workflowFields(status: Progress): [string, string | undefined][] {
   ];
 }
 
+/** Which dead letter blocks the key of the message with this id, and how to unblock it. */
+function blockingFields(queue: string, id: string, { group, blocked_by, blocks_key }: Progress): [string, string][] {
+  if (blocks_key) return [['blocks', 'the later messages of its key'], ...unblockingCommands(queue, group, id)];
+  return blocked_by === undefined ? [] : [['blocked by', blocked_by], ...unblockingCommands(queue, group, blocked_by)];
+}
+
 /** The indented lines below a group. Each line of an error or a result gets a line of its own. */
-function statusFields(status: Progress): [string, Cell][] {
+function statusFields(status: Progress, blocking: readonly [string, string][]): [string, Cell][] {
   const { waiting_for, waiting_step, children, result, result_base64, result_omitted } = status;
   const fields: [string, string | undefined][] = [
     ['outcome', status.outcome?.replace('_', ' ')],
@@ -204,7 +254,13 @@ function statusFields(status: Progress): [string, Cell][] {
     ['replaced by', status.replaced_by],
     ['started', status.started_at],
     ['finished', status.finished_at],
-    ['waits for', waiting_step === undefined ? waiting_for : `${waiting_for}, in step ${printable(waiting_step)}`],
+    [
+      'waits for',
+      waiting_step === undefined
+        ? waiting_for?.replace('_', ' ')
+        : `${waiting_for}, in step ${printable(waiting_step)}`,
+    ],
+    ...blocking,
     ...workflowFields(status),
     ['children', children && describeChildren(children)],
     [status.state === 'in_flight' ? 'lease ends' : 'due', status.due_at],

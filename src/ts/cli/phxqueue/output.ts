@@ -61,11 +61,22 @@ export function printFields(fields: readonly (readonly [name: string, value: Cel
   for (const [name, value] of fields) print(`${printable(name).padEnd(width)}  ${printable(String(value ?? '-'))}`);
 }
 
-/** Runs long work that reports its progress: on one line that a terminal redraws, and otherwise every 5 seconds. */
-export async function withProgress<T>(work: (report: (text: string) => void) => Promise<T>): Promise<T> {
+/**
+ * Runs long work that reports its progress: on one line that a terminal redraws, and otherwise every 5 seconds. The
+ * work calls `clear` before it prints anything else.
+ */
+export async function withProgress<T>(
+  work: (report: (text: string) => void, clear: () => void) => Promise<T>,
+): Promise<T> {
   const { isTTY, columns } = process.stderr;
   let shown_ms = isTTY ? Number.NEGATIVE_INFINITY : performance.now();
   let is_drawn = false;
+  const clear = (): void => {
+    if (!is_drawn) return;
+    process.stderr.write(CLEAR_LINE);
+    is_drawn = false;
+    shown_ms = Number.NEGATIVE_INFINITY;
+  };
   try {
     return await work((text) => {
       if (performance.now() - shown_ms < (isTTY ? PROGRESS_TERMINAL_MS : PROGRESS_LOG_MS)) return;
@@ -74,9 +85,9 @@ export async function withProgress<T>(work: (report: (text: string) => void) => 
       // A line that wraps cannot be redrawn.
       if (isTTY) process.stderr.write(CLEAR_LINE + cutToLength(printable(text), (columns || 80) - 1));
       else printError(printable(text));
-    });
+    }, clear);
   } finally {
-    if (is_drawn) process.stderr.write(CLEAR_LINE);
+    clear();
   }
 }
 

@@ -22,6 +22,7 @@ const SECTIONS: Readonly<Record<string, readonly { register(program: Command): v
     await import('./commands/send.js'),
     await import('./commands/receive.js'),
     await import('./commands/peek.js'),
+    await import('./commands/search.js'),
     await import('./commands/message.js'),
     await import('./commands/dead_letters.js'),
     await import('./commands/waiting_sends.js'),

@@ -33,7 +33,7 @@ const KINDS: Record<EditableSetting['kind'], Pick<Setting, 'parse' | 'format'> &
   duration: { value: 'duration', parse: parseDurationOption, format: formatDuration },
   rate: { value: 'number', parse: parseRate },
   size: { value: 'size', parse: parseBytes, format: formatBytes, hint: 'Write a size such as 500MiB.' },
-  boolean: { value: 'true|false', parse: parseBoolean },
+  boolean: { value: 'true|false', parse: parseBoolean, hint: 'The flag alone means true.' },
   queue: { value: 'queue', parse: String },
 };
 
@@ -91,7 +91,7 @@ function flagOf({ name, kind, flag, description, is_nullable, default: initial }
   const { value, parse, format = String, hint } = KINDS[kind];
   return {
     field: name,
-    flags: `${flag} <${value}>`,
+    flags: kind === 'boolean' ? `${flag} [${value}]` : `${flag} <${value}>`,
     default: is_nullable && !initial ? NONE : typeof initial === 'number' ? format(initial) : String(initial),
     description: [description, hint, is_nullable && '`none` turns it off.'].filter(Boolean).join(' '),
     parse: (text) => (is_nullable && text === NONE ? NONE : parse(text)),

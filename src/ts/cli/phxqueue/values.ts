@@ -1,6 +1,7 @@
 /** Parses the values of options, and formats them the same way. Commander turns a parser's error into a usage error. */
 
 import { type Command, InvalidArgumentError } from 'commander';
+import { KEY_BYTES_MAX } from '../../common/api_limits.js';
 import { parseDuration, TIME_UNITS } from '../../common/duration.js';
 import { asChoice } from '../../common/option_values.js';
 import { printWarning } from './output.js';
@@ -35,6 +36,12 @@ export function parseTime(text: string): string {
   throw new InvalidArgumentError(
     'Write a time with its zone, such as 2030-01-31T09:00:00Z or "2030-01-31 10:00+01:00".',
   );
+}
+
+/** Checks the text of a search, which has the limit of a key. An empty one usually comes from an unset variable. */
+export function parseSearchText(text: string): string {
+  if (text !== '' && Buffer.byteLength(text) <= KEY_BYTES_MAX) return text;
+  throw new InvalidArgumentError(`Write a text of 1 to ${KEY_BYTES_MAX} bytes.`);
 }
 
 /** Makes the flags of a command and its subcommands take their choices in any letter case. */

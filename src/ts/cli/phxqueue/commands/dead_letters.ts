@@ -7,10 +7,13 @@ import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
+import { deadLetterQueueOf, unblockingCommands } from '../dead_letter_hints.js';
 import {
   addPaging,
-  bodyText,
+  bodyPreview,
+  containsOption,
   listMessages,
+  type MessagePage,
   noteNextPage,
   type PagingOptions,
   preview,
@@ -18,12 +21,12 @@ import {
   withLanes,
   withSteps,
 } from '../messages.js';
-import { print, printError, printResult, printTable, printWarning, withElapsedTime } from '../output.js';
+import { print, printable, printError, printResult, printTable, printWarning, withElapsedTime } from '../output.js';
 
 /** A redrive or drop of millions of dead letters is one request. */
 const ALL_MS_MAX = 3_600_000;
-/** A listing does without its hint after this long, for example if the API key has used up its rate. */
-const HINT_MS_MAX = 2_000;
+/** A listing spells out the commands for this many blocked keys. More would push its table off the screen. */
+const EXPLAINED_KEYS_MAX = 3;
 
 const REASON_HELP = 'Select only the dead letters whose last error contains this text.';
 
@@ -32,6 +35,10 @@ interface Selection extends ClientOptions, ConfirmOptions {
   readonly all?: boolean;
   readonly reason?: string;
   readonly fromStep?: string;
+}
+
+interface ListOptions extends ClientOptions, PagingOptions, Pick<Selection, 'group' | 'reason'> {
+  readonly contains?: string;
 }
 
 /** Adds `dead-letters` and its subcommands. */
@@ -54,8 +61,9 @@ export function register(program: Command): void {
     examples: ['phxqueue dead-letters list emails', 'phxqueue dead-letters list orders --group billing --json'],
   })
     .option('--group <group>', 'List only this group instead of all groups.')
-    .option('--reason <text>', REASON_HELP);
-  addPaging(list).action((queue: string, options: Selection & PagingOptions) =>
+    .option('--reason <text>', REASON_HELP)
+    .addOption(containsOption());
+  addPaging(list).action((queue: string, options: ListOptions) =>
     withApi(options, (api) => listDeadLetters(api, queue, options)),
   );
 
@@ -67,7 +75,8 @@ export function register(program: Command): void {
 
   addSelecting('redrive', {
     summary: 'Deliver dead letters again.',
-    details: `Each goes to the end of its own group's backlog, with its attempts reset. If the queue has a
+    details: `Each goes to the end of its own group's backlog, with its attempts reset. One that blocks its key
+      under --strict-order runs before the later messages of that key. If the queue has a
       --dead-letter-queue, they come back from there, unless a worker there holds or has acknowledged them.
       A workflow keeps its recorded steps, and continues with the one that has failed.`,
     examples: [
@@ -87,6 +96,7 @@ export function register(program: Command): void {
 
   addSelecting('drop', {
     summary: 'Delete dead letters.',
+    details: 'Under --strict-order, the later messages of their keys then run without them.',
     examples: ['phxqueue dead-letters drop emails "$id"', 'phxqueue dead-letters drop orders --group billing --all'],
   })
     .addOption(yesOption())
@@ -99,31 +109,45 @@ export function register(program: Command): void {
     });
 }
 
-async function listDeadLetters(api: Api, queue: string, options: Selection & PagingOptions): Promise<void> {
+async function listDeadLetters(api: Api, queue: string, options: ListOptions): Promise<void> {
   const page = await listMessages(
     api,
     queuePath(queue, 'dead-letters'),
-    { group: options.group, reason: options.reason },
+    { group: options.group, reason: options.reason, contains: options.contains },
     options,
   );
   printResult(options, page, () => {
     const rows = page.messages.map((message) => {
       const { id, group, key, attempts, reason } = message;
-      return [id, group, key, attempts, reason ? preview(reason) : null, preview(bodyText(message))];
+      const shown_key = message.blocks_key ? `${key} (blocked)` : key;
+      return [id, group, shown_key, attempts, reason ? preview(reason) : null, bodyPreview(message, options.contains)];
     });
     const header = ['ID', 'GROUP', 'KEY', 'ATTEMPTS', 'REASON', 'BODY'];
-    if (rows.length === 0) printError(`There are no ${options.reason === undefined ? '' : 'such '}dead letters.`);
+    if (rows.length === 0)
+      printError(`There are no ${(options.reason ?? options.contains) === undefined ? '' : 'such '}dead letters.`);
     else printTable(...withLanes(page.messages, ...withSteps(page.messages, header, rows)));
+    noteBlockedKeys(queue, page);
     noteNextPage(page);
   });
   await noteDeadLetterQueue(api, queue, options);
 }
 
+function noteBlockedKeys(queue: string, { messages }: MessagePage): void {
+  const blocking = messages.filter(({ blocks_key }) => blocks_key);
+  for (const { id, group, key } of blocking.slice(0, EXPLAINED_KEYS_MAX)) {
+    printError(printable(`${id} blocks the key ${key}.`));
+    for (const [purpose, command] of unblockingCommands(queue, group, id)) printError(`  ${purpose}: ${command}`);
+  }
+  if (blocking.length > EXPLAINED_KEYS_MAX)
+    printError(
+      `More keys are blocked. "phxqueue dead-letters redrive ${queue} --all" retries the dead letters of all groups.`,
+    );
+}
+
 /** Says where the dead letters are, if the queue does not keep them itself. */
 async function noteDeadLetterQueue(api: Api, queue: string, options: ClientOptions): Promise<void> {
   if (options.json) return;
-  const info = api.request<{ dead_letter_queue?: string | null }>('GET', queuePath(queue), { timeoutMs: HINT_MS_MAX });
-  const target = (await info.catch(() => undefined))?.dead_letter_queue;
+  const target = await deadLetterQueueOf(api, queue);
   if (target) printError(`This queue moves its dead letters: see "phxqueue peek ${target}".`);
 }
 

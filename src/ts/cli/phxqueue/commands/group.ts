@@ -74,6 +74,7 @@ export function register(program: Command): void {
     examples: [
       'phxqueue group update orders billing --rate 100',
       'phxqueue group update orders billing --max-attempts queue',
+      'phxqueue group update ledger statistics --strict-order false',
     ],
   });
   addSettings(update, GROUP_CHANGES).action(async (queue: string, group: string, options: ClientOptions) => {

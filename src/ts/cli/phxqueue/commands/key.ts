@@ -13,6 +13,7 @@ const RIGHT_HELP = {
   send: 'Allow sending to these queues.',
   receive: 'Allow receiving, settling and reading messages of these queues.',
   read: 'Allow reading messages, their status and their results, without receiving.',
+  control: 'Allow sending, reading, aborting, cancelling and rescheduling messages, and managing schedules.',
   monitor: 'Allow reading counts and metrics of these queues.',
   admin: "Allow everything on these queues. With '*', also manage keys and the cluster.",
 } as const;
@@ -44,6 +45,7 @@ export function register(program: Command): void {
       "phxqueue key create shop --send 'orders-*' > shop.key",
       'phxqueue key create mailer --receive emails --expires 90d --rate 500',
       'phxqueue key create billing --receive orders/billing',
+      'phxqueue key create website --control exports',
     ],
   }).argument('<name>', 'A name that no other key has.');
   for (const [right, help] of Object.entries(RIGHT_HELP)) create.option(`--${right} <pattern>`, help, collect);
@@ -81,7 +83,7 @@ async function createKey(name: string, options: CreateOptions): Promise<void> {
   const { newSecret, RIGHTS } = await import('../../../protocol/queues/keys.js');
   const grants = RIGHTS.flatMap((right) => (options[right] ?? []).map((pattern) => grantOf(right, pattern)));
   if (grants.length === 0)
-    throw new UsageError('give the key a right with --send, --receive, --read, --monitor or --admin');
+    throw new UsageError('give the key a right with --send, --receive, --read, --control, --monitor or --admin');
   const { expires, rate } = options;
   if (rate !== undefined && !(rate > 0 && Number.isFinite(rate))) throw new UsageError('--rate must be above 0');
   await withApi(options, async (api) => {

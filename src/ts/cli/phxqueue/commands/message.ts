@@ -62,7 +62,7 @@ export function register(program: Command): void {
       children and its parent. --json has the full values.`,
     examples: ['phxqueue message show refunds "$id"', 'phxqueue message show refunds --dedup-id refund-17 --json'],
   }).action((queue: string, id: string | undefined, options: Selection) =>
-    withApi(options, async (api) => printMessage(await find(api, queue, id, options), options)),
+    withApi(options, async (api) => printMessage(queue, await find(api, queue, id, options), options)),
   );
 
   add('wait', {

@@ -6,7 +6,8 @@ import { addClientCommand, type ClientOptions } from '../command.js';
 import { warnIfGiven } from '../ignored_flags.js';
 import {
   addPaging,
-  bodyText,
+  bodyPreview,
+  containsOption,
   listMessages,
   type Message,
   noteNextPage,
@@ -26,6 +27,7 @@ interface PeekOptions extends ClientOptions, PagingOptions {
   readonly waitingStep?: string;
   readonly key?: string;
   readonly tenant?: string;
+  readonly contains?: string;
   readonly id?: string;
 }
 
@@ -59,6 +61,7 @@ export function register(program: Command): void {
     )
     .option('--key <key>', 'Show only the messages with this key. Without --tenant, among those that have none.')
     .option('--tenant <tenant>', 'Show only the messages of this tenant.')
+    .addOption(containsOption())
     .addOption(
       new Option('--id <id>', 'Show one message in full.').conflicts([
         'group',
@@ -67,6 +70,7 @@ export function register(program: Command): void {
         'waitingStep',
         'key',
         'tenant',
+        'contains',
         'after',
       ]),
     );
@@ -79,9 +83,9 @@ export function register(program: Command): void {
 }
 
 async function peek(api: Api, queue: string, options: PeekOptions): Promise<void> {
-  const { group, state, outcome, waitingStep: waiting_step, key, tenant } = options;
+  const { group, state, outcome, waitingStep: waiting_step, key, tenant, contains } = options;
   const is_finished = state === 'settled';
-  const query = { group, state, outcome, order: is_finished ? 'desc' : undefined, waiting_step, key, tenant };
+  const query = { group, state, outcome, order: is_finished ? 'desc' : undefined, waiting_step, key, tenant, contains };
   const page = await listMessages(api, queuePath(queue, 'messages'), query, options);
   printResult(options, page, () => {
     const header = [
@@ -98,11 +102,12 @@ async function peek(api: Api, queue: string, options: PeekOptions): Promise<void
       each.key,
       each.attempts,
       ...(is_finished ? finishedCells(each) : []),
-      preview(bodyText(each)),
+      bodyPreview(each, contains),
     ]);
+    const advice = contains === undefined ? '--state shows the others.' : '"phxqueue search" covers all states.';
     if (rows.length > 0) printTable(...withLanes(page.messages, ...withSteps(page.messages, header, rows)));
     else if (waiting_step !== undefined) printError('No such workflow waits at this step. --state delayed shows all.');
-    else printError(`No such message is ${state.replace('_', ' ')}. --state shows the others.`);
+    else printError(`No such message is ${state.replace('_', ' ')}. ${advice}`);
     noteNextPage(page);
   });
 }

@@ -7,7 +7,14 @@ import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
 import { print, printable, printError, printFields, printResult, printTable } from '../output.js';
-import { addSettings, givenSettings, QUEUE_SETTINGS, settingFields, withDefaults } from '../settings.js';
+import {
+  addSettings,
+  GROUP_SETTINGS,
+  givenSettings,
+  QUEUE_SETTINGS,
+  settingFields,
+  withDefaults,
+} from '../settings.js';
 import { collect, collectPairs, formatAge, integerParser } from '../values.js';
 
 const COUNTS = ['ready', 'in_flight', 'delayed', 'dead'] as const;
@@ -17,6 +24,9 @@ const COUNT_TITLES = ['READY', 'IN FLIGHT', 'DELAYED', 'DEAD'];
 type Group = Partial<Record<(typeof COUNTS)[number] | 'oldest_ready_age_ms' | 'workers', number | null>> & {
   readonly name: string;
   readonly paused: boolean;
+  /** A server before release 0.6.0 omits these two. */
+  readonly deliverable?: number;
+  readonly blocked_keys?: number;
 };
 
 type Queue = {
@@ -56,6 +66,7 @@ export function register(program: Command): void {
     examples: [
       'phxqueue queue create emails',
       'phxqueue queue create orders --partitions 8 --group billing --group shipping --lease 2m',
+      'phxqueue queue create ledger --strict-order',
     ],
   })
     .argument('<queue>', 'The name: 1 to 80 letters, digits, dots, underscores and hyphens.')
@@ -139,7 +150,11 @@ async function listQueues(api: Api, options: ClientOptions): Promise<void> {
   } while (after !== undefined);
   printResult(options, { queues }, () => {
     if (queues.length === 0) printError('There are no queues. Create one with "phxqueue queue create NAME".');
-    else printGroups(queues);
+    else
+      printGroups(
+        queues,
+        queues.some(({ groups }) => groups.some(isHeldUp)),
+      );
   });
 }
 
@@ -155,15 +170,28 @@ function printQueue(queue: Queue): void {
     ['history since', queue.history_since],
     ...(queue.waiting_sends ? [['waiting sends', queue.waiting_sends] as const] : []),
     ...settingFields(queue, QUEUE_SETTINGS),
+    ...queue.groups.flatMap((group) => overrideFields(queue, group)),
     ...Object.entries(tags).map(([tag, value]) => ['tag', `${tag}=${value}`] as const),
   ]);
   print();
-  printGroups([queue]);
+  printGroups([queue], true);
+}
+
+/** The settings in which a group differs from its queue. */
+function overrideFields(queue: Queue, group: Group): [string, string][] {
+  const differing = GROUP_SETTINGS.filter(({ field }) => Reflect.get(group, field) !== Reflect.get(queue, field));
+  return settingFields(group, differing).map(([name, value]) => ['override', `${group.name}: ${name} ${value}`]);
+}
+
+/** Whether `deliverable` or `blocked_keys` says anything that the rest of a group's row does not. */
+function isHeldUp({ paused, ready, deliverable, blocked_keys = 0 }: Group): boolean {
+  return blocked_keys > 0 || (!paused && deliverable !== undefined && deliverable < (ready ?? 0));
 }
 
 /** Prints one row per group, because counts summed over groups would count a message several times. */
-function printGroups(queues: readonly Queue[]): void {
+function printGroups(queues: readonly Queue[], is_wide: boolean): void {
   const header = ['QUEUE', 'GROUP', ...COUNT_TITLES, 'OLDEST', 'WORKERS'];
+  if (is_wide) header.push('DELIVERABLE', 'BLOCKED KEYS');
   const rows = queues.flatMap(({ name, groups }) => {
     if (groups.length === 0) return [[name, ...header.slice(1).map(() => null)]];
     return groups.map((group) => [
@@ -172,6 +200,7 @@ function printGroups(queues: readonly Queue[]): void {
       ...COUNTS.map((count) => group[count]),
       group.ready && group.oldest_ready_age_ms ? formatAge(group.oldest_ready_age_ms) : null,
       group.workers,
+      ...(is_wide ? [group.deliverable, group.blocked_keys] : []),
     ]);
   });
   printTable(header, rows, 2);

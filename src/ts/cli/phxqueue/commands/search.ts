@@ -1,0 +1,88 @@
+/** `phxqueue search`: finds the messages that contain a text, in all states of a group. */
+import type { Command } from 'commander';
+import { formatCount } from '../../table.js';
+import { type Api, withApi } from '../api.js';
+import { addClientCommand, type ClientOptions } from '../command.js';
+import { deadLetterQueueOf } from '../dead_letter_hints.js';
+import { addLimit, bodyPreview, type Message, type Progress } from '../messages.js';
+import { jsonLine, printable, printError, withProgress, write } from '../output.js';
+import { type Search, scan } from '../search_scan.js';
+import { parseSearchText } from '../values.js';
+
+const HEADER = ['ID', 'STATE', 'SENT', 'KEY', 'BODY'];
+/** The widths are fixed, because a row is printed before the later ones are known. A longer key shifts its body. */
+const WIDTHS = [36, 13, 24, 16];
+
+interface SearchOptions extends ClientOptions {
+  readonly group?: string;
+  readonly limit: number;
+}
+
+/** Adds `search`. */
+export function register(program: Command): void {
+  const command = addClientCommand(program, 'search', {
+    summary: 'Find the messages that contain a text, in all states of a group.',
+    details: `It reads the body, the key and the header values of every message, including the dead letters and the
+      history. It prints each match as it finds it, with --json as one line. Ctrl-C stops it, with the exit status 1.`,
+    examples: [
+      'phxqueue search orders A-1001',
+      'phxqueue search orders ada@example.com --group billing --limit 1 --json',
+    ],
+  })
+    .argument('<queue>', 'The queue.')
+    .argument('<text>', 'A literal text. The case of ASCII letters is ignored.', parseSearchText)
+    .option('--group <group>', 'Search this group instead of `default`.');
+  addLimit(command).action((queue: string, contains: string, options: SearchOptions) => {
+    const interruption = new AbortController();
+    // A second Ctrl-C ends the process, even while a reader blocks the output.
+    process.once('SIGINT', () => interruption.abort());
+    const search = { queue, contains, group: options.group, limit: options.limit, signal: interruption.signal };
+    return withApi(options, (api) => runSearch(api, search, options)).catch((error: unknown) => {
+      if (!interruption.signal.aborted) throw error;
+      printError('Stopped before the end of the search. There may be more matches.');
+      process.exitCode = 1;
+    });
+  });
+}
+
+async function runSearch(api: Api, search: Search, options: ClientOptions): Promise<void> {
+  const found = await printMatches(api, search, options);
+  if (found === null) return;
+  const advice = found === search.limit ? ' There may be more. Raise --limit.' : '';
+  printError(`Found ${formatCount(found, 'message')}.${advice}`);
+  const target = await deadLetterQueueOf(api, search.queue, search.signal);
+  if (target) printError(`This queue moves its dead letters to ${target}: search that queue too.`);
+}
+
+/** Resolves to the number of matches, or to null if the output has closed, as it does after `head` has enough. */
+function printMatches(api: Api, search: Search, { json }: ClientOptions): Promise<number | null> {
+  return withProgress(async (report, clear) => {
+    let found = 0;
+    for await (const { state, scanned, matches } of scan(api, search)) {
+      if (matches.length > 0) {
+        const lines = matches.map((match) => (json ? jsonLine(match) : tableLine(cellsOf(match, search.contains))));
+        if (found === 0 && !json) lines.unshift(tableLine(HEADER));
+        clear();
+        try {
+          await write(lines.join(''));
+        } catch {
+          // The program reports every error of its output other than a closed pipe.
+          return null;
+        }
+      }
+      found += matches.length;
+      report(`Searching the ${state.replace('_', '-')} messages: ${scanned} examined, ${found} found so far ...`);
+    }
+    return found;
+  });
+}
+
+function cellsOf(message: Message & Progress, contains: string): string[] {
+  const { id, state, outcome, sent_at, key } = message;
+  const status = state === 'settled' ? (outcome ?? state) : state;
+  return [id, status.replace('_', ' '), sent_at, key ?? '-', bodyPreview(message, contains)];
+}
+
+function tableLine(cells: readonly string[]): string {
+  return `${cells.map((cell, column) => printable(cell).padEnd(WIDTHS[column] ?? 0)).join('  ')}\n`;
+}

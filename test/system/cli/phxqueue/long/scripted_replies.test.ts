@@ -1,0 +1,63 @@
+// Commands against a scripted server, for the replies and pauses that a real one rarely gives.
+import test, { type ExecutionContext } from 'ava';
+import { type Answer, fakeServer, problem } from '../../../../sdk/client/fake_server.js';
+import { like } from '../../../../support/like.js';
+import { PHXQUEUE, Run } from '../../../../support/processes.js';
+
+const MATCH = { id: 'a', state: 'delayed', sent_at: 'then', key: 'k\n', body: 'x\u001b[2J\u009b' };
+
+async function start(t: ExecutionContext, line: string, answer: (path: string) => Answer): Promise<Run> {
+  const { url } = await fakeServer(t, ({ path }) => answer(path));
+  const run = new Run(PHXQUEUE, [...line.split(' '), '--url', url]);
+  t.teardown(() => void run.child.kill());
+  return run;
+}
+
+const oneMatchThen =
+  (rest: Answer) =>
+  (path: string): Answer =>
+    path.includes('after=') ? rest : { body: { messages: [MATCH], next: '1', scanned: 1 } };
+
+test.serial('a search prints an escaped match while it runs, and Ctrl-C stops it', async (t) => {
+  const run = await start(t, 'search q x', oneMatchThen('hang'));
+  await run.prints('u009b');
+  run.child.kill('SIGINT');
+  t.is((await run.ended()).status, 1);
+  t.is(run.stdout.replace(/ +/g, ' '), 'ID STATE SENT KEY BODY\na delayed then k\\n x\\u001b[2J\\u009b\n');
+  t.regex(run.stderr, /^Stopped before the end/m);
+});
+
+test.serial('a search that fails keeps its matches, and does not claim to be complete', async (t) => {
+  const run = await (await start(t, 'search q x --json', oneMatchThen(problem(403, 'forbidden')))).ended();
+  like(t, run, { status: 1, json: [MATCH] });
+  t.notRegex(run.stderr, /Found/);
+});
+
+test.serial('a search ends quietly when its reader has gone', async (t) => {
+  const run = await start(t, 'search q x', oneMatchThen('hang'));
+  run.child.stdout.destroy();
+  like(t, await run.ended(), { status: 0, stderr: '' });
+});
+
+test.serial('cluster status warns of a group without a worker, and keeps its verdict', async (t) => {
+  const cluster = { health: { status: 'healthy', reason: 'Ready.' }, warnings: [], nodes: [], stores: [] };
+  const status = async (line: string, stats: Answer) =>
+    (await start(t, line, (path) => (path === '/v1/cluster' ? { body: cluster } : stats))).succeeded();
+  const stats = { body: { queues: [{ name: 'orders', unattended_groups: ['default'] }] } };
+  t.regex(
+    (await status('cluster status', stats)).stdout,
+    /^healthy: Ready\.\nwarning: .*no worker.*"phxqueue group delete orders default"\.\n$/,
+  );
+  t.deepEqual((await status('cluster status --json', stats)).json, [
+    { ...cluster, unattended_groups: [{ queue: 'orders', group: 'default' }] },
+  ]);
+  t.deepEqual((await status('cluster status --json', problem(403, 'forbidden'))).json, [
+    { ...cluster, unattended_groups: null },
+  ]);
+});
+
+test.serial('key create asks for the right control', async (t) => {
+  const { url, seen } = await fakeServer(t, () => ({ body: { id: '1', name: 'website', secret: 's' } }));
+  await new Run(PHXQUEUE, ['key', 'create', 'website', '--control', 'exports', '--url', url]).succeeded();
+  t.deepEqual(seen[0]?.body.grants, [{ right: 'control', queues: 'exports' }]);
+});
