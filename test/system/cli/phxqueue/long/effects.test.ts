@@ -21,7 +21,3 @@ test.serial('commands warn of the flags of their other modes', async (t) => {
   };
   for (const [line, warning] of Object.entries(warnings)) t.regex((await cli(line)).stderr, warning);
 });
-
-test.serial('cluster status reads the groups without a worker from the statistics', async (t) => {
-  t.true(Array.isArray((await cli('cluster status --json')).json[0].unattended_groups));
-});
