@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { DeadLetters } from '../../../src/ts/producer/dead_letter_client.js';
 import { Producer } from '../../../src/ts/producer/producer.js';
+import { gzip } from '../../../src/ts/protocol/compression.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { FIRST_PARTITION_NUMBER } from '../../../src/ts/protocol/queues/limits.js';
 import { EntryState } from '../../../src/ts/protocol/queues/methods.js';
@@ -54,6 +55,20 @@ test('pubs appear as queues whose settings and cursor groups belong to the files
   ]) {
     like(t, await t.throwsAsync(refused), { reason: 'defined_in_files' });
   }
+});
+
+test('a search of a lease group finds items by their payload, also compressed, their uin and their cookies', async (t) => {
+  const { client, enqueue } = await startPubs(t);
+  const { buffer_type, compress } = gzip();
+  await client.catalog.putGroup('pub-1', 'workers');
+  await enqueue(1, 'other');
+  await enqueue(1, 'A-1001');
+  await enqueue(1, '', { buffer_type, buffer: compress(Buffer.alloc(600, 'A-1001')) });
+  await enqueue(1, 'uin', { uin: 1001n });
+  await enqueue(1, 'cookie', { user_cookies: { order: 'A-1001' } });
+  const ids = (await receiveAll(client, 'pub-1', 5, WORKERS)).map(({ id }) => ({ id }));
+  const page = await client.admin.listMessages('pub-1', { group: 'workers', state: 'in_flight', contains: '1001' });
+  like(t, page, { messages: ids.slice(1), scanned: 5 });
 });
 
 test('a lease group sees what a Producer sent, but not the retries and redrives of a cursor group', async (t) => {

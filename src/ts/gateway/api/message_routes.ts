@@ -2,6 +2,7 @@
 import {
   BATCH_BYTES_MAX,
   BATCH_MESSAGES_MAX,
+  checkKey,
   REASON_BYTES_MAX,
   RECEIVE_WAIT_MS_MAX,
 } from '../../protocol/queues/limits.js';
@@ -343,6 +344,7 @@ async function deadLettersOfAllGroups(
   queue: string,
   { after = '', limit = PAGE_SIZE, reason, contains }: Pick<ListOptions, 'after' | 'limit' | 'reason' | 'contains'>,
 ): Promise<MessagePage> {
+  checkKey('contains', contains ?? '');
   const [first_group = '', position] = after.split('~');
   if (after !== '' && position === undefined) throw invalidField('after', 'must be the next of an earlier page');
   const messages: MessagePage['messages'] = [];
