@@ -46,6 +46,7 @@ const OPTIONS = {
   queues: number('Q', 'queues of the topic', 1, 1_000),
   groups: number('G', 'Paxos groups of the servers', 1, 1_000),
   items: number('N', 'number of items', 100, 100_000_000),
+  messages: number('N', 'number of messages', 100, 5_000_000),
   backlog: number('N', 'messages in the backlog', 10_000, 8_000_000),
   scale: amount('SHARE', 'multiplies the numbers of messages and queues; the goals apply only at 1', 0.001, 5),
   'time-scale': amount('SHARE', 'multiplies the durations; the goals apply only at 1', 0.001, 5),

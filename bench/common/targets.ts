@@ -218,6 +218,14 @@ export const GOALS: readonly Goal[] = [
     at_least: { sender_percent: 70 },
     at_most: { node_growth_mib: 100 },
   },
+  {
+    name: 'a search by content',
+    subject: 'search',
+    case: 'backlog',
+    payload_bytes: 200,
+    at_least: { send_ratio: 0.7 },
+    at_most: { s_per_million: 10, tenth_ratio: 0.1 },
+  },
 ];
 
 /** Finds the row of the `bare` benchmark that has the same workload as a goal. */
