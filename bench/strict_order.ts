@@ -39,7 +39,11 @@ async function measureRound(queue: Queue<string>): Promise<number> {
 }
 
 /** Calls `use` with a queue on a node of its own, so that the two queues share no heap. */
-async function withQueue<T>(engine: Engine, blocked_keys: number, use: (queue: Queue<string>) => Promise<T>): Promise<T> {
+async function withQueue<T>(
+  engine: Engine,
+  blocked_keys: number,
+  use: (queue: Queue<string>) => Promise<T>,
+): Promise<T> {
   const cluster = await ServeCluster.start({ nodes: 1, args: ['--engine', engine] });
   const run = async (): Promise<T> => {
     const url = cluster.nodes[0]?.url ?? '';

@@ -5,9 +5,9 @@ import type { GroupStats, PartitionTotals } from '../../protocol/messages.js';
 /** A group is unattended once messages have waited this long without a worker taking or holding any. */
 export const UNATTENDED_MS = 15_000;
 
-const SUMMED = ['ready', 'in_flight', 'delayed', 'dead'] as const;
+const SUMMED = ['ready', 'in_flight', 'delayed', 'dead', 'blocked_keys'] as const;
 
-/** The messages in each state, summed over groups. */
+/** The messages in each state and the blocked keys, summed over groups. */
 export type StateCounts = Record<(typeof SUMMED)[number] | 'oldest_ready_age_ms', number>;
 
 /** The messages that were sent and acknowledged in some period, and the attempts that failed. */
@@ -156,7 +156,7 @@ export class Counts {
 
 /** Counts that are all 0. */
 export function noCounts(): StateCounts {
-  return { ready: 0, in_flight: 0, delayed: 0, dead: 0, oldest_ready_age_ms: 0 };
+  return { ready: 0, in_flight: 0, delayed: 0, dead: 0, blocked_keys: 0, oldest_ready_age_ms: 0 };
 }
 
 /** Adds `part` to `sum`. */

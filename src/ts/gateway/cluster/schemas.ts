@@ -135,6 +135,7 @@ const COUNTS = {
   in_flight: Type.Integer(),
   delayed: Type.Integer(),
   dead: Type.Integer(),
+  blocked_keys: Type.Integer(),
   oldest_ready_age_ms: Type.Integer(),
   sent_per_s: Type.Number(),
   acknowledged_per_s: Type.Number(),
