@@ -50,6 +50,7 @@ const RULES: Readonly<Record<Exclude<Right | 'any', 'read'>, readonly string[]>>
     'ChangeMessageVisibilityBatch',
   ],
   monitor: [],
+  control: [],
   any: [
     'CreateQueue',
     'GetQueueUrl',

@@ -40,7 +40,7 @@ test('one redrive puts all accounts in order after their bank was down and maste
 
   for (const operation of range(OPERATIONS)) {
     if (operation === OUTAGE.to)
-      await until('all accounts have a dead letter', async () => (await counts()).dead >= ACCOUNTS, POLL_MS);
+      await until('all accounts have a dead letter', async () => Number((await counts()).dead) >= ACCOUNTS, POLL_MS);
     is_down = operation >= OUTAGE.from && operation < OUTAGE.to;
     await Promise.all([send(operation), is_down && delay(OUTAGE.pause_ms), operation % 4 === 0 && killMaster()]);
   }
