@@ -86,7 +86,7 @@ async function measure(options: Options, engine: Engine, url: string): Promise<R
 }
 
 function bodyOf(number: number): string {
-  return `Order A-${number}.`.padEnd(BODY_BYTES, ' A parcel for Ada Lovelace, paid by card.');
+  return `Order A-${number}.`.padEnd(BODY_BYTES, ' A laptop for Ada Lovelace, paid by card.');
 }
 
 async function fill(queue: Queue<string>, count: number, batch: number): Promise<void> {

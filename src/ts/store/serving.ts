@@ -8,7 +8,7 @@ import type { ServerSettings } from '../config/server/server_conf.js';
 import { assert } from '../errors.js';
 import { EarlyOptimization, OPTIMIZATION_POLL_MS } from '../ops/early_optimization.js';
 import { PeriodicGc } from '../ops/periodic_gc.js';
-import { readValuePart } from '../paxos/storage/records.js';
+import { readValuePart, readValues } from '../paxos/storage/records.js';
 import type { Running, Serving } from '../replica/replica_server.js';
 import { RpcClient } from '../rpc/client/client.js';
 import type { StoreTarget } from '../store_client/operator/status.js';
@@ -165,6 +165,7 @@ export class StoreServing implements Serving {
       measureFreeDisk: () => this.#resources.spareDiskBytes(this.#peers(), diskSpace(this.#options.data_dir)),
       admitReserve: (group, bytes) => budget.admitsCarry(group, bytes),
       admitLease: (group, bytes) => budget.admitsLease(group, bytes),
+      readValues: (...range) => readValues(log, ...range),
       readPart: (group, instance, offset, bytes) => readValuePart(log, group, instance, offset, bytes),
       // On a full disk the budget decides, because a checkpoint may take the room of a drain.
       compact: (group) => void (hasSpace(group) && node.compact(group)),

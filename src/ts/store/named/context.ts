@@ -93,6 +93,16 @@ export interface NamedQueuesOptions {
     offset: number,
     bytes: number,
   ) => Promise<Uint8Array | null>;
+  /**
+   * Reads the first Paxos values of a range, up to a size, and resolves to them by instance.
+   * @default each value is read by itself
+   */
+  readonly readValues?: (
+    paxos_group: number,
+    from: number,
+    through: number,
+    bytes_max: number,
+  ) => Promise<ReadonlyMap<number, Uint8Array>>;
   /** Whether carrying this many bytes forward fits, if necessary in the reserve of a full disk. */
   readonly admitReserve: (paxos_group: number, bytes: number) => boolean;
   /** Whether a write of this size fits that a drain needs, as a lease. Without it, `admitReserve` decides. */

@@ -1,6 +1,7 @@
 /** Where the pages of a search end. ../../listings.test.ts checks what all pages contain together. */
 import test from 'ava';
 import { sleep } from '../../../../../src/ts/common/environment.js';
+import { PhxError } from '../../../../../src/ts/errors.js';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { ArgumentsOf } from '../../../../../src/ts/protocol/queues/methods.js';
 import { like } from '../../../../support/like.js';
@@ -41,6 +42,31 @@ test('a page ends early if the disk is slow', async (t) => {
   await master.send('other', 'wanted');
   duringRead(master, () => sleep(master.clock, 1_000));
   t.deepEqual(await page(master), { ids: [], next: 1, scanned: 1 });
+});
+
+test('messages that were sent one by one share a read, and are also found if that read is short, wrong or fails', async (t) => {
+  const master = await startMaster(t);
+  const { log, queues } = master.store;
+  for (let id = 1; id <= 12; id += 1) await master.send(id % 6 === 0 ? 'wanted' : 'other');
+  const faults: ((values: Map<number, Uint8Array>, last: number) => unknown)[] = [
+    () => undefined,
+    (values, last) => values.delete(last),
+    (values, last) => values.set(last, Buffer.alloc(1_000)),
+    () => Promise.reject(new PhxError('LOG_CORRUPT', 'an entry is damaged')),
+  ];
+  let reads = 0;
+  for (const fault of faults) {
+    const readValues = async (paxos_group: number, from: number, through: number) => {
+      const values = new Map<number, Uint8Array>();
+      for (let at = from; at <= through; at += 1) values.set(at, await log.value(paxos_group, at));
+      reads += 1;
+      await fault(values, through);
+      return values;
+    };
+    Object.assign(queues.context.options, { readValues });
+    t.deepEqual(await page(master), { ids: [6, 12], next: 0, scanned: 12 });
+  }
+  t.is(reads, faults.length);
 });
 
 test('a page counts the messages of its state up to its end, also those of other keys', async (t) => {

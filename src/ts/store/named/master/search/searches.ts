@@ -27,8 +27,8 @@ import { SearchBudget } from './search_budget.js';
 const REQUEST_MS_MAX = 1_000;
 /** The most places that a request examines if it has spent that time waiting for others. */
 const LATE_PLACES_MAX = 1_000;
-/** A record that needs a read of its own counts as this much larger in its step. */
-const SEEK_BYTES = 2_048;
+/** A record that lies apart from the previous one counts as this much larger in its step. */
+const SEEK_BYTES = 1_024;
 
 /** A checked request. */
 interface Search {
@@ -126,7 +126,7 @@ export class Searches {
     while (examined < refs.length && (examined === 0 || !isOver())) {
       await budget.pause();
       const step = nextStep(refs, examined, limits.search_step_bytes_max);
-      for (const record of await budget.read(this.#reader.read(target.queue_id, step))) {
+      for (const record of await budget.read(this.#reader.scan(target.queue_id, step))) {
         const { decompressed_bytes } = matcher;
         const match = matcher.matches(record) ? refs[examined] : undefined;
         examined += 1;
