@@ -1,7 +1,6 @@
 /** Selects the messages whose records one request of a search may read. */
 import type { ListMessagesRequest } from '../../../../protocol/messages.js';
 import type { MessageState } from '../../../../protocol/queues/methods.js';
-import { DeliveryState } from '../../replicated/leases/delivery.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
@@ -97,6 +96,5 @@ export class Candidates {
 /** Rules out most unfinished messages, for much less than their status would cost. */
 function mayHaveFinished(partition: Partition, group: LeaseGroup | undefined, { id, position }: MessageRef): boolean {
   if (group === undefined) return position < partition.history_end || partition.control !== null;
-  const delivery = group.unsettled.get(id);
-  return delivery === undefined || delivery.state === DeliveryState.PLACEHOLDER;
+  return !group.unsettled.has(id);
 }
