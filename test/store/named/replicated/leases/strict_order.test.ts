@@ -2,6 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { toPatch } from '../../../../../src/ts/protocol/queues/settings.js';
 import { renumberOutgoing, skipCounters } from '../../../../../src/ts/store/named/replicated/counter_floor.js';
+import { historyBytes } from '../../../../../src/ts/store/named/replicated/leases/history.js';
 import { tenantHash } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
 import { timeToNextTimer } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
 import { bodies, keyed, LEASE_MS, type Message, NONCE } from './fixture.js';
@@ -166,6 +167,29 @@ test('a replay replaces the dead letters that it covers', (t) => {
   finishTicks(queue);
   t.deepEqual(queue.drain(), [...Array(MANY).fill('first'), ...Array(MANY).fill('second')]);
   assertUnblocked(t, queue, 0);
+});
+
+test('a redrive of an ordinary dead letter during a replay does not repeat a blocking one', (t) => {
+  const queue = new Jobs(STRICT);
+  queue.replica.twin = null;
+  queue.send(['no key', ...Array.from({ length: MANY }, (_, at) => ({ body: 'keyed', key: `key ${at}` }))]);
+  queue.nack(queue.receive({ max: MANY + 1 }));
+  queue.replay();
+  queue.redrive();
+  finishTicks(queue);
+  t.is(queue.drain().filter((body) => body === 'keyed').length, MANY);
+  assertUnblocked(t, queue, 0);
+});
+
+test('the errors of a blocking dead letter do not push other messages out of the history', (t) => {
+  const queue = new Jobs(STRICT);
+  const id = queue.add('done');
+  queue.drain();
+  const bytes_max = historyBytes(queue.partition);
+  queue.send(keyed('a1'));
+  queue.nack(queue.receive());
+  queue.tick(1, bytes_max);
+  t.deepEqual(queue.outcomes(id), ['acknowledged']);
 });
 
 test('a replay of later messages leaves the key blocked', (t) => {

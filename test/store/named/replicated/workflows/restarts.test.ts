@@ -415,3 +415,34 @@ test('an abort reaches the children whose only spawn a redrive has removed', (t)
   flows.abort(order.id);
   t.is(flows.workflows.spawned.ownerOf(child).parent?.is_aborted, 1);
 });
+
+test('with strict_order, a redrive from a step restarts a workflow in its old place', (t) => {
+  const flows = new Flows({ strict_order: true });
+  const order = flows.begin({ key: 'a' });
+  flows.add('later', { key: 'a' });
+  for (const name of ['quote', 'charge']) order.step(name);
+  order.die();
+  flows.redriveFrom('charge');
+  t.deepEqual([flows.next().id, flows.delivered(order.id)], [order.id, ['start', 'run quote 1']]);
+});
+
+test('a redrive during which a replay ends the running copy restarts the journal, as in release 0.5.0', (t) => {
+  const flows = new Flows({}, undefined, level4Replica());
+  flows.replica.level = 5;
+  const leaseAll = () => flows.receive({ max: INSTANCE_STEPS_MAX + 1 });
+  // These leases use up the steps of a replay, just before it reaches the workflow.
+  flows.send(Array(INSTANCE_STEPS_MAX).fill('other'));
+  leaseAll();
+  const order = flows.begin();
+  order.step('a');
+  order.die();
+  // A journal with a repeated step outlasts a replay.
+  flows.redriveFrom('a');
+  flows.next().die();
+  flows.replay();
+  leaseAll();
+  flows.replay();
+  t.true(flows.group().unsettled.has(order.id));
+  flows.redriveFrom('a');
+  t.truthy(flows.workflows.journals.sections.failed_step.get(flows.journal(order.id)));
+});

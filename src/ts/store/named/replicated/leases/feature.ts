@@ -316,9 +316,12 @@ function removeDeadLetters(
   if (is_forwarded) for (const { id } of selected) group.workflows?.forwarded(group, id);
   if (redrive && group instanceof LaneGroup && hasFeature(now.level, 'complete_returns'))
     for (const ref of selected) group.outcomes.restoreError(ref, group.reasons.get(ref.position));
-  // A replay of a dead letter may be running, and then owns the journal.
-  const restarted = redrive ? selected.filter(({ id }) => !group.unsettled.has(id)) : [];
-  for (const ref of selected) group.removeDeadLetter(ref, redrive, now.wall_ms);
-  for (const { id } of restarted) restart(group, id, from_step_hash, now);
+  // The blocking ones go first, because any other redrive continues a replay, which may replace them.
+  const blocking = new Set(selected.filter((ref) => group.placeholderOf(ref) !== undefined));
+  for (const ref of [...blocking, ...selected.filter((each) => !blocking.has(each))])
+    group.removeDeadLetter(ref, redrive, now.wall_ms);
+  // A replay of an ordinary dead letter may be running, and then owns the journal.
+  for (const ref of redrive ? selected : [])
+    if (blocking.has(ref) || !group.unsettled.has(ref.id)) restart(group, ref.id, from_step_hash, now);
   return selected.length;
 }

@@ -35,7 +35,8 @@ export function historySum({ messages, history_end, shared }: Partition): Messag
 export function historyBytes(partition: Partition): number {
   let bytes = logBytes(historySum(partition));
   if (bytes === 0) return 0;
-  for (const { outcomes, unsettled } of partition.shared?.groups ?? []) bytes += outcomes.historyBytes(unsettled.count);
+  for (const { outcomes, unsettled, blocked_keys } of partition.shared?.groups ?? [])
+    bytes += outcomes.historyBytes(unsettled.count + blocked_keys);
   return bytes + (partition.control?.workflows?.journals.ended_bytes ?? 0);
 }
 
