@@ -1,45 +1,48 @@
-/** A partition takes its state of feature level 5 along, and only to a store that can read it. */
+/** A partition takes its state of feature levels 5 and 6 along, and only to a store that can read it. */
 import test from 'ava';
 import { like } from '../../../support/like.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
 import { startMoves } from './fixture.js';
 
-test('a move to a store of a lower feature level is refused', async (t) => {
-  const { target, start } = await startMoves(t);
-  target.log.level = 4;
-  like(t, await t.throwsAsync(start()), { reason: 'upgrade_required' });
-});
+for (const level of [5, 6]) {
+  test(`a move from feature level ${level} to a store of a lower one is refused`, async (t) => {
+    const { source, target, start } = await startMoves(t);
+    source.log.level = level;
+    target.log.level = level - 1;
+    like(t, await t.throwsAsync(start()), { reason: 'upgrade_required' });
+  });
 
-for (const step of ['open', 'records']) {
-  test(`a move waits for its target if its source is raised to level 5 at the step "${step}"`, async (t) => {
-    const { clock, source, target, send, stopAt, unblock, ended, drain, copies } = await startMoves(t);
-    for (const { log } of [source, target]) log.level = 4;
+  for (const step of ['open', 'records']) {
+    test(`a move waits for its target if its source is raised to level ${level} at the step "${step}"`, async (t) => {
+      const { clock, source, target, send, stopAt, unblock, ended, drain, copies } = await startMoves(t);
+      for (const { log } of [source, target]) log.level = level - 1;
+      await send('a');
+      await stopAt(step);
+      source.log.level = level;
+      unblock();
+      await clock.advance(3_000);
+      t.is(source.state.serving().length, 1, 'the source is not frozen');
+      target.log.level = level;
+      await ended();
+      t.deepEqual(copies(), [0, 0, 1]);
+      t.deepEqual(await drain(), ['a']);
+    });
+  }
+
+  test(`a source that is raised to level ${level} just before its freeze sends no state`, async (t) => {
+    const { clock, source, target, send, start } = await startMoves(t);
+    for (const { log } of [source, target]) log.level = level - 1;
     await send('a');
-    await stopAt(step);
-    source.log.level = 5;
-    unblock();
+    source.log.intercept = (operation) => {
+      // The freeze is the source's first command of a move, and the virtual log has no name for those.
+      if (operation === 'other') source.log.level = level;
+    };
+    await start();
     await clock.advance(3_000);
-    t.is(source.state.serving().length, 1, 'the source is not frozen');
-    target.log.level = 5;
-    await ended();
-    t.deepEqual(copies(), [0, 0, 1]);
-    t.deepEqual(await drain(), ['a']);
+    t.is(source.state.serving().length, 0, 'the source is frozen');
+    t.is(target.state.count, 0);
   });
 }
-
-test('a source that is raised to level 5 just before its freeze sends no state', async (t) => {
-  const { clock, source, target, send, start } = await startMoves(t);
-  for (const { log } of [source, target]) log.level = 4;
-  await send('a');
-  source.log.intercept = (operation) => {
-    // The freeze is the source's first command of a move, and the virtual log has no name for those.
-    if (operation === 'other') source.log.level = 5;
-  };
-  await start();
-  await clock.advance(3_000);
-  t.is(source.state.serving().length, 0, 'the source is frozen');
-  t.is(target.state.count, 0);
-});
 
 test('a move keeps the ends, the earlier dedup ids and the purged delayed messages', async (t) => {
   const settings = { groups: ['default', 'audit'], history_ms: 20_000 };
