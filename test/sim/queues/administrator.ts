@@ -43,12 +43,24 @@ export async function listDeadLetters(client: Client, queue: QueueSpec, group: s
     const page = await client.attempt(queue, group, listing);
     if (page === null) return null;
     for (const each of page.messages) {
-      letters.push({ message: history.observe(queue, each), group, attempts: each.attempts });
+      const blocks_key = each.details?.blocks_key === true;
+      letters.push({ message: history.observe(queue, each), group, attempts: each.attempts, blocks_key });
     }
     after = page.next;
   } while (after !== '');
   history.dead_letters.push(...letters);
   return letters;
+}
+
+/** Redrives or drops those of a group's dead letters that block their keys. */
+export async function unblockKeys(
+  client: Client,
+  queue: QueueSpec,
+  group: string,
+  letters: readonly DeadLetter[],
+): Promise<void> {
+  const ids = letters.filter(({ blocks_key }) => blocks_key).map(({ message }) => message.id);
+  if (ids.length > 0) await redriveOrDrop(client, queue, group, ids);
 }
 
 function create(client: Client, queue: QueueSpec): Promise<boolean> {
@@ -110,11 +122,15 @@ const removeDeadLetters: Action = async (client, queue, group) => {
   if (letters.length === 0) return;
   const all = queue.name === 'disrupted' && random.chance(0.5);
   const ids = all ? null : letters.filter(() => random.chance(0.7)).map(({ message }) => message.id);
-  const kind = random.pick(['redrive', 'redrive', 'drop'] as const);
-  await intervene(client, { kind, queue, group, ids }, () =>
+  await redriveOrDrop(client, queue, group, ids);
+};
+
+function redriveOrDrop(client: Client, queue: QueueSpec, group: string, ids: string[] | null): Promise<void> {
+  const kind = client.random.pick(['redrive', 'redrive', 'drop'] as const);
+  return intervene(client, { kind, queue, group, ids }, () =>
     client.queues.admin[kind](queue.name, group, ids === null ? { all: true } : { ids }, client.options()),
   );
-};
+}
 
 const replay: Action = (client, queue, group) => {
   const since_ms = client.random.pick([0, client.environment.wall_ms() - 1_000]);

@@ -2,7 +2,7 @@
 import type { QueueEntry } from '../../../src/ts/protocol/messages.js';
 import { hasReason } from '../../../src/ts/protocol/queues/errors.js';
 import { settingsOf } from '../../../src/ts/protocol/queues/settings.js';
-import { listDeadLetters } from './administrator.js';
+import { listDeadLetters, unblockKeys } from './administrator.js';
 import type { Client } from './clients.js';
 import { receive, settle } from './consumers.js';
 import { hasWaitingSends } from './follow_ups.js';
@@ -63,8 +63,12 @@ export class Drain {
     for (const { name, paused } of entry.groups) {
       if (paused) await client.attempt(queue, name, catalog.setPaused(queue.name, name, false, client.options()));
       await acknowledgeAll(client, queue, name);
-      dead_letters.push(...((await listDeadLetters(client, queue, name)) ?? []));
+      const letters = (await listDeadLetters(client, queue, name)) ?? [];
+      // A key that is blocked without a listed dead letter keeps the drain from ending.
+      await unblockKeys(client, queue, name, letters);
+      dead_letters.push(...letters);
     }
+    if (dead_letters.some(({ blocks_key }) => blocks_key)) return false;
     const stats = await client.attempt(queue, null, admin.stats(queue.name, client.options()));
     if (stats === null || stats.queue.version !== entry.version) return false;
     const open = stats.groups.reduce((sum, { ready, in_flight, delayed }) => sum + ready + in_flight + delayed, 0);

@@ -99,6 +99,7 @@ export interface DeadLetter {
   readonly message: Stored;
   readonly group: string;
   readonly attempts: number;
+  readonly blocks_key: boolean;
 }
 
 /** Collects the observations of all clients, and checks those that need no context. */

@@ -37,6 +37,11 @@ export const MUTANTS: readonly PlantedMutant[] = [
     changes: [{ file: 'store/named/replicated/changes/records.js', from: 'this.add(done);', to: '' }],
   },
   {
+    name: 'a dead letter frees its key despite strict_order',
+    violation: /strict order broken:/,
+    changes: [{ file: 'store/named/replicated/leases/lease_group.js', from: 'settings.strict_order', to: 'false' }],
+  },
+  {
     name: 'an expired lease counts as acknowledged',
     violation: /lost message:/,
     changes: [

@@ -38,6 +38,8 @@ export class QueueSpec {
   /** The lowest and the highest `max_attempts`, where unlimited is Infinity. */
   attempts_min = Number.POSITIVE_INFINITY;
   attempts_max = 0;
+  /** The probability that a draw of the settings has `strict_order`. */
+  readonly #strict_chance: number;
 
   constructor(name: QueueName, weight: number, random: Random) {
     this.name = name;
@@ -46,13 +48,15 @@ export class QueueSpec {
     this.keys = Array.from({ length: random.pick([1, 3, 8]) }, (_, index) => `k${index}`);
     this.tenants = random.pick([[''], ['', 'x', 'y'], ['x', 'x', 'x', 'y', 'z']]);
     this.priorities = random.pick([[4], [4], [0, 4, 4, 9]]);
+    const retention_ms = name === 'disrupted' ? random.pick([0, 0, 700]) : 0;
+    this.#strict_chance = name === 'forwarding' || retention_ms > 0 ? 0 : random.pick([0, 0, 0.5, 0.5, 1]);
     this.settings = {
       partitions: random.integer(1, 3),
       dedup_window_ms: random.pick([LONG_WINDOW_MS, LONG_WINDOW_MS, LONG_WINDOW_MS, 500]),
       history_ms: random.pick(name === 'disrupted' ? [2_000, 60_000] : [0, 500, 60_000]),
       max_bytes: name === 'graveyard' ? 0 : random.pick([0, 0, 0, 2_000]),
       delay_ms: random.chance(0.1) ? 100 : 0,
-      retention_ms: name === 'disrupted' ? random.pick([0, 0, 700]) : 0,
+      retention_ms,
       dead_letter_queue: name === 'forwarding' ? 'graveyard' : '',
       ...this.drawGroupSettings(random),
     };
@@ -77,6 +81,7 @@ export class QueueSpec {
       max_attempts: Number.isFinite(attempts) ? attempts : 0,
       backoff_min_ms: random.pick([0, 20, 100]),
       backoff_max_ms: random.pick([100, 400]),
+      strict_order: random.chance(this.#strict_chance),
       rate_per_s: random.pick([0, 0, 0, 15]),
       concurrency: 0,
       tenant_concurrency: random.pick([0, 1, 2]),

@@ -63,6 +63,8 @@ const RARE_PATHS: readonly string[] = [
   'a status has the outcome dead_lettered',
   'a status has the outcome expired',
   'a status has the outcome purged',
+  'a strict key resumes after its dead letter is removed',
+  'a strict key resumes after its dead letter is run',
   'a subscription delivers again',
   'a subscription delivers again from its credit at the master',
   'a subscription is cancelled at the master',

@@ -31,6 +31,7 @@ import { ScheduledQueue } from './schedules.js';
 import { produce } from './senders.js';
 import { drawServerSettings, Server, type ServerSettings } from './server.js';
 import { Statuses } from './statuses.js';
+import { StrictOrderRule } from './strict_order.js';
 import { StreamWorker } from './subscribers.js';
 import { TimedQueue } from './timed.js';
 import { reporterOf, SimulatedWorkflows } from './workflows/simulated.js';
@@ -56,6 +57,7 @@ export class QueueApplication implements Application {
   readonly #settings: ServerSettings;
   readonly #replicas: ReplicaCheck;
   readonly #lanes: LaneRules;
+  readonly #strict_order: StrictOrderRule;
   readonly #scheduled: ScheduledQueue;
   readonly #returning: ReturningQueue;
   readonly #controlled: ControlledQueue;
@@ -76,6 +78,7 @@ export class QueueApplication implements Application {
     this.#settings = drawServerSettings(world.random('settings'), world.seed);
     this.#replicas = new ReplicaCheck(world);
     this.#lanes = new LaneRules(this.#history);
+    this.#strict_order = new StrictOrderRule(this.#history);
     this.#scheduled = new ScheduledQueue(this.#history);
     this.#returning = new ReturningQueue(this.#history);
     this.#controlled = new ControlledQueue(this.#history);
@@ -129,6 +132,8 @@ export class QueueApplication implements Application {
         const partition = partitions.find(queue_uid, queue_id);
         if (partition !== undefined) {
           this.#lanes.applied(partition, partitions.clock_ms);
+          this.#strict_order.applied(partition);
+          this.#workflows.checkOrder(partition);
           this.#controlled.rules.applied(partition);
         }
         listener?.applied(paxos_group, stamped_by, queue_uid, queue_id);
@@ -179,6 +184,7 @@ export class QueueApplication implements Application {
 
   finish(has_converged: boolean): void {
     this.#lanes.finish();
+    this.#strict_order.finish();
     this.#scheduled.finish();
     this.#returning.finish();
     this.#controlled.rules.finish();

@@ -19,13 +19,19 @@ export const STATES = {
     unfinished_children > 0 ||
     (content.parent?.child_group_id === group.entry.group_id && !facts.last('counted', content.label)),
   schedules: ({ content }) => content.is_run,
+  'blocked keys': ({ name, status }, _, facts) => Boolean(facts.last('failed_at', name) || status?.blocked_by),
 } satisfies Record<string, (job: Job, view: View, facts: Facts) => boolean>;
 
 /** Something that can end, repeat or move a message. */
 export type Operation = (typeof OPERATIONS)[number];
 
+/** `strict_order` excludes `retention_ms`, and needs the newest feature level. */
+const EXCLUDED = ['expiry + blocked keys', 'upgrade + blocked keys'];
+
 /** The names of all pairs. */
-export const PAIRS = OPERATIONS.flatMap((operation) => Object.keys(STATES).map((state) => `${operation} + ${state}`));
+export const PAIRS = OPERATIONS.flatMap((operation) =>
+  Object.keys(STATES).map((state) => `${operation} + ${state}`),
+).filter((pair) => !EXCLUDED.includes(pair));
 
 /** The pairs that cannot meet, with the reasons. The generator tries them all the same. */
 export const IMPOSSIBLE: Partial<Record<`${Operation} + ${keyof typeof STATES}`, string>> = {

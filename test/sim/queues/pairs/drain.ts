@@ -45,7 +45,9 @@ export async function drain(world: World): Promise<void> {
     (settings.dead_letter_queue !== '' && [...groups.values()].some(({ dead }) => dead.count > 0));
   await workUntil(
     world,
-    () => !observer.jobs.some(({ is_open }) => is_open) && !partitionsOf(world).some(isForwarding),
+    () =>
+      !observer.jobs.some(({ is_open, blocks_key }) => is_open || blocks_key) &&
+      !partitionsOf(world).some(isForwarding),
   );
   for (const job of observer.jobs) observer.check(!job.is_open, 'every message finishes', job);
   checkAllArrived(observer);
@@ -75,6 +77,10 @@ async function workUntil(world: World, isDone: () => boolean): Promise<boolean> 
     for (const job of observer.jobs.filter(({ status }) => status?.waiting_for === 'signal'))
       for (const name of SIGNALS)
         void world.start(() => client.workflows.signal(job.partition.queue.name, publicId(job), { name, value: '1' }));
+    for (const job of observer.jobs.filter(({ blocks_key }) => blocks_key))
+      void world.start(() =>
+        client.admin.redrive(job.partition.queue.name, job.group.entry.name, { ids: [publicId(job)] }),
+      );
     const ready = observer.jobs.filter(({ status }) => status?.state === 'ready');
     for (const job of new Map(ready.map((each) => [each.group, each])).values()) {
       void world.start(async () => {

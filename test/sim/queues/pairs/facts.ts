@@ -18,6 +18,8 @@ const KINDS = {
   leased: 'first',
   /** By job: its position while a replay has yet to clear its journal. */
   replayed: 'first',
+  /** By job: the position at which it has died with `strict_order`, for as long as its key must wait for it. */
+  failed_at: 'first',
   /** By job: when it last ended from level 5 on. */
   finished: 'first',
   /** By partition: a tick has limited the size of its history. */

@@ -113,6 +113,14 @@ function limit(world: World): Promise<unknown> {
   return client.catalog.updateQueue(world.pickQueue(), random.pick(choices));
 }
 
+/** Turns `strict_order` on or off, for a queue or as the override of a group. */
+function order(world: World): Promise<unknown> {
+  const { client, random } = world;
+  const [queue, settings] = [random.chance(0.1) ? DEAD : world.pickQueue(), { strict_order: random.chance(0.7) }];
+  if (random.chance(0.3)) return client.catalog.putGroup(queue, 'default', settings);
+  return client.catalog.updateQueue(queue, settings);
+}
+
 function stall(world: World): void {
   world.is_stalled = world.random.chance(0.5);
 }
@@ -133,5 +141,6 @@ export const OPERATOR_ACTIONS: Record<string, [number, Action]> = {
   schedule: [2, schedule],
   regroup: [0.5, regroup],
   limit: [1, limit],
+  order: [1.5, order],
   stall: [2, stall],
 };

@@ -7,7 +7,7 @@ import { IMPOSSIBLE, PAIRS } from './coverage.js';
 import { simulate } from './simulation.js';
 
 /** Seeds that together reach every pair, as `--cover` suggests. If the random choices shift, the test runs further ones. */
-const QUICK_SEEDS = [17, 4, 7];
+const QUICK_SEEDS = [1, 13, 45, 46];
 const SEEDS_MAX = 200;
 
 // For a few seeds, the optimizing compiler costs more than it saves.

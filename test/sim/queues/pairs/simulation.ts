@@ -3,6 +3,7 @@
  * checks every command against the manual (docs/internals/simulators.md). This file runs one seed.
  */
 
+import { hasFeature } from '../../../../src/ts/common/feature_levels.js';
 import { describeFinding } from '../../../../src/ts/store/shared/findings.js';
 import { withCostlySteps } from '../../../store/named/costly_steps.js';
 import { checkNothingLeft, drain } from './drain.js';
@@ -13,6 +14,7 @@ import { checkBacklogs, checkLeases } from './rules/delivery.js';
 import { checkArrivals, followDeadLetters, noteSends } from './rules/forwarding.js';
 import { checkHistory, checkPending } from './rules/lifetimes.js';
 import { checkRuns, noteSettledRuns } from './rules/schedules.js';
+import { checkBlockedKeys, checkStrictOrder } from './rules/strict_order.js';
 import { checkChildren, checkJournals, checkWaits } from './rules/workflows.js';
 import { type Backup, backUp, restart, restore, upgrade } from './stores.js';
 import { WORKER_ACTIONS } from './workers.js';
@@ -22,7 +24,7 @@ const ACTIONS_PER_RUN = 300;
 
 // biome-ignore format: the names share lines. Later rules use the facts that earlier ones have noted.
 const RULES = [
-  noteSends, checkCauses, checkLeases, checkBacklogs, checkArrivals, followDeadLetters,
+  noteSends, checkCauses, checkLeases, checkBacklogs, checkArrivals, followDeadLetters, checkStrictOrder, checkBlockedKeys,
   checkChildren, checkJournals, checkWaits, checkRuns, noteSettledRuns, checkHistory, checkPending,
 ];
 
@@ -57,7 +59,8 @@ async function createQueues({ client, clock, random, level }: World): Promise<vo
       dead_letter_queue: random.pick(['', '', DEAD]),
       keep_results: level >= 3 && random.chance(0.5),
     };
-    await clock.finish(client.catalog.createQueue(name, settings));
+    const strict_order = hasFeature(level, 'strict_order') && settings.dead_letter_queue === '' && random.chance(0.7);
+    await clock.finish(client.catalog.createQueue(name, { strict_order, ...settings }));
   }
 }
 

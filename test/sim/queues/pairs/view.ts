@@ -3,7 +3,11 @@ import type { QueueMessage } from '../../../../src/ts/protocol/messages.js';
 import type { LeaseGroup } from '../../../../src/ts/store/named/replicated/leases/lease_group.js';
 import type { MessageRef } from '../../../../src/ts/store/named/replicated/leases/message_ref.js';
 import type { Partition } from '../../../../src/ts/store/named/replicated/leases/partition.js';
-import { type MessageStatus, statusOf } from '../../../../src/ts/store/named/replicated/leases/status.js';
+import {
+  type MessageStatus,
+  statusOf,
+  statusOfDeadLetter,
+} from '../../../../src/ts/store/named/replicated/leases/status.js';
 import type { Entry, Signal } from '../../../../src/ts/store/named/replicated/workflows/journal_rows.js';
 
 /** A message as it was stored. Its label tells it from all others, except from a repetition of its send. */
@@ -37,6 +41,8 @@ export interface Job {
   /** The reference that a replay would deliver. */
   readonly original: MessageRef | undefined;
   readonly dead_letters: number;
+  /** Whether one of its dead letters is listed as blocking its key. */
+  readonly blocks_key: boolean;
   /** The number of its last lease while an ack may still use that, and otherwise 0. */
   readonly lease: number;
   readonly journal: readonly (Entry | Signal)[];
@@ -92,6 +98,7 @@ export function viewOf(partition: Partition, contents: ReadonlyMap<string, Conte
         copies: open.get(id) ?? [],
         original: refs.shared[0],
         dead_letters: dead.get(id)?.length ?? 0,
+        blocks_key: dead.get(id)?.some((each) => statusOfDeadLetter(group, each).blocks_key) ?? false,
         lease: unsettled.get(id)?.lease ?? 0,
         journal: journal && rows ? [...rows.entriesOf(journal), ...rows.signalsOf(journal)] : [],
         unfinished_children: parent ? parent.total - parent.acknowledged - parent.failed : 0,
@@ -111,6 +118,7 @@ export function describe(job: Job | undefined): string {
     attempts: status?.ref.attempts,
     lease,
     dead_letters,
+    blocks_key: job.blocks_key,
     journal: journal.length,
     children,
     aborted,

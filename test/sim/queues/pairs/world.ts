@@ -14,8 +14,8 @@ import { STATES } from './coverage.js';
 import { Observer, type Rule } from './observer.js';
 import type { Job } from './view.js';
 
-/** The feature levels of the stores. Level 5 is left out, because these actions have the same effects at level 6. */
-export const LEVELS: readonly number[] = [2, 3, 4, FEATURE_LEVEL_MAX];
+/** The feature levels of the stores. The newest is drawn most often, because only it has all settings. */
+export const LEVELS: readonly number[] = [2, 3, 4, 5, FEATURE_LEVEL_MAX, FEATURE_LEVEL_MAX];
 
 /** The queues that get messages, and the one that may get their dead letters. */
 export const QUEUES = ['jobs', 'parts'] as const;

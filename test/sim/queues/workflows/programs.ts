@@ -3,6 +3,7 @@
  * the senders, workers and operators of both, and rules.ts judges what they see.
  */
 
+import type { Partition } from '../../../../src/ts/store/named/replicated/leases/partition.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import type { Random } from '../../../support/random.js';
 import { unlessPassing } from '../clients.js';
@@ -27,11 +28,13 @@ export class WorkflowPrograms implements Workload {
   readonly #operations: readonly (typeof ROUTINE | typeof DISRUPTIONS)[number][];
   /** The messages that have been stored or received, in that order. */
   readonly #recent: (Place & { readonly id: string })[] = [];
+  readonly #reporter: Reporter;
   #last_value = 0;
 
   /** `storeOf` returns the id of the store for a queue. */
   constructor(random: Random, reporter: Reporter, storeOf?: (queue: string) => number) {
     this.random = random;
+    this.#reporter = reporter;
     this.rules = new WorkflowRules(reporter);
     this.#operations = [...ROUTINE, ...DISRUPTIONS.filter(() => random.chance(DISRUPTION_CHANCE))];
     const draw = (queue: string): NewQueueSettings => ({
@@ -50,14 +53,27 @@ export class WorkflowPrograms implements Workload {
     this.#settings = {
       [FAILED]: { ...draw(FAILED), partitions: 1 },
       [FLOWS]: { ...draw(FLOWS), groups: ['a', 'b'], dead_letter_queue: FAILED },
-      [TASKS]: { ...draw(TASKS), retention_ms },
-      [SCRATCH]: draw(SCRATCH),
+      [TASKS]: { ...draw(TASKS), retention_ms, strict_order: retention_ms === 0 && random.chance(0.5) },
+      [SCRATCH]: { ...draw(SCRATCH), strict_order: random.chance(0.5) },
     };
   }
 
   uniqueValue(): string {
     this.#last_value += 1;
     return String(this.#last_value);
+  }
+
+  /** With `strict_order`, a running workflow shares its key with no dead letter, unless a purge has freed that key. */
+  checkOrder({ queue: { name }, groups }: Partition): void {
+    if (!this.#settings[name]?.strict_order || this.rules.disruptions(name).has('purged')) return;
+    for (const { dead, unsettled } of groups.values()) {
+      for (const { id, key_hash } of dead.from(0)) {
+        if (key_hash === 0) continue;
+        this.#reporter.sometimes('a workflow with a strict key dies');
+        if ([...unsettled.in_flight.values()].some(({ ref }) => ref.key_hash === key_hash))
+          this.#reporter.violate('strict order broken', `a workflow of ${name} has passed the dead letter ${id}`);
+      }
+    }
   }
 
   /** Creates the queues that are missing. */

@@ -1,6 +1,7 @@
 /** Runs the programs of workflows on two virtual stores, with lost requests but without replication. */
 import { sleep } from '../../../../src/ts/common/environment.js';
 import { PhxError } from '../../../../src/ts/errors.js';
+import type { Partition } from '../../../../src/ts/store/named/replicated/leases/partition.js';
 import { describeFinding } from '../../../../src/ts/store/shared/findings.js';
 import { type Generators, generatorsOf } from '../../../support/random.js';
 import { VirtualCluster, type VirtualStore } from '../../../support/virtual_store.js';
@@ -16,6 +17,8 @@ interface Programs {
   readonly is_draining: boolean;
   readonly unfinished: string | null;
   drain(client: Process): Promise<void>;
+  /** Is called after each request to a store. */
+  checkOrder?(partition: Partition): void;
 }
 
 /** One run, which its seed determines. */
@@ -76,6 +79,7 @@ export abstract class VirtualRun {
     rpc.call = async (...request) => {
       await transmit();
       const reply = await call(...request).catch(disconnect);
+      for (const { state } of this.cluster.stores) for (const each of state.values()) this.programs.checkOrder?.(each);
       await transmit();
       return reply;
     };

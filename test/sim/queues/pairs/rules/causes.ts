@@ -1,6 +1,7 @@
 /** Nothing ends or repeats without a cause, and every operation has the effect that the manual gives it. */
 import { hasFeature } from '../../../../../src/ts/common/feature_levels.js';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
+import type { AckOutcomes } from '../../../../../src/ts/store/named/replicated/forwarding/ack_with_sends.js';
 import { tenantOf } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
 import type { Operation } from '../coverage.js';
 import type { Change, Observer } from '../observer.js';
@@ -45,7 +46,10 @@ export function causesOfEnd(change: Change, job: Job, { facts, contents }: Obser
   const is_running = status.state === 'in_flight';
   const has_timed_out = is_running && (status.due_ms ?? 0) <= now.clock_ms;
   const is_last = status.ref.attempts >= group.settings.max_attempts;
-  add(action === SettleAction.ACK, 'ack', 'acknowledged', is_running);
+  // An ack whose sends are refused has no effect, and its worker is told so.
+  const refused = command.ack_with_sends ? (change.result as AckOutcomes).refused : [];
+  const is_refused = refused.some((at) => settlement?.leases[at] === job.lease);
+  add(action === SettleAction.ACK && !is_refused, 'ack', 'acknowledged', is_running);
   add(
     action === SettleAction.NACK && is_running && (settlement?.dead || is_last),
     'dead letter',
@@ -160,8 +164,11 @@ function checkRepeat(change: Change, was: Job, is: Job | undefined, observer: Ob
   const has_left = (is?.dead_letters ?? 0) < was.dead_letters;
   const is_selected =
     dead_letters && isFor(change, was) && (dead_letters.before > 0 || dead_letters.ids.includes(was.id));
+  // A replay reaches a dead letter that blocks its key in a later step, and replaces it.
+  const is_replaced =
+    was.blocks_key && (replays(change, was) || was.copies.some(({ position }) => position === was.original?.position));
   observer.check(
-    !has_left || is_selected || cancel === was.id || taking?.take.includes(was.id),
+    !has_left || is_selected || is_replaced || cancel === was.id || taking?.take.includes(was.id),
     'a dead letter stays',
     was,
   );

@@ -4,7 +4,7 @@
  */
 import { deepStrictEqual as equal, ok } from 'node:assert';
 import test from 'ava';
-import { FEATURE_LEVEL_MAX } from '../../../../../src/ts/common/feature_levels.js';
+import { FEATURE_LEVEL_MAX, hasFeature } from '../../../../../src/ts/common/feature_levels.js';
 import type { Init, PurgeMatchingCommand } from '../../../../../src/ts/protocol/messages.js';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { DeliveryState } from '../../../../../src/ts/store/named/replicated/leases/delivery.js';
@@ -45,8 +45,8 @@ class History {
   /** The next step of a purge that has not finished. */
   purge: Init<PurgeMatchingCommand> | null = null;
 
-  constructor(replica: Replica) {
-    this.queue = new TestQueue(SETTINGS, [{ group_id: 1 }, { group_id: 2 }], replica);
+  constructor(replica: Replica, strict_order: boolean) {
+    this.queue = new TestQueue({ strict_order, ...SETTINGS }, [{ group_id: 1 }, { group_id: 2 }], replica);
   }
 
   /** Some leases of one of the latest replies. */
@@ -90,6 +90,11 @@ class History {
     const group = this.queue.group(options.group_id);
     if (group instanceof LaneGroup && request_id === undefined) checkSelection(group, leased, options.max);
     return leased;
+  }
+
+  /** Drops the first group's dead letters, which may block their keys. */
+  dropDeadLetters(): void {
+    this.queue.apply('dead_letters', { before: this.queue.partition.end_position });
   }
 
   ack(pick: Random): void {
@@ -156,6 +161,8 @@ const ALL_ACTIONS: Record<string, Action> = {
     const settings = { retention_ms: 300 * pick(2), history_ms: 200 * pick(3), max_bytes: 80 * pick(2) };
     if (history.queue.replica.has_lanes)
       Object.assign(settings, { tenant_concurrency: pick(3), tenant_rate_per_s: 10 * pick(2) });
+    if (hasFeature(history.queue.replica.level, 'strict_order'))
+      Object.assign(settings, { strict_order: settings.retention_ms === 0 && pick(4) > 0 });
     history.last_group_id += 1;
     const added = { group_id: history.last_group_id, starts_at_latest: pick(2) === 0 };
     history.queue.update(settings, [{ group_id: 1, paused: pick(6) === 0 }, ...(pick(3) === 0 ? [] : [added])]);
@@ -166,8 +173,9 @@ const ALL_ACTIONS: Record<string, Action> = {
 function check(actions: Record<string, Action>, run: (history: History, steps: (() => void)[]) => void): void {
   const names = [...Object.keys(actions), 'send', 'send', 'receive', 'receive', 'receive', 'nack'];
   const step = fc.tuple(fc.constantFrom(...names), fc.noBias(fc.integer({ min: 1, max: 2 ** 31 - 2 })));
-  const property = fc.property(fc.array(step, { maxLength: 120, size: 'max' }), fc.boolean(), (steps, is_old) => {
-    const history = new History(is_old ? level2Replica() : new Replica());
+  const start = fc.constantFrom('level 2', 'default', 'strict');
+  const property = fc.property(fc.array(step, { maxLength: 120, size: 'max' }), start, (steps, kind) => {
+    const history = new History(kind === 'level 2' ? level2Replica() : new Replica(), kind === 'strict');
     const prepared = steps.map(([name, seed]) => () => {
       let random = seed;
       const pick = (count: number) => {
@@ -238,6 +246,7 @@ test('does so too while replays, purges and timers take many instances, and then
       queue.update(queue.replica.has_lanes ? { tenant_rate_per_s: 0 } : {}, [{ group_id: 1 }]);
       queue.tick(1_000);
       checkState(history);
+      history.dropDeadLetters();
       queue.drain();
       equal(queue.group().ledger.open_count, 0);
     }),
@@ -250,17 +259,18 @@ test('delivers every message in the order of its key until it is acknowledged or
   const actions: Record<string, Action> = {
     ...WORKER_ACTIONS,
     send: (history, pick) => history.send(pick, false),
+    redrive: ({ queue }) =>
+      queue.group().settings.strict_order &&
+      queue.apply('dead_letters', { redrive: true, before: queue.partition.end_position }),
     receive(history, pick) {
       const leased = history.receive(pick).filter(({ group_id }) => group_id === 1);
+      const { strict_order } = history.queue.group().settings;
       for (const [index, { id, body, attempt }] of leased.entries()) {
         ok(!isFinished(history, id) && attempt <= SETTINGS.max_attempts, `${body} is delivered again`);
         for (const [earlier, text] of history.sent) {
-          if (earlier >= id || body[0] === '-' || !text.startsWith(body.slice(0, 2)) || isFinished(history, earlier))
-            continue;
-          ok(
-            leased.slice(0, index).some((each) => each.id === earlier),
-            `${body} overtakes ${text}`,
-          );
+          if (earlier >= id || body[0] === '-' || !text.startsWith(body.slice(0, 2))) continue;
+          if (strict_order ? history.acknowledged.has(earlier) : isFinished(history, earlier)) continue;
+          ok(!strict_order && leased.slice(0, index).some((each) => each.id === earlier), `${body} overtakes ${text}`);
         }
       }
     },
@@ -271,6 +281,7 @@ test('delivers every message in the order of its key until it is acknowledged or
       for (const step of steps) step();
       history.queue.tick(1_000);
       const open = [...history.sent].filter(([id]) => !isFinished(history, id)).map(([, body]) => body);
+      history.dropDeadLetters();
       equal(history.queue.drain().sort(), open.sort());
     }),
   );

@@ -23,16 +23,25 @@ export function openMessages(group: LaneGroup): OpenMessage[] {
     })),
     ...Array.from(group.refsIn(group.waiting, 0), (ref) => ({ ref, state: DeliveryState.WAITING })),
   ];
-  const keys = new Set<number>();
-  return all.map(({ ref, state }) => {
-    const is_first = ref.key_hash === 0 || !keys.has(ref.key_hash);
+  const keys = new Set(blockingDeadLetters(group).map(({ key_hash }) => key_hash));
+  return all.map(({ ref, state }, at) => {
+    // With `strict_order`, a redrive returns a message to its old place among the unsettled messages of its key.
+    const is_first =
+      at < group.unsettled.count
+        ? !group.unsettled.get(ref.id)?.previous
+        : ref.key_hash === 0 || !keys.has(ref.key_hash);
     keys.add(ref.key_hash);
     return { ref, state, is_eligible: is_first && state === DeliveryState.WAITING };
   });
 }
 
+function blockingDeadLetters(group: LaneGroup): MessageRef[] {
+  return [...group.dead.from(0)].filter((dead) => group.placeholderOf(dead) !== undefined);
+}
+
 /** Checks which messages are eligible, the counts of each tenant, and the head of each lane. */
 export function checkLanes(group: LaneGroup): void {
+  equal(group.blocked_keys, blockingDeadLetters(group).length, 'each blocked key has a dead letter');
   if (group.is_behind) return;
   const open = openMessages(group);
   for (const { ref, is_eligible } of open) {

@@ -75,6 +75,7 @@ const WORKLOADS: Record<string, { keys: number; groups: number; settings?: Parti
   'without keys': { keys: 0, groups: 1 },
   'with few keys': { keys: 5, groups: 1 },
   'with many keys and two groups': { keys: 200, groups: 2 },
+  'with strict order': { keys: 200, groups: 2, settings: { strict_order: true } },
   'with limits': { keys: 200, groups: 1, settings: { concurrency: 30, tenant_rate_per_s: 700, history_ms: 0 } },
 };
 
