@@ -2,7 +2,6 @@
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { ExecutionContext } from 'ava';
-import type { ServeCluster } from '../../../harness/serve_cluster.js';
 import type * as Sdk from '../../../src/ts/client.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { releaseBuild } from '../release_build.js';
@@ -21,7 +20,10 @@ export interface Released {
   readonly folder: string;
   readonly program: string;
   /** Connects the release's SDK to a cluster, until the test ends. */
-  connect(cluster: ServeCluster, options?: Parameters<typeof Sdk.connect>[1]): ReturnType<typeof Sdk.connect>;
+  connect(
+    cluster: { readonly urls: readonly string[] },
+    options?: Parameters<typeof Sdk.connect>[1],
+  ): ReturnType<typeof Sdk.connect>;
 }
 
 /** Builds a release unless it is built already, and gives the test the time for that. */

@@ -23,6 +23,7 @@ const STATES = {
   [DeliveryState.WAITING]: 'ready',
   [DeliveryState.IN_FLIGHT]: 'in_flight',
   [DeliveryState.BACKOFF]: 'delayed',
+  [DeliveryState.PLACEHOLDER]: 'dead',
 } as const;
 
 /** The entries of the partitions that the catalog lists. Those of one group and partition are in the order of their positions. */

@@ -223,6 +223,14 @@ for (const [level, groups, use] of [
   });
 }
 
+test('a purge is written if it frees a blocked key', async (t) => {
+  const master = await start(t, { strict_order: true });
+  await master.send(message('a', { key: 'k' }));
+  await master.receive();
+  await settle(master, 'NACK', [1, 1], { dead: true });
+  t.is(await master.useOf('purge', {}), 'always');
+});
+
 test('a purge of an empty group is written if it forgets a dedup_id', async (t) => {
   const { send, call, useOf } = await start(t);
   t.deepEqual(await useOf('purge', { forget_dedup_ids: true }), { answer: 0 });

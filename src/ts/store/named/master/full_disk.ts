@@ -127,7 +127,7 @@ const RULES: Rules = {
     const { groups, dedup } = partition();
     const covers_delayed = groups.size === 1 || context.hasFeature(context.paxosGroupOf(command), 'purge_of_delayed');
     const has_messages = group().ledger.open_count > 0 || (covers_delayed && partition().delayedCount(group()) > 0);
-    return has_messages || (forget_dedup_ids && dedup.count > 0) ? 'always' : { result: 0 };
+    return has_messages || group().blocked_keys > 0 || (forget_dedup_ids && dedup.count > 0) ? 'always' : { result: 0 };
   },
   dead_letters({ redrive, ids, positions, before }, { group }) {
     const oldest = group().dead.first;
