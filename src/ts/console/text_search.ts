@@ -1,17 +1,12 @@
 /** Searches all states of a group for a text. The server scans a part with each request, and has no index. */
 import { KEY_BYTES_MAX } from '../common/api_limits.js';
+import { SCAN_ORDER, scanStates } from '../common/search_scan.js';
 import { queuePath, request, withQuery } from './api.js';
 import type { ListedMessage, MessagePage } from './api_types.js';
 import { formatNumber } from './format.js';
 
 /** A search ends once it has found this many messages. */
 export const MATCHES_MAX = 100;
-
-/**
- * The states in the order in which a message passes them, so that one that advances moves to a state that is still to be
- * scanned. A message can be delayed both before an attempt and after it.
- */
-const SCAN_ORDER = ['delayed', 'ready', 'in_flight', 'delayed', 'dead', 'settled'] as const;
 
 /** What to search for, and where. A queue without groups needs no `group`. */
 export interface TextQuery {
@@ -22,7 +17,7 @@ export interface TextQuery {
 
 /** How far a search has come. */
 export interface SearchProgress {
-  /** Each message once, with the last status that the search has seen. */
+  /** Each message once, with the status in which the search has found it. */
   readonly matches: readonly ListedMessage[];
   readonly state: ListedMessage['state'];
   /** The number of messages of `state` that have been examined. */
@@ -39,23 +34,16 @@ export async function searchText(
   report: (progress: SearchProgress) => void,
 ): Promise<'complete' | 'limit'> {
   checkText(text);
-  const found = new Map<string, ListedMessage>();
-  for (const state of SCAN_ORDER) {
-    const query = { group, state, contains: text, order: state === 'settled' ? 'desc' : undefined, limit: MATCHES_MAX };
-    let scanned = 0;
-    let after: string | null = '';
-    report({ matches: [...found.values()], state, scanned });
-    while (after !== null) {
-      const path: string = withQuery(queuePath(queue, 'messages'), { after, ...query });
-      const page: MessagePage = await request<MessagePage>('GET', path, undefined, { signal });
-      for (const message of page.messages) found.set(message.id, message);
-      scanned += page.scanned ?? 0;
-      report({ matches: [...found.values()].slice(0, MATCHES_MAX), state, scanned });
-      if (found.size >= MATCHES_MAX) return 'limit';
-      after = page.next;
-    }
+  const list = (query: object): Promise<MessagePage> => {
+    const path = withQuery(queuePath(queue, 'messages'), { group, contains: text, ...query });
+    return request<MessagePage>('GET', path, undefined, { signal });
+  };
+  const found: ListedMessage[] = [];
+  for await (const { state, scanned, matches } of scanStates(list, MATCHES_MAX)) {
+    found.push(...matches);
+    report({ matches: [...found], state, scanned });
   }
-  return 'complete';
+  return found.length === MATCHES_MAX ? 'limit' : 'complete';
 }
 
 /** The server limits the text like a key. */

@@ -215,3 +215,23 @@ for (const name of ['deadLetterQueue', 'retentionMs']) {
     like(t, await queue.update(other), other);
   });
 }
+
+test.serial('a service that declares its group at its start does not turn strict order off', async (t) => {
+  const { queue } = await ledger(t, { strictOrder: false });
+  const group = queue.group('billing');
+  await group.create({ strictOrder: true });
+  await group.create({ maxAttempts: 9 });
+  like(t, await group.info(), { strictOrder: true, maxAttempts: 9 });
+  await group.create({ strictOrder: false });
+  like(t, await group.info(), { strictOrder: false });
+});
+
+test.serial(
+  'a group whose settings were read and written back still follows the strict order of its queue',
+  async (t) => {
+    const { queue } = await ledger(t, { strictOrder: false });
+    await queue.group().create(await queue.group().info());
+    await queue.update({ strictOrder: true });
+    like(t, await queue.group().info(), { strictOrder: true });
+  },
+);

@@ -100,7 +100,7 @@ function flagOf({ name, kind, flag, description, is_nullable, default: initial }
 }
 
 function parseBoolean(text: string): boolean {
-  if (text !== 'true' && text !== 'false') throw new InvalidArgumentError('Write true or false.');
+  if (text !== 'true' && text !== 'false') throw new InvalidArgumentError('Write true or false, or put the flag last.');
   return text === 'true';
 }
 

@@ -120,6 +120,13 @@ export function SearchResults({ queue }: { queue: Queue }): JSX.Element {
           Finished messages are found while they are in the queue's history.
         </Empty>
       )}
+      {queue.dead_letter_queue && ending === 'complete' && (
+        <div class="pager">
+          <a href={linkTo(queuePath(queue.dead_letter_queue, 'search'), { contains: text })}>
+            Search the dead letters that have moved to {queue.dead_letter_queue}
+          </a>
+        </div>
+      )}
     </Card>
   );
 }

@@ -1,9 +1,9 @@
 /** The routes that manage the groups of a queue. */
 import { isDeepStrictEqual } from 'node:util';
 import { bySetting, type GroupSettingName, OVERRIDABLE_SETTINGS } from '../../common/queue_settings.js';
-import type { GroupEntry, QueueEntry } from '../../protocol/messages.js';
+import type { GroupEntry, QueueEntry, QueueSettings } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
-import { DEFAULT_GROUP, fromPatch } from '../../protocol/queues/settings.js';
+import { DEFAULT_GROUP, fromPatch, settingsOf } from '../../protocol/queues/settings.js';
 import type { CallOptions } from '../../store_client/queues/connection.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import {
@@ -75,9 +75,10 @@ const putGroup = route({
     const { client, caller, params, body } = call;
     const { start = 'earliest', if_exists, paused, ...json } = body;
     checkSameName(json, params.group);
-    const overrides = settingsFromJson(json);
+    const given = settingsFromJson(json);
     const options = await call.exchange.beginChange();
     const entry = await client.catalog.getQueue(params.queue, options);
+    const overrides = keepingStrictOrder(entry, params.group, given, 'consumes_by' in body);
     // An application that confirms its groups at its start needs neither the right `admin` nor the catalog's store.
     const can_change = caller.may('admin', params.queue) && !client.catalog.withoutCatalog(params.queue);
     if (!can_change && isUnchangedBy(entry, params.group, overrides, body))
@@ -300,6 +301,22 @@ function findGroup(queue: QueueEntry, name: string): GroupEntry {
   const group = queue.groups.find((each) => each.name === name);
   if (group === undefined) throw new ApiError('group_not_found', `queue "${queue.name}" has no group "${name}"`);
   return group;
+}
+
+/**
+ * The overrides of a PUT request. Losing `strict_order` would let blocked messages pass, which cannot be undone, so only
+ * a request that means to changes it. A reply that is passed back has the value in effect, and means no change.
+ */
+function keepingStrictOrder(
+  queue: QueueEntry,
+  name: string,
+  { strict_order, ...others }: Partial<QueueSettings>,
+  is_reply: boolean,
+): Partial<QueueSettings> {
+  const group = queue.groups.find((each) => each.name === name);
+  const is_meant = strict_order !== undefined && !(is_reply && strict_order === settingsOf(queue, group).strict_order);
+  const value = is_meant ? strict_order : fromPatch(group?.overrides).strict_order;
+  return value === undefined ? others : { ...others, strict_order: value };
 }
 
 /** Whether a group exists, and already is as a PUT request asks. */

@@ -1,17 +1,25 @@
 /** `phxqueue search`: finds the messages that contain a text, in all states of a group. */
 import type { Command } from 'commander';
+import { scanStates } from '../../../common/search_scan.js';
 import { formatCount } from '../../table.js';
-import { type Api, withApi } from '../api.js';
+import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
 import { deadLetterQueueOf } from '../dead_letter_hints.js';
-import { addLimit, bodyPreview, type Message, type Progress } from '../messages.js';
+import { addLimit, bodyPreview, type Message, type MessagePage, type Progress } from '../messages.js';
 import { jsonLine, printable, printError, withProgress, write } from '../output.js';
-import { type Search, scan } from '../search_scan.js';
 import { parseSearchText } from '../values.js';
 
 const HEADER = ['ID', 'STATE', 'SENT', 'KEY', 'BODY'];
 /** The widths are fixed, because a row is printed before the later ones are known. A longer key shifts its body. */
 const WIDTHS = [36, 13, 24, 16];
+
+interface Search {
+  readonly queue: string;
+  readonly group: string | undefined;
+  readonly contains: string;
+  readonly limit: number;
+  readonly signal: AbortSignal;
+}
 
 interface SearchOptions extends ClientOptions {
   readonly group?: string;
@@ -56,11 +64,14 @@ async function runSearch(api: Api, search: Search, options: ClientOptions): Prom
 
 /** Resolves to the number of matches, or to null if the output has closed, as it does after `head` has enough. */
 function printMatches(api: Api, search: Search, { json }: ClientOptions): Promise<number | null> {
+  const { queue, group, contains, limit, signal } = search;
+  const list = (query: object): Promise<MessagePage> =>
+    api.request('GET', queuePath(queue, 'messages'), { query: { group, contains, ...query }, signal });
   return withProgress(async (report, clear) => {
     let found = 0;
-    for await (const { state, scanned, matches } of scan(api, search)) {
+    for await (const { state, scanned, matches } of scanStates(list, limit)) {
       if (matches.length > 0) {
-        const lines = matches.map((match) => (json ? jsonLine(match) : tableLine(cellsOf(match, search.contains))));
+        const lines = matches.map((match) => (json ? jsonLine(match) : tableLine(cellsOf(match, contains))));
         if (found === 0 && !json) lines.unshift(tableLine(HEADER));
         clear();
         try {
