@@ -7,6 +7,7 @@ import { describeValue } from '../common/describe.js';
 import { errorMessage } from '../errors.js';
 import { argumentError, PhxQueueError, warnOnce } from './errors.js';
 import { toJsonBody } from './json_body.js';
+import { addVaryingDefaults } from './varying_defaults.js';
 import type { MessageJson } from './wire.js';
 
 /** Converts between bodies and the bytes that the queue stores. Both functions may throw. */
@@ -38,6 +39,7 @@ export interface BodyOptions<Input, Body = Input> {
   readonly codec?: BodyCodec<Input> | undefined;
   /**
    * Checks each body before it is sent and after it is received. The queue stores the input, and handlers get the output.
+   * The sender adds a default that varies, such as a random id, so that every attempt gets the same one.
    * A body must also match once it has been encoded and decoded, which turns a Date into a string.
    * @default no check
    */
@@ -79,6 +81,15 @@ export class BodyFormat<Input, Body> {
 
   /** Throws or rejects with `invalid_body`. */
   encode(body: Input): EncodedBody | Promise<EncodedBody> {
+    return this.#encode(body, true);
+  }
+
+  /** Like `encode`, but adds no defaults, because all runs of the schedule would share one id or time. */
+  encodeForSchedule(body: Input): EncodedBody | Promise<EncodedBody> {
+    return this.#encode(body, false);
+  }
+
+  #encode(body: Input, adds_defaults: boolean): EncodedBody | Promise<EncodedBody> {
     let encoded: EncodedBody;
     try {
       encoded = encodeWith(this.#codec, body);
@@ -86,9 +97,9 @@ export class BodyFormat<Input, Body> {
       throw bodyError('cannot be encoded', cause);
     }
     if (this.#schema === undefined) return encoded;
-    return whenChecked(this.#validate(body), ({ error }) => {
-      if (error !== undefined) throw error;
-      return this.#checkAsReceived(body, encoded);
+    return whenChecked(this.#validate(body), (checked) => {
+      if (checked.error !== undefined) throw checked.error;
+      return this.#checkAsReceived(body, checked.body, encoded, adds_defaults);
     });
   }
 
@@ -112,7 +123,12 @@ export class BodyFormat<Input, Body> {
   }
 
   /** Refuses a body that encoding changes so much that a worker with the same schema would make it a dead letter. */
-  #checkAsReceived(body: Input, encoded: EncodedBody): EncodedBody | Promise<EncodedBody> {
+  #checkAsReceived(
+    body: Input,
+    output: Body,
+    encoded: EncodedBody,
+    adds_defaults: boolean,
+  ): EncodedBody | Promise<EncodedBody> {
     // A process that only sends needs no `decode`.
     if (this.#codec && typeof this.#codec.decode !== 'function') return encoded;
     let received: unknown;
@@ -123,12 +139,27 @@ export class BodyFormat<Input, Body> {
       warnOnce('decode', bodyError('is sent, but this codec cannot decode it again', cause).message);
       return encoded;
     }
-    if (isDeepStrictEqual(received, body)) return encoded;
-    return whenChecked(this.#validate(received), ({ error }) => {
-      if (error === undefined) return encoded;
+    const finish = (read: Body) => (adds_defaults ? this.#addDefaults(encoded, received, read) : encoded);
+    if (isDeepStrictEqual(received, body)) return finish(output);
+    return whenChecked(this.#validate(received), (checked) => {
+      if (checked.error === undefined) return finish(checked.body);
+      const { error } = checked;
       const example = this.#codec ? '' : '. For example, JSON turns a Date into a string';
       const message = `a worker would refuse the body, because after encoding ${error.message}${example}`;
       throw new PhxQueueError('invalid_body', message, { cause: error.cause });
+    });
+  }
+
+  #addDefaults(encoded: EncodedBody, received: unknown, output: Body): EncodedBody | Promise<EncodedBody> {
+    return addVaryingDefaults(encoded, received, output, {
+      validate: (each) => this.#validate(this.#parse(each)),
+      edit: (change) => {
+        const copy = this.#parse(encoded);
+        // Parsing rounds a large number that `JSON.rawJSON` has written.
+        if (this.#codec === undefined && JSON.stringify(copy) !== encoded.body) return encoded;
+        change(copy);
+        return encodeWith(this.#codec, copy as Input);
+      },
     });
   }
 

@@ -1,0 +1,75 @@
+/** The sender stores the defaults that a schema would compute anew for each attempt. */
+import { randomUUID } from 'node:crypto';
+import { deserialize, serialize } from 'node:v8';
+import test from 'ava';
+import { z } from 'zod';
+import { BodyFormat, type BodySchema, bytesOf } from '../../../src/ts/sdk/body.js';
+import { nodeInProcess } from '../../support/node.js';
+import { assertEventually } from '../../support/waiting.js';
+import { newName, open, readyBodies, SETTINGS } from './fixture.js';
+
+const url = await nodeInProcess();
+const id = z.string().default(() => randomUUID());
+
+async function stored(schema: BodySchema<unknown, unknown>, body: unknown): Promise<object> {
+  return JSON.parse((await new BodyFormat({ schema }).encode(body)).body ?? '');
+}
+
+test('stores random defaults at any depth, and leaves the rest of the body as it is', async (t) => {
+  const line = z.object({ id, cents: z.number().transform((euros) => euros * 100) });
+  const schema = z.object({ lines: z.array(line), meta: z.object({ id }).prefault({}), unit: z.string().default('g') });
+  for (const each of [schema, schema.refine(async () => true)]) {
+    const body = { lines: [{ cents: 1 }, { cents: 2, id: 'own' }], more: 1 };
+    const text = JSON.stringify(await stored(each, body)).replaceAll(/[\da-f-]{36}/g, 'new');
+    t.is(text, '{"lines":[{"cents":1,"id":"new"},{"cents":2,"id":"own"}],"more":1,"meta":{"id":"new"}}');
+    t.deepEqual(body.lines[0], { cents: 1 });
+  }
+  t.false(new BodyFormat({ schema }).encode({ lines: [] }) instanceof Promise);
+});
+
+test('stores the present time even if the clock has not moved between the validations', async (t) => {
+  const now = new Date();
+  const schema = z.object({
+    date: z.coerce.date().default(() => now),
+    text: z.string().default(() => now.toJSON()),
+    seconds: z.number().default(() => Math.floor(now.getTime() / 1_000)),
+    meta: z.object({ ms: z.number() }).default(() => ({ ms: now.getTime() })),
+  });
+  const stamped = schema.transform((body) => ({ read_at: now, ...body }));
+  t.is(JSON.stringify(await stored(stamped, {})), JSON.stringify(schema.parse({})));
+});
+
+test('leaves out only the defaults that the schema would refuse or change', async (t) => {
+  const schema = z.object({
+    id,
+    at: z.date().default(() => new Date()),
+    big: z.bigint().default(() => process.hrtime.bigint()),
+    label: id.transform((text) => `#${text}`),
+  });
+  t.deepEqual(Object.keys(await stored(schema, {})), ['id']);
+});
+
+test('stores a default through a codec whose body has a cycle', async (t) => {
+  const ring: unknown[] = [];
+  ring.push(ring);
+  const codec = { encode: serialize, decode: deserialize };
+  const format = new BodyFormat<unknown, unknown>({ codec, schema: z.object({ id, ring: z.any() }) });
+  t.deepEqual(Object.keys(deserialize(bytesOf(await format.encode({ ring })))), ['ring', 'id']);
+});
+
+test('every message gets a default of its own, and a schedule gets none', async (t) => {
+  const client = await open(t, url);
+  const parents = await client.createQueue<number>(newName(), SETTINGS);
+  const plain = await client.createQueue<{ id?: string }>(newName(), SETTINGS);
+  const typed = client.queue(plain.name, { schema: z.object({ id }) });
+  await typed.send({});
+  await typed.sendBatch([{ body: {} }, { body: {} }]);
+  await parents.send(1);
+  parents.work(async (message) => {
+    await message.step.spawn('children', typed, [{ body: {} }]);
+    message.sendOnAck(typed, {});
+  });
+  await assertEventually(t, async () => (await readyBodies(plain)).length, 5);
+  t.is(new Set((await readyBodies(plain)).flatMap((body) => body.id ?? [])).size, 5);
+  t.is((await typed.schedule('daily', { everyMs: 86_400_000, body: {} })).message?.body, '{}');
+});
