@@ -195,7 +195,7 @@ def test_what_a_schema_converts_or_leaves_out_on_purpose_is_not_refused():
 
 
 def test_a_step_records_a_value_that_does_not_match_its_schema():
-    assert Converter(Payment).to_jsonable({"other": 1}) == {"other": 1}
+    assert Converter(Payment).to_step_json({"other": 1}) == b'{"other":1}'
 
 
 def test_a_body_keeps_the_name_that_other_programs_read():
@@ -210,11 +210,9 @@ def test_a_field_that_is_read_from_a_list_causes_a_warning(caplog):
     assert ["the field name is not read back" in line for line in caplog.messages] == [True]
 
 
-@pytest.mark.parametrize("has_schema", [True, False])
-def test_a_masked_secret_in_a_body_causes_one_warning(caplog, has_schema):
+def test_a_masked_secret_in_a_body_without_a_schema_causes_one_warning(caplog):
     warn_once.cache_clear()
-    codec = choose_codec(JSON, list[Token] if has_schema else None)
-    assert {codec.encode([Token(access=secret)]) for secret in ("abc", "def")} == {b'[{"access":"**********"}]'}
+    assert {JSON.encode([Token(access=secret)]) for secret in ("abc", "def")} == {b'[{"access":"**********"}]'}
     assert ["secret as asterisks" in line for line in caplog.messages] == [True]
 
 
@@ -254,7 +252,7 @@ def test_an_iterator_is_stored_with_its_elements(schema, wrap):
 def test_an_iterator_with_an_invalid_element_is_refused_in_a_body_and_recorded_whole_by_a_step():
     with pytest.raises(ValueError, match="valid integer"):
         Converter(list[int]).to_json(iter([1, "x"]))
-    assert Converter(list[int]).to_jsonable(iter([1, "x"])) == [1, "x"]
+    assert Converter(list[int]).to_step_json(iter([1, "x"])) == b'[1,"x"]'
 
 
 def test_a_key_that_needs_a_second_encoding_does_not_empty_an_iterator():
@@ -262,7 +260,18 @@ def test_a_key_that_needs_a_second_encoding_does_not_empty_an_iterator():
         JSON.encode({"first": Lazy(ids=iter([1])), uuid.uuid4(): 2})
 
 
-def test_a_member_of_a_union_that_is_read_back_as_another_causes_a_warning(caplog):
-    for body in (Payout([1]), {"ids": [1]}, Reversal([1])):
-        sent_as(Payout | Reversal, body)
-    assert ["Reversal is read back as Payout" in line for line in caplog.messages] == [True]
+class Ledger(BaseModel):
+    entries: list[Payout | Reversal]
+    first: Payout | None = None
+
+
+def test_a_member_of_a_union_that_would_be_read_back_as_another_is_refused():
+    assert [sent_as(Payout | Reversal, body) for body in (Payout([1]), {"ids": [1]})] == [Payout([1])] * 2
+    for schema, body in [(Payout | Reversal, Reversal([1])), (Ledger, Ledger(entries=[Payout([1]), Reversal([1])]))]:
+        with pytest.raises(ValueError, match="Reversal would be read back as Payout"):
+            sent_as(schema, body)
+
+
+def test_a_subclass_may_stand_for_its_base_class():
+    letter = Letter(1, "blue")
+    assert sent_as(tuple[Parcel, Letter | Payout], (letter, letter)) == (Parcel(1), letter)

@@ -314,7 +314,7 @@ def test_a_schema_gives_the_same_defaults_in_every_run_and_applies_its_validator
 def test_a_default_that_would_be_read_back_as_another_value_is_not_recorded(kind, default, caplog):
     warn_once.cache_clear()
     schema = pydantic.create_model("Model", field=(kind, pydantic.Field(default_factory=lambda: default)))
-    assert Converter(schema).to_jsonable({}) == {}
+    assert Converter(schema).to_step_json({}) == b"{}"
     assert "default_factory" in caplog.text
 
 

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, TypedDict, ca
 
 from . import _limits as limits
 from ._errors import PhxQueueError, argument_error
-from ._json import Json, to_json
+from ._json import Json
+from ._marks import MARKS_HEADER, Marked, apply_marks, read_header, to_header, to_marked_json
 from ._options import as_mapping, as_tenant, as_text, read_choice, read_integer, to_instant
 from ._schemas import Converter
 
@@ -35,7 +36,12 @@ class Codec(Generic[Body]):
     decode: Callable[[bytes], Body]
 
 
-JSON: Codec[Any] = Codec(to_json, lambda data: json.loads(data.decode()))
+@dataclass(frozen=True)
+class _SchemaCodec(Codec[Any]):
+    encode_for_schedule: Callable[[Any], bytes]
+
+
+JSON: Codec[Any] = Codec(to_marked_json, lambda data: json.loads(data.decode()))
 """The default codec, which the Node.js SDK also uses."""
 TEXT: Codec[str] = Codec(str.encode, bytes.decode)
 """The codec for bodies that are UTF-8 text."""
@@ -59,7 +65,12 @@ def choose_codec(codec: Codec[Any], schema: Any) -> Codec[Any]:
         raise argument_error("a schema describes JSON, so set either codec or schema")
     converter = Converter(schema)
     # A body that a worker would refuse must fail in its send, and not become a dead letter.
-    return Codec(converter.to_json, converter.validate_json)
+    return _SchemaCodec(converter.to_json, converter.validate_json, converter.to_schedule_json)
+
+
+def schedule_codec(codec: Codec[Any]) -> Codec[Any]:
+    """Returns the codec for the body of a schedule, to which a schema adds no defaults."""
+    return Codec(codec.encode_for_schedule, codec.decode) if isinstance(codec, _SchemaCodec) else codec
 
 
 class RetryOptions(TypedDict, total=False):
@@ -115,12 +126,15 @@ _OUTBOX_ID = re.compile(r"[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{1
 
 def encode_message(codec: Codec[Body], body: Body, options: Mapping[str, Any]) -> Json:
     """Checks a message before it joins a request, where an invalid one would fail the messages of other callers."""
-    message = _encode_body(codec, body)
+    message, data = _encode_body(codec, body)
     for name, value in options.items():
         if name not in MessageOptions.__optional_keys__:
             raise TypeError(f"{name!r} is not an option of a message: use {', '.join(MessageOptions.__annotations__)}")
         if value is not None and (encoded := _encode_option(name, value)) is not None:
             message[name] = encoded
+    if isinstance(data, Marked) and (data.marks or "headers" in message):
+        # This replaces a copied header, because the same JSON can stand for a value with other unset fields.
+        message["headers"] = _encode_headers({**message.get("headers", {}), MARKS_HEADER: to_header(data)})
     if "delay_ms" in message and "deliver_at" in message:
         raise argument_error("set either delay_ms or deliver_at")
     if message.get("dedup_mode") == "window":
@@ -171,7 +185,10 @@ def decode_body(codec: Codec[Body], message: Json) -> Body:
     try:
         if codec is JSON and (text := message.get("body")) is not None:
             return cast(Body, json.loads(text))
-        return codec.decode(bytes_of(message))
+        body = codec.decode(data := bytes_of(message))
+        if header := (message.get("headers") or {}).get(MARKS_HEADER):
+            apply_marks(body, data, read_header(header, data))
+        return body
     except Exception as cause:
         raise PhxQueueError("invalid_body", f"the queue's codec cannot decode the body: {cause}") from cause
 
@@ -206,17 +223,23 @@ def encode_forwarded(codec: Codec[Body], body: Body, options: Mapping[str, Any])
     return message
 
 
-def _encode_body(codec: Codec[Body], body: Body) -> Json:
+def encode_bytes(codec: Codec[Body], body: Body) -> bytes:
+    """Applies a codec, and copies its result if that could still change."""
+    data: Any = codec.encode(body)
+    return data if isinstance(data, bytes) else memoryview(data).tobytes()
+
+
+def _encode_body(codec: Codec[Body], body: Body) -> tuple[Json, bytes]:
     try:
-        data = memoryview(codec.encode(body)).tobytes()
+        data = encode_bytes(codec, body)
     except Exception as cause:
         remedy = ": open the queue with codec=phxqueue.BYTES" if isinstance(body, bytes | bytearray) else ""
         raise PhxQueueError("invalid_body", f"the body cannot be encoded: {cause}{remedy}") from cause
     _check_size("the body", len(data), limits.BODY_BYTES_MAX)
     try:
-        return {"body": data.decode()}
+        return {"body": data.decode()}, data
     except UnicodeDecodeError:
-        return {"body_base64": base64.b64encode(data).decode()}
+        return {"body_base64": base64.b64encode(data).decode()}, data
 
 
 def _encode_option(name: str, value: object) -> object:

@@ -8,7 +8,8 @@ from typing import Any
 from . import _limits as limits
 from ._delivery import Delivery
 from ._errors import PhxQueueError, argument_error, mistake
-from ._json import Json, to_json
+from ._json import Json
+from ._marks import to_marked_json, with_suffix
 
 # A delivery lists these entries beside those of the finished steps.
 UNFINISHED_KINDS = ("start", "retry", "open_invoke")
@@ -86,16 +87,16 @@ def encode_value(
     owner: str,
     value: object,
     bytes_max: int = limits.STEP_VALUE_BYTES_MAX,
-    prepare: Callable[[object], object] | None = None,
+    encode: Callable[[object], bytes] | None = None,
 ) -> str:
     """Converts the value of a step or a signal to JSON text."""
     try:
-        text = to_json(value if prepare is None else prepare(value))
+        text = (encode or to_marked_json)(value)
     except Exception as cause:
         raise argument_error(f"the value of {owner} cannot be encoded as JSON: {cause}") from cause
     if len(text) > bytes_max:
         raise PhxQueueError("workflow_limit", f"the value of {owner} may have {bytes_max} bytes, but has {len(text)}")
-    return text.decode()
+    return with_suffix(text, bytes_max)
 
 
 def decode_value(text: str | None, default: object = None) -> Any:

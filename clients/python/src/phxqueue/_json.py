@@ -18,8 +18,10 @@ MASKED_SECRET = (
     "pydantic writes a secret as asterisks: give its field a serializer that reveals it, or exclude the field"
 )
 
+MASK = "**********"
+
 _TEXT_TYPES = (date, time, UUID, Decimal)
-_MASK = b'"**********"'
+_MASK_JSON = f'"{MASK}"'.encode()
 
 
 def _convert(value: Any) -> object:
@@ -45,6 +47,15 @@ def _convert_with_keys(value: object) -> object:
     return value if isinstance(value, str | int | float | None) else _convert_with_keys(_convert(value))
 
 
+def _convert_unless_model(value: object) -> object:
+    if hasattr(type(value), "__pydantic_serializer__"):
+        raise TypeError("the value contains a model")
+    return _convert(value)
+
+
+_PLAIN_ENCODER = json.JSONEncoder(
+    separators=(",", ":"), allow_nan=False, ensure_ascii=False, default=_convert_unless_model
+)
 _ENCODER = json.JSONEncoder(separators=(",", ":"), allow_nan=False, ensure_ascii=False, default=_convert)
 
 
@@ -59,9 +70,18 @@ def to_json(value: object) -> bytes:
         text = _ENCODER.encode(_convert_with_keys(value))
     # JSON can hold an unpaired surrogate only as an escape.
     data = text.encode(errors="backslashreplace")
-    if _MASK in data:
-        warn_of_masked_secret(value, data)
+    if _MASK_JSON in data and any(to_json(secret) not in data for secret in secrets_in(value)):
+        warn_once(f"in a value of type {type(value).__qualname__}, {MASKED_SECRET}")
     return data
+
+
+def to_json_without_models(value: object) -> bytes | None:
+    """Like `to_json`, but returns None if the value may contain a pydantic model. It needs no search for one."""
+    try:
+        text = encode_basestring(value) if type(value) is str else _PLAIN_ENCODER.encode(value)
+    except TypeError:
+        return None
+    return text.encode(errors="backslashreplace")
 
 
 def fields_to_json(fields: Json) -> bytes:
@@ -74,15 +94,18 @@ def fields_to_json(fields: Json) -> bytes:
     return f"{{{text[1:]}}}".encode(errors="backslashreplace")
 
 
-def warn_of_masked_secret(value: object, data: bytes) -> None:
-    """Warns once for each type of value whose JSON has lost a secret."""
-    if masks_secret(value, data):
-        warn_once(f"in a value of type {type(value).__qualname__}, {MASKED_SECRET}")
+def may_mask_secret(value: object, data: bytes) -> bool:
+    """Whether a value has a secret such as pydantic's `SecretStr`, and its JSON has the asterisks of one."""
+    return _MASK_JSON in data and any(secret != MASK for secret in secrets_in(value))
 
 
-def masks_secret(value: object, data: bytes) -> bool:
-    """Whether `data`, the JSON of `value`, has asterisks in the place of a secret such as pydantic's `SecretStr`."""
-    return _MASK in data and any(to_json(secret) not in data for secret in _secrets_in(value))
+def loses_secret(value: object, data: bytes, read: object) -> bool:
+    """Whether `read`, which a schema has made of the JSON of `value`, has asterisks in the place of a secret."""
+    return may_mask_secret(value, data) and _count_masks(read) > _count_masks(value)
+
+
+def _count_masks(value: object) -> int:
+    return [*secrets_in(value), *(part for part in _parts_of(value, set()) if type(part) is str)].count(MASK)
 
 
 def has_iterator(value: object) -> bool:
@@ -90,7 +113,8 @@ def has_iterator(value: object) -> bool:
     return any(isinstance(part, Iterator) for part in _parts_of(value, set()))
 
 
-def _secrets_in(value: object) -> Iterator[str]:
+def secrets_in(value: object) -> Iterator[str]:
+    """Yields the text of each secret in a value."""
     for part in _parts_of(value, set()):
         if hasattr(type(part), "get_secret_value"):
             secret = part.get_secret_value()
@@ -109,7 +133,7 @@ def _parts_of(value: Any, seen: set[int]) -> Iterator[Any]:
         parts = value.values() if isinstance(value, Mapping) else value
     for part in parts:
         # A field that is excluded from the JSON may refer to its owner.
-        if id(part) not in seen:
+        if type(part) is str or id(part) not in seen:
             seen.add(id(part))
             yield from _parts_of(part, seen)
 

@@ -21,6 +21,7 @@ from ._io import complete
 from ._journal import UNFINISHED_KINDS
 from ._json import Json, to_json, well_formed
 from ._lease import Lease
+from ._marks import to_marked_json, with_suffix
 from ._options import as_boolean, as_choice, read_flag, read_integer
 from ._room import ack_in_handler
 from ._session import Session
@@ -240,12 +241,12 @@ def result_fields(value: object, on_omitted: Callable[[PhxQueueError], None]) ->
     if value is None:
         return {}
     try:
-        text = to_json(value)
+        text = to_marked_json(value)
     except Exception as cause:
         return omit("not_encodable", f"cannot be encoded: {cause}", cause)
     if len(text) > limits.RESULT_BYTES_MAX:
         return omit("too_large", f"exceeds {limits.RESULT_BYTES_MAX} bytes")
-    return {"result": text.decode()}
+    return {"result": with_suffix(text, limits.RESULT_BYTES_MAX)}
 
 
 def to_reason(error: object) -> str:

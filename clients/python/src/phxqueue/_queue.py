@@ -18,11 +18,13 @@ from ._bodies import (
     BatchMessage,
     Body,
     MessageOptions,
+    Schema,
     StoredMessage,
     bytes_of,
     check_batch_times,
     decode_result,
     encode_message,
+    schedule_codec,
     split_message,
 )
 from ._calls import Awaiting, Blocking, LightFuture, ReadPage, block_on, listing, operation, takes_reply, wait_on
@@ -35,6 +37,7 @@ from ._journal import encode_value
 from ._json import Json, to_json, well_formed
 from ._lease import Lease
 from ._limits import check_group, check_name
+from ._marks import MARKS_HEADER
 from ._message import STACK_HEADING, AsyncMessage, BaseMessage, Message
 from ._options import (
     as_boolean,
@@ -48,6 +51,7 @@ from ._options import (
     to_seconds,
 )
 from ._runners import LoopRunner, MakeRunner, ThreadRunner
+from ._schemas import Converter
 from ._sender import SendCall, SentMessage
 from ._session import POLL_MS, POLL_S_MIN, release_all
 from ._supervisor import Supervisor
@@ -184,20 +188,22 @@ class BaseQueue(QueueRef[Body]):
         tenant: str | None = None,
         group: str = "default",
         timeout_ms: float | None = 30_000,
+        schema: Schema[Any] | None = None,
     ) -> Future[Any]:
-        """Waits until a group has acknowledged a message, and returns the handler's value.
+        """Waits until a group has acknowledged a message, and returns the handler's value, as a `schema` if given.
 
         That value is None unless the queue has `keep_results`. A replaced message gives the value of the one that ran
         in its place. The call raises `message_failed`, `message_not_found`, `result_omitted` or `timeout`.
         """
         target, limit_s = self._locate(id, dedup_id, key, tenant), to_seconds("timeout_ms", timeout_ms)
         session, group = self._client._session, check_group(group)
+        converter = None if schema is None else Converter(schema)
 
         async def wait() -> Any:
             polling = spawn(self._await_outcome(session.transport, target, group, now() + limit_s))
             try:
                 if await any_done(limit_s, polling):
-                    return _result_of(polling.result())
+                    return _result_of(polling.result(), converter)
             finally:
                 polling.cancel()
             problem = f'group "{group}" has not finished the message within {timeout_ms} ms: it stays in the queue'
@@ -440,9 +446,11 @@ class BaseQueue(QueueRef[Body]):
         content: Json = {name: stored[name] for name in ("body", "body_base64", "headers_base64") if name in stored}
         merged = {**{name: value for name, value in stored.items() if name not in content}, **options}
         if body is not _ABSENT:
-            message = encode_message(self._codec, body, merged)
+            message = encode_message(schedule_codec(self._codec), body, merged)
         elif "body" in content or "body_base64" in content:
             message = encode_message(BYTES, bytes_of(content), merged)
+            if marks := (stored.get("headers") or {}).get(MARKS_HEADER):
+                message.setdefault("headers", {})[MARKS_HEADER] = marks
         else:
             raise TypeError("a schedule needs a body, such as None or {}")
         if "headers_base64" in content and "headers" not in options:
@@ -651,7 +659,7 @@ def _as_reason(reason: object) -> object:
     return well_formed(reason) if isinstance(reason, str) else reason
 
 
-def _result_of(status: Json) -> Any:
+def _result_of(status: Json, converter: Converter | None) -> Any:
     group, outcome = status["group"], status["outcome"]
     if outcome == "unknown" or (outcome == "acknowledged" and "result_omitted" in status):
         why = status.get("result_omitted", "its outcome is no longer known")
@@ -663,4 +671,4 @@ def _result_of(status: Json) -> Any:
         if outcome == "aborted":
             problem = f"was aborted: {status['reason']}" if status.get("reason") else "was aborted"
         raise PhxQueueError("message_failed", f'in group "{group}", the message {problem}')
-    return decode_result(status)
+    return decode_result(status) if converter is None else converter.read("the result", status.get("result"))

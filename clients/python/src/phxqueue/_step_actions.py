@@ -50,8 +50,8 @@ class Action:
     function: Callable[..., object]
     retry: Retry | None
     timeout_s: float
-    # Converts a value to one that JSON can hold.
-    prepare: Callable[[object], object] | None
+    # Encodes the value of a step that has a schema.
+    encode: Callable[[object], bytes] | None
 
     async def perform(self, call: StepCall) -> None:
         """Makes one attempt."""
@@ -75,7 +75,7 @@ class Action:
 
     def _encode(self, call: StepCall, value: object) -> str:
         try:
-            return encode_value(call.label, value, prepare=self.prepare)
+            return encode_value(call.label, value, encode=self.encode)
         except PhxQueueError as error:
             raise StepLimitError(error.code, error.detail) from error.__cause__
 

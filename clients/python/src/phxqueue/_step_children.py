@@ -12,7 +12,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from . import _limits as limits
-from ._bodies import BYTES, BatchMessage, decode_result, encode_forwarded, split_message
+from ._bodies import BYTES, BatchMessage, decode_result, encode_bytes, encode_forwarded, split_message
 from ._calls import block_on, wait_on
 from ._delivery import Delivery, QueueRef
 from ._errors import PhxQueueError, argument_error, checking_arguments
@@ -31,8 +31,11 @@ _EARLY_BYTES_MAX = 16 * 1024 * 1024
 _END: Any = object()
 
 
-class _Encoded(bytes):
+@dataclass(frozen=True)
+class _Encoded:
     """A body that has passed the codec of its queue."""
+
+    data: bytes
 
 
 @dataclass(frozen=True)
@@ -117,9 +120,9 @@ def freeze(workflow: Workflow, name: str, queue: QueueRef[Any], messages: Sequen
         # The spawn reports a failure in its turn.
         with contextlib.suppress(Exception):
             body, options = split_message(message)
-            frozen = _Encoded(memoryview(queue._codec.encode(body)))
+            frozen = _Encoded(encode_bytes(queue._codec, body))
             children[at] = {**{option: copy.copy(value) for option, value in options.items()}, "body": frozen}
-            size += len(frozen)
+            size += len(frozen.data)
     return children
 
 
@@ -174,13 +177,13 @@ async def invoke_child(workflow: Workflow, queue: QueueRef[Any], fields: Json, c
     spans.end(None)
 
 
-def read_invoke(name: str, text: str | None) -> Any:
+def read_invoke(name: str, read: Callable[[str | None], Any] | None, text: str | None) -> Any:
     """Returns the result of an invoke's child, or raises its failure."""
     child = decode_value(text)
     code = child["outcome"]
     if code == "acknowledged":
         if "result_omitted" not in child:
-            return decode_result(child)
+            return decode_result(child) if read is None else read(child.get("result"))
         code, problem = "result_omitted", f"is acknowledged, but its result is gone: {child['result_omitted']}"
     else:
         problem = "has timed out" if code == "timed_out" else f"is {code}"
@@ -194,7 +197,9 @@ def _encode_child(queue: QueueRef[Any], message: BatchMessage, spans: SendSpans)
         body, options = split_message(message)
         if options.get("dedup_id") is not None:
             raise argument_error("a child cannot have a dedup_id, because spawn already stores it exactly once")
-        return encode_forwarded(BYTES if isinstance(body, _Encoded) else queue._codec, body, spans.start(options))
+        if isinstance(body, _Encoded):
+            return encode_forwarded(BYTES, body.data, spans.start(options))
+        return encode_forwarded(queue._codec, body, spans.start(options))
 
 
 def _to_child(child: Json) -> Child:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypedDict, TypeVar, overload
 from . import _limits as limits
 from ._bodies import BatchMessage, ChildOptions, RetryOptions, Schema, encode_retry
 from ._delivery import QueueRef
-from ._errors import argument_error, checking_arguments, mistake
+from ._errors import PhxQueueError, argument_error, checking_arguments, mistake
 from ._journal import decode_value, encode_value
 from ._json import Json
 from ._options import as_number, as_text, read_flag, read_integer, to_instant, to_seconds
@@ -80,7 +80,7 @@ class BaseStep:
             converter = None if schema is None else Converter(schema)
             read = decode_value if converter is None else functools.partial(_validate, name, converter)
         action = Action(
-            self._workflow, function, retry, timeout_s, None if converter is None else converter.to_jsonable
+            self._workflow, function, retry, timeout_s, None if converter is None else converter.to_step_json
         )
         backoff_ms = None if retry is None else retry.backoff_ms
         call = StepCall(name, "run", read, action.perform, backoff_ms=backoff_ms, needs_level_5=retry is not None)
@@ -99,9 +99,16 @@ class BaseStep:
             call = StepCall(limits.check_step_name(name), "sleep", lambda _: None, fields=fields, needs_level_5=True)
         return self._workflow.step(call)
 
-    def _wait_for(self, name: str, timeout_ms: Duration | None, default: object) -> Coroutine[Any, Any, Any]:
+    def _wait_for(
+        self, name: str, timeout_ms: Duration | None, default: object, schema: Any
+    ) -> Coroutine[Any, Any, Any]:
+        def read(text: str | None) -> Any:
+            return (
+                decode_value(text, default) if text is None or converter is None else _validate(name, converter, text)
+            )
+
         with checking_arguments():
-            read = functools.partial(decode_value, default=default)
+            converter = None if schema is None else Converter(schema)
             call = StepCall(limits.check_signal_name(name), "signal", read, fields=_to_timeout(timeout_ms))
         return self._workflow.step(call)
 
@@ -147,14 +154,15 @@ class BaseStep:
         return self._workflow.step(call)
 
     def _invoke(
-        self, name: str, given: QueueRef[Any] | str, child: Json, group: str, timeout_ms: Duration | None
+        self, name: str, given: QueueRef[Any] | str, child: Json, group: str, timeout_ms: Duration | None, schema: Any
     ) -> Coroutine[Any, Any, Any]:
         workflow = self._workflow
         with checking_arguments():
             queue = workflow.message._target(given, "invoke")
             fields = {"group": limits.check_group(group), **_to_timeout(timeout_ms)}
             perform = functools.partial(invoke_child, workflow, queue, fields, *freeze(workflow, name, queue, [child]))
-            read = functools.partial(read_invoke, name)
+            validate = None if schema is None else functools.partial(_validate, name, Converter(schema))
+            read = functools.partial(read_invoke, name, validate)
             call = StepCall(limits.check_step_name(name), "invoke", read, perform, needs_level_5=True)
         return workflow.step(call)
 
@@ -196,12 +204,20 @@ class Step(BaseStep):
         """Waits until a time, which needs a time zone and may be any number of years away."""
         _finish(self._sleep_until(name, time))
 
-    def wait_for(self, name: str, *, timeout_ms: Duration | None = None, default: object = None) -> Any:
+    def wait_for(
+        self,
+        name: str,
+        *,
+        timeout_ms: Duration | None = None,
+        default: object = None,
+        schema: Schema[Any] | None = None,
+    ) -> Any:
         """Returns the value of the signal `name`, which may have come earlier, or `default` after `timeout_ms`.
 
-        A signal without a value gives None, so pass another `default` to tell it from a timeout.
+        A signal without a value gives None, so pass another `default` to tell it from a timeout. With `schema`,
+        pydantic converts the value to that type.
         """
-        return _finish(self._wait_for(name, timeout_ms, default))
+        return _finish(self._wait_for(name, timeout_ms, default, schema))
 
     def wait_for_any(
         self, name: str, signal_names: Iterable[str], *, timeout_ms: Duration | None = None
@@ -233,14 +249,15 @@ class Step(BaseStep):
         *,
         group: str = "default",
         timeout_ms: Duration | None = None,
+        schema: Schema[Any] | None = None,
         **options: Unpack[ChildOptions],
     ) -> Any:
-        """Sends one child, waits for its outcome in `group`, and returns its result.
+        """Sends one child, waits for its outcome in `group`, and returns its result, converted to `schema` if given.
 
         Any other outcome raises a `StepFailedError` whose `code` names it, such as `dead_lettered`. After `timeout_ms`
         the code is `timed_out`, and the child keeps running. If the server refuses the child, the code says why.
         """
-        return _finish(self._invoke(name, queue, {**options, "body": body}, group, timeout_ms))
+        return _finish(self._invoke(name, queue, {**options, "body": body}, group, timeout_ms, schema))
 
     def continue_as_new(self, value: object = None) -> NoReturn:
         """Starts the workflow afresh, with an empty journal and with `value` as `carried`. It raises `Suspended`.
@@ -288,10 +305,15 @@ class AsyncStep(BaseStep):
         return self._sleep_until(name, time)
 
     def wait_for(
-        self, name: str, *, timeout_ms: Duration | None = None, default: object = None
+        self,
+        name: str,
+        *,
+        timeout_ms: Duration | None = None,
+        default: object = None,
+        schema: Schema[Any] | None = None,
     ) -> Coroutine[Any, Any, Any]:
         """See `Step.wait_for`."""
-        return self._wait_for(name, timeout_ms, default)
+        return self._wait_for(name, timeout_ms, default, schema)
 
     def wait_for_any(
         self, name: str, signal_names: Iterable[str], *, timeout_ms: Duration | None = None
@@ -324,10 +346,11 @@ class AsyncStep(BaseStep):
         *,
         group: str = "default",
         timeout_ms: Duration | None = None,
+        schema: Schema[Any] | None = None,
         **options: Unpack[ChildOptions],
     ) -> Coroutine[Any, Any, Any]:
         """See `Step.invoke`. Several may be awaited together, and beside one wait."""
-        return self._invoke(name, queue, {**options, "body": body}, group, timeout_ms)
+        return self._invoke(name, queue, {**options, "body": body}, group, timeout_ms, schema)
 
     def continue_as_new(self, value: object = None) -> Coroutine[Any, Any, NoReturn]:
         """See `Step.continue_as_new`. As after a return, the other tasks first finish their steps."""
@@ -351,9 +374,10 @@ def _finish(coroutine: Coroutine[Any, Any, Value]) -> Value:
 def _validate(name: str, converter: Converter, text: str | None) -> Any:
     """The value is recorded even if it does not match, because its function has run."""
     try:
-        return converter.validate_json("null" if text is None else text)
-    except ValueError as cause:
-        raise mistake(argument_error(f'the value of step "{name}" does not match its schema: {cause}')) from cause
+        return converter.read(f'the value of step "{name}"', text)
+    except PhxQueueError as error:
+        mistake(error)
+        raise
 
 
 def _to_timeout(timeout_ms: Duration | None) -> Json:

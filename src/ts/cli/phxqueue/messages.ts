@@ -207,7 +207,7 @@ function timeline({ steps = [], errors = [], signals = [] }: Progress): [string,
       return {
         label: 'step',
         at: step.at,
-        text: printable(`${step.name}: ${text}${value ? `, ${preview(value)}` : ''}`),
+        text: printable(`${step.name}: ${text}${value ? `, ${preview(value.trimEnd())}` : ''}`),
       };
     }),
     ...errors.map(({ attempt, at, reason }) => ({ label: `attempt ${attempt}`, at, text: reason })),
@@ -235,7 +235,7 @@ function workflowFields(status: Progress): [string, string | undefined][] {
     ]),
     ['missed', missed_signals ? `${formatCount(missed_signals, 'signal')}, because too many were unread` : undefined],
     ['generation', generation ? String(generation) : undefined],
-    ['carried', carried && printable(preview(carried))],
+    ['carried', carried && printable(preview(carried.trimEnd()))],
   ];
 }
 
@@ -269,7 +269,7 @@ function statusFields(status: Progress, blocking: readonly [string, string][]): 
     ['errors', status.errors_omitted ? 'some were not stored, because the store had no space' : undefined],
     ['steps', status.steps_omitted ? 'those of other groups have filled the reply' : undefined],
     ...timeline(status),
-    ['result', result ?? (result_base64 && `base64:${result_base64}`)],
+    ['result', result?.trimEnd() ?? (result_base64 && `base64:${result_base64}`)],
     ['no result', result_omitted?.replace('_', ' ')],
   ];
   return fields.flatMap(([name, text]) =>

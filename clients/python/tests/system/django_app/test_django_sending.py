@@ -5,6 +5,7 @@ import contextlib
 import uuid
 from datetime import datetime, timedelta, timezone
 
+import pydantic
 import pytest
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
@@ -48,6 +49,15 @@ def test_a_message_keeps_its_options_and_the_codec_of_a_queue_object(client, que
     assert message.data == b"\0\xff"
     assert message["headers"] == {"a": "%s\0", "outbox-id": outbox_id}
     assert {name: message[name] for name in options} == options
+
+
+def test_a_model_keeps_its_unset_fields_in_the_outbox(client, queue):
+    patch = pydantic.create_model("Patch", name=(str, ""), email=(str, ""))
+    typed = client.queue(queue.name, schema=patch)
+    send(queue.name, patch(name="Eve"))
+    with running_relay(client):
+        [message] = until(lambda: list(typed.peek()))
+    assert message.body.model_fields_set == {"name"}
 
 
 def test_async_code_sends_through_the_outbox():
