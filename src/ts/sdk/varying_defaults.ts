@@ -1,5 +1,5 @@
 /**
- * Stores the defaults that a schema would compute anew for each attempt, such as a random id. Standard Schema does not
+ * Stores the defaults that a schema would compute again for each attempt, such as a random id. Standard Schema does not
  * describe defaults, so they are found by validating again.
  */
 import { isDeepStrictEqual, types } from 'node:util';

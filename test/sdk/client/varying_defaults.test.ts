@@ -1,4 +1,4 @@
-/** The sender stores the defaults that a schema would compute anew for each attempt. */
+/** The sender stores the defaults that a schema would compute again for each attempt. */
 import { randomUUID } from 'node:crypto';
 import { deserialize, serialize } from 'node:v8';
 import test from 'ava';
