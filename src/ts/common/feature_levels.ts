@@ -78,6 +78,7 @@ const FEATURE_LEVELS = {
   strict_order: [6, 'strict_order'],
   moves_at_level_6: [6, 'taking a partition from a store at feature level 6'],
   control_right: [6, 'the right "control"'],
+  step_starts: [6, 'recording when a step began'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */

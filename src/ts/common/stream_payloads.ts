@@ -113,7 +113,7 @@ const SETTLE: Payloads = {
 };
 
 const PENDING_STEP = new Table({ name: [1, 'text'], attempt: [2, 'uint'] });
-const JOURNAL_WRITE = { generation: [20, 'uint'], on_abort: [21, 'text'] } as const;
+const JOURNAL_WRITE = { generation: [20, 'uint'], on_abort: [21, 'text'], start_index: [22, 'uint'] } as const;
 
 // biome-ignore format: the fields share lines.
 const JOURNAL: Payloads = {

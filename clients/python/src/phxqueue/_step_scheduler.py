@@ -37,6 +37,7 @@ from ._step_failures import Failure, Failures
 from ._step_grace import Grace
 from ._step_order import ReadyCalls
 from ._step_pace import LoopPace, Pace, ThreadPace
+from ._step_starts import StepStarts
 from ._step_writer import ROOM_S, NoRoom, Stop, Undecided, Writer
 
 # The longest timer. A longer one would keep the run in memory after its message has been suspended.
@@ -61,6 +62,7 @@ class Scheduler:
         self._awaits = awaits
         self.lock = threading.RLock()
         self.handler = Scope()
+        self._starts = StepStarts(journal)
         self.throws_on_abort = journal.has_pending_abort or bool(message._host and message._host.throws_on_abort)
         self.writer = Writer(message, journal.generation, throws_on_abort=self.throws_on_abort)
         self._pace: Pace
@@ -116,6 +118,7 @@ class Scheduler:
         """Takes a call whose caller is about to wait for its turn."""
         with self.lock:
             self._open[call] = None
+            self._starts.note_call(call)
             call.earlier_entries = self._handed_entries
             self._first_loop = self._first_loop or (call.task.get_loop() if call.task else None)
             if not call.is_nested:
@@ -146,6 +149,7 @@ class Scheduler:
         """Notes that a caller has got its outcome, or has been cancelled."""
         with self.lock:
             call.is_closed = True
+            self._starts.forget(call)
             for calls in (self._open, self._admitted, self._pending, self._stopped, self._unawaited_invokes):
                 calls.pop(call, None)
             if not call.is_writing:
@@ -203,7 +207,8 @@ class Scheduler:
 
         with self.lock:
             call.is_writing = True
-            self._request(lambda: self.writer.post(route, body), take)
+            start_index = self._starts.index_of(call)
+            self._request(lambda: self.writer.post_step(route, body, start_index), take)
         return replied
 
     def finish(self, call: StepCall, entry: Json) -> None:
@@ -249,6 +254,8 @@ class Scheduler:
                     self._first_abort = math.inf
                 self._first_abort = min(self._first_abort, len(self._failures))
             self._failures.add(failure)
+            if failure.is_final and not failure.is_recorded:
+                self._starts.note_failure(failure.call)
             if not failure.call.is_nested:
                 # Only other calls could suspend the message before the handler has reacted.
                 if any(call is not failure.call for call in self._open):
@@ -367,6 +374,8 @@ class Scheduler:
         if (ready := self._ready.take(has_requests=self._requests > 0)) is None:
             return False
         call, outcome, is_new = ready
+        if isinstance(outcome, dict):
+            self._starts.note_entry(call, is_new=is_new)
         # A later run gets the entry of a cancelled call at this place too.
         if is_new:
             self._failures.precede(call.name)

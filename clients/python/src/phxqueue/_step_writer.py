@@ -83,6 +83,16 @@ class Writer:
             self._restart_timer()
         return reply
 
+    async def post_step(self, route: str, body: bytes, start_index: int | None) -> Json:
+        """Like `post`, and adds when the step began. Releases before 0.6.0 refuse that field."""
+        if start_index is not None:
+            try:
+                return await self.post(route, b'{"start_index":%d,%b' % (start_index, body[1:]))
+            except PhxQueueError as error:
+                if not is_too_old(error):
+                    raise
+        return await self.post(route, body)
+
     def pause_timer(self) -> None:
         """Lifts the handler's time limit until `resume_timer`. Both run on the I/O thread."""
         self._pauses += 1

@@ -7,6 +7,7 @@ import {
   BATCH_MESSAGES_MAX,
   CHILDREN_MAX,
   ERROR_BYTES_MAX,
+  JOURNAL_ENTRIES_MAX,
   KEY_BYTES_MAX,
   PENDING_STEPS_MAX,
   STEP_VALUE_BYTES_MAX,
@@ -47,6 +48,13 @@ const StepName = shortText('Identifies the step within its message and group.');
 const OuterName = shortText(
   'For a step inside others: the outermost one. A redrive from that step removes this one too.',
 );
+const StartIndex = Type.Integer({
+  ...Count,
+  maximum: JOURNAL_ENTRIES_MAX,
+  description:
+    'The `index` after that of the last entry that the handler had got when it called the step. From feature level 6, ' +
+    'a redrive from a later entry keeps the step. The default is the number of finished entries.',
+});
 const ABORT = {
   abort_requested: Type.Optional(
     Type.Boolean({ description: 'With `on_abort`: set if the next call that is not recorded must fail.' }),
@@ -82,6 +90,7 @@ const recordStep = route({
     name: StepName,
     value: jsonText('The value of up to 1 MiB, if the step has one.'),
     outer: Type.Optional(OuterName),
+    start_index: Type.Optional(StartIndex),
   }),
   replies: { 200: Type.Object({ value: jsonText('The first value that was recorded under this name.'), ...PROGRESS }) },
   async handle(call) {
@@ -135,6 +144,7 @@ const failStep = route({
         description: 'The kind of the call that has failed.',
       }),
       outer: OuterName,
+      start_index: StartIndex,
       before: shortText('The finished entry before which the handler has seen this failure.'),
       aborted: Type.Boolean({ description: 'The error is that of an abort. After `end`, a nack gives that outcome.' }),
       attempt: Type.Integer({
@@ -267,6 +277,7 @@ const spawn = route({
           "It needs the right `read` on the child's group.",
       }),
       timeout_ms: duration('With `invoke`: the longest wait for the child.'),
+      start_index: StartIndex,
     }),
   }),
   replies: {

@@ -84,7 +84,8 @@ export function spawnChildren<Input, Body>(
   const store = async ({ timeout }: Action, done: boolean): Promise<WriteReply> => {
     if (timeout !== undefined) throw timeout;
     const part = { name: call.name, queue: queue.name, first_index: stored, messages, done, ...fields };
-    const reply = await execution.write('spawn', part);
+    const start_index = stored === 0 ? execution.startIndexOf(call) : undefined;
+    const reply = await execution.write('spawn', { start_index, ...part });
     [stored, messages, bytes] = [reply.count ?? 0, [], 0];
     return reply;
   };

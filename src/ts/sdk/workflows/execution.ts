@@ -29,6 +29,7 @@ import {
 import { OutcomeOrder } from './outcome_order.js';
 import { ReactionTimer } from './reaction_timer.js';
 import { StepClock, type StepSource } from './source.js';
+import { StepStarts } from './step_starts.js';
 import { Stop } from './stop.js';
 import { decodeValue } from './values.js';
 import { type Pending, toSuspension, type WaitFields, Waits } from './waits.js';
@@ -56,6 +57,7 @@ export class Execution {
   readonly #abort: Abort;
   readonly #rules: CallRules;
   readonly #stop: Stop;
+  readonly #starts: StepStarts;
   readonly #reaction: ReactionTimer;
   readonly #waits = new Waits();
   readonly #changes = new ConditionVariable();
@@ -95,6 +97,7 @@ export class Execution {
       abort.is_enabled &&
       (lease.json.steps ?? []).some(({ kind, value }) => kind === 'failure' && isAbortError(decodeValue(value)));
     this.#writer = new JournalWriter(source, lease, lease.step_clock, journal.generation, listener);
+    this.#starts = new StepStarts(journal);
     this.#order = new OutcomeOrder(journal);
     this.#failures = new FailureLog({ journal, abort, writer: this.#writer, order: this.#order });
     this.#rules = new CallRules(source, lease, this.#failures);
@@ -212,6 +215,11 @@ export class Execution {
     });
   }
 
+  /** The field `start_index` of a request that may be the first record of a call. */
+  startIndexOf(call: Call): number | undefined {
+    return this.#starts.indexOf(call, this.#open.size > 1);
+  }
+
   /** Whether this is the error with which the run has stopped. */
   isStop(error: unknown): error is PhxQueueError {
     return error !== undefined && error === this.#stop.error;
@@ -304,6 +312,7 @@ export class Execution {
   }
 
   #perform(call: Call, perform: Perform): Promise<EntryJson> {
+    this.#starts.noteCall(call);
     if (this.#ending?.has_thrown !== true) {
       this.#failures.recordIn(call.parent);
       this.#rules.warnOfUnrecordedFailure(call);
@@ -378,6 +387,7 @@ export class Execution {
       if (is_abort) this.#abort.noteDelivered(this.#failures.count);
       this.#failures.add(call, error, { is_final, last_attempt, is_recorded: false });
       if (is_final) this.#awaitReaction(call);
+      if (is_final) this.#starts.noteFailure(call);
       call.reject(error, !this.#lease.is_kept);
     };
     // A wrong call fails at the same point of every run.
@@ -386,6 +396,7 @@ export class Execution {
   }
 
   #deliver<Value>(call: StepCall<Value>, entry: Entry, read: (text?: string) => Value, is_new: boolean): void {
+    this.#starts.noteEntry(call, entry, is_new);
     // A new entry resets the attempts, so only a message with a single attempt is on its last one afterwards.
     let last_attempt = this.#lease.json.last_attempt === true && this.#lease.json.attempt === 1;
     try {

@@ -222,9 +222,16 @@ export class JournalWriter {
     const { receipt } = this.#lease.json;
     const body = { receipt, generation: this.#generation, on_abort: this.#on_abort, ...fields };
     const [kind, options] = [FRAME_KINDS[route], { body, repeatable: true, timeoutMs }];
-    return kind === undefined
-      ? session.request('POST', pathOf(queue, route), options)
-      : session.call({ kind, queue }, options);
+    const reply: Promise<WriteReply> =
+      kind === undefined
+        ? session.request('POST', pathOf(queue, route), options)
+        : session.call({ kind, queue }, options);
+    if (!('start_index' in fields) || fields.start_index === undefined) return reply;
+    return reply.catch((error: unknown) => {
+      if (!isTooOld(asPhxQueueError(error))) throw error;
+      // Releases before 0.6.0 refuse the field.
+      return this.#post(route, { ...fields, start_index: undefined }, timeoutMs);
+    });
   }
 
   #noteReply(reply: WriteReply): WriteReply {

@@ -60,7 +60,8 @@ export async function runStep(
     const failure = new NonRetryableError(errorMessage(error));
     throw retry === undefined ? failure : toStepFailure(name, failure);
   }
-  const { value, index } = await record(execution, { name, value: text }, outerOf(call));
+  const fields = { name, value: text, start_index: execution.startIndexOf(call) };
+  const { value, index } = await record(execution, fields, outerOf(call));
   return { name, kind: 'run', value, index };
 }
 
@@ -98,8 +99,9 @@ async function withRetries(
     if (isMistake(error) || isAbortError(error) || execution.isStop(error)) throw error;
     if (number >= retry.maxAttempts || isNonRetryable(error)) throw toStepFailure(name, error);
     const delay_ms = backoffMs(retry, number);
+    const fields = { name, attempt: number, delay_ms, start_index: execution.startIndexOf(call) };
     // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
-    await execution.write('step-failures', { name, then: 'retry', error: summarize(error), attempt: number, delay_ms });
+    await execution.write('step-failures', { then: 'retry', error: summarize(error), ...fields });
     call.failed_attempts = number;
     await execution.freeNamesOf(action);
     await execution.backOff(call, number, delay_ms);

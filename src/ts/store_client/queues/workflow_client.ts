@@ -28,6 +28,8 @@ export interface JournalWrite {
   /** That of the delivery's entry `start`. */
   readonly generation?: number | undefined;
   readonly on_abort?: 'signal' | 'throw' | undefined;
+  /** For a step with an action: it can depend only on the entries below this index. */
+  readonly start_index?: number | undefined;
 }
 
 /** Names a step of a leased message. */
@@ -102,7 +104,7 @@ export interface ChildPage {
 /** The partition of a lease, and the fields that every write under it has. */
 interface HeldLease {
   readonly partition: { readonly queue: QueueEntry; readonly index: number; readonly group_id: number };
-  readonly fields: Pick<ArgumentsOf<'RecordStep'>, 'id' | 'lease' | 'generation' | 'catches_abort'>;
+  readonly fields: Pick<ArgumentsOf<'RecordStep'>, 'id' | 'lease' | 'generation' | 'catches_abort' | 'start_rank'>;
 }
 
 /** Records the steps of workflows, signals them, and lists their children. A value is JSON text, or '' for none. */
@@ -286,7 +288,8 @@ export class WorkflowClient {
     if (parsed === null)
       throw new QueueError('invalid_receipt', `this is not a receipt of queue "${name}"`, false, 'receipt');
     const [queue, { index, group_id, id, lease }] = parsed;
-    const fields = { id, lease, generation: write.generation, catches_abort: write.on_abort === 'throw' };
+    const start_rank = (write.start_index ?? -1) + 1;
+    const fields = { id, lease, start_rank, generation: write.generation, catches_abort: write.on_abort === 'throw' };
     return { partition: { queue, index, group_id }, fields };
   }
 

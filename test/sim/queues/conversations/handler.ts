@@ -115,6 +115,9 @@ export class Turn {
     const kind =
       wait === ONCE ? { for: 'signal' as const } : { for: 'any_signal' as const, signals: [SAID, ONCE, END] };
     const nested = `hold for ${retried}`;
+    // The calls of a round begin together, and each may depend on all other entries.
+    const own = [wait, retried, invoked, nested];
+    const start_index = [...this.#values.keys()].findLastIndex((name) => !own.includes(name)) + 1;
     let must_start = timeout_ms !== undefined && [retried, invoked].some(isOpen);
     if (retried !== undefined && this.#values.get(retried) && this.#values.get(retried) !== this.#values.get(nested))
       reporter.violate('step changed', `"${retried}" of ${this.#message.id} has lost its nested step`);
@@ -135,7 +138,7 @@ export class Turn {
       } else if (isOpen(invoked) && !is_invoked) {
         const messages = [{ body: Buffer.from(this.#errand(invoked)) }];
         const invoke = { name: invoked, queue: ERRANDS, messages, invoke: true, shares_details: true, ...this.#write };
-        this.#note(await workflows.spawn(CHATS, invoke, this.#client.options()));
+        this.#note(await workflows.spawn(CHATS, { start_index, ...invoke }, this.#client.options()));
         is_invoked = true;
       } else if (isOpen(retried) && is_due) {
         [attempt, is_due] = [attempt + 1, false];
@@ -143,7 +146,7 @@ export class Turn {
         if (attempt < 3 && random.chance(0.7)) await this.#fail({ name: retried, after: 'retry', attempt, delay_ms });
         else if (random.chance(0.5)) await this.#fail({ name: retried, after: 'continue' });
         else {
-          const step = { name: retried, value: this.#values.get(nested) ?? '', ...this.#write };
+          const step = { name: retried, start_index, value: this.#values.get(nested) ?? '', ...this.#write };
           this.#note(await workflows.record(CHATS, step, this.#client.options()), retried);
         }
       } else {

@@ -66,6 +66,7 @@ export async function recordStep(
   const paxos_group = context.paxosGroupOf(target);
   context.checkFeature(paxos_group, needsControl(request) ? 'workflow_control' : 'workflows');
   command.outer_hash = optionalHash(context, target, 'outer', request.outer);
+  command.start_rank = startRankOf(context, target, request.start_rank);
   if (value !== '' && !context.hasFeature(paxos_group, 'workflow_control'))
     checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
   // The replicas check again. This check keeps refused and repeated steps out of the log.
@@ -123,6 +124,7 @@ export async function failStep(
     name_hash: name === '' ? 0 : hashOf(name), record: encode('JournalEntry', { name, value }),
     before_hash: optionalHash(context, target, 'before', request.before),
     outer_hash: optionalHash(context, target, 'outer', request.outer),
+    start_rank: startRankOf(context, target, request.start_rank),
   };
   const step = checkFailure(partition.group(target.group_id), command, momentOf(context, target));
   context.unconfirmed.confirm(target, [lease]);
@@ -158,6 +160,11 @@ export async function continueAsNew(
   return { suspended: true };
 }
 
+/** A step works without its start, so a lower feature level drops the field instead of refusing the request. */
+function startRankOf(context: QueueContext, target: QueueTarget, start_rank: number): number {
+  return start_rank > 0 && context.hasFeature(context.paxosGroupOf(target), 'step_starts') ? start_rank : 0;
+}
+
 function checkWrite({ id, lease, generation }: Pick<StepRequest, 'id' | 'lease' | 'generation'>): void {
   for (const number of [id, lease]) checkInteger('the id and the lease number', number, 1);
   checkInteger('generation', generation, 0);
@@ -188,7 +195,7 @@ function commandOf(request: StepRequest): StepCommand {
   // biome-ignore format: the fields share lines.
   return {
     id, lease, kind, timeout_ms, until_ms, first_index, done, sends, is_recursive: false,
-    start_only: request.start_only, outer_hash: 0,
+    start_only: request.start_only, outer_hash: 0, start_rank: 0,
     name_hash: has_wait ? hashOfStep(name) : 0, record: encode('JournalEntry', { name, value }),
     generation: request.generation, catches_abort: request.catches_abort, awaited_hashes: awaited.map(hashOf),
     open_record: is_any ? encode('JournalEntry', { name, value: JSON.stringify(awaited) }) : NO_RECORD,

@@ -196,7 +196,10 @@ export interface Entry extends RecordLocation {
   readonly outer_hash: number;
   /** The order in which the entries were finished, from 1. It is 0 for an open one, and below feature level 5. */
   readonly rank: number;
-  /** The next rank at the time of its first record. It can depend only on entries of lower ranks. It is 0 below level 5. */
+  /**
+   * It can depend only on entries of lower ranks. Unless its worker has named a rank, this is the next one at the time of
+   * its first record. It is 0 below level 5.
+   */
   readonly start_rank: number;
   /** Set if the entry records a final failure. Its value is the error, or is empty if a wait has reached a missed signal. */
   readonly is_failure: boolean;

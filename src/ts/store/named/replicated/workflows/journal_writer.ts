@@ -45,7 +45,7 @@ export interface Admitted {
 
 /** The fields of an entry that depend on what it records. */
 export type EntryContent = Pick<Entry, 'kind' | 'name_hash' | 'is_open' | 'time_ms'> &
-  Partial<Pick<Entry, 'total' | 'acknowledged' | 'failed' | 'is_failure' | 'outer_hash'>>;
+  Partial<Pick<Entry, 'total' | 'acknowledged' | 'failed' | 'is_failure' | 'outer_hash' | 'start_rank'>>;
 
 /** The message of a command, or undefined if the command's lease has ended. Throws QueueError. */
 export function findLeased(group: LeaseGroup, { id, lease, generation }: WriteCommand): Admitted | undefined {
@@ -130,7 +130,8 @@ export class JournalWriter {
     const { entries } = workflows.journals;
     const { kind, name_hash, is_open, time_ms, total = 0, acknowledged = 0, failed = 0, is_failure = false } = content;
     const is_ranked = !is_open && this.#has_ranks;
-    const start_rank = earlier?.start_rank ?? (this.#has_ranks ? journal.finished + 1 : 0);
+    const next_rank = this.#has_ranks ? journal.finished + 1 : 0;
+    const start_rank = earlier?.start_rank ?? Math.min(content.start_rank || next_rank, next_rank);
     journal.finished += Number(is_ranked);
     // biome-ignore format: the fields share lines.
     const entry = {

@@ -76,14 +76,14 @@ export function applyStep(
   const step = checkStep(partition, group, command, now);
   if ('result' in step) return step.result;
   const { earlier, sends } = step;
-  const { kind, name_hash, timeout_ms, outer_hash } = command;
+  const { kind, name_hash, timeout_ms, outer_hash, start_rank } = command;
   const writer = new JournalWriter(partition, group, step, command);
   const stored = kind === StepKind.run ? 0 : (earlier?.total ?? 0);
   if (sends.length > 0) addChildren(partition, writer, group, { ...command, sends }, stored, now);
   const is_open = kind === StepKind.invoke || (kind === StepKind.spawn && !command.done);
   const deadline_ms = earlier?.time_ms ?? (timeout_ms < 0 ? Number.POSITIVE_INFINITY : now.wall_ms + timeout_ms);
   const time_ms = is_open ? deadline_ms : now.wall_ms;
-  const content = { kind, name_hash, is_open, time_ms, total: stored + sends.length, outer_hash };
+  const content = { kind, name_hash, is_open, time_ms, total: stored + sends.length, outer_hash, start_rank };
   const entry = writer.put(content, now.locate(command.record), earlier);
   writer.resetAttempts();
   return writer.save([entry]);
@@ -128,7 +128,8 @@ export function applyFailure(
   }
   if (after === AfterFailure.retry) {
     const time_ms = now.wall_ms + command.delay_ms;
-    writer.put({ kind: StepKind.run, name_hash, is_open: true, time_ms, total: command.attempt }, record, earlier);
+    const { attempt: total, start_rank } = command;
+    writer.put({ kind: StepKind.run, name_hash, is_open: true, time_ms, total, start_rank }, record, earlier);
     return writer.save();
   }
   const [kind, total] = [earlier?.kind ?? command.kind, earlier?.total ?? 0];
