@@ -79,6 +79,7 @@ const FEATURE_LEVELS = {
   moves_at_level_6: [6, 'taking a partition from a store at feature level 6'],
   control_right: [6, 'the right "control"'],
   step_starts: [6, 'recording when a step began'],
+  outbox_copies: [6, 'telling a row of the outbox from a message with its headers'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */

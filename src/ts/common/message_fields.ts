@@ -21,6 +21,8 @@ const DURATION = { type: 'integer', minimum: 0, maximum: DELAY_MS_MAX } as const
 
 /** The header that identifies a row of the outbox. Unlike a message's id, it survives a repetition after a restore. */
 export const OUTBOX_ID_HEADER = 'outbox-id';
+/** The ids of the sources of an outbox's relay begin with this. */
+export const OUTBOX_SOURCE_PREFIX = 'outbox-';
 /** An `outboxId` is a UUID of version 4, while a message id has version 8. */
 export const OUTBOX_ID: RegExp = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/;
 

@@ -459,7 +459,8 @@ export function inboxCases(url: string): void {
       [queue, 1, { headers: { 'outbox-id': '7' } }],
       [queue, 1, { headers: { 'outbox-id': '7' } }],
     ] as const) {
-      await target.result((await target.send(body, options)).id, { timeoutMs: TEST_TIMEOUT_MS });
+      const [sent] = await target.source(`outbox-${randomUUID()}`).send([{ body, ...options }], { firstSequence: 1 });
+      await target.result(sent?.id ?? '', { timeoutMs: TEST_TIMEOUT_MS });
       counts.push(await countRows(pool, 'bookings'));
     }
     t.deepEqual(counts, [1, 1, 2, 3, 4, 5, 6, 7, 8]);
@@ -495,7 +496,7 @@ export function inboxCases(url: string): void {
     t.is(await countRows(pool, 'bookings'), 2);
     await queue.send(1, { headers });
     await assertEventually(t, () => ended, 3);
-    t.is(await countRows(pool, 'bookings'), 2, 'a send after the step keeps the header');
+    t.is(await countRows(pool, 'bookings'), 3, 'so has a copy that is sent after the step');
   });
 
   postgresTest("a step's time limit rolls its transaction back, so that the retry can commit", async (t) => {

@@ -1,7 +1,7 @@
 /** Checks and copies the fields of a message by hand, for speed. Each function fails to compile if it lacks a field. */
 import type { LeveledFeature } from '../../common/feature_levels.js';
 import { checkFields, checkSizes, sizeOfHeader } from '../../common/message_check.js';
-import type { FieldsWith, StoredField, WithAll } from '../../common/message_fields.js';
+import { type FieldsWith, OUTBOX_ID_HEADER, type StoredField, type WithAll } from '../../common/message_fields.js';
 import { decode, encode, type Init, type LeasedMessage, type MessageOrigin, type QueueMessage } from '../messages.js';
 import { CheckedRecord } from './checked_record.js';
 import { checkInteger } from './errors.js';
@@ -44,8 +44,15 @@ export function hasJobOptions({ dedup_mode = '', max_delay_ms = -1, retry }: Ini
   return (dedup_mode !== '' && dedup_mode !== 'window') || max_delay_ms !== -1 || retry !== undefined;
 }
 
-/** Returns the record of a new message. */
-export function newRecord(message: QueueMessage, sent_at_ms: number): Uint8Array {
+function hasOutboxId(message: QueueMessage): boolean {
+  if (message instanceof CheckedRecord) return message.has_outbox_id;
+  return message.headers.some(({ name }) => name === OUTBOX_ID_HEADER);
+}
+
+/** Returns the record of a new message. With `marks_outbox_copy`, a header `outbox-id` counts as copied. */
+export function newRecord(message: QueueMessage, sent_at_ms: number, marks_outbox_copy = false): Uint8Array {
+  if (marks_outbox_copy && hasOutboxId(message))
+    return encode('QueueMessage', { is_outbox_copy: true, ...storedCopy(message, sent_at_ms) });
   const stamped = message instanceof CheckedRecord ? message.stamp(sent_at_ms) : undefined;
   return stamped ?? encode('QueueMessage', storedCopy(message, sent_at_ms));
 }
@@ -61,7 +68,7 @@ export function storedCopy(message: QueueMessage, sent_at_ms: number): Init<Queu
 
 /** What a message keeps when it moves to another queue, together with what it gets there. */
 export function forwardedCopy(
-  message: Pick<QueueMessage, ForwardedField>,
+  message: Pick<QueueMessage, ForwardedField> & Partial<Pick<QueueMessage, 'is_outbox_copy'>>,
   origin?: Init<MessageOrigin>,
   sent_at_ms?: number,
   dedup_id?: string,
@@ -69,7 +76,8 @@ export function forwardedCopy(
   const { body, key, headers, buffer_type, priority, tenant } = message;
   // The other limits do not apply, because the message may be an item of a pub.
   if (priority !== undefined) checkInteger('priority', priority, 0, PRIORITY_MAX);
-  return { body, key, headers, buffer_type, priority, tenant, origin, sent_at_ms, dedup_id };
+  const copy = { body, key, headers, buffer_type, priority, tenant, origin, sent_at_ms, dedup_id };
+  return message.is_outbox_copy ? { is_outbox_copy: true, ...copy } : copy;
 }
 
 /** Decodes a record, and adds the message's ids. */

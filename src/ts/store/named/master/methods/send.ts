@@ -1,6 +1,6 @@
 /** The Send method: validates messages, and prepares everything that the replicas need to store them. */
 
-import { DedupMode, isDedupMode } from '../../../../common/message_fields.js';
+import { DedupMode, isDedupMode, OUTBOX_SOURCE_PREFIX } from '../../../../common/message_fields.js';
 import { tryPromise } from '../../../../common/try_promise.js';
 import { mapInTurns } from '../../../../common/turn_budget.js';
 import { DELAY_MS_MAX } from '../../../../protocol/limits.js';
@@ -82,11 +82,14 @@ export class Sending {
 
   #preparer(partition: Partition, request: SendRequest): (message: QueueMessage, index: number) => SentMessage {
     const { sequences, source, waiting_source } = request;
-    const { wall_ms } = this.#context.now(this.#context.paxosGroupOf(partition));
+    const paxos_group = this.#context.paxosGroupOf(partition);
+    const { wall_ms } = this.#context.now(paxos_group);
+    const is_relayed = request.durable_source?.id.startsWith(OUTBOX_SOURCE_PREFIX) === true;
+    const marks_outbox_copy = !is_relayed && this.#context.hasFeature(paxos_group, 'outbox_copies');
     return (message, index) => {
       const sequence = sequences[index] ?? 0;
       if (message.parent !== undefined) checkChild(this.#context, partition, message.parent, waiting_source);
-      if (source === '') return prepareNew(partition, message, sequence, wall_ms);
+      if (source === '') return prepareNew(partition, message, sequence, wall_ms, marks_outbox_copy);
       return prepare(partition, forwardedCopy(message, message.origin, wall_ms), sequence);
     };
   }
@@ -255,11 +258,12 @@ export function prepareNew(
   message: QueueMessage,
   sequence: number,
   wall_ms: number,
+  marks_outbox_copy: boolean,
 ): SentMessage {
   const { dedup_id, dedup_mode, deliver_at_ms } = message;
   const { settings } = partition;
   checkArgument(deliver_at_ms <= wall_ms + DELAY_MS_MAX, TOO_LATE);
-  const prepared = prepare(partition, message, sequence, newRecord(message, wall_ms));
+  const prepared = prepare(partition, message, sequence, newRecord(message, wall_ms, marks_outbox_copy));
   const delay_ms = message.delay_ms < 0 ? settings.delay_ms : message.delay_ms;
   prepared.due_ms = deliver_at_ms || (delay_ms === 0 ? 0 : wall_ms + delay_ms);
   if (message.key !== '' && message.delay_ms < 0 && deliver_at_ms === 0 && isFifo(partition.queue.name)) {

@@ -153,7 +153,8 @@ export class RunSender {
   }
 
   #sendCommand(partition: Partition, message: QueueMessage, schedule?: ScheduleCommand): SendCommand {
-    const messages = [prepareNew(partition, message, 0, this.#wallMs(partition))];
+    const marks_outbox_copy = this.#context.hasFeature(this.#context.paxosGroupOf(partition), 'outbox_copies');
+    const messages = [prepareNew(partition, message, 0, this.#wallMs(partition), marks_outbox_copy)];
     return { ...PLAIN_SEND, messages, schedule };
   }
 

@@ -265,10 +265,11 @@ async function withParent(
 }
 
 /** Identifies a row of the outbox as the inbox does, because the relay may send it again under a new message id. */
-function outboxIdentity(queue: string, { headers, key, tenant, body, origin }: QueueMessage): string[] | undefined {
+function outboxIdentity(queue: string, message: QueueMessage): string[] | undefined {
+  const { headers, key, tenant, body, origin, is_outbox_copy } = message;
   const header = headers.find(({ name }) => name === OUTBOX_ID_HEADER);
-  // One row can become several dead letters, and each is work of its own.
-  if (header === undefined || origin !== undefined) return undefined;
+  // One row can become several dead letters or copies, and each is work of its own.
+  if (header === undefined || origin !== undefined || is_outbox_copy) return undefined;
   const outbox_id = Buffer.from(header.value).toString();
   return OUTBOX_ID.test(outbox_id) ? [queue, outbox_id, key, tenant, hash('sha256', body)] : undefined;
 }
