@@ -78,6 +78,7 @@ function stepsOf(ids: readonly string[], receipts: readonly string[][]): Step[] 
     ['signalMessage', '', {}, { id: ids[3] ?? '', name: 'go' }],
     ['sendMessages', '', { messages: [{ body: 'x', dedup_id: 'signalled' }] }],
     ['signalMessageByDedupId', '', { dedup_id: 'signalled' }, { name: 'go' }],
+    ['awaitSignalRead', `ticket=${ticket}&wait_ms=0`],
     ['listChildren'],
     ...[...filters, 'key=absent', 'tenant=absent'].map((query): Step => ['listMessages', query]),
     ['listDeadLetters', 'reason=absent'],
@@ -115,7 +116,8 @@ async function measure(url: string, count: number): Promise<void> {
   for (const path of [QUEUE, '/v1/queues/other']) await call('PUT', path, {});
   progress(`stalls: sending ${whole(count)} messages`);
   const { ids, receipts } = await fill(call, count);
-  const steps = stepsOf(ids, receipts);
+  const watched = await call('POST', `${QUEUE}/messages/${ids[3]}/signals/watched`, { until_read: true, wait_ms: 0 });
+  const steps = stepsOf(ids, receipts, watched.ticket ?? '');
   const routes = ROUTES.filter((route) => route.url.startsWith('/v1/queues'));
   for (const { name } of routes)
     assert(

@@ -15,6 +15,9 @@ export interface StepText {
 export interface SignalReply {
   readonly duplicate: boolean;
   readonly late?: boolean;
+  /** With `until_read`: whether a wait has read it, and otherwise the ticket with which to ask again. */
+  readonly read?: boolean;
+  readonly ticket?: string;
 }
 
 type StepNames = Partial<Record<'running_step' | 'waiting_step' | 'failed_step', string>>;
@@ -70,7 +73,8 @@ export function currentStep({ running_step, waiting_step, failed_step }: StepNam
 }
 
 /** Says what has become of a signal. */
-export function describeSignalReply({ duplicate, late }: SignalReply, has_id: boolean): string {
+export function describeSignalReply({ duplicate, late, read }: SignalReply, has_id: boolean): string {
+  if (read) return `The workflow has read ${duplicate ? 'the first value of this' : 'the'} signal.`;
   if (late) return 'The signal is late: the wait for it has ended, so the workflow will not read it.';
   if (!duplicate) return 'Sent the signal.';
   return `The message already has ${has_id ? 'a signal with this id' : 'this signal'}, and keeps its first value.`;

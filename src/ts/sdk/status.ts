@@ -18,11 +18,11 @@ import type { StoredMessage } from './working/message.js';
 /** The default of `ResultOptions.timeoutMs`. */
 const RESULT_TIMEOUT_MS = 30_000;
 /** The duration of a long poll while few callers wait. It is below the idle timeouts of common proxies. */
-const POLL_MS = 10_000;
+export const POLL_MS = 10_000;
 /** With more callers, a poll lasts this long for each of them, so that their renewals do not load the servers. */
 const POLL_MS_PER_WAIT = 50;
 /** The least time between two long polls, in case a server or proxy ends them at once. */
-const POLL_MS_MIN = 50;
+export const POLL_MS_MIN = 50;
 
 /** A failed attempt. */
 export interface FailedAttempt {

@@ -25,7 +25,7 @@ const RULES: Readonly<Record<string, string>> = {
   'monitor on some queue': 'getStats getMetrics awaitIdle',
   'admin on some queue': 'listMoves',
   any: 'createQueue getQueue getQueueCluster getGroup putGroup',
-  send: 'sendMessages sendRaw listSources getSource deleteSource signalMessage signalMessageByDedupId',
+  send: 'sendMessages sendRaw listSources getSource deleteSource signalMessage signalMessageByDedupId awaitSignalRead',
   receive:
     'receive ack nack extend release watchLeases recordStep suspend spawn checkWorkflowSupport failStep continueAsNew reportRunningSteps',
   read: 'listMessages getMessage getMessageByDedupId listDeadLetters listChildren',

@@ -64,6 +64,7 @@ export async function prepareRequests(
     FailStep: { target, id: 2, lease: 2, name: 'f', value: '{}', after: 1, attempt: 1, delay_ms: 1, before: 's' },
     ContinueAsNew: { target, id: 2, lease: 2, value: '1', generation: 1 },
     SignalMessage: { target, id: 4, name: 's', value: '1', signal_id: 'i' },
+    AwaitSignal: { target, ticket: { id: 4, name_hash: 1, id_hash: 1, reads: 0 }, wait_ms: 1 },
     ListChildren: { target, id: 4, from: 1, limit: 2, finished: 1 },
     ReportChildren: { target, queue_uid, partition: 1, outcomes: [{ number: 1, child: { outcome: 'purged' } }] },
     CheckChildren: { target, queue_uid, partition: 1, numbers: [1], abort: [1] },

@@ -54,6 +54,7 @@ from ._runners import LoopRunner, MakeRunner, ThreadRunner
 from ._schemas import Converter
 from ._sender import SendCall, SentMessage
 from ._session import POLL_MS, POLL_S_MIN, release_all
+from ._signal_reads import await_read
 from ._supervisor import Supervisor
 from ._tracing import SendSpans
 from ._transport import Transport
@@ -257,12 +258,17 @@ class BaseQueue(QueueRef[Body]):
         dedup_id: str | None = None,
         key: str | None = None,
         tenant: str | None = None,
+        until_read: bool = False,
+        timeout_ms: float | None = 30_000,
         **options: Unpack[SignalOptions],
     ) -> Future[Json]:
         """Gives `value` to the message's wait for `name`, even if that comes later. Name the message as in `get`.
 
         Without the option `id`, the first value of a name wins. The result has `duplicate`, and `late` if no wait will
         read the value. The call raises `message_finished` if every group has finished the message.
+
+        With `until_read`, it returns only once a wait has read the signal, and raises `message_finished` if the signal
+        is late or the workflow ends first. After `timeout_ms` it raises `timeout`, and the signal stays stored.
         """
         signal_id: Any = options.pop("id", None)
         if options:
@@ -273,7 +279,15 @@ class BaseQueue(QueueRef[Body]):
         path += f"/signals/{quote(limits.check_signal_name(name), safe='')}"
         fields = {**(_selector(dedup_id, key, tenant) if id is None else {}), **_given(id=as_tenant(signal_id))}
         text = encode_value(f'signal "{name}"', value, limits.SIGNAL_VALUE_BYTES_MAX)
-        session, request = self._client._session, to_json({**fields, "value": text})
+        waits, limit_s = read_flag("until_read", until_read), to_seconds("timeout_ms", timeout_ms)
+        waiting: Json = {"until_read": True, "wait_ms": 0} if waits else {}
+        session, request = self._client._session, to_json({**fields, **waiting, "value": text})
+
+        async def signal_and_wait() -> Json:
+            with needing_level(6, "until_read"):
+                reply = await session.transport.request("POST", path, request)
+            await await_read(session.transport, self._path, reply, limit_s)
+            return {"duplicate": reply.get("duplicate", False), "late": False}
 
         async def signal() -> Json:
             with needing_level(5, None if signal_id is None else "the id of a signal"):
@@ -281,7 +295,7 @@ class BaseQueue(QueueRef[Body]):
             # A server before release 0.5.0 cannot tell.
             return {**reply, "late": reply.get("late", False)}
 
-        return session.call(signal)
+        return session.call(signal_and_wait, is_poll=True) if waits else session.call(signal)
 
     @operation
     def cancel(self, id: str) -> Future[Json]:

@@ -1,34 +1,54 @@
 /** The routes of workflows that need no lease: signals and children. step_routes.ts has the others. */
-import { CHILDREN_MAX, SIGNAL_VALUE_BYTES_MAX } from '../../protocol/queues/limits.js';
+import { hasReason } from '../../protocol/queues/errors.js';
+import { CHILDREN_MAX, RECEIVE_WAIT_MS_MAX, SIGNAL_VALUE_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import { CHILD_OUTCOMES } from '../../protocol/queues/workflows.js';
+import type { SignalProgress } from '../../store_client/queues/signal_read_client.js';
 import type { MessageSelector } from '../../store_client/queues/status_client.js';
 import { Count, GroupOrDefault, Name, Next, PAGE_QUERY, shortText } from './fields.js';
 import { requireGroup } from './group_rights.js';
 import { invalidField } from './problem.js';
 import { RESULT_FIELDS, resultJson } from './result_json.js';
-import { type Call, type Route, route } from './route.js';
+import { type Call, Reply, type Route, route } from './route.js';
 import { Type } from './schema.js';
 import { checkValue, jsonText, STEP_ROUTES } from './step_routes.js';
 
+/** The default duration of a wait for a read. It is below the idle timeouts of common proxies. */
+const READ_WAIT_MS = 10_000;
+
+const ReadWait = Type.Integer({
+  ...Count,
+  maximum: RECEIVE_WAIT_MS_MAX,
+  description: `How long this request waits until the signal is read. The default is ${READ_WAIT_MS}.`,
+});
+const PROGRESS = Type.AllOptional({
+  read: Type.Boolean({ description: 'With `until_read`: whether a wait has read the signal. If not, the status is 202.' }),
+  ticket: Type.String({ description: 'Unless it has been read: continues the wait at `GET /signal-reads`.' }),
+});
+const SignalReply = Type.Object({
+  duplicate: Type.Boolean({ description: 'Whether an earlier value stays in place.' }),
+  late: Type.Boolean({ description: 'Whether the wait of this name is over, so that no wait will read the signal.' }),
+  ...PROGRESS,
+});
 const SignalName = shortText('The name of the wait that the signal ends.');
 const SIGNAL_FIELDS = {
   value: jsonText('The value of up to 64 KiB. The default is null.'),
   id: Type.Optional(shortText('Each new id adds a value. Without an id, only the first value of a name counts.')),
+  until_read: Type.Optional(
+    Type.Boolean({
+      description:
+        'Waits until a wait has read the signal, and fails with `message_finished` if the signal is late or the ' +
+        'workflow ends first. It needs feature level 6.',
+    }),
+  ),
+  wait_ms: Type.Optional(ReadWait),
 };
 const SIGNAL = {
   method: 'POST',
   access: { right: 'send', on_queue: true },
   // JSON may write each byte of a value as six characters.
   body_bytes_max: 8 * SIGNAL_VALUE_BYTES_MAX,
-  replies: {
-    200: Type.Object({
-      duplicate: Type.Boolean({ description: 'Whether an earlier value stays in place.' }),
-      late: Type.Boolean({
-        description: 'Whether the wait of this name is over, so that no wait will read the signal.',
-      }),
-    }),
-  },
+  replies: { 200: SignalReply, 202: SignalReply },
 } as const;
 
 const signalMessage = route({
@@ -54,6 +74,21 @@ const signalMessageByDedupId = route({
     ...SIGNAL_FIELDS,
   }),
   handle: (call) => signal(call, call.body),
+});
+
+const awaitSignalRead = route({
+  method: 'GET',
+  url: '/v1/queues/:queue/signal-reads',
+  name: 'awaitSignalRead',
+  summary: 'Continue to wait until a signal with `until_read` is read',
+  access: SIGNAL.access,
+  params: Type.Object({ queue: Name }),
+  query: Type.Object({ ticket: shortText('The `ticket` of the last reply.'), wait_ms: Type.Optional(ReadWait) }),
+  replies: { 200: Type.Object(PROGRESS), 202: Type.Object(PROGRESS) },
+  async handle(call) {
+    const progress = await awaitRead(call, call.query.ticket, call.query.wait_ms ?? READ_WAIT_MS);
+    return new Reply(progress, { status: progress.read ? 200 : 202 });
+  },
 });
 
 /** The schema of a page of children. */
@@ -117,17 +152,32 @@ const listChildren = route({
 });
 
 /** The routes of this file. */
-export const WORKFLOW_ROUTES: readonly Route[] = [...STEP_ROUTES, signalMessage, signalMessageByDedupId, listChildren];
+export const WORKFLOW_ROUTES: readonly Route[] = [...STEP_ROUTES, signalMessage, signalMessageByDedupId, awaitSignalRead, listChildren];
 
 async function signal(
-  {
-    client,
-    exchange,
-    params: { queue, name },
-    body: { value = 'null', id },
-  }: Call<{ queue: string; name: string }, unknown, { value?: string; id?: string }>,
+  call: Call<{ queue: string; name: string }, unknown, { value?: string; id?: string; until_read?: boolean; wait_ms?: number }>,
   which: MessageSelector,
-): Promise<{ duplicate: boolean; late: boolean }> {
+): Promise<Reply | { duplicate: boolean; late: boolean }> {
+  const { client, exchange, params, body } = call;
+  const [{ queue, name }, { value = 'null', id, until_read, wait_ms = READ_WAIT_MS }] = [params, body];
   checkValue(name, value, SIGNAL_VALUE_BYTES_MAX);
-  return client.workflows.signal(queue, which, { name, value, id }, await exchange.beginChange());
+  if (!until_read && body.wait_ms !== undefined) throw invalidField('wait_ms', 'needs until_read');
+  const change = await exchange.beginChange();
+  if (!until_read) return client.workflows.signal(queue, which, { name, value, id }, change);
+  const { duplicate, ticket } = await client.signal_reads.send(queue, which, { name, value, id }, change);
+  const progress = await awaitRead(call, ticket, wait_ms).catch((error: unknown) => {
+    if (hasReason(error, 'message_finished')) throw error;
+    // The signal is stored, which any other error would hide. If its cause lasts, the next poll reports it.
+    return { read: false, ticket };
+  });
+  return new Reply({ duplicate, late: false, ...progress }, { status: progress.read ? 200 : 202 });
+}
+
+function awaitRead(
+  { client, exchange, params: { queue } }: Call<{ queue: string }>,
+  ticket: string,
+  wait_ms: number,
+): Promise<SignalProgress> {
+  const options = { signal: exchange.signal };
+  return exchange.whileWaiting(queue, () => client.signal_reads.wait(queue, ticket, wait_ms, options));
 }

@@ -86,6 +86,8 @@ export const QUEUE_METHODS = {
   ContinueAsNew: { kind: 'write', request: 'ContinueRequest', response: 'StepResponse',
     check_ms: CHECK_MS, carries_messages: true },
   SignalMessage: { kind: 'change', request: 'SignalRequest', response: 'CountResponse' },
+  AwaitSignal: { kind: 'read', request: 'AwaitSignalRequest', response: 'AwaitSignalResponse',
+    link_code: 12, waits: true, check_ms: 3_000 },
   ReportSteps: { kind: 'read', request: 'ReportStepsRequest', response: 'CountResponse' },
   ListChildren: { kind: 'read', request: 'ListChildrenRequest', response: 'ListChildrenResponse',
     lists_messages: true },

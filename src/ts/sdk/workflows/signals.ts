@@ -1,11 +1,14 @@
-/** Sends a signal to a workflow. */
+/** Sends a signal to a workflow, and waits until it is read. */
 import { describeValue } from '../../common/describe.js';
-import { argumentError } from '../errors.js';
+import { now, startTimeLimit } from '../clock.js';
+import { abortError, argumentError, asPhxQueueError, PhxQueueError, withOutcome } from '../errors.js';
 import { KEY_BYTES_MAX, SIGNAL_VALUE_BYTES_MAX } from '../limits.js';
-import { OptionReader } from '../options.js';
+import { OptionReader, readTimeoutOrDefault } from '../options.js';
 import { requireId } from '../outbox_ids.js';
 import type { Session } from '../session.js';
-import { type DedupSelector, locateMessage } from '../status.js';
+import { type DedupSelector, locateMessage, POLL_MS, POLL_MS_MIN } from '../status.js';
+import { onAbort, pause } from '../waiting.js';
+import { pathOf } from '../wire.js';
 import { namingUpgrade } from './errors.js';
 import { checkName, encodeValue } from './values.js';
 
@@ -17,6 +20,23 @@ export interface SignalOptions {
    * @default the first value of a name wins
    */
   readonly id?: string | undefined;
+  /**
+   * Resolves only once a wait has read the signal, in any group. The call rejects with `message_finished` if the signal
+   * is late, or if the workflow ends first. It needs feature level 6.
+   * @default false
+   */
+  readonly untilRead?: boolean | undefined;
+  /**
+   * With `untilRead`: rejects with `timeout` if the stored signal stays unread for this long. A wait may still read it
+   * afterwards. 0 means no limit.
+   * @default 30_000
+   */
+  readonly timeoutMs?: number | undefined;
+  /**
+   * With `untilRead`: stops waiting, and rejects with `aborted`. A stored signal stays.
+   * @default none
+   */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** What has become of a signal. */
@@ -30,7 +50,20 @@ export interface SignalResult {
   readonly late: boolean;
 }
 
-const SIGNAL_OPTIONS = new OptionReader<SignalOptions>('signal', { id: 'value' });
+/** The fields that `until_read` adds to a reply. */
+interface ReadJson {
+  readonly read?: boolean;
+  readonly ticket?: string;
+}
+
+/** The default of `SignalOptions.timeoutMs`. */
+const READ_TIMEOUT_MS = 30_000;
+const SIGNAL_OPTIONS = new OptionReader<SignalOptions>('signal', {
+  id: 'value',
+  untilRead: 'boolean',
+  timeoutMs: 'number',
+  signal: 'signal',
+});
 
 /** See `Queue.signal`. */
 export async function sendSignal(
@@ -41,13 +74,55 @@ export async function sendSignal(
 ): Promise<SignalResult> {
   checkName('signal', name);
   const text = encodeValue(`signal "${name}"`, value, SIGNAL_VALUE_BYTES_MAX);
-  const id = toSignalId(SIGNAL_OPTIONS.read(options).id);
+  const { id: given_id, untilRead = false, timeoutMs, signal } = SIGNAL_OPTIONS.read(options);
+  const id = toSignalId(given_id);
+  if (typeof untilRead !== 'boolean')
+    throw argumentError(`untilRead must be true or false, not ${describeValue(untilRead)}`);
+  const timeout_ms = untilRead ? readTimeoutOrDefault('timeoutMs', timeoutMs, READ_TIMEOUT_MS) : 0;
+  if (untilRead && signal?.aborted) throw abortError(signal);
   const [path, selector] = locateMessage(queue, await requireId(session, message));
-  const request = { body: { value: text, id, ...selector }, repeatable: true };
-  const reply = session.request<Partial<SignalResult>>('POST', `${path}/signals/${encodeURIComponent(name)}`, request);
+  // Only the polls wait, because `close` ends those, but lets this request finish.
+  const body = { value: text, id, ...selector, ...(untilRead && { until_read: true, wait_ms: 0 }) };
+  const request = { body, repeatable: true, signal: untilRead ? signal : undefined };
+  const storing = session.request<Partial<SignalResult> & ReadJson>('POST', `${path}/signals/${encodeURIComponent(name)}`, request);
+  const reply = await namingUpgrade('untilRead', 'until_read', namingUpgrade('the id of a signal', 'id', storing), 6);
+  if (untilRead) await awaitRead(session, queue, reply, timeout_ms, signal);
   // Releases before 0.5.0 do not say whether a signal is late.
-  const { duplicate = false, late = false } = await namingUpgrade('the id of a signal', 'id', reply);
+  const { duplicate = false, late = false } = reply;
   return { duplicate, late };
+}
+
+async function awaitRead(
+  session: Session,
+  queue: string,
+  first: ReadJson,
+  timeout_ms: number,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  const poll = new AbortController();
+  const cancelLimit = startTimeLimit(() => poll.abort(), timeout_ms);
+  const forgetSignal = signal && onAbort(signal, () => poll.abort());
+  try {
+    for (let reply = first; reply.read !== true; ) {
+      const { ticket } = reply;
+      if (ticket === undefined) throw new PhxQueueError('bad_reply', 'the reply lacks the ticket of the signal');
+      if (signal?.aborted) throw abortError(signal);
+      const earliest_next_ms = now() + POLL_MS_MIN;
+      const request = { query: { ticket, wait_ms: POLL_MS }, waitMs: 2 * POLL_MS, timeoutMs: timeout_ms };
+      reply = await session.poll<ReadJson>(queue, pathOf(queue, 'signal-reads'), request, poll);
+      if (reply.read !== true) await pause(earliest_next_ms - now(), poll.signal);
+    }
+  } catch (caught) {
+    const error = signal?.aborted ? abortError(signal) : asPhxQueueError(caught);
+    const problem = `no wait has read the signal within ${timeout_ms} ms: it stays stored`;
+    const is_timeout = error.code === 'aborted' && !signal?.aborted;
+    // After any other error, a wait may have read the signal, or may still do so.
+    if (error.code === 'message_finished') throw error;
+    throw withOutcome(is_timeout ? new PhxQueueError('timeout', problem, { retryable: true }) : error, true);
+  } finally {
+    cancelLimit();
+    forgetSignal?.();
+  }
 }
 
 /** An id often is the number of a row. */

@@ -18,9 +18,9 @@ import { type Message, toMessage } from './receiver.js';
 /** The pause between checks whether dead letters have moved. A wait with less time left does not ask again. */
 const PAUSE_MS = 100;
 /** The pauses of a wait without a master. Thousands of waits that asked more often would delay the election. */
-const WAIT_BACKOFF = { first_ms: 200, longest_ms: 2_000 };
+export const WAIT_BACKOFF = { first_ms: 200, longest_ms: 2_000 };
 /** How much longer than a wait its reply may take. */
-const REPLY_MS = 3_000;
+export const REPLY_MS = 3_000;
 /** A redrive waits for the dead letters that are moving to the `dead_letter_queue`, until none has moved for this long. */
 const MOVING_WAIT_MS = 3_000;
 

@@ -23,7 +23,7 @@ const SLOW_READERS = 20;
 /** The values of the parameters in paths. A route with any other parameter shows one thing of a limited size. */
 const PARAMETERS: Readonly<Record<string, string>> = { queue: 'crowded', group: 'default' };
 /** These routes are no reads, or need a query. */
-const OMITTED = ['openStream', 'previewSchedule', 'getMessageByDedupId', 'getPush'];
+const OMITTED = ['openStream', 'previewSchedule', 'getMessageByDedupId', 'awaitSignalRead', 'getPush'];
 
 interface Read {
   readonly path: string;

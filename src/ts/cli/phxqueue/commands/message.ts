@@ -26,6 +26,8 @@ interface WaitOptions extends Selection {
 
 interface SignalOptions extends Selection {
   readonly id?: string;
+  readonly untilRead?: boolean;
+  readonly timeout?: number;
 }
 
 interface RescheduleOptions extends Selection {
@@ -88,11 +90,14 @@ export function register(program: Command): void {
       `phxqueue message signal orders "$id" approved '{"by":"finance"}'`,
       'phxqueue message signal orders --dedup-id order-17 approved',
       `phxqueue message signal chats "$id" turn '"hello"' --id request-42`,
+      'phxqueue message signal orders "$id" cancel --until-read --timeout 1m',
     ],
   })
     .argument('[name]', 'The name of the signal. It is required.')
     .argument('[value]', 'Its value, as JSON. (default: null)')
     .option('--id <id>', 'An id for this signal. Each new id adds a value, and a repeated one adds nothing.')
+    .option('--until-read', 'Wait until the workflow has read the signal, and fail if it ends first.')
+    .option('--timeout <duration>', 'With --until-read: give up after this time. (default: no limit)', parseDurationOption)
     .action((queue: string, _id, _name, _value, options: SignalOptions, { args }: Command) =>
       signal(queue, args.slice(1), options),
     );
@@ -207,11 +212,31 @@ async function signal(queue: string, words: readonly string[], options: SignalOp
   } catch {
     throw new UsageError(`the value must be JSON, such as '"yes"' or '{"by":"finance"}', not ${preview(value)}`);
   }
+  if (options.timeout !== undefined && !options.untilRead) throw new UsageError('--timeout needs --until-read');
   // Looking the id up first would need the right to read, which a sender may lack.
   const path = queuePath(queue, 'messages', id ?? 'by-dedup-id', 'signals', name);
-  const request = { body: { dedup_id, key, tenant, value, id: options.id }, repeatable: true };
-  const reply = await withApi(options, (api) => api.request<SignalReply>('POST', path, request));
+  const waiting = options.untilRead ? { until_read: true, wait_ms: 0 } : {};
+  const request = { body: { dedup_id, key, tenant, value, id: options.id, ...waiting }, repeatable: true };
+  const reply = await withApi(options, async (api): Promise<SignalReply> => {
+    const { ticket, ...stored } = await api.request<SignalReply>('POST', path, request);
+    if (ticket === undefined) return stored;
+    await awaitRead(api, queue, ticket, options.timeout);
+    return { ...stored, read: true };
+  });
   printResult(options, reply, () => print(describeSignalReply(reply, options.id !== undefined)));
+}
+
+async function awaitRead(api: Api, queue: string, first: string, timeout_ms = Number.POSITIVE_INFINITY): Promise<void> {
+  const until_ms = performance.now() + timeout_ms;
+  for (let ticket: string | undefined = first; ticket !== undefined; ) {
+    const wait_ms = Math.min(POLL_MS, Math.ceil(until_ms - performance.now()));
+    if (wait_ms <= 0) throw new Error('the time is up, and no wait has read the signal: it stays stored');
+    const reply: Pick<SignalReply, 'ticket'> = await api.request('GET', queuePath(queue, 'signal-reads'), {
+      query: { ticket, wait_ms },
+      waitMs: wait_ms,
+    });
+    ticket = reply.ticket;
+  }
 }
 
 async function reschedule(queue: string, id: string | undefined, options: RescheduleOptions): Promise<void> {

@@ -1,6 +1,6 @@
 /** A master's checks of an administrative request, just before it proposes the change. */
 import { cutToLength } from '../../../common/error_text.js';
-import type { ChangeRecord, ChangeStamp, QueueTarget, Removal } from '../../../protocol/messages.js';
+import type { ChangeRecord, ChangeStamp, QueueTarget, Removal, SignalTicket } from '../../../protocol/messages.js';
 import { beganBefore, checkAwaited, FORGOTTEN_CHANGE, mayBeForgotten } from '../../../protocol/queues/change_stamp.js';
 import { hasReason, QueueError } from '../../../protocol/queues/errors.js';
 import type { QueueContext } from '../context.js';
@@ -96,6 +96,7 @@ export interface Notes {
   /** The position at which a search continues. */
   readonly next?: number;
   readonly removal?: Removal;
+  readonly ticket?: SignalTicket;
   /** The overrides that a change of a group has removed. */
   readonly removed_overrides?: readonly string[];
 }
@@ -137,8 +138,10 @@ export function storedRecord(
   context: QueueContext,
   target: QueueTarget,
   record: ChangeRecord | undefined,
+  is_signal = false,
 ): ChangeRecord | undefined {
-  return record && context.options.machine.features(context.paxosGroupOf(target)).changes.find(record.key);
+  const { changes } = context.options.machine.features(context.paxosGroupOf(target));
+  return record && changes.of(is_signal).find(record.key);
 }
 
 /** Runs an admitted step that counts something. If the step is refused, it records that, so that a late copy is refused too. */

@@ -10,6 +10,7 @@ import { checkChildren, listChildren, reportChildren } from './child_methods.js'
 import { reportSteps } from './current_steps.js';
 import { JournalReleaser, oldestTime } from './journal_releaser.js';
 import { signalMessage } from './signal_method.js';
+import { SignalWaits } from './signal_waits.js';
 import { continueAsNew, failStep, recordStep } from './step_methods.js';
 
 /** A new master leaves older acks out of its log, because the previous master has reported them. */
@@ -21,6 +22,7 @@ export type WorkflowMethod =
   | 'FailStep'
   | 'ContinueAsNew'
   | 'SignalMessage'
+  | 'AwaitSignal'
   | 'ReportSteps'
   | 'ListChildren'
   | 'ReportChildren'
@@ -30,6 +32,7 @@ export type WorkflowMethod =
 /** Serves these methods, and does the background work of workflows. */
 export class WorkflowService {
   readonly handlers: Pick<Handlers, WorkflowMethod>;
+  readonly signal_waits: SignalWaits;
   readonly #context: QueueContext;
   readonly #checker: ChildChecker;
   readonly #releaser: JournalReleaser;
@@ -39,11 +42,13 @@ export class WorkflowService {
     this.#context = context;
     this.#checker = new ChildChecker(tools, connection);
     this.#releaser = new JournalReleaser(tools, connection);
+    this.signal_waits = new SignalWaits(context);
     this.handlers = {
       RecordStep: (target, request) => recordStep(context, reader, target, request),
       FailStep: (target, request) => failStep(context, reader, target, request),
       ContinueAsNew: (target, request) => continueAsNew(context, target, request),
       SignalMessage: (target, request) => signalMessage(context, target, request),
+      AwaitSignal: (target, request, caller) => this.signal_waits.wait(target, request, caller),
       ReportSteps: (target, request) => ({ count: reportSteps(context, target, request) }),
       ListChildren: (target, request) => listChildren(context, reader, this.#checker, target, request),
       ReportChildren: async (target, request) => ({ count: await reportChildren(context, target, request) }),

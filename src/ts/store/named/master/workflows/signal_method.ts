@@ -1,5 +1,5 @@
 /** Handles the SignalMessage request. */
-import { type CountResponse, encode, type QueueTarget, type SignalRequest } from '../../../../protocol/messages.js';
+import { type CountResponse, encode, type QueueTarget, type SignalRequest, type SignalTicket } from '../../../../protocol/messages.js';
 import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { checkKey, SIGNAL_VALUE_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import { checkEntry } from '../../../../protocol/queues/workflows.js';
@@ -8,7 +8,7 @@ import { countOf } from '../../replicated/changes/records.js';
 import { checkNotReplaced } from '../../replicated/leases/replacements.js';
 import { statusesOf } from '../../replicated/leases/status.js';
 import { checkSignal, endsWait, LATE } from '../../replicated/workflows/signals.js';
-import { admitInPartition, recordingRefusal } from '../change_admission.js';
+import { admitInPartition, notesOf, recordingRefusal, storedRecord, withNotes } from '../change_admission.js';
 import { messageNotFound } from '../results/reports.js';
 import { idOfRequest } from '../results/status_methods.js';
 import { hashOf } from './names.js';
@@ -20,16 +20,19 @@ export async function signalMessage(
   target: QueueTarget,
   request: SignalRequest,
 ): Promise<CountResponse> {
-  const { name, value, signal_id, change: stamp } = request;
+  const { name, value, signal_id, until_read, change: stamp } = request;
   checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
   checkKey('id', signal_id);
   const partition = context.partition(target);
   const paxos_group = context.paxosGroupOf(target);
   context.checkFeature(paxos_group, signal_id === '' ? 'workflows' : 'signal_queues');
+  if (until_read) context.checkFeature(paxos_group, 'signal_reads');
   // The record comes first, because a `dedup_id` may name another message by the time a repetition arrives.
-  const step = `signal ${partition.queue.name} ${request.id} ${hashOf(request.dedup_id)} ${name}`;
+  const kind = until_read ? 'watched signal' : 'signal';
+  const step = `${kind} ${partition.queue.name} ${request.id} ${hashOf(request.dedup_id)} ${name}`;
   const { earlier, record: change } = admitInPartition(context, partition, { stamp, name: step, is_signal: true });
-  if (earlier !== undefined) return toResponse(countOf(earlier));
+  if (earlier !== undefined) return toResponse(countOf(earlier), notesOf(earlier).ticket);
+  let ticket: SignalTicket | undefined;
   const signal = (): Promise<number> => {
     const id = idOfRequest(context, target, request);
     checkInteger('id', id, 1);
@@ -37,14 +40,23 @@ export async function signalMessage(
     checkNotReplaced(partition, id);
     if (!partition.has_lanes) throw new QueueError('unavailable', 'the partition is being upgraded');
     const id_hash = signal_id === '' ? 0 : hashOf(JSON.stringify([name, signal_id]));
-    const command = { id, name_hash: hashOf(name), id_hash, record: encode('JournalEntry', { name, value }), change };
+    const names = { id, name_hash: hashOf(name), id_hash };
+    if (until_read) ticket = { reads: partition.control?.workflows?.signal_reads.count ?? 0, ...names };
+    const command = {
+      record: encode('JournalEntry', { name, value }),
+      change: change && ticket ? withNotes(change, { ticket }) : change,
+      is_watched: until_read,
+      ...names,
+    };
     const { recipients } = checkSignal(partition, command, momentOf(context, target));
     if (recipients.length > 0 && !endsWait(partition, command)) context.memory.checkRoomForStep(partition);
     return context.apply(target, 'signal', command);
   };
-  return toResponse(await recordingRefusal(context, target, { stamp, is_signal: true, record: change }, signal));
+  const result = await recordingRefusal(context, target, { stamp, is_signal: true, record: change }, signal);
+  const first = until_read ? storedRecord(context, target, change, true) : undefined;
+  return toResponse(result, first === undefined ? ticket : notesOf(first).ticket);
 }
 
-function toResponse(result: number): CountResponse {
-  return { count: result % LATE, is_late: result >= LATE };
+function toResponse(result: number, ticket: SignalTicket | undefined): CountResponse {
+  return { count: result % LATE, is_late: result >= LATE, ticket };
 }

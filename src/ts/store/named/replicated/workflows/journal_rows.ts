@@ -128,8 +128,8 @@ const REMOVED_CHILDREN = {
   includes_unnamed: 'attempts',
 } as const;
 
-/** The id of a signal. The rows form a ring. */
-const SIGNAL_ID = { id_hash: 'key_hash', is_late: 'attempts' } as const;
+/** The id of a signal. The rows form a ring. From level 6, `is_missed` is 1 if the group had no room for it. */
+const SIGNAL_ID = { id_hash: 'key_hash', is_late: 'attempts', is_missed: 'lane' } as const;
 
 /** The name of a signal or a spawn for which the last wait is waiting, unless the wait has that name itself. */
 const AWAITED = { name_hash: 'key_hash' } as const;
@@ -219,10 +219,14 @@ export interface Signal extends RecordLocation {
   readonly is_late: boolean;
   /** Set if it stands for missed signals of its name, or of any name if that is 0. It then has no record. */
   readonly is_gap: boolean;
+  /** The hash of its name and id. It is 0 without an id, and below feature level 6. */
+  readonly id_hash: number;
+  /** Set if a sender has asked to learn when it is read. */
+  readonly is_watched: boolean;
 }
 
 /** The column `flags` holds the kind in its three lowest bits, then these bits, and the rank in its upper half. */
-const Flag = { open: 8, failure: 16, pending: 32, late: 64, gap: 128 } as const;
+const Flag = { open: 8, failure: 16, pending: 32, late: 64, gap: 128, watched: 256 } as const;
 const KIND_BITS = 7;
 const RANK_UNIT = 2 ** 16;
 const START_RANK_UNIT = 2 ** 32;
@@ -245,6 +249,7 @@ const SIGNAL = {
   flags: 'attempts',
   time_ms: 'time_ms',
   reader_hash: 'id',
+  id_hash: 'lane',
   ...LOCATION,
 } as const;
 
@@ -287,9 +292,10 @@ export class EntrySection extends Section<typeof ENTRY> {
   }
 
   putSignal(signal: Signal): void {
-    const { position: key, name_hash, time_ms, reader_hash, instance, offset, length, checksum } = signal;
-    const flags = SIGNAL_KIND + (signal.is_late ? Flag.late : 0) + (signal.is_gap ? Flag.gap : 0);
-    this.#signals.put({ key, name_hash, flags, time_ms, reader_hash, instance, offset, length, checksum });
+    const { position: key, name_hash, time_ms, reader_hash, id_hash, instance, offset, length, checksum } = signal;
+    const { is_late, is_gap, is_watched } = signal;
+    const flags = SIGNAL_KIND + (is_late ? Flag.late : 0) + (is_gap ? Flag.gap : 0) + (is_watched ? Flag.watched : 0);
+    this.#signals.put({ key, name_hash, flags, time_ms, reader_hash, id_hash, instance, offset, length, checksum });
   }
 
   /** Replaces all rows. The new ones keep their order, and get the first places. */
@@ -334,7 +340,11 @@ function toEntry(row: Row<typeof ENTRY>): Entry {
 }
 
 function toSignal(row: Row<typeof SIGNAL>): Signal {
-  const { key, name_hash, flags, time_ms, reader_hash, instance, offset, length, checksum } = row;
+  const { key, name_hash, flags, time_ms, reader_hash, id_hash, instance, offset, length, checksum } = row;
   const [is_late, is_gap] = [(flags & Flag.late) !== 0, (flags & Flag.gap) !== 0];
-  return { position: key, name_hash, time_ms, reader_hash, is_late, is_gap, instance, offset, length, checksum };
+  // biome-ignore format: the fields share lines.
+  return {
+    position: key, name_hash, time_ms, reader_hash, is_late, is_gap, id_hash, is_watched: (flags & Flag.watched) !== 0,
+    instance, offset, length, checksum,
+  };
 }

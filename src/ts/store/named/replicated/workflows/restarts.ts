@@ -175,12 +175,13 @@ function without(entries: readonly Entry[], removed: ReadonlySet<number>): Entry
 function unreadAgain(entries: readonly Entry[], signals: readonly Signal[], removed: ReadonlySet<number>): Signal[] {
   const readers = new Set(signals.map(({ reader_hash }) => reader_hash));
   const unread = { reader_hash: 0, is_late: false, is_gap: false };
+  const plain = { id_hash: 0, is_watched: false };
   // Below feature level 5, a wait has taken over the record of its signal.
   const taken = entries
     .filter(({ kind, total, name_hash }) => kind === StepKind.signal && total > 0 && !readers.has(name_hash))
     .filter(({ name_hash }) => removed.has(name_hash))
     .map(({ position, name_hash, time_ms, instance, offset, length, checksum }) => {
-      return { position, name_hash, time_ms, instance, offset, length, checksum, ...unread };
+      return { position, name_hash, time_ms, instance, offset, length, checksum, ...plain, ...unread };
     });
   const others = signals.flatMap((signal) => {
     // A late signal would make the next one of its name a duplicate.

@@ -14,6 +14,7 @@ import type { Moment } from './journal_writer.js';
 import { type Journal, type Journals, Phase } from './journals.js';
 import { finishRestart } from './restarts.js';
 import { isUnfinished } from './state.js';
+import { watchSignal } from './watched_signals.js';
 
 /** The result of a signal's command is the number of groups that did not have it, plus this if it is late. */
 export const LATE = 2 ** 20;
@@ -67,6 +68,7 @@ export function applySignal(partition: Partition, command: SignalCommand, now: C
   for (const group of partition.groups.values()) finishRestart(group, id);
   const { recipients, is_late } = checkSignal(partition, command, now);
   const has_queues = hasFeature(now.level, 'signal_queues');
+  const has_reads = hasFeature(now.level, 'signal_reads');
   for (const { group, signals, is_full, is_late: has_ended_wait } of recipients) {
     const workflows = partition.useControl().useWorkflows();
     const { journals } = workflows;
@@ -76,16 +78,22 @@ export function applySignal(partition: Partition, command: SignalCommand, now: C
     // Below feature level 5, a wait pauses while the cluster is down, so it can last beyond its deadline.
     const time_ms = !has_queues && is_awaited ? Math.min(now.wall_ms, wait.time_ms) : now.wall_ms;
     if (is_full && !(is_late && has_ended_wait)) addGap(journals, journal, signals, name_hash, time_ms);
-    else if (!is_late) addRow(journals, journal, { name_hash, time_ms }, now.locate(command.record));
+    else if (!is_late) addRow(journals, journal, { name_hash, time_ms, id_hash: has_reads ? id_hash : 0 }, now.locate(command.record));
     // A late signal is stored only so that the status can show it.
     else if (signals.filter((each) => each.is_late).length < UNREAD_SIGNALS_MAX)
       addRow(journals, journal, { name_hash, time_ms, is_late }, now.locate(command.record));
-    if (id_hash !== 0) remember(journals, journal, id_hash, is_late);
+    if (id_hash !== 0) remember(journals, journal, id_hash, is_late, has_reads && is_full);
     // A message that was both redriven and replayed has ended once, and waits again.
     if (journal.phase >= Phase.ended) journal.phase = Phase.queued;
     journals.save(group, journal);
     // The handler's code may have changed, and may no longer contain its wait.
     if ((has_queues && !is_late) || is_awaited) workflows.wake(group, id);
+  }
+  if (command.is_watched && !is_late) {
+    // Without an id, another group's signal of this name is an earlier value.
+    const is_new_value = id_hash === 0 && recipients.length > 0;
+    const groups = is_new_value ? recipients.map(({ group }) => group) : partition.groups.values();
+    for (const group of groups) watchSignal(group, command);
   }
   return recipients.length + (is_late ? LATE : 0);
 }
@@ -164,12 +172,13 @@ function hasPlace({ entries }: Journals, journal: Journal): boolean {
 function addRow(
   journals: Journals,
   journal: Journal,
-  fields: Pick<Signal, 'name_hash' | 'time_ms'> & Partial<Pick<Signal, 'is_late' | 'is_gap'>>,
+  fields: Pick<Signal, 'name_hash' | 'time_ms'> & Partial<Pick<Signal, 'is_late' | 'is_gap' | 'id_hash'>>,
   record: RecordLocation,
 ): void {
   if (!hasPlace(journals, journal)) return;
   const position = journals.entries.nextKey(journal);
-  journals.entries.putSignal({ position, reader_hash: 0, is_late: false, is_gap: false, ...fields, ...record });
+  const defaults = { reader_hash: 0, is_late: false, is_gap: false, id_hash: 0, is_watched: false };
+  journals.entries.putSignal({ position, ...defaults, ...fields, ...record });
 }
 
 /** Notes that a group has missed a signal. The gaps of too many names become one gap, which stops waits of any name. */
@@ -192,9 +201,10 @@ function addGap(
 }
 
 /** Stores the id of a signal in place of the oldest one. */
-function remember({ sections }: Journals, journal: Journal, id_hash: number, is_late: boolean): void {
+function remember({ sections }: Journals, journal: Journal, id_hash: number, is_late: boolean, is_missed: boolean): void {
   const { signal_counts, signal_ids } = sections;
   const { missed = 0, ids = 0 } = signal_counts.get(journal) ?? {};
-  signal_ids.put({ key: signal_ids.keyOf(journal, ids % SIGNAL_IDS_KEPT), id_hash, is_late: Number(is_late) });
+  const key = signal_ids.keyOf(journal, ids % SIGNAL_IDS_KEPT);
+  signal_ids.put({ key, id_hash, is_late: Number(is_late), is_missed: Number(is_missed) });
   signal_counts.put({ key: signal_counts.keyOf(journal), missed, ids: ids + 1 });
 }

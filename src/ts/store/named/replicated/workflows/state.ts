@@ -19,6 +19,7 @@ import { isUnread, type JournalNumber } from './journal_rows.js';
 import { type Journal, Journals, Phase } from './journals.js';
 import { KeptHistory } from './kept_history.js';
 import { finishRestart } from './restarts.js';
+import { SignalReads } from './signal_reads.js';
 import { type Parent, Spawned } from './spawned.js';
 
 /** A full partition that takes children stops while about this many have yet to start. */
@@ -39,6 +40,7 @@ export interface UnreadEnd {
 export class Workflows {
   readonly journals = new Journals();
   readonly aborts = new CaughtAborts(this.journals);
+  readonly signal_reads = new SignalReads(this.journals.rows);
   readonly spawned = new Spawned();
   readonly children = new Children();
   readonly history = new KeptHistory((id, position, ended_ms) => this.#isLastEnd(id, position, ended_ms));
@@ -167,12 +169,14 @@ export class Workflows {
   /** Removes the journal of a message. Its children keep running, and their outcomes are discarded. */
   dropJournal(group_id: number, id: number): void {
     const journal = this.journals.drop(group_id, id);
+    this.signal_reads.onChange?.(id);
     if (journal !== undefined) this.detachParent(journal);
   }
 
   /** Like `dropJournal`, for a message that is replayed. */
   clearJournal(group: LeaseGroup, id: number): void {
     const journal = this.journals.clear(group, id);
+    this.signal_reads.onChange?.(id);
     if (journal !== undefined) this.detachParent(journal);
   }
 
@@ -245,6 +249,7 @@ export class Workflows {
 
   #endJournal(group: LeaseGroup, journal: Journal, ending: ChildEnding): void {
     const { key: id } = journal;
+    this.signal_reads.onChange?.(id);
     const parent = this.spawned.parents.get(journal.parent);
     if (parent?.is_aborted === 0 && ending === 'aborted') {
       this.spawned.save({ ...parent, is_aborted: 1 });

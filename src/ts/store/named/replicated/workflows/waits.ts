@@ -330,6 +330,7 @@ function finish(
   }
   // The signal keeps its place, so that a redrive can make it unread again.
   if (signal !== undefined) journals.entries.putSignal({ ...signal, reader_hash: name_hash });
+  if (signal?.is_watched) writer.workflows.signal_reads.add(command.id, signal);
   if (is_wait) journals.sections.awaited.clear(writer.journal);
   writer.journal.bytes += source_bytes;
   return writer.put(content, is_wait || entry === undefined ? now.locate(command.record) : entry, entry);

@@ -1,0 +1,68 @@
+/** Marks the signals whose senders wait until they are read, and tells what has become of them. */
+import type { SignalCommand, SignalTicket } from '../../../../protocol/messages.js';
+import { StepKind } from '../../../../protocol/queues/workflows.js';
+import type { LeaseGroup } from '../leases/lease_group.js';
+import type { Partition } from '../leases/partition.js';
+import { isUnread, type Signal } from './journal_rows.js';
+import type { Journal, Journals } from './journals.js';
+import { isSameSignal, SIGNAL_READS_KEPT } from './signal_reads.js';
+import { isUnfinished } from './state.js';
+
+/** No unfinished group has a signal that is `unread` or `unknown`. The read of the latter may have been forgotten. */
+export type SignalState = 'read' | 'pending' | 'unread' | 'unknown';
+
+/** Marks the signal of a command in a group. If it is a duplicate of one that has been read, this notes that read. */
+export function watchSignal(group: LeaseGroup, command: SignalCommand): void {
+  const [{ workflows }, { id, name_hash, id_hash }] = [group, command];
+  const journal = workflows?.journals.get(group, id);
+  if (workflows === null || journal === undefined) return;
+  const found = (id_hash === 0 ? findByName : findById)(workflows.journals, journal, command);
+  if (found === undefined) return;
+  if (found !== 'read' && isUnread(found))
+    workflows.journals.entries.putSignal({ ...found, id_hash: id_hash || found.id_hash, is_watched: true });
+  // An id may be that of an earlier generation, whose reads say nothing about this one's first value of the name.
+  else workflows.signal_reads.add(id, { name_hash: id_hash === 0 ? name_hash : 0, id_hash });
+}
+
+/** What has become of a watched signal. It is read as soon as one group has read it. */
+export function stateOfSignal(partition: Partition, ticket: SignalTicket): SignalState {
+  const workflows = partition.control?.workflows;
+  if (!workflows) return 'unknown';
+  const { journals, signal_reads } = workflows;
+  if (signal_reads.has(ticket)) return 'read';
+  let is_pending = false;
+  for (const group of partition.groups.values()) {
+    const journal = journals.get(group, ticket.id);
+    const signals = journal === undefined ? [] : journals.entries.signalsOf(journal, ticket.name_hash);
+    const signal = signals.findLast((each) => each.is_watched && isSameSignal(ticket, each));
+    is_pending ||= signal !== undefined && isUnread(signal) && isUnfinished(partition, group, ticket.id);
+  }
+  if (is_pending) return 'pending';
+  return hasReadsSince(signal_reads.count, ticket) ? 'unread' : 'unknown';
+}
+
+/** Whether a partition with this count has kept every read since a ticket. A restore can lower the count. */
+export function hasReadsSince(count: number, { reads }: SignalTicket): boolean {
+  return reads <= count && count - reads <= SIGNAL_READS_KEPT;
+}
+
+function findByName(journals: Journals, journal: Journal, { name_hash }: SignalCommand): Signal | 'read' | undefined {
+  const entry = journals.find(journal, name_hash);
+  // Below feature level 5, a wait has removed its signal.
+  if (entry?.kind === StepKind.signal && entry.total > 0 && !entry.is_failure) return 'read';
+  const first = journals.entries.signalsOf(journal, name_hash).find(({ is_late }) => !is_late);
+  return first?.is_gap ? undefined : first;
+}
+
+function findById(journals: Journals, journal: Journal, command: SignalCommand): Signal | 'read' | undefined {
+  const [known] = journals.sections.signal_ids.list(journal, command.id_hash);
+  if (known === undefined || known.is_late === 1 || known.is_missed === 1) return undefined;
+  const signals = journals.entries.signalsOf(journal, command.name_hash).filter(({ is_gap }) => !is_gap);
+  return (
+    signals.findLast(({ id_hash }) => id_hash === command.id_hash) ??
+    // A row from below feature level 6 lacks its id. The last such row is read no earlier than the wanted one.
+    signals.findLast((each) => each.id_hash === 0 && isUnread(each)) ??
+    // `continueAsNew` removes only the signals that have been read.
+    'read'
+  );
+}
