@@ -19,6 +19,7 @@ const QUEUE = '/v1/queues/large';
 /** The fields of replies that later requests need. */
 interface Reply {
   readonly status: number;
+  readonly ticket?: string;
   readonly results?: { id: string }[];
   readonly messages?: { receipt: string }[];
 }
@@ -54,7 +55,7 @@ async function fill(call: Call, count: number): Promise<{ ids: string[]; receipt
 }
 
 /** The operations, with those that remove messages last. */
-function stepsOf(ids: readonly string[], receipts: readonly string[][]): Step[] {
+function stepsOf(ids: readonly string[], receipts: readonly string[][], ticket: string): Step[] {
   const [audit, source] = [{ group: 'audit' }, { id: 'db' }];
   // This lease is among those that are only extended.
   const receipt = receipts[2]?.[0];

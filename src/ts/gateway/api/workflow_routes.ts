@@ -22,7 +22,9 @@ const ReadWait = Type.Integer({
   description: `How long this request waits until the signal is read. The default is ${READ_WAIT_MS}.`,
 });
 const PROGRESS = Type.AllOptional({
-  read: Type.Boolean({ description: 'With `until_read`: whether a wait has read the signal. If not, the status is 202.' }),
+  read: Type.Boolean({
+    description: 'With `until_read`: whether a wait has read the signal. If not, the status is 202.',
+  }),
   ticket: Type.String({ description: 'Unless it has been read: continues the wait at `GET /signal-reads`.' }),
 });
 const SignalReply = Type.Object({
@@ -152,10 +154,20 @@ const listChildren = route({
 });
 
 /** The routes of this file. */
-export const WORKFLOW_ROUTES: readonly Route[] = [...STEP_ROUTES, signalMessage, signalMessageByDedupId, awaitSignalRead, listChildren];
+export const WORKFLOW_ROUTES: readonly Route[] = [
+  ...STEP_ROUTES,
+  signalMessage,
+  signalMessageByDedupId,
+  awaitSignalRead,
+  listChildren,
+];
 
 async function signal(
-  call: Call<{ queue: string; name: string }, unknown, { value?: string; id?: string; until_read?: boolean; wait_ms?: number }>,
+  call: Call<
+    { queue: string; name: string },
+    unknown,
+    { value?: string; id?: string; until_read?: boolean; wait_ms?: number }
+  >,
   which: MessageSelector,
 ): Promise<Reply | { duplicate: boolean; late: boolean }> {
   const { client, exchange, params, body } = call;

@@ -3,7 +3,7 @@ import { describeValue } from '../../common/describe.js';
 import { now, startTimeLimit } from '../clock.js';
 import { abortError, argumentError, asPhxQueueError, PhxQueueError, withOutcome } from '../errors.js';
 import { KEY_BYTES_MAX, SIGNAL_VALUE_BYTES_MAX } from '../limits.js';
-import { OptionReader, readTimeoutOrDefault } from '../options.js';
+import { OptionReader, readSignal, readTimeout } from '../options.js';
 import { requireId } from '../outbox_ids.js';
 import type { Session } from '../session.js';
 import { type DedupSelector, locateMessage, POLL_MS, POLL_MS_MIN } from '../status.js';
@@ -61,8 +61,9 @@ const READ_TIMEOUT_MS = 30_000;
 const SIGNAL_OPTIONS = new OptionReader<SignalOptions>('signal', {
   id: 'value',
   untilRead: 'boolean',
-  timeoutMs: 'number',
-  signal: 'signal',
+  // Only `untilRead` checks these, because an older program may pass an object of its own with such names.
+  timeoutMs: 'value',
+  signal: 'value',
 });
 
 /** See `Queue.signal`. */
@@ -74,17 +75,22 @@ export async function sendSignal(
 ): Promise<SignalResult> {
   checkName('signal', name);
   const text = encodeValue(`signal "${name}"`, value, SIGNAL_VALUE_BYTES_MAX);
-  const { id: given_id, untilRead = false, timeoutMs, signal } = SIGNAL_OPTIONS.read(options);
+  const { id: given_id, untilRead = false, timeoutMs, signal: given_signal } = SIGNAL_OPTIONS.read(options);
   const id = toSignalId(given_id);
   if (typeof untilRead !== 'boolean')
     throw argumentError(`untilRead must be true or false, not ${describeValue(untilRead)}`);
-  const timeout_ms = untilRead ? readTimeoutOrDefault('timeoutMs', timeoutMs, READ_TIMEOUT_MS) : 0;
-  if (untilRead && signal?.aborted) throw abortError(signal);
+  const timeout_ms = untilRead ? readTimeout('timeoutMs', timeoutMs, READ_TIMEOUT_MS) : 0;
+  const signal = untilRead ? readSignal(given_signal) : undefined;
+  if (signal?.aborted) throw abortError(signal);
   const [path, selector] = locateMessage(queue, await requireId(session, message));
   // Only the polls wait, because `close` ends those, but lets this request finish.
   const body = { value: text, id, ...selector, ...(untilRead && { until_read: true, wait_ms: 0 }) };
-  const request = { body, repeatable: true, signal: untilRead ? signal : undefined };
-  const storing = session.request<Partial<SignalResult> & ReadJson>('POST', `${path}/signals/${encodeURIComponent(name)}`, request);
+  const request = { body, repeatable: true, signal };
+  const storing = session.request<Partial<SignalResult> & ReadJson>(
+    'POST',
+    `${path}/signals/${encodeURIComponent(name)}`,
+    request,
+  );
   const reply = await namingUpgrade('untilRead', 'until_read', namingUpgrade('the id of a signal', 'id', storing), 6);
   if (untilRead) await awaitRead(session, queue, reply, timeout_ms, signal);
   // Releases before 0.5.0 do not say whether a signal is late.

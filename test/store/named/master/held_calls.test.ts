@@ -14,6 +14,10 @@ const CALLS: Record<string, (master: Master) => Promise<unknown>> = {
   Watch: ({ begin, target }) => begin('Watch', { queue_ids: [target.queue_id ?? 0], wait_ms }),
   Subscribe: ({ begin }) => begin('Subscribe', { max: 1, per_key: 1, request_id: 'r', subscription_id: 's', wait_ms }),
   AwaitMessage: ({ begin }) => begin('AwaitMessage', { id: 1, wait_ms }),
+  async AwaitSignal({ begin }) {
+    const { ticket } = await begin('SignalMessage', { id: 1, name: 'go', until_read: true });
+    return begin('AwaitSignal', { ticket, wait_ms });
+  },
   WatchLeases: ({ begin }) => begin('WatchLeases', { ids: [1], leases: [1], wait_ms }),
 };
 

@@ -97,7 +97,11 @@ export function register(program: Command): void {
     .argument('[value]', 'Its value, as JSON. (default: null)')
     .option('--id <id>', 'An id for this signal. Each new id adds a value, and a repeated one adds nothing.')
     .option('--until-read', 'Wait until the workflow has read the signal, and fail if it ends first.')
-    .option('--timeout <duration>', 'With --until-read: give up after this time. (default: no limit)', parseDurationOption)
+    .option(
+      '--timeout <duration>',
+      'With --until-read: give up after this time. (default: no limit)',
+      parseDurationOption,
+    )
     .action((queue: string, _id, _name, _value, options: SignalOptions, { args }: Command) =>
       signal(queue, args.slice(1), options),
     );

@@ -99,3 +99,14 @@ test.serial('an operator signals a workflow, and sees its steps, its children an
   const [child] = await parcels.receive({ waitMs: 60_000 });
   t.true((await run(`message show parcels ${child?.id}`)).stdout.includes(`${id} in queue purchases, group default`));
 });
+
+test.serial('with --until-read, a signal succeeds only once the workflow has read it', async (t) => {
+  const queue = await (await open(t, api.url)).createQueue('trips', { leaseMs: 3_600_000 });
+  const { id } = await queue.send('trip');
+  const line = `message signal trips ${id} paid --until-read`;
+  const early = await start(`${line} --timeout 10ms`).ended();
+  t.is(early.status, 1);
+  t.regex(early.stderr, /no wait has read the signal/);
+  queue.work(({ step }) => step.waitFor('paid'));
+  t.deepEqual((await cli(`${line} --json`)).json, [{ duplicate: true, late: false, read: true }]);
+});

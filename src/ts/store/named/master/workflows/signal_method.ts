@@ -1,5 +1,11 @@
 /** Handles the SignalMessage request. */
-import { type CountResponse, encode, type QueueTarget, type SignalRequest, type SignalTicket } from '../../../../protocol/messages.js';
+import {
+  type CountResponse,
+  encode,
+  type QueueTarget,
+  type SignalRequest,
+  type SignalTicket,
+} from '../../../../protocol/messages.js';
 import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { checkKey, SIGNAL_VALUE_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import { checkEntry } from '../../../../protocol/queues/workflows.js';

@@ -7,6 +7,9 @@ import type { QueueContext } from '../../context.js';
 import type { SignalReads } from '../../replicated/workflows/signal_reads.js';
 import { hasReadsSince, stateOfSignal } from '../../replicated/workflows/watched_signals.js';
 
+/** The waits may use this part of the limit on watches, which leaves room beside the waits for outcomes. */
+const WAITS_SHARE = 0.25;
+
 /** The held calls of one partition. */
 interface HeldCalls {
   readonly target: QueueTarget;
@@ -70,7 +73,7 @@ export class SignalWaits {
   #hold(target: QueueTarget, reads: SignalReads, id: number, wait_ms: number, caller: RpcCaller): Promise<number> {
     const { environment, wait_limits } = this.#context.options;
     if (this.#is_closed) throw new QueueError('unavailable', 'this replica is stopping');
-    if (this.#count >= wait_limits.waits_max)
+    if (this.#count >= WAITS_SHARE * wait_limits.waits_max)
       throw new QueueError('overloaded', `${this.#count} senders of signals already wait on this replica`);
     const { messages } = this.#partitions.get(reads) ?? this.#watch(target, reads);
     const calls = messages.get(id) ?? new Set<() => void>();

@@ -78,7 +78,8 @@ export function applySignal(partition: Partition, command: SignalCommand, now: C
     // Below feature level 5, a wait pauses while the cluster is down, so it can last beyond its deadline.
     const time_ms = !has_queues && is_awaited ? Math.min(now.wall_ms, wait.time_ms) : now.wall_ms;
     if (is_full && !(is_late && has_ended_wait)) addGap(journals, journal, signals, name_hash, time_ms);
-    else if (!is_late) addRow(journals, journal, { name_hash, time_ms, id_hash: has_reads ? id_hash : 0 }, now.locate(command.record));
+    else if (!is_late)
+      addRow(journals, journal, { name_hash, time_ms, id_hash: has_reads ? id_hash : 0 }, now.locate(command.record));
     // A late signal is stored only so that the status can show it.
     else if (signals.filter((each) => each.is_late).length < UNREAD_SIGNALS_MAX)
       addRow(journals, journal, { name_hash, time_ms, is_late }, now.locate(command.record));
@@ -201,7 +202,13 @@ function addGap(
 }
 
 /** Stores the id of a signal in place of the oldest one. */
-function remember({ sections }: Journals, journal: Journal, id_hash: number, is_late: boolean, is_missed: boolean): void {
+function remember(
+  { sections }: Journals,
+  journal: Journal,
+  id_hash: number,
+  is_late: boolean,
+  is_missed: boolean,
+): void {
   const { signal_counts, signal_ids } = sections;
   const { missed = 0, ids = 0 } = signal_counts.get(journal) ?? {};
   const key = signal_ids.keyOf(journal, ids % SIGNAL_IDS_KEPT);
