@@ -9,7 +9,7 @@ from typing import Any, Protocol
 from ._errors import PhxQueueError, argument_error, is_transient, is_unexplained
 from ._io import now, spawn
 from ._json import Json
-from ._limits import ACK_SENDS_MAX, LEASE_MS_MAX
+from ._limits import ACK_SENDS_MAX, ERROR_BYTES_MAX, LEASE_MS_MAX
 from ._settler import Outcome, Settler
 from ._timers import RoughTimer
 
@@ -50,6 +50,16 @@ class Keeper(Protocol):
         """Notes that a lease has ended. It may be called twice."""
 
 
+class Uncommitted(Protocol):
+    """The writes that a finished step has made in a transaction around it."""
+
+    def may_commit(self) -> bool:
+        """Whether that transaction is still open."""
+
+    def explain(self) -> PhxQueueError:
+        """Returns the error for their loss."""
+
+
 class Lease:
     """Any thread may call `choose` and `add_send`. The other methods run on the I/O thread."""
 
@@ -65,6 +75,9 @@ class Lease:
         # The error behind a nack.
         self.failure: BaseException | None = None
         self.sends: list[Json] = []
+        # Those of the sends that threads of the application have added while no step was running.
+        self.thread_sends: list[Json] = []
+        self.uncommitted: list[Uncommitted] = []
         # Why the worker has given up the message.
         self.abort_reason: PhxQueueError | None = None
         self.on_abort: list[Callable[[], object]] = []
@@ -100,8 +113,19 @@ class Lease:
         self._extension_lock: asyncio.Lock | None = None
         self._timer: RoughTimer | None = None
 
-    def choose(self, action: str, fields: Json | None = None, failure: BaseException | None = None) -> str:
-        """Chooses how the lease ends, unless that is decided. Returns the action that has won."""
+    def choose(
+        self, action: str, fields: Json | None = None, failure: BaseException | None = None, *, goes_on: bool = False
+    ) -> str:
+        """Chooses how the lease ends, unless that is decided. Returns the action that has won.
+
+        A message whose step has lost its writes gets no further run. A handler that `goes_on` may still commit them.
+        """
+        if self.uncommitted and action != "ack":
+            lost = [each for each in self.uncommitted.copy() if not (goes_on and each.may_commit())]
+            if lost:
+                error, cause = lost[0].explain(), (fields or {}).get("reason", "")
+                reason = f"{error}\n{cause}".strip().encode()[:ERROR_BYTES_MAX].decode(errors="ignore")
+                action, fields, failure = "nack", {"reason": reason, "dead": True}, error if failure is None else failure
         with self._lock:
             if self.choice is None:
                 sends = {"send": self.sends} if action == "ack" and self.sends else {}

@@ -25,9 +25,10 @@ from ._marks import to_marked_json, with_suffix
 from ._options import as_boolean, as_choice, read_flag, read_integer
 from ._room import ack_in_handler
 from ._session import Session
+from ._step_sends import find_lost_sends
 from ._steps import AsyncStep, Step
 from ._tracing import SendSpans
-from ._workflow import Workflow
+from ._workflow import Workflow, is_foreign_thread
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -36,6 +37,7 @@ Other = TypeVar("Other")
 
 # The server shows the text before this heading as the reason of a dead letter.
 STACK_HEADING = "\n\nStack trace:\n"
+_SEND_IN_STEP = "call send_on_ack outside of steps: a later run skips them, and would lose the send"
 
 
 class BaseMessage(Delivery, Generic[Body]):
@@ -122,17 +124,16 @@ class BaseMessage(Delivery, Generic[Body]):
         `queue` is a queue of the message's client, or the name of a queue whose bodies are JSON.
         """
         queue = self._target(queue, "send_on_ack")
-        if self._workflow is not None and self._workflow.is_in_action:
-            problem = "call send_on_ack outside of steps: a later run skips them, and would lose the send"
-            if self._workflow.is_in_step:
-                raise argument_error(problem)
-            # The thread may work for the handler instead, or the message may never need a later run.
-            warn_once(f"a thread has called send_on_ack during a step of queue {self.queue}; {problem}")
+        if self._workflow is not None and self._workflow.is_in_step:
+            raise argument_error(_SEND_IN_STEP)
         self._session.check_process()
         self._report_if_late("send_on_ack")
         with SendSpans(queue.name, self._session.transport.url) as spans:
-            self._lease.add_send({"queue": queue.name, **encode_forwarded(queue._codec, body, spans.start(options))})
+            send = {"queue": queue.name, **encode_forwarded(queue._codec, body, spans.start(options))}
+            self._lease.add_send(send)
         spans.end(None)
+        if is_foreign_thread(is_async=isinstance(self, Awaiting)):
+            self._note_thread_send(send)
 
     @eager_operation
     def ack(self, result: object = None) -> Future[None]:
@@ -181,6 +182,16 @@ class BaseMessage(Delivery, Generic[Body]):
         workflow: Workflow = vars(self).setdefault("_workflow", Workflow(self))
         return workflow
 
+    def _note_thread_send(self, send: Json) -> None:
+        """The thread may work for the handler and not for a step, or the message may never need a later run."""
+        actions = [] if self._workflow is None else self._workflow.scheduler.list_own_actions()
+        for action in actions:
+            action.thread_sends.append(send)
+        if actions:
+            warn_once(f"a thread has called send_on_ack during a step of queue {self.queue}; {_SEND_IN_STEP}")
+        else:
+            self._lease.thread_sends.append(send)
+
     def _report_omission(self, error: PhxQueueError) -> None:
         if self._report is None:
             logger.warning("%r: %s", self, error)
@@ -194,7 +205,9 @@ class BaseMessage(Delivery, Generic[Body]):
 
     def _settle(self, action: str, fields: Json, error: BaseException | None = None) -> Future[None]:
         self._session.check_process()
-        if (chosen := self._lease.choose(action, fields, error)) != action:
+        if action == "ack" and self._workflow is not None and (loss := find_lost_sends(self._lease)):
+            raise loss
+        if (chosen := self._lease.choose(action, fields, error, goes_on=True)) != action:
             raise PhxQueueError("lease_lost", f"{chosen}() has already ended the lease")
         self._lease.is_given_back = action != "ack"
         if action == "ack" and self._lease.sends and (host := self._host) and (report := self._report):

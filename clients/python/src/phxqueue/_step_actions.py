@@ -12,11 +12,13 @@ from dataclasses import dataclass
 
 from ._errors import PhxQueueError, StepLimitError, is_final, is_mistake, mistake
 from ._io import complete, jitter, now
-from ._journal import encode_value
+from ._journal import decode_value, encode_value
 from ._json import Json
 from ._runners import NOT_BLOCKING, NOT_CALLED, ThreadRunner, await_call, block_on_call
 from ._step_calls import Scope, StepCall, StepContext
 from ._step_errors import from_record, to_record
+from ._step_sends import to_note
+from ._step_transactions import watch_writes
 from ._workflow import Workflow
 
 _JITTER_FACTOR = 1.5
@@ -67,11 +69,22 @@ class Action:
             return await self._back_off(call, self.retry, error)
         try:
             fields = {} if value is None else {"value": self._encode(call, value)}
+            if call.action is not None and call.action.thread_sends:
+                await self._record_note(*to_note(call.name, call.action.thread_sends))
             await self.workflow.write(call, "steps", fields, functools.partial(self.workflow.scheduler.finish, call))
         except StepLimitError as error:
             if self.retry is None:
                 raise
             raise from_record(call.name, to_record(error)) from error
+
+    async def _record_note(self, name: str, value: Json) -> None:
+        """The note is a nested step, so that a redrive from its step removes it."""
+
+        async def perform(note: StepCall) -> None:
+            finish = functools.partial(self.workflow.scheduler.finish, note)
+            await self.workflow.write(note, "steps", {"value": encode_value(note.label, value)}, finish)
+
+        await self.workflow.step(StepCall(name, "run", decode_value, perform))
 
     def _encode(self, call: StepCall, value: object) -> str:
         try:
@@ -109,10 +122,10 @@ class Action:
         try:
             with message._session.running_steps.track(message.queue, message._lease.json["receipt"], call.name):
                 if self.timeout_s == math.inf:
-                    return await self._await(start) if workflow.is_async else self._block_on(start)
+                    return await self._await(start) if workflow.is_async else self._block_on(call.name, start)
                 if workflow.is_async:
                     return await self._call_in_task(call.name, call.action, start)
-                return self._call_in_thread(call.name, call.action, functools.partial(self._block_on, start))
+                return self._call_in_thread(call.name, call.action, functools.partial(self._block_on, call.name, start))
         except TypeError as error:
             if error.args in ((NOT_BLOCKING,), (NOT_CALLED,)):
                 mistake(error)
@@ -121,8 +134,8 @@ class Action:
     async def _await(self, start: Callable[[], object]) -> object:
         return self._note_success(await await_call(start))
 
-    def _block_on(self, start: Callable[[], object]) -> object:
-        return self._note_success(block_on_call(start))
+    def _block_on(self, name: str, start: Callable[[], object]) -> object:
+        return self._note_success(watch_writes(self.workflow.message._lease, name, lambda: block_on_call(start)))
 
     def _note_success(self, value: object) -> object:
         """The I/O thread learns of the value only later. A timeout meanwhile would repeat the action."""

@@ -65,6 +65,8 @@ class Scope:
     stop: PhxQueueError | None = None
     # The names of the steps that the attempt has called, which the next attempt may call again.
     names: list[str] = field(default_factory=list)
+    # The follow-ups that threads of the application have added during the attempt.
+    thread_sends: list[Json] = field(default_factory=list)
     # After a final failure: `last_attempt` as it was then, and the number of calls that had been made.
     last_attempt: tuple[bool, int] | None = None
 

@@ -38,6 +38,7 @@ from ._step_grace import Grace
 from ._step_order import ReadyCalls
 from ._step_pace import LoopPace, Pace, ThreadPace
 from ._step_starts import StepStarts
+from ._step_sends import find_lost_sends
 from ._step_writer import ROOM_S, NoRoom, Stop, Undecided, Writer
 
 # The longest timer. A longer one would keep the run in memory after its message has been suspended.
@@ -490,6 +491,8 @@ class Scheduler:
     def _must_stop_before(self, call: StepCall) -> bool:
         """Whether the message goes back instead, because its worker is stopping or could not record the value."""
         must_stop = self._lease.is_winding_down or self.writer.has_lost_slot or self._lacks_room
+        # A stop would roll back the writes of earlier steps.
+        must_stop &= not self._lease.uncommitted
         return must_stop and not self._lease.is_in_batch and not self._is_awaited_by_action(call)
 
     def _is_awaited_by_action(self, call: StepCall) -> bool:
@@ -521,8 +524,10 @@ class Scheduler:
         restart = next((call for call in self._admitted if call.kind == "continue"), None)
         must_release = any(call.kind != "continue" for call in self._admitted)
         must_release |= bool((restart or self._pending) and (self._stop or self._needs_new_lease))
+        # A suspension would lose these writes, so the lease turns the release into a dead letter.
+        must_release |= bool((restart or self._pending) and self._lease.uncommitted)
         if restart and not must_release:
-            if error := self._find_skipped_by(restart):
+            if error := find_lost_sends(self._lease) or self._find_skipped_by(restart):
                 return self._refuse([restart], error)
             if not self._has_backoffs:
                 return self._continue(restart)

@@ -36,6 +36,7 @@ from ._step_calls import Scope, StepCall
 from ._step_errors import from_record, is_abort, is_refusal, is_undecided, to_record, uncover
 from ._step_failures import Failure, Failures
 from ._step_scheduler import Scheduler
+from ._step_sends import find_lost_sends
 from ._step_tasks import Tasks
 from ._step_transactions import check_no_transaction
 from ._step_writer import NoRoom, Undecided
@@ -100,12 +101,7 @@ class Workflow:
 
     @property
     def _is_foreign(self) -> bool:
-        """Whether the caller is a thread of the application's own, which inherits no context variables."""
-        if in_handler_context.get():
-            return False
-        if self.is_async:
-            return asyncio._get_running_loop() is None
-        return not is_runner_thread() and threading.current_thread() is not threading.main_thread()
+        return is_foreign_thread(is_async=self.is_async)
 
     @property
     def is_aborted(self) -> bool:
@@ -174,7 +170,7 @@ class Workflow:
         return self.scheduler.drain(has_failed=False)
 
     def check_return(self) -> BaseException | None:
-        """Returns the error of a handler that has returned, if its ack would skip a step or a failure."""
+        """Returns the error of a handler that has returned, if its ack would skip a step, a failure or a follow-up."""
         # The error would fail the other messages of a batch.
         if self._has_ignored_suspension and not self._lease.is_in_batch:
             problem = "the handler has returned while its message waits: let phxqueue.Suspended propagate"
@@ -183,10 +179,14 @@ class Workflow:
             return None
         if wait := self.scheduler.skipped_wait:
             return skipped_wait_error(wait, "returned")
-        return self._awaits.find_left_behind() or self._failures.find_unseen()
+        loss = find_lost_sends(self._lease) if self._lease.choice is None else None
+        return loss or self._awaits.find_left_behind() or self._failures.find_unseen()
 
     def explain(self, error: BaseException) -> BaseException:
         """Returns the error that counts for a handler that has raised `error`."""
+        if isinstance(error, PhxQueueError) and error.code == "rolled_back" and self.scheduler.has_recorded:
+            # A step may have written in the transaction that was left open, and a retry would skip it.
+            return mistake(error)
         return (self._cancellation or error) if isinstance(error, asyncio.CancelledError) else error
 
     def original_of(self, error: Exception) -> Exception:
@@ -419,6 +419,15 @@ class Workflow:
         if not self.is_async:
             return block_on(future)
         return future.result() if future.done() else await wait_on(future)
+
+
+def is_foreign_thread(*, is_async: bool) -> bool:
+    """Whether the caller is a thread of the application's own, which inherits no context variables."""
+    if in_handler_context.get():
+        return False
+    if is_async:
+        return asyncio._get_running_loop() is None
+    return not is_runner_thread() and threading.current_thread() is not threading.main_thread()
 
 
 def _ignore_suspension(task: asyncio.Task[Any]) -> None:

@@ -12,8 +12,8 @@ from asgiref.sync import ThreadSensitiveContext, sync_to_async
 from django.db import connections, reset_queries
 from django.db.backends.signals import connection_created
 
-from .._errors import logger
-from .._runners import Finally
+from .._errors import PhxQueueError, logger
+from ._open_writes import has_open_writes, left_open_error
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
@@ -47,20 +47,26 @@ def manage_connections(handler: Function) -> Function:
 
 def around() -> AbstractContextManager[object]:
     """Encloses a call of a blocking handler, whose thread will make further calls."""
-    was_in_handler, kept = getattr(_thread, "is_in_handler", False), _connections_of_caller()
-    _release(_keep_if_usable, kept)
-    _thread.is_in_handler = True
-
-    def end() -> None:
-        _thread.is_in_handler = was_in_handler
-        _release(_keep_if_usable, kept)
-
-    return Finally(end)
+    return _SharedThread()
 
 
 def around_async() -> AbstractAsyncContextManager[object]:
     """Runs the queries of an async handler in a thread of their own. By default, all would share one connection."""
     return _OwnThread()
+
+
+class _SharedThread:
+    """It is a class for the same reason as `Finally`."""
+
+    def __enter__(self) -> None:
+        self._was_in_handler, self._kept = getattr(_thread, "is_in_handler", False), _connections_of_caller()
+        _release(_keep_if_usable, self._kept)
+        _thread.is_in_handler = True
+
+    def __exit__(self, kind: object, *_: object) -> None:
+        _thread.is_in_handler = self._was_in_handler
+        if (loss := _release(_keep_if_usable, self._kept)) and kind is None:
+            raise loss
 
 
 class _OwnThread:
@@ -81,9 +87,11 @@ class _OwnThread:
     async def __aexit__(self, *outcome: object) -> None:
         try:
             # The thread ends here. After a cancellation, this waits for the query that it may still be running.
-            await asyncio.shield(sync_to_async(_release)(lambda connection: connection.close(), self._kept))
+            loss = await asyncio.shield(sync_to_async(_release)(lambda connection: connection.close(), self._kept))
         finally:
             await self._context.__aexit__(*outcome)
+        if loss and outcome[0] is None:
+            raise loss
 
 
 def check_pooled_connections() -> None:
@@ -91,28 +99,46 @@ def check_pooled_connections() -> None:
     connection_created.connect(_replace_if_dropped)
 
 
+def call_and_check_commit(function: Callable[[], object]) -> object:
+    """Calls a function, and fails if it leaves writes uncommitted. It serves a handler that sends its ack itself."""
+    kept = [each for each in connections.all(initialized_only=True) if _is_in_transaction(each)]
+    value = function()
+    for connection in connections.all(initialized_only=True):
+        if connection not in kept and has_open_writes(connection):
+            raise left_open_error(connection)
+    return value
+
+
+def _is_in_transaction(connection: Any) -> bool:
+    is_manual = connection.connection is not None and connection.autocommit != connection.settings_dict["AUTOCOMMIT"]
+    return bool(connection.in_atomic_block or is_manual)
+
+
 def _connections_of_caller() -> list[Any]:
     """Lists the connections that have a transaction open, or that belong to a handler around the call."""
-    return [
-        each
-        for each in connections.all(initialized_only=True)
-        if each.in_atomic_block
-        or getattr(_thread, "is_in_handler", False)
-        or (each.connection is not None and each.autocommit != each.settings_dict["AUTOCOMMIT"])
-    ]
+    is_in_handler = getattr(_thread, "is_in_handler", False)
+    return [each for each in connections.all(initialized_only=True) if is_in_handler or _is_in_transaction(each)]
 
 
-def _release(release: Callable[[Any], object], kept: list[Any]) -> None:
-    """Releases all connections but those of `kept`. Never raises, because the handler may have committed its work."""
+def _release(release: Callable[[Any], object], kept: list[Any]) -> PhxQueueError | None:
+    """Releases all connections but those of `kept`, and returns an error if that has dropped writes.
+
+    It never raises, because the handler may have committed its work.
+    """
+    loss = None
     if not kept:
         reset_queries()
     for connection in connections.all(initialized_only=True):
         if connection in kept:
             continue
+        had_writes = has_open_writes(connection)
         try:
             release(connection)
         except Exception:
             logger.warning("cannot close the connection to the database %s", connection.alias, exc_info=True)
+        if had_writes and (connection.in_atomic_block or connection.connection is None):
+            loss = left_open_error(connection)
+    return loss
 
 
 def _keep_if_usable(connection: Any) -> None:

@@ -13,6 +13,7 @@ from .._limits import DELAY_MS_MAX
 from .._message import Message
 from .._options import to_instant
 from .._queue import Queue
+from ._connections import call_and_check_commit
 from ._task_api import TaskContext, normalize_json, signals
 from ._task_results import Run, failure_record, first_start, restore_task, success_record, to_result
 
@@ -65,7 +66,7 @@ class TaskHandler:
             result = to_result(task, body, {**earlier, **running})
             signals.task_started.send(type(self.backend), task_result=result)
             context = [_Context(task_result=result)] if task.takes_context else []
-            value = task.call(*context, *result.args, **result.kwargs)
+            value = call_and_check_commit(lambda: task.call(*context, *result.args, **result.kwargs))
             # A value that is not JSON fails the task, as in Django's own backends, but its work must not be repeated.
             may_retry = False
             record = success_record(run, normalize_json(value))
