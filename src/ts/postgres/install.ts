@@ -1,4 +1,5 @@
 /** Creates and migrates the schema `phxqueue`. docs/internals/outbox.md explains the migrations. */
+import { CLAIM_FUNCTIONS } from './claim_functions.js';
 import { codeOf } from './connections.js';
 import { checkQueryable, type Queryable, runQuery, selectRows } from './database.js';
 import { CLUSTER_COLUMNS, FOLLOW_UP_FUNCTIONS, FOLLOW_UP_TABLE } from './follow_up_functions.js';
@@ -93,9 +94,17 @@ ${NEXT_BATCH_FUNCTION}${copyGrants('follow_ups', 'clusters')}
 delete from phxqueue.version;
 `;
 
-/** The names of the tables, views, functions and types that the installation creates. */
+/** The new sequence stops a second installer. It holds a time that every transaction can set without a conflict. */
+const MIGRATION_TO_4 = `
+begin
+create sequence phxqueue.inbox_cleaned_at;
+exception when duplicate_table then return;
+end;
+${CLAIM_FUNCTIONS}`;
+
+/** The names of the tables, views, sequences, functions and types that the installation creates. */
 const OBJECT_NAMES = new Set(
-  `${VERSION_1}${MIGRATION_TO_2}${MIGRATION_TO_3}`.match(/(?<=^create [a-z ]+ phxqueue\.)\w+/gm),
+  `${VERSION_1}${MIGRATION_TO_2}${MIGRATION_TO_3}${MIGRATION_TO_4}`.match(/(?<=^create [a-z ]+ phxqueue\.)\w+/gm),
 ).add('version');
 const IS_OURS = `= any('{${[...OBJECT_NAMES].join()}}')`;
 
@@ -112,7 +121,7 @@ declare
 begin
   for object in
     select 'table ' || oid::regclass from pg_class
-    where relnamespace = schema_id and relkind in ('r', 'v') and relowner <> owner_id and relname ${IS_OURS}
+    where relnamespace = schema_id and relkind in ('r', 'v', 'S') and relowner <> owner_id and relname ${IS_OURS}
     union all
     select 'function ' || oid::regprocedure from pg_proc
     where pronamespace = schema_id and proowner <> owner_id and proname ${IS_OURS}
@@ -128,7 +137,7 @@ end;
 
 /**
  * The statement that `outbox.install` runs, for a migration tool. It creates version 1 unless the schema exists, and
- * migrates from there. Each migration's new table shows whether it has run, also in a dump without rows. The statement
+ * migrates from there. Each migration's new object shows whether it has run, also in a dump without rows. The statement
  * must have no question mark, which some tools take for a parameter.
  */
 export const INSTALL_SQL: string = `do $install$ declare is_new boolean := true; begin
@@ -145,19 +154,23 @@ if to_regclass('phxqueue.follow_ups') is null then
 ${MIGRATION_TO_2}
 end if;
 if to_regclass('phxqueue.clusters') is null then
-${MIGRATION_TO_3}${GIVE_TO_OWNER}
+${MIGRATION_TO_3}
+end if;
+if to_regclass('phxqueue.inbox_cleaned_at') is null then
+${MIGRATION_TO_4}${GIVE_TO_OWNER}
 end if;
 end $install$`;
 
 /** Creates the schema, or migrates it if the role owns it. Otherwise it waits for nothing, and needs no rights. */
 export async function install(database: Queryable): Promise<void> {
   checkQueryable('install', database);
-  const select = `select tablename as name, tableowner as owner, pg_has_role(tableowner, 'usage') as is_owner
-    from pg_tables where schemaname = 'phxqueue' and tablename ${IS_OURS}`;
+  const select = `select relname as name, pg_get_userbyid(relowner) as owner, pg_has_role(relowner, 'usage') as is_owner
+    from pg_class join pg_namespace n on n.oid = relnamespace
+    where nspname = 'phxqueue' and relkind in ('r', 'p', 'S') and relname ${IS_OURS}`;
   const tables = await selectRows<{ name: string; owner: string; is_owner: boolean }>(database, select);
   if (!tables.some(({ name }) => name === 'version')) return void (await runQuery(database, INSTALL_SQL));
-  // The last migration has added this table.
-  if (tables.some(({ name }) => name === 'clusters')) return;
+  // The last migration has added this sequence.
+  if (tables.some(({ name }) => name === 'inbox_cleaned_at')) return;
   const foreign = tables.find(({ is_owner }) => !is_owner);
   if (foreign !== undefined) {
     const remedy = `run outbox.install or outbox.installSql as its owner "${foreign.owner}"`;

@@ -70,20 +70,25 @@ begin
 end $$;
 `;
 
-/** The SQL that creates the functions. */
-export const RELAY_FUNCTIONS: string = `
+/** The SQL that creates or replaces the function for the relay's lease. It runs `afterwards` before it returns. */
+export function leaseFunction(afterwards = ''): string {
+  return `
 -- Takes or renews the lease of the active relay. It also takes a lease that was renewed by a clock far ahead.
-create function phxqueue.hold_lease(relay_id uuid) returns boolean language plpgsql as $$
+create or replace function phxqueue.hold_lease(relay_id uuid) returns boolean language plpgsql as $$
 begin
   set local synchronous_commit = off;
   update phxqueue.relay set holder = relay_id, renewed_at = clock_timestamp()
   where holder = relay_id or abs(extract(epoch from clock_timestamp() - renewed_at)) * 1000 > ${RELAY_LEASE_MS};
   if not found and not exists (select from phxqueue.relay) then
     insert into phxqueue.relay (holder, renewed_at) values (relay_id, clock_timestamp()) on conflict do nothing;
-  end if;
+  end if;${afterwards}
   return found;
 end $$;
+`;
+}
 
+/** The SQL that creates the functions. */
+export const RELAY_FUNCTIONS: string = `${leaseFunction()}
 -- Lists the queues that have new rows, with one index lookup for each.
 create function phxqueue.waiting_queues() returns setof text language plpgsql ${BY_INDEX} as $$
 declare name text := '';

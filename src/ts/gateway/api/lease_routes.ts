@@ -1,4 +1,5 @@
 /** The routes with which workers receive and settle messages. */
+import { inboxIdOf } from '../../common/inbox_id.js';
 import { BATCH_MESSAGES_MAX, PROGRESS_BYTES_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import { WATCH_MS } from '../../store_client/queues/lease_watcher.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
@@ -39,6 +40,7 @@ export const Received = Type.Object(
     stable_id: Type.Optional(
       Type.String({ description: 'For a child: the same for the one that a replay of its parent sends instead.' }),
     ),
+    inbox_id: Type.Optional(Type.String({ description: 'Identifies the message to the SQL function `phxqueue.claim`.' })),
     steps: Type.Optional(Steps),
     keep_results: Type.Optional(
       Type.Boolean({ description: "Set if a client should store its handler's return value." }),
@@ -283,6 +285,8 @@ function receivedJson(message: ReceivedMessage, keeps_bytes: boolean): Static<ty
   json.isolate = message.isolate;
   json.last_attempt = message.last_attempt;
   if (message.parent?.stable_id) json.stable_id = message.parent.stable_id;
+  // The clients of the stream compute it when they need it.
+  if (!keeps_bytes) json.inbox_id = inboxIdOf(json, message.body, json.stable_id);
   if (message.may_share) json.may_share = true;
   if (message.keep_results) json.keep_results = true;
   if (message.steps.length > 0) json.steps = stepsJson(message.steps);

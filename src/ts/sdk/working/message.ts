@@ -1,6 +1,7 @@
 /** The messages that applications see. */
 import { DEFAULT_PRIORITY } from '../../common/api_limits.js';
 import { describeValue } from '../../common/describe.js';
+import { inboxIdOf } from '../../common/inbox_id.js';
 import { asNumber } from '../../common/option_values.js';
 import { bytesOf, type DecodedBody } from '../body.js';
 import { argumentError, PhxQueueError } from '../errors.js';
@@ -148,7 +149,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   #step: Step | undefined;
 
   static {
-    allowOwnValues(Message.prototype, ['lastAttempt', 'step', 'steps']);
+    allowOwnValues(Message.prototype, ['inboxId', 'lastAttempt', 'step', 'steps']);
   }
 
   /** @internal */
@@ -187,6 +188,11 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   get lastAttempt(): boolean {
     const { json, execution } = this.#lease;
     return execution?.last_attempt ?? json.last_attempt === true;
+  }
+
+  /** Identifies the message to the SQL function `phxqueue.claim`. Unlike `id`, it survives an outbox's second send. */
+  get inboxId(): string {
+    return inboxIdOf(this, this.bytes, this.#lease.json.stable_id);
   }
 
   /** The steps that were recorded before this delivery, if there are any. */

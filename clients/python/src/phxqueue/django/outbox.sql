@@ -161,7 +161,7 @@ from (
 ) parts group by queue;
 
 -- Takes or renews the lease of the active relay. It also takes a lease that was renewed by a clock far ahead.
-create function phxqueue.hold_lease(relay_id uuid) returns boolean language plpgsql as $$
+create or replace function phxqueue.hold_lease(relay_id uuid) returns boolean language plpgsql as $$
 begin
   set local synchronous_commit = off;
   update phxqueue.relay set holder = relay_id, renewed_at = clock_timestamp()
@@ -845,6 +845,105 @@ end;
 
 delete from phxqueue.version;
 
+end if;
+if to_regclass('phxqueue.inbox_cleaned_at') is null then
+
+begin
+create sequence phxqueue.inbox_cleaned_at;
+exception when duplicate_table then return;
+end;
+
+-- Deletes some expired rows of the inbox and returns their number, unless a call within every_ms has left none.
+create function phxqueue.clean_inbox(rows_max integer default 5000, every_ms bigint default 0)
+returns integer language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare
+  now_ms bigint := extract(epoch from clock_timestamp()) * 1000;
+  deleted integer;
+begin
+  -- Above read committed, a search of the table conflicts with the claims of other transactions.
+  if current_setting('transaction_isolation') in ('repeatable read', 'serializable')
+    or not has_sequence_privilege('phxqueue.inbox_cleaned_at', 'update')
+    or not has_table_privilege('phxqueue.inbox', 'update') or not has_table_privilege('phxqueue.inbox', 'delete') then
+    return 0;
+  end if;
+  if (select abs(now_ms - last_value) < every_ms from phxqueue.inbox_cleaned_at) then return 0; end if;
+  perform setval('phxqueue.inbox_cleaned_at', now_ms);
+  delete from phxqueue.inbox where ctid = any(array(
+    select ctid from phxqueue.inbox where expires_at < now() limit rows_max for update skip locked));
+  get diagnostics deleted = row_count;
+  if deleted = rows_max then perform setval('phxqueue.inbox_cleaned_at', 1); end if;
+  return deleted;
+end $$;
+
+-- Records a message in the current transaction, and returns false if it is recorded already. It finds rows only through
+-- ON CONFLICT and their places, because a search would make serializable callers fail each other.
+create function phxqueue.claim(queue text, group_name text, inbox_id text, name text default null,
+  keep_ms bigint default null, step text default null)
+returns boolean language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+#variable_conflict use_column
+declare
+  row_id text;
+  place tid;
+  new_places tid[] := '{}';
+  old_ack text;
+begin
+  keep_ms := coalesce(keep_ms, 1209600000);
+  if (queue <> '' and group_name <> '' and inbox_id ~ '^[^ ]+( [^ ]+){0,1}$') is not true then
+    raise invalid_parameter_value using message = 'phxqueue.claim: pass the queue, the group and the inbox_id of a delivery';
+  elsif keep_ms not between 1 and 316224000000 then
+    raise invalid_parameter_value using message = 'phxqueue.claim: keep_ms must be from 1 to 316224000000';
+  end if;
+  foreach row_id in array string_to_array(inbox_id, ' ') loop
+    row_id := concat(row_id, '/' || step, chr(9) || nullif(name, ''));
+    -- This waits for the transaction of another delivery of the same message.
+    insert into phxqueue.inbox as i (message_id, queue, group_name, expires_at)
+    values (row_id, claim.queue, claim.group_name, now() + keep_ms * interval '1 ms')
+    on conflict do nothing returning ctid into place;
+    if found then
+      new_places := new_places || place;
+      continue;
+    end if;
+    -- An interrupted commit is visible before a synchronous standby has it. The commit of this write waits for both.
+    insert into phxqueue.inbox as i (message_id, queue, group_name, expires_at)
+    values (row_id, claim.queue, claim.group_name, now() + keep_ms * interval '1 ms')
+    on conflict (message_id, queue, group_name) do update set expires_at = i.expires_at
+    returning ctid, ack::text into place, old_ack;
+    if old_ack = '{"unfinished":true}' then
+      raise object_not_in_prerequisite_state using message = format(
+        'phxqueue.claim: an earlier handler of this message ran COMMIT itself, and has not finished: undo its writes, and delete the row of phxqueue.inbox whose message_id is "%s"', row_id);
+    end if;
+    -- Without the table of follow-ups, inbox.once has left them in this row for the next ack.
+    if strpos(old_ack, '"sends":[') > 0 then
+      insert into phxqueue.outbox (queue, message)
+      select send ->> 'queue', (send - 'queue')::json from jsonb_array_elements(old_ack::jsonb -> 'sends') as s(send);
+      update phxqueue.inbox set ack = (old_ack::jsonb - 'sends' || '{"follow_ups":[]}')::json where ctid = place;
+    end if;
+    -- A new row of a replayed child would hide from inbox.once the result in the older one.
+    if new_places <> '{}' then delete from phxqueue.inbox where ctid = any(new_places); end if;
+    return false;
+  end loop;
+  perform phxqueue.clean_inbox(500, least(keep_ms, 60000));
+  return true;
+end $$;
+
+-- Takes or renews the lease of the active relay. It also takes a lease that was renewed by a clock far ahead.
+create or replace function phxqueue.hold_lease(relay_id uuid) returns boolean language plpgsql as $$
+begin
+  set local synchronous_commit = off;
+  update phxqueue.relay set holder = relay_id, renewed_at = clock_timestamp()
+  where holder = relay_id or abs(extract(epoch from clock_timestamp() - renewed_at)) * 1000 > 5000;
+  if not found and not exists (select from phxqueue.relay) then
+    insert into phxqueue.relay (holder, renewed_at) values (relay_id, clock_timestamp()) on conflict do nothing;
+  end if;
+  -- Claims above read committed delete no rows, so the active relay does it for them.
+  if found then perform phxqueue.clean_inbox(5000, 60000); end if;
+  return found;
+end $$;
+
+-- The functions run with the rights of the caller.
+grant execute on function phxqueue.claim, phxqueue.clean_inbox to public;
+grant select, update on sequence phxqueue.inbox_cleaned_at to public;
+
 declare
   schema_id oid := 'phxqueue'::regnamespace;
   owner_id oid := case when is_new then (select nspowner from pg_namespace where oid = schema_id)
@@ -853,13 +952,13 @@ declare
 begin
   for object in
     select 'table ' || oid::regclass from pg_class
-    where relnamespace = schema_id and relkind in ('r', 'v') and relowner <> owner_id and relname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,hold_lease,waiting_queues,epoch,next_batch,confirm,rewind,fail_row,fail_queue,delete_sent,delete_sources,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,fail_unreadable,retry,version}')
+    where relnamespace = schema_id and relkind in ('r', 'v', 'S') and relowner <> owner_id and relname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,hold_lease,waiting_queues,epoch,next_batch,confirm,rewind,fail_row,fail_queue,delete_sent,delete_sources,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,fail_unreadable,retry,inbox_cleaned_at,clean_inbox,claim,version}')
     union all
     select 'function ' || oid::regprocedure from pg_proc
-    where pronamespace = schema_id and proowner <> owner_id and proname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,hold_lease,waiting_queues,epoch,next_batch,confirm,rewind,fail_row,fail_queue,delete_sent,delete_sources,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,fail_unreadable,retry,version}')
+    where pronamespace = schema_id and proowner <> owner_id and proname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,hold_lease,waiting_queues,epoch,next_batch,confirm,rewind,fail_row,fail_queue,delete_sent,delete_sources,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,fail_unreadable,retry,inbox_cleaned_at,clean_inbox,claim,version}')
     union all
     select 'domain ' || oid::regtype from pg_type
-    where typnamespace = schema_id and typtype = 'd' and typowner <> owner_id and typname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,hold_lease,waiting_queues,epoch,next_batch,confirm,rewind,fail_row,fail_queue,delete_sent,delete_sources,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,fail_unreadable,retry,version}')
+    where typnamespace = schema_id and typtype = 'd' and typowner <> owner_id and typname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,hold_lease,waiting_queues,epoch,next_batch,confirm,rewind,fail_row,fail_queue,delete_sent,delete_sources,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,fail_unreadable,retry,inbox_cleaned_at,clean_inbox,claim,version}')
   loop
     exit when not pg_has_role(owner_id, 'usage');
     execute format('alter %s owner to %s', object, owner_id::regrole);
