@@ -1,7 +1,7 @@
-// Copies the statement that installs the outbox into the Python package, whose Django app runs it.
+// Copies the statement that installs the outbox into the Python package.
 import { INSTALL_SQL } from '../../dist/src/ts/postgres/install.js';
 
 export function render() {
   const heading = '-- `npm run docs` generates this file from src/ts/postgres/install.ts. Do not edit it.';
-  return { 'clients/python/src/phxqueue/django/outbox.sql': `${heading}\n${INSTALL_SQL}\n` };
+  return { 'clients/python/src/phxqueue/postgres/schema.sql': `${heading}\n${INSTALL_SQL}\n` };
 }

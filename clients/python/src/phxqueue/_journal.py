@@ -75,10 +75,14 @@ class Journal:
         problem = f'step "{name}" cannot begin, because the journal has reached {size}: use step.continue_as_new'
         return mistake(PhxQueueError("workflow_limit", problem))
 
-    def idempotency_key(self, name: str) -> str:
+    def version_of(self, name: str) -> str:
         """The first effect of a step has no version, and so the key of release 0.4.0."""
         repeats = self._repeats and self._repeats.get(hashlib.sha256(name.encode()).hexdigest()[:13])
-        version = f"{self._continuations}.{repeats}" if repeats else str(self._continuations or "")
+        return f"{self._continuations}.{repeats}" if repeats else str(self._continuations or "")
+
+    def idempotency_key(self, name: str) -> str:
+        """Identifies one effect of a step."""
+        version = self.version_of(name)
         identity = "\n".join((*([version] if version else []), self._message.id, self._message.group, name))
         return hashlib.sha256(identity.encode()).hexdigest()[:32]
 

@@ -90,6 +90,8 @@ class Lease:
         # Whether the reply to a nack has said that the message has ended as aborted.
         self.has_ended_aborted = False
         self.is_in_batch = False
+        # Whether the handler has claimed the message in a database, outside of steps.
+        self.has_claim = False
         # Whether the client holds the message, and has not passed it to a handler.
         self.is_unstarted = False
         # Whether the application has called `nack`, `release` or `postpone`, even if that request has failed.
@@ -125,7 +127,11 @@ class Lease:
             if lost:
                 error, cause = lost[0].explain(), (fields or {}).get("reason", "")
                 reason = f"{error}\n{cause}".strip().encode()[:ERROR_BYTES_MAX].decode(errors="ignore")
-                action, fields, failure = "nack", {"reason": reason, "dead": True}, error if failure is None else failure
+                action, fields, failure = (
+                    "nack",
+                    {"reason": reason, "dead": True},
+                    error if failure is None else failure,
+                )
         with self._lock:
             if self.choice is None:
                 sends = {"send": self.sends} if action == "ack" and self.sends else {}

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import hashlib
+import json
 import threading
 import traceback
 from collections.abc import Callable
@@ -16,7 +18,7 @@ from . import _limits as limits
 from ._bodies import Body, Codec, MessageOptions, bytes_of, decode_body, encode_forwarded
 from ._calls import Awaiting, Blocking, eager_operation, wait_on
 from ._delivery import Delivery, QueueRef
-from ._errors import PhxQueueError, argument_error, logger, members_of, warn_once
+from ._errors import PhxQueueError, argument_error, logger, members_of, mistake, warn_once
 from ._io import complete
 from ._journal import UNFINISHED_KINDS
 from ._json import Json, to_json, well_formed
@@ -92,6 +94,20 @@ class BaseMessage(Delivery, Generic[Body]):
         return self._lease.json.get("origin")
 
     @cached_property
+    def inbox_id(self) -> str:
+        """Identifies the message to the SQL function `phxqueue.claim`. It survives an outbox's second send."""
+        delivery = self._lease.json
+        if "inbox_id" in delivery:
+            return str(delivery["inbox_id"])
+        # Servers before release 0.6.0 lack the field. Committed rows depend on this form.
+        identity = self.id
+        if (outbox_id := self.headers.get("outbox-id")) is not None:
+            fields = json.dumps([outbox_id, self.key, self.tenant], ensure_ascii=False, separators=(",", ":"))
+            digest = hashlib.sha256(fields.encode() + self.data).digest()
+            identity = base64.urlsafe_b64encode(digest).decode().rstrip("=")
+        return f"{identity} {delivery['stable_id']}" if "stable_id" in delivery else identity
+
+    @cached_property
     def parent(self) -> Json | None:
         """The `queue`, `group` and `id` of the message whose `step.spawn` has sent this one."""
         return self._lease.json.get("parent")
@@ -126,6 +142,10 @@ class BaseMessage(Delivery, Generic[Body]):
         queue = self._target(queue, "send_on_ack")
         if self._workflow is not None and self._workflow.is_in_step:
             raise argument_error(_SEND_IN_STEP)
+        if self._lease.has_claim:
+            # A retry would find the claim committed, and be acknowledged without the follow-up.
+            problem = "send_on_ack after a claim would be lost if the worker died before its ack"
+            raise mistake(argument_error(f"{problem}: send the message to the outbox in the claim's transaction"))
         self._session.check_process()
         self._report_if_late("send_on_ack")
         with SendSpans(queue.name, self._session.transport.url) as spans:

@@ -19,7 +19,7 @@ _WRITE = re.compile(
 
 def check_no_transaction(step: str) -> None:
     """Refuses a step inside `atomic`. A project without the app "phxqueue.django" may be older, and is only warned."""
-    if all(_is_from_test(block) for each in _connections_in_atomic() for block in each.atomic_blocks):
+    if all(is_from_test(block) for each in _connections_in_atomic() for block in each.atomic_blocks):
         return
     problem = "inside transaction.atomic() would stay recorded after a rollback: open the transaction inside the step"
     if any(app.startswith("phxqueue.django") for app in sys.modules["django.conf"].settings.INSTALLED_APPS):
@@ -29,7 +29,7 @@ def check_no_transaction(step: str) -> None:
 
 def watch_writes(lease: Lease, step: str, action: Callable[[], object]) -> object:
     """Calls the action of a step. If that writes in an enclosing transaction, the lease notes it until the commit."""
-    connections = [each for each in _connections_in_atomic() if not any(map(_is_from_test, each.atomic_blocks))]
+    connections = [each for each in _connections_in_atomic() if not any(map(is_from_test, each.atomic_blocks))]
     hook_counts = [len(each.run_on_commit) for each in connections]
     for connection in connections:
         connection.execute_wrappers.append(_mark_write)
@@ -84,6 +84,6 @@ def _connections_in_atomic() -> list[Any]:
     return [each for each in db.connections.all(initialized_only=True) if each.atomic_blocks]
 
 
-def _is_from_test(block: object) -> bool:
+def is_from_test(block: object) -> bool:
     """Django exempts the blocks of `TestCase` from its own check of `durable` in the same way."""
     return getattr(block, "_from_testcase", False)

@@ -16,7 +16,7 @@ End = Callable[[object], None]
 class Tracer(Protocol):
     """Starts the spans of sends and handlers."""
 
-    def send(self, queue: str, url: Url, headers: dict[str, str]) -> End:
+    def send(self, queue: str, url: Url | None, headers: dict[str, str]) -> End:
         """Starts the span of one message, and adds its context to the headers."""
 
     def process(self, messages: Sequence[Delivery], url: Url, is_batch: bool) -> End:
@@ -29,7 +29,7 @@ tracer: Tracer | None = None
 class SendSpans:
     """The spans of one call that sends. As a context manager, it ends them if the call fails before it has begun."""
 
-    def __init__(self, queue: str, url: Url) -> None:
+    def __init__(self, queue: str, url: Url | None) -> None:
         self.ends: list[End] = []
         self._queue = queue
         self._url = url

@@ -53,6 +53,8 @@ _actions: contextvars.ContextVar[tuple[tuple[Workflow, Scope], ...]]
 _actions = contextvars.ContextVar("phxqueue_steps", default=())
 # Set in a worker's handlers, and in tasks that have called a step. `to_thread` passes it on, but an executor does not.
 in_handler_context = contextvars.ContextVar("phxqueue_in_handler", default=False)
+# The message that the current code has claimed last, outside of steps.
+last_claimed: contextvars.ContextVar[Delivery | None] = contextvars.ContextVar("phxqueue_claimed", default=None)
 
 
 class Workflow:
@@ -88,6 +90,12 @@ class Workflow:
         """After a final failure, the handler must decide as it did when that failure was new."""
         noted = self._find_scope().last_attempt
         return self.message._is_last_attempt if noted is None else noted[0]
+
+    @property
+    def current_step(self) -> str | None:
+        """The name of the innermost step in which the caller runs."""
+        call = self._find_scope().call
+        return None if call is None else call.name
 
     @property
     def is_in_step(self) -> bool:
@@ -437,9 +445,9 @@ def _ignore_suspension(task: asyncio.Task[Any]) -> None:
 
 
 def remove_handled_id(headers: Json, queue: str) -> None:
-    """Removes the `outbox-id` that a step has copied into a send to its own queue. An inbox would see a repetition."""
-    for workflow, _ in _actions.get():
-        if workflow.message.queue == queue and workflow.message.headers.get("outbox-id") == headers.get("outbox-id"):
+    """Removes the `outbox-id` that a step or a claimant has copied to its own queue, where an inbox would skip it."""
+    for message in (last_claimed.get(), *(workflow.message for workflow, _ in _actions.get())):
+        if message and message.queue == queue and message.headers.get("outbox-id") == headers.get("outbox-id"):
             headers.pop("outbox-id", None)
 
 

@@ -35,7 +35,7 @@ class _Tracer:
     def __init__(self, tracer: trace.Tracer) -> None:
         self._tracer = tracer
 
-    def send(self, queue: str, url: Url, headers: dict[str, str]) -> tracing.End:
+    def send(self, queue: str, url: Url | None, headers: dict[str, str]) -> tracing.End:
         parent = context.get_current()
         # Headers that the caller has passed on name the parent if no span is active.
         if not trace.get_current_span().get_span_context().is_valid:
@@ -69,15 +69,15 @@ class _Tracer:
         return functools.partial(_end, span)
 
 
-def _attributes(operation: str, queue: str, url: Url) -> dict[str, str | int]:
-    """The attributes of OpenTelemetry's conventions for messaging."""
+def _attributes(operation: str, queue: str, url: Url | None) -> dict[str, str | int]:
+    """The attributes of OpenTelemetry's conventions for messaging. A send to an outbox may know no server."""
+    server: dict[str, str | int] = {} if url is None else {"server.address": url.host, "server.port": url.port}
     return {
         "messaging.system": "phxqueue",
         "messaging.operation.name": operation,
         "messaging.operation.type": operation,
         "messaging.destination.name": queue,
-        "server.address": url.host,
-        "server.port": url.port,
+        **server,
     }
 
 

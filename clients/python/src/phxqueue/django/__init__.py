@@ -6,6 +6,7 @@ The app sends messages as part of a transaction, runs handlers with `manage.py p
 
 from typing import TYPE_CHECKING
 
+from ._claims import claim
 from ._connections import manage_connections
 from ._sending import asend, send
 from ._settings import get_async_client, get_client
@@ -13,7 +14,7 @@ from ._settings import get_async_client, get_client
 if TYPE_CHECKING:
     from ._task_backend import TaskBackend as TaskBackend
 
-__all__ = ["asend", "get_async_client", "get_client", "manage_connections", "send"]
+__all__ = ["asend", "claim", "get_async_client", "get_client", "manage_connections", "send"]
 
 
 def __getattr__(name: str) -> object:

@@ -4,21 +4,17 @@ import contextlib
 import json
 from collections.abc import Generator
 from dataclasses import dataclass
-from importlib import resources
 from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
 from django.db import ProgrammingError, connections
 
 from .._json import Json
+from ..postgres._rows import to_insert, to_row_text
+from ..postgres._statements import FIND_FOREIGN_TABLE, INSTALL_SQL, MISSING_CODES, sqlstate_of
 
-ID_HEADER = "outbox-id"
-"""The header that identifies a row. Unlike a message's id, it survives a repetition after a restore."""
 QUEUE_REFUSALS = ["queue_not_found", "forbidden", "defined_in_files"]
 """With these codes the cluster refuses all rows of a queue, until an operator creates the queue or grants a right."""
-
-# PostgreSQL's codes for a missing schema, table and function.
-_MISSING_CODES = ("3F000", "42P01", "42883")
 
 _FIND = """
 select message::text, is_numbered, code, error from (
@@ -45,30 +41,24 @@ class UnsentRow:
 
 def install(alias: str) -> None:
     """Creates or migrates the schema `phxqueue`, unless another role owns it."""
-    foreign = "select 1 from pg_tables where schemaname = 'phxqueue' and not pg_has_role(tableowner, 'usage')"
     with connections[alias].cursor() as cursor:
-        cursor.execute(foreign)
+        cursor.execute(FIND_FOREIGN_TABLE)
         if cursor.fetchone() is None:
-            cursor.execute(resources.files(__package__).joinpath("outbox.sql").read_text("utf-8"))
+            cursor.execute(INSTALL_SQL)
 
 
 def insert(alias: str, queue: str, message: Json) -> None:
     """Adds a message in the form of the HTTP API to the transaction that is open on a database."""
     with open_cursor(alias) as cursor:
-        statement = "insert into phxqueue.outbox (queue, message) values (%s, %s::text::json)"
-        cursor.execute(statement, [queue, _to_row_text(message)])
-
-
-def _to_row_text(message: Json) -> str:
-    """Escapes every character beyond ASCII, because the database's encoding may lack it."""
-    return json.dumps(message, separators=(",", ":"))
+        statement = to_insert(queue, message)
+        cursor.execute(statement.text, statement.values)
 
 
 def find_unsent(alias: str, queue: str, dedup_id: str) -> UnsentRow | None:
     """Finds a row that `insert` has added. It reads all unsent rows of the queue, which are few while a relay runs."""
     with open_cursor(alias) as cursor:
         # A body cannot contain this text, because its quotes are escaped.
-        cursor.execute(_FIND, [queue, _to_row_text({"dedup_id": dedup_id})[1:-1]])
+        cursor.execute(_FIND, [queue, to_row_text({"dedup_id": dedup_id})[1:-1]])
         if (row := cursor.fetchone()) is None:
             return None
     message, is_numbered, code, error = row
@@ -88,13 +78,7 @@ def explaining_missing_schema() -> Generator[None]:
     try:
         yield
     except ProgrammingError as error:
-        if sqlstate_of(error) in _MISSING_CODES:
+        if sqlstate_of(error) in MISSING_CODES:
             remedy = 'add "phxqueue.django" to INSTALLED_APPS, and run "manage.py migrate"'
-            raise ImproperlyConfigured(f"the database has no outbox: {remedy}") from error
+            raise ImproperlyConfigured(f"the schema phxqueue is missing or outdated: {remedy}") from error
         raise
-
-
-def sqlstate_of(error: Exception) -> str | None:
-    """Returns PostgreSQL's code for an error that Django has wrapped."""
-    # The second name is that of psycopg2.
-    return getattr(error.__cause__, "sqlstate", None) or getattr(error.__cause__, "pgcode", None)

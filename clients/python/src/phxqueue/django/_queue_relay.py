@@ -15,7 +15,9 @@ from .._errors import PhxQueueError, from_problem, logger
 from .._json import Json
 from .._limits import BATCH_MESSAGES_MAX
 from .._session import Session
-from ._outbox import ID_HEADER, QUEUE_REFUSALS, sqlstate_of
+from ..postgres._rows import ID_HEADER
+from ..postgres._statements import sqlstate_of
+from ._outbox import QUEUE_REFUSALS
 from ._relay_connection import RelayConnection
 
 Result = TypeVar("Result")

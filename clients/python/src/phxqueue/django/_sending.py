@@ -2,26 +2,23 @@
 
 from __future__ import annotations
 
-import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any
 
 from asgiref.sync import sync_to_async
 from django.db import connections
 
-from .._bodies import JSON, Body, Codec, MessageOptions, encode_message
+from .._bodies import JSON, Body, Codec, MessageOptions
 from .._calls import block_on
-from .._errors import PhxQueueError, argument_error
+from .._errors import PhxQueueError
 from .._json import Json
-from .._limits import DELAY_MS_MAX
-from .._options import as_mapping, to_instant
 from .._queue import BaseQueue
 from .._sender import SendCall
 from .._tracing import SendSpans
+from ..postgres._rows import check_queue_name, encode_row
 from . import _outbox as outbox
-from ._settings import check_queue_name, get_client, get_settings
+from ._settings import get_client, get_settings
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -54,14 +51,9 @@ def send_message(
     settings: Json | None,
 ) -> str:
     """Does the work of `send`. The last two arguments apply without an outbox: `settings` creates a missing queue."""
-    app, queue, outbox_id = get_settings(), check_queue_name(queue), str(uuid.uuid4())
+    app, queue = get_settings(), check_queue_name(queue)
     with SendSpans(queue, app.url[0]) as spans:
-        options = spans.start(options)
-        headers = {} if options.get("headers") is None else as_mapping(options["headers"])
-        if isinstance(headers, dict):
-            headers[outbox.ID_HEADER] = outbox_id
-        message = encode_message(codec, body, {**options, "headers": headers})
-        _check_time(message)
+        outbox_id, message = encode_row(codec, body, spans.start(options))
         if app.has_outbox:
             outbox.insert(app.database, queue, message)
         elif waits_for_commit and (connection := connections[app.database]).connection is not None:
@@ -70,14 +62,6 @@ def send_message(
             DirectSend(queue, message, settings)()
     spans.end(None)
     return outbox_id
-
-
-def _check_time(message: Json) -> None:
-    """The server would refuse the message only after the commit, when the caller can no longer be told."""
-    if "deliver_at" in message:
-        latest = to_instant("deliver_at", datetime.now(timezone.utc) + timedelta(milliseconds=DELAY_MS_MAX))
-        if not "1970" <= message["deliver_at"] <= latest:
-            raise argument_error(f"deliver_at must be from 1970 to 366 days ahead, not {message['deliver_at']}")
 
 
 @dataclass(frozen=True, eq=False)

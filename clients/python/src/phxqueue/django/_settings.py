@@ -18,16 +18,15 @@ from .._client import AsyncClient, Client, ConnectOptions
 from .._errors import PhxQueueError, argument_error
 from .._http import Url
 from .._json import Json
-from .._limits import check_name
 from .._options import read_flag, read_integer, read_settings, to_seconds
 from .._pool.files import CERTIFICATE_FLAGS, given_flag, read_authorities, read_key, read_variable, with_certificate
 from .._transport import headers_for, parse_urls
+from ..postgres._rows import check_queue_name
 
 Reader = Callable[[str, Any], object]
 """Gets the name of an option and its value, or None if it is absent. Returns the value to use."""
 
 _DAY_MS = 24 * 3_600_000
-_QUEUE_NAME_LENGTH_MAX = 80
 
 
 @dataclass(frozen=True)
@@ -52,13 +51,6 @@ class Settings:
     def has_outbox(self) -> bool:
         """Whether messages go through the outbox."""
         return connections[self.database].vendor == "postgresql" if self.outbox is None else self.outbox
-
-
-def check_queue_name(name: object) -> str:
-    """Returns the name of a queue, or raises `invalid_argument`. An error of the database would end its transaction."""
-    if len(text := check_name(name)) > _QUEUE_NAME_LENGTH_MAX:
-        raise argument_error(f"the name of a queue may have {_QUEUE_NAME_LENGTH_MAX} characters, unlike {text!r}")
-    return text
 
 
 def read_options(where: str, given: object, readers: Mapping[str, Reader]) -> tuple[dict[str, Any], list[str]]:

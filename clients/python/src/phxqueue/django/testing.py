@@ -24,7 +24,7 @@ from .._handlers import Registration
 from .._io import now
 from .._json import Json
 from .._lease import Lease
-from .._limits import check_group
+from .._limits import check_group, check_name
 from .._message import AsyncMessage, BaseMessage, Message, result_fields
 from .._runners import await_call
 from .._settler import Settler
@@ -67,6 +67,7 @@ def run_handler(
     handler: Callable[[Any], object],
     body: object,
     *,
+    id: str | None = None,
     attempt: int = 1,
     last_attempt: bool = False,
     **options: Unpack[MessageOptions],
@@ -74,10 +75,11 @@ def run_handler(
     """Calls a blocking or async handler with one message, and raises what the handler raises.
 
     A handler of PHXQUEUE["HANDLERS"] gets its queue, codec and schema. Its follow-ups appear in `sent_messages`.
+    Calls with the same `id` deliver the same message, as far as `claim` is concerned.
     """
     plain = Registration("test", None, JSON, handler, {}, None)
     registration = next((each for each in _registered() if each.handler == handler), plain)
-    message = encode_message(registration.codec, body, options)
+    message = encode_message(registration.codec, body, options) | ({} if id is None else {"id": check_name(id)})
     return _run(registration, {**message, "attempt": attempt, "last_attempt": last_attempt})
 
 

@@ -2,7 +2,6 @@
 
 import threading
 import uuid
-from importlib import resources
 
 import psycopg
 import pytest
@@ -15,6 +14,7 @@ from phxqueue.django import _relay, _relay_connection, send
 from phxqueue.django._queue_relay import QueueRelay
 from phxqueue.django._relay import running_relay
 from phxqueue.django._relay_connection import RelayConnection
+from phxqueue.postgres import INSTALL_SQL
 
 pytestmark = pytest.mark.usefixtures("configure")
 
@@ -271,7 +271,7 @@ def test_a_row_that_has_no_form_in_utf_8_is_set_aside(admin, postgres, client, q
     message = one(admin, "select message::text from phxqueue.outbox")
     admin.execute("create database legacy template template0 encoding 'WIN1252' locale 'C'")
     with connect({**postgres, "PGDATABASE": "legacy"}) as legacy:
-        legacy.execute(resources.files("phxqueue.django").joinpath("outbox.sql").read_text("utf-8"))
+        legacy.execute(INSTALL_SQL)
         insert = "insert into phxqueue.outbox (queue, message) values (%s, convert_from(%s, 'WIN1252')::json)"
         for row in (b'{"body": "\x81"}', message.encode("ascii")):
             legacy.execute(insert, [queue.name, row])

@@ -1,0 +1,50 @@
+"""The arguments of the SQL function `phxqueue.claim`. They equal those of the Node.js SDK, which shares the rows."""
+
+import json
+from typing import Any
+
+from .._errors import argument_error, mistake
+from .._message import BaseMessage
+from .._options import read_integer
+from .._workflow import last_claimed
+from ._statements import Statement
+
+_KEEP_MS_MAX = 3_660 * 24 * 3_600_000
+_NAME_BYTES_MAX = 256
+_CLAIM = "select 1 where phxqueue.claim(%(queue)s, %(group)s, %(inbox_id)s, %(name)s, %(keep_ms)s, %(step)s)"
+
+
+def begin_claim(message: BaseMessage[Any], name: str | None, keep_ms: object) -> Statement:
+    """Checks the arguments of a claim, notes it in the message, and returns its statement."""
+    if not isinstance(message, BaseMessage):
+        raise argument_error(f"claim needs a message that a worker or receive has delivered, not {message!r}")
+    if name is not None and (not isinstance(name, str) or "\0" in name or len(name.encode()) > _NAME_BYTES_MAX):
+        raise argument_error(f"the name of a claim must be a text of up to {_NAME_BYTES_MAX} bytes, not {name!r}")
+    values: dict[str, object] = {
+        "queue": message.queue,
+        "group": message.group,
+        "inbox_id": message.inbox_id,
+        "name": name,
+        "keep_ms": None if keep_ms is None else read_integer("keep_ms", keep_ms, 1, _KEEP_MS_MAX),
+        "step": _find_step(message, name),
+    }
+    if values["step"] is None:
+        message._lease.has_claim = True
+        last_claimed.set(message)
+    return Statement(_CLAIM, values, needs_transaction=True)
+
+
+def _find_step(message: BaseMessage[Any], name: str | None) -> str | None:
+    """Each version of a step has its own row."""
+    if (workflow := message._workflow) is None:
+        return None
+    if (step := workflow.current_step) is not None:
+        version = workflow.journal.version_of(step)
+        return json.dumps(step, ensure_ascii=False)[1:-1] + (f"\n{version}" if version else "")
+    if workflow.is_in_action and not name:
+        # The threads of two steps would share a claim, and the second would skip its work.
+        problem = "claim cannot tell for which step this thread works"
+        raise mistake(
+            argument_error(f"{problem}: use asyncio.to_thread or contextvars.copy_context, or give it a name")
+        )
+    return None

@@ -1,0 +1,34 @@
+"""What the statements on the schema `phxqueue` share, whichever library runs them."""
+
+from dataclasses import dataclass
+from importlib import resources
+
+INSTALL_SQL: str = resources.files("phxqueue").joinpath("postgres/schema.sql").read_text("utf-8")
+"""The statement that `install` runs, for a migration tool. Run it without parameters, because it contains `%`."""
+
+FIND_FOREIGN_TABLE = "select 1 from pg_tables where schemaname = 'phxqueue' and not pg_has_role(tableowner, 'usage')"
+"""Returns a row if another role owns the schema."""
+
+MISSING_CODES = ("3F000", "42P01", "42883")
+"""PostgreSQL's codes for a missing schema, table and function."""
+
+
+@dataclass(frozen=True)
+class Statement:
+    """SQL with parameters in the form `%(name)s`. The answer of a `select` is whether it returns a row."""
+
+    text: str
+    values: dict[str, object] | None = None
+    needs_transaction: bool = False
+
+    @property
+    def is_select(self) -> bool:
+        """Whether there is a row to fetch."""
+        return self.text.startswith("select")
+
+
+def sqlstate_of(error: BaseException) -> str | None:
+    """Returns PostgreSQL's code for an error of a driver, also if Django or SQLAlchemy has wrapped it."""
+    # The second name is that of psycopg2.
+    codes = (getattr(each, name, None) for each in (error, error.__cause__) for name in ("sqlstate", "pgcode"))
+    return next((code for code in codes if code), None)
