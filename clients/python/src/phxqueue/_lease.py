@@ -127,11 +127,8 @@ class Lease:
             if lost:
                 error, cause = lost[0].explain(), (fields or {}).get("reason", "")
                 reason = f"{error}\n{cause}".strip().encode()[:ERROR_BYTES_MAX].decode(errors="ignore")
-                action, fields, failure = (
-                    "nack",
-                    {"reason": reason, "dead": True},
-                    error if failure is None else failure,
-                )
+                action, fields = "nack", {"reason": reason, "dead": True}
+                failure = error if failure is None else failure
         with self._lock:
             if self.choice is None:
                 sends = {"send": self.sends} if action == "ack" and self.sends else {}

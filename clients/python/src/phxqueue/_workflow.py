@@ -294,6 +294,8 @@ class Workflow:
             raise mistake(argument_error(problem))
         if outer is not None and (action or call.is_spawn):
             raise mistake(argument_error(f'{step} cannot {action or "spawn"} inside step "{outer.name}": move it out'))
+        if self._lease.has_claim and outer is None:
+            raise mistake(argument_error(f"{step} cannot follow a claim outside of steps: claim inside step.run"))
         self.journal.check_kind(name, call.kind)
         if call.kind == "run" and not self.is_async and name not in self.journal.finished:
             check_no_transaction(name)

@@ -28,7 +28,7 @@ def begin_claim(message: BaseMessage[Any], name: str | None, keep_ms: object) ->
         "keep_ms": None if keep_ms is None else read_integer("keep_ms", keep_ms, 1, _KEEP_MS_MAX),
         "step": _find_step(message, name),
     }
-    if values["step"] is None:
+    if message._workflow is None or not message._workflow.is_in_action:
         message._lease.has_claim = True
         last_claimed.set(message)
     return Statement(_CLAIM, values, needs_transaction=True)
@@ -43,8 +43,6 @@ def _find_step(message: BaseMessage[Any], name: str | None) -> str | None:
         return json.dumps(step, ensure_ascii=False)[1:-1] + (f"\n{version}" if version else "")
     if workflow.is_in_action and not name:
         # The threads of two steps would share a claim, and the second would skip its work.
-        problem = "claim cannot tell for which step this thread works"
-        raise mistake(
-            argument_error(f"{problem}: use asyncio.to_thread or contextvars.copy_context, or give it a name")
-        )
+        remedy = "use asyncio.to_thread or contextvars.copy_context, or give the claim a name"
+        raise mistake(argument_error(f"claim cannot tell for which step this thread works: {remedy}"))
     return None

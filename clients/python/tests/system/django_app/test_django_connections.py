@@ -70,7 +70,8 @@ def test_a_transaction_that_a_handler_leaves_open_is_rolled_back(call, alias):
         transaction.atomic(alias).__enter__()
         Entry.objects.using(alias).create(text="never committed")
 
-    call(leave_open)
+    with pytest.raises(PhxQueueError, match="rolled_back"):
+        call(leave_open)
     assert call(Entry.objects.using(alias).count) == 0
 
 

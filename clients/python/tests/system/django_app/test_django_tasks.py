@@ -484,3 +484,10 @@ def test_a_result_can_be_pickled_for_a_cache():
 def test_the_prefetch_of_a_backend_applies_to_its_handlers(configure):
     configure({"PREFETCH": 8})
     assert {each.options["prefetch"] for each in framework.default_task_backend.make_handlers()._registered} == {8}
+
+
+def test_a_task_that_leaves_its_writes_uncommitted_fails():
+    work()
+    result = finished(tasks.leave_open.enqueue())
+    assert (result.status, Entry.objects.count()) == ("FAILED", 0)
+    assert "left open" in result.errors[0].traceback

@@ -2,6 +2,8 @@
 
 import threading
 
+from django.db import transaction
+
 import phxqueue
 
 from .models import Entry
@@ -70,6 +72,12 @@ def succeed_at(context, attempt):
     if context.attempt < attempt:
         raise ValueError(f"attempt {context.attempt}")
     return context.attempt
+
+
+@task
+def leave_open():
+    transaction.set_autocommit(False)
+    Entry.objects.create(text="never committed")
 
 
 def plain():

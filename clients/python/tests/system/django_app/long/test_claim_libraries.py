@@ -1,0 +1,247 @@
+"""Claims and sends with each library. Every message must be booked once, with one follow-up."""
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+import threading
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timezone
+from pathlib import Path
+
+import psycopg
+import pytest
+from claim_libraries import LIBRARIES, book, transact
+from django.db import connections
+from flows import done, fail
+from support import ROOT, TIMEOUT_S, until
+
+import phxqueue
+from phxqueue.django._relay import running_relay
+from phxqueue.postgres import aclaim, ainstall, claim, install, send
+from phxqueue.postgres._statements import sqlstate_of
+
+BODY = "it's \"?\" $1 %s %(row)s :row \\ \t'); -- é😀"
+all_levels = pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"])
+
+
+@pytest.fixture(scope="module")
+def further_packages():
+    pytest.importorskip("sqlalchemy")
+    folder = subprocess.check_output(["node", ROOT / "scripts/tools.mjs", "python_databases"], text=True)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sys, "path", [*sys.path, folder])
+        # The folder belongs to the interpreter of the `pip` on the PATH.
+        pytest.importorskip("asyncpg", exc_type=ImportError)
+        yield
+
+
+@pytest.fixture(params=LIBRARIES)
+def library(request, admin, configure):
+    if request.param.startswith("sqlalchemy"):
+        request.getfixturevalue("further_packages")
+    connections["default"].pool.resize(2, 3)
+    yield request.param
+    connections["default"].close_pool()
+    connections["default"].pool.open(wait=True)
+
+
+@pytest.fixture
+def check_booked(admin, configure, client, queue):
+    """Returns a function that relays the outbox, and compares the bookings and the follow-ups."""
+    receipts = client.create_queue(f"{queue.name}.receipts")
+
+    def check(count=1):
+        assert admin.execute("select text from project_entry").fetchall() == [(BODY,)] * count
+        unsent = (
+            "select 1 from phxqueue.outbox union select 1 from phxqueue.sources where sent_through < numbered_through"
+        )
+        with running_relay(client):
+            until(lambda: not admin.execute(unsent).fetchone() and len(list(receipts.peek())) >= count)
+        assert [each.body for each in receipts.peek()] == [BODY] * count
+
+    return check
+
+
+def take(queue):
+    [message] = until(lambda: queue.receive(wait_ms=1_000))
+    return message
+
+
+def deliver(queue, **options):
+    queue.send(BODY, **options)
+    return take(queue)
+
+
+def book_with_once(url, queue, *step):
+    program = Path(__file__).with_name("book_with_once.mjs")
+    subprocess.run(["node", program, url, queue.name, *step], check=True, timeout=TIMEOUT_S)
+
+
+@all_levels
+def test_a_rollback_frees_the_claim_and_drops_the_follow_up(library, queue, check_booked, level):
+    message = deliver(queue)
+    with pytest.raises(LookupError):
+        book(library, message, level, lambda: fail(LookupError()))
+    message.nack()
+    message = take(queue)
+    assert [book(library, message, level) for _ in range(2)] == [True, False]
+    check_booked()
+
+
+def test_a_kill_between_the_commit_and_the_ack_repeats_nothing(library, queue, check_booked, start):
+    queue.send(BODY)
+    worker = start("claim_libraries.py", library, queue.name, PYTHONPATH=os.pathsep.join(sys.path))
+    assert worker.wait(TIMEOUT_S) == -signal.SIGKILL
+    message = take(queue)
+    assert (message.attempt, book(library, message)) == (2, False)
+    check_booked()
+
+
+@all_levels
+def test_one_of_three_concurrent_copies_is_booked(library, queue, check_booked, admin, level):
+    headers = {"outbox-id": str(uuid.uuid4())}
+    copies, codes = [deliver(queue, headers=headers) for _ in range(3)], []
+
+    def until_both_others_wait():
+        until(lambda: admin.execute("select count(*) from pg_locks where not granted").fetchone() == (2,))
+
+    def attempt(message):
+        try:
+            return book(library, message, level, until_both_others_wait)
+        except Exception as error:
+            codes.append(sqlstate_of(error))
+            return False
+
+    with ThreadPoolExecutor(3) as threads:
+        assert sorted(threads.map(attempt, copies)) == [False, False, True]
+    assert codes == ([] if level == "READ COMMITTED" else ["40001"] * 2)
+    assert not any(book(library, each, level) for each in copies)
+    check_booked()
+
+
+def test_serializable_claims_of_different_messages_do_not_conflict(library, queue, check_booked):
+    messages, together = [deliver(queue) for _ in range(3)], threading.Barrier(3, timeout=TIMEOUT_S)
+    with ThreadPoolExecutor(3) as threads:
+        assert all(threads.map(lambda each: book(library, each, "SERIALIZABLE", together.wait), messages))
+    check_booked(3)
+
+
+def test_a_claim_finds_the_rows_of_once(library, queue, check_booked, url):
+    queue.send(BODY)
+    queue.send(BODY, headers={"outbox-id": str(uuid.uuid4())}, key=BODY, tenant="é")
+    book_with_once(url, queue)
+    assert [book(library, take(queue)) for _ in range(2)] == [False, False]
+    check_booked(2)
+
+
+def test_names_and_steps_have_claims_of_their_own(library, queue, check_booked):
+    message = deliver(queue)
+    for step in ("first", "second"):
+        assert message.step.run(step, lambda: [book(library, message) for _ in range(2)]) == [True, False]
+    assert [book(library, message, name=name) for name in (None, "first", BODY, BODY)] == [True, True, True, False]
+    check_booked(5)
+
+
+def test_keep_ms_sets_the_expiry(library, queue, admin):
+    message = deliver(queue)
+    assert transact(library, lambda tx: done(tx.claim(message, keep_ms=100 * 86_400_000)))
+    days = "select round(extract(epoch from expires_at - now()) / 86400) from phxqueue.inbox where queue = %s"
+    assert admin.execute(days, [queue.name]).fetchall() == [(100,)]
+
+
+def test_autocommit_is_refused_before_the_claim(library, queue, check_booked):
+    message = deliver(queue)
+    with pytest.raises(phxqueue.PhxQueueError, match="autocommit"):
+        book(library, message, "AUTOCOMMIT")
+    assert book(library, message)
+    check_booked()
+
+
+@pytest.mark.parametrize("has_continued", [False, True])
+def test_a_step_has_the_identity_that_it_has_in_node(admin, queue, url, has_continued):
+    queue.send(BODY)
+    if has_continued:
+        with pytest.raises(phxqueue.Suspended):
+            take(queue).step.continue_as_new()
+    book_with_once(url, queue, BODY)
+    message = take(queue)
+    assert message.step.run(BODY, lambda: book("psycopg", message)) is False
+
+
+def test_a_replayed_child_has_the_identity_that_it_has_in_node(client, queue, check_booked, url):
+    parents, children = client.create_queue(f"{queue.name}.parents"), []
+    parents.send("order")
+    for is_replay in (False, True):
+        parent = take(parents)
+        parent.step.spawn("ship", queue, [{"body": BODY}])
+        parent.ack()
+        if not is_replay:
+            book_with_once(url, queue)
+            assert parents.group().replay(datetime(2020, 1, 1, tzinfo=timezone.utc)) == 1
+        children.append(take(queue))
+    assert children[0].id != children[1].id
+    assert [book("psycopg", each) for each in children] == [False, False]
+    check_booked()
+
+
+def test_sqlalchemy_s_transactions_and_scoped_sessions_are_handles_but_engines_are_not(further_packages, admin, queue):
+    from sqlalchemy import NullPool, create_engine, orm
+    from sqlalchemy.ext.asyncio import async_scoped_session, async_sessionmaker, create_async_engine
+
+    message, engine = deliver(queue), create_engine("postgresql+psycopg://", poolclass=NullPool)
+    scoped = orm.scoped_session(orm.sessionmaker(engine))
+    with scoped.begin() as tx:
+        assert [claim(each, message) for each in (scoped, tx, scoped.connection().get_transaction())] == [1, 0, 0]
+    with pytest.raises(phxqueue.PhxQueueError, match="not Engine"):
+        claim(engine, message)
+    with (
+        create_engine("sqlite://", poolclass=NullPool).begin() as lite,
+        pytest.raises(phxqueue.PhxQueueError, match="not sqlite"),
+    ):
+        claim(lite, message)
+
+    async def claim_twice():
+        sessions = async_sessionmaker(create_async_engine("postgresql+psycopg://", poolclass=NullPool))
+        scoped = async_scoped_session(sessions, asyncio.current_task)
+        async with scoped.begin() as tx:
+            with pytest.raises(phxqueue.PhxQueueError, match="await aclaim"):
+                claim(scoped, message)
+            return [await aclaim(each, message, "async") for each in (scoped, tx)]
+
+    assert asyncio.run(claim_twice()) == [True, False]
+
+
+@pytest.mark.parametrize("driver", ["psycopg", "psycopg2", "asyncpg"])
+def test_an_alembic_migration_installs_the_schema(further_packages, admin, queue, driver):
+    from alembic import op
+    from alembic.migration import MigrationContext
+    from alembic.operations import Operations
+    from sqlalchemy import NullPool, create_engine
+    from sqlalchemy.ext.asyncio import create_async_engine
+
+    database = f"alembic_{driver}"
+    address = f"postgresql+{driver}:///{database}"
+    admin.execute(f"create database {database}")
+
+    def upgrade(connection):
+        with Operations.context(MigrationContext.configure(connection)):
+            install(op.get_bind())
+
+    async def upgrade_async():
+        async with create_async_engine(address, poolclass=NullPool).begin() as connection:
+            await connection.run_sync(upgrade)
+            await ainstall(connection)
+
+    if driver == "asyncpg":
+        asyncio.run(upgrade_async())
+    else:
+        with create_engine(address, poolclass=NullPool).begin() as connection:
+            upgrade(connection)
+    # A driver that took a percent sign for a parameter would have changed the functions.
+    sources = "select prosrc from pg_proc where pronamespace = 'phxqueue'::regnamespace order by 1"
+    with psycopg.connect(dbname=database) as tx:
+        assert claim(tx, deliver(queue)) and send(tx, queue, 1)
+        assert tx.execute(sources).fetchall() == admin.execute(sources).fetchall()

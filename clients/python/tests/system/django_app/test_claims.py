@@ -1,0 +1,113 @@
+"""The rules of claims that are the same for every library. long/test_claim_libraries.py tries each library."""
+
+import contextvars
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from django.core.exceptions import ImproperlyConfigured
+from django.db import transaction
+from support import until, until_state
+
+import phxqueue.django
+from phxqueue import PhxQueueError
+from phxqueue.django.testing import run_handler
+from phxqueue.postgres import claim, install, send
+
+
+@pytest.fixture
+def message(queue):
+    queue.send("é", headers={"outbox-id": str(uuid.uuid4())}, key='"\n\x7f😀')
+    return until(lambda: queue.receive(wait_ms=1_000))[0]
+
+
+def test_the_identity_is_the_same_without_the_field_of_the_server(queue, message):
+    queue.send(1, headers={"outbox-id": "own"}, tenant="é")
+    queue.send(2)
+    message.step.spawn("child", queue, [{"body": 3}])
+    for each in [message, *(until(lambda: queue.receive(wait_ms=1_000))[0] for _ in range(3))]:
+        assert each._lease.json.pop("inbox_id") == each.inbox_id
+
+
+def test_a_connection_in_autocommit_mode_claims_only_in_a_transaction(admin, message):
+    with pytest.raises(PhxQueueError, match="autocommit"):
+        claim(admin.cursor(), message)
+    with admin.transaction() as tx:
+        assert [claim(each, message) for each in (tx, admin, admin.cursor())] == [True, False, False]
+
+
+def test_an_invalid_argument_leaves_the_transaction_usable(admin, message):
+    with admin.transaction():
+        for call in (
+            lambda: claim(admin, message.id),
+            lambda: claim(admin, message, "\0"),
+            lambda: claim(admin, message, keep_ms=0),
+            lambda: claim(None, message),
+            lambda: send(admin, "no name", 1),
+            lambda: send(admin, "orders", 1, priority=10),
+        ):
+            with pytest.raises(PhxQueueError, match="invalid_argument"):
+                call()
+        assert claim(admin, message)
+
+
+def test_a_missing_schema_is_explained_and_can_be_installed(admin, message):
+    with admin.transaction(force_rollback=True):
+        admin.execute("drop schema phxqueue cascade")
+        with pytest.raises(PhxQueueError, match=r"postgres\.install"), admin.transaction():
+            claim(admin, message)
+        install(admin)
+        assert claim(admin, message)
+
+
+@pytest.mark.parametrize("go_on", [lambda each: each.send_on_ack(each.queue, 1), lambda each: each.step.run("a", int)])
+def test_what_a_second_delivery_would_skip_makes_a_dead_letter(admin, queue, go_on):
+    def handle(message):
+        with admin.transaction():
+            if not claim(admin, message):
+                return
+        go_on(message)
+
+    queue.work(handle)
+    assert until_state(queue, queue.send(1), "dead")["attempts"] == 1
+
+
+def test_a_follow_up_may_come_after_the_claim_of_a_step(admin, queue, message):
+    assert message.step.run("book", admin.transaction()(lambda: claim(admin, message)))
+    message.send_on_ack(queue, 1)
+
+
+def test_a_thread_of_a_step_needs_its_context_or_a_name(admin, message):
+    def action():
+        with admin.transaction(), ThreadPoolExecutor(1) as thread:
+            assert "for which step" in str(thread.submit(claim, admin, message).exception())
+            assert thread.submit(claim, admin, message, "named").result()
+            assert thread.submit(contextvars.copy_context().run, claim, admin, message).result()
+            return claim(admin, message)
+
+    assert message.step.run("book", action) is False
+    assert message.step.run("next", lambda: 1) == 1
+
+
+def test_a_copy_that_the_handler_sends_to_its_own_queue_is_a_new_message(admin, queue, message):
+    with admin.transaction():
+        assert claim(admin, message)
+        queue.send(message.body, headers=message.headers, key=message.key)
+        message.ack()
+        assert claim(admin, *until(lambda: queue.receive(wait_ms=1_000)))
+
+
+def test_a_test_case_delivers_a_message_twice_and_does_not_hide_a_missing_transaction(admin, configure):
+    test_case, handler = transaction.atomic(), transaction.atomic(phxqueue.django.claim)
+    test_case._from_testcase = True
+    with test_case:
+        assert [run_handler(handler, 1, id=id).result for id in ("a", "a", None)] == [True, False, True]
+        with pytest.raises(PhxQueueError, match=r"transaction\.atomic"):
+            run_handler(phxqueue.django.claim, 1)
+
+
+@pytest.mark.parametrize(("keys", "problem"), [({"DATABASE": "lite"}, "is SQLite"), ({"OUTBOX": False}, "the outbox")])
+def test_django_needs_postgresql_and_the_outbox(configure, message, keys, problem):
+    configure(**keys)
+    with pytest.raises(ImproperlyConfigured, match=problem):
+        phxqueue.django.claim(message)
