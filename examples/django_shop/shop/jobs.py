@@ -1,6 +1,7 @@
 from django.db import transaction
 
 import phxqueue
+import phxqueue.django
 
 from .models import Booking, Order
 
@@ -16,9 +17,9 @@ def mark_failed(error: BaseException, message: phxqueue.Message) -> None:
 @handlers.on("orders", concurrency=10, on_dead_letter=mark_failed)
 def book(message: phxqueue.Message) -> None:
     with transaction.atomic():
-        order = Order.objects.select_for_update().get(id=message.body["order_id"])
-        if order.state == "booked":
+        if not phxqueue.django.claim(message):
             return  # An earlier delivery has committed.
+        order = Order.objects.get(id=message.body["order_id"])
         if order.cents > CENTS_MAX:
             raise phxqueue.NonRetryableError("the amount is above the limit")
         Booking.objects.create(order=order, cents=order.cents)

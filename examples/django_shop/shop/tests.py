@@ -22,8 +22,8 @@ class OrderTests(TestCase):
 
     def test_a_second_delivery_books_nothing(self):
         order = Order.objects.create(customer="c-42", cents=350)
-        run_handler(book, {"order_id": order.id})
-        run_handler(book, {"order_id": order.id}, attempt=2)
+        run_handler(book, {"order_id": order.id}, id="m-1")
+        run_handler(book, {"order_id": order.id}, id="m-1", attempt=2)
         self.assertEqual(Booking.objects.count(), 1)
 
     def test_an_amount_above_the_limit_is_not_retried(self):

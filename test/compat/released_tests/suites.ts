@@ -39,8 +39,15 @@ export const INBOX: Suite = {
 export const PYTHON_CLIENT: Suite = {
   folders: ['clients/python/tests'],
   passed_min: 900,
-  corrected: {},
+  corrected: {
+    'clients/python/tests/django_app/test_django_connections.py: test_a_transaction_that_a_handler_leaves_open_is_rolled_back[default]':
+      'the handler succeeded although its writes were dropped',
+    'clients/python/tests/django_app/test_django_connections.py: test_a_transaction_that_a_handler_leaves_open_is_rolled_back[persistent]':
+      'the handler succeeded although its writes were dropped',
+  },
   private_names: {
+    'clients/python/tests/django_app/test_django_relay.py: test_a_row_that_has_no_form_in_utf_8_is_set_aside':
+      'the file outbox.sql in the package',
     'clients/python/tests/test_workflow_order.py: test_no_task_gets_a_value_after_the_worker_has_given_up_its_handler':
       'message._lease.timer._on_timeout',
   },

@@ -18,22 +18,32 @@ const [blocking = '', awaiting = '', sqlalchemy = '', example_test = '', ...othe
 
 /** What the recipe for the outbox leaves out. */
 const MODELS = `
-import phxqueue, sqlalchemy
-from sqlalchemy import orm, text
+import sqlalchemy
+from sqlalchemy import orm
 from sqlalchemy.orm import Session
 engine = sqlalchemy.create_engine(sqlalchemy.make_url("DATABASE").set(drivername="postgresql+psycopg"))
 
-class Order(orm.declarative_base()):
-    __tablename__ = "orders"
+class Row(orm.DeclarativeBase):
     id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
+
+class Order(Row):
+    __tablename__ = "orders"
     customer: orm.Mapped[str]
 
-def commit_and_roll_back(recipe):
-    exec(recipe)
-    try:
-        exec(recipe + "    raise LookupError")
-    except LookupError:
-        pass
+class Booking(Row):
+    __tablename__ = "bookings"
+    order_id: orm.Mapped[int]
+
+Row.metadata.create_all(engine)
+`;
+
+const DELIVER_TWICE = `
+place_order("c-42")
+with phxqueue.connect("http://127.0.0.1:7400") as client:
+    for _ in range(2):
+        [message] = next(filter(None, (client.queue("orders").receive(wait_ms=10_000) for _ in range(12))))
+        book(message)
+        message.release()
 `;
 
 quickTest('the program of the README delivers a message', (t) => runFirstProgram(t));
@@ -54,19 +64,15 @@ quickTest('the test in the guide passes', async (t) => {
 
 const outboxTest = POSTGRES === undefined ? test.serial.skip : quickTest;
 
-outboxTest('the recipe for SQLAlchemy sends a message if its transaction commits', async (t) => {
+outboxTest('the recipe for SQLAlchemy books an order once, with one receipt', async (t) => {
   const [postgres, client] = [await ownPostgres(t, { fsync: 'off' }), await open(t, url)];
-  const [pool, queue] = [await installedPool(t, postgres.url()), await client.createQueue(newName())];
-  await pool.query('create table orders (id serial primary key, customer text)');
-  const call = `commit_and_roll_back(${JSON.stringify(sqlalchemy.replace('orders', queue.name))})`;
-  await start(t, MODELS.replace('DATABASE', postgres.url()) + call).succeeded();
+  const pool = await installedPool(t, postgres.url());
+  const [orders, receipts] = [await client.createQueue(newName()), await client.createQueue(newName())];
   startRelay(t, pool, client);
+  const recipe = (sqlalchemy + DELIVER_TWICE).replaceAll('orders', orders.name).replace('receipts', receipts.name);
+  await start(t, MODELS.replace('DATABASE', postgres.url()) + recipe).succeeded();
   await untilRelayed(pool);
-  const messages = await all(queue.peek({ key: 'c-42' }));
-  t.deepEqual(
-    messages.map(({ bytes }) => Buffer.from(bytes).toString()),
-    ['{"id":1}'],
-  );
-  const stored = messages.map(({ body }) => body);
-  t.deepEqual(stored, (await pool.query('select id from orders order by id')).rows);
+  t.deepEqual((await pool.query('select order_id from bookings')).rows, [{ order_id: 1 }]);
+  const bodies = (await all(receipts.peek())).map(({ bytes }) => Buffer.from(bytes).toString());
+  t.deepEqual(bodies, ['{"id":1}']);
 });

@@ -9,6 +9,7 @@ from django.conf import settings
 from django.db import connections, transaction
 from flows import DAY_MS, fail
 from project.models import Entry
+from support import until
 
 from phxqueue import PhxQueueError
 from phxqueue.django import manage_connections
@@ -78,6 +79,7 @@ def test_a_handler_may_give_its_message_back_before_its_commit(run):
         message.postpone(DAY_MS)
 
     assert run(handle)["state"] == "delayed"
+    until(Entry.objects.count)
 
 
 @pytest.mark.parametrize("opening", OPENINGS)
