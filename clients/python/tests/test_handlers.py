@@ -33,6 +33,8 @@ def test_a_second_handler_needs_a_group_of_its_own():
         (lambda handlers, _: handlers.on("orders")(lambda: None), r"takes \(message\)"),
         (lambda handlers, _: handlers.on("orders", on_dead_letter=handle)(handle), r"takes \(error, message\)"),
         (lambda handlers, queue: handlers.on(queue, codec=phxqueue.TEXT), "has its own codec"),
+        (lambda handlers, _: handlers.on_start(handle), r"on_start must be a function that takes \(\)"),
+        (lambda handlers, _: handlers.on_stop(lambda: (yield)), "on_stop is a generator"),
         (lambda *_: phxqueue.Handlers("http://127.0.0.1:7400"), "takes a client"),
     ],
 )

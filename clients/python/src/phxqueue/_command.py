@@ -82,6 +82,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     memory = "replace a process whose resident memory exceeds a size such as 500MB; default: never"
     parser.add_argument("--max-memory", metavar="SIZE", type=_size, help=memory)
     parser.add_argument("--health-listen", metavar="HOST:PORT", type=_address, help="serve /healthz on this address")
+    parser.add_argument("--reload", action="store_true", help="for development: restart when a Python file changes")
     add("--url", "URLS", "the servers, separated by commas; default: http://127.0.0.1:7400", "PHXQUEUE_URL")
     add("--api-key-file", "FILE", "a file that holds the API key", "PHXQUEUE_API_KEY_FILE")
     add("--ca-file", "FILE", "the certificate authorities for https URLs", "PHXQUEUE_CA_FILE")
@@ -112,11 +113,12 @@ def run_pool(options: Mapping[str, Any], handlers: Sequence[str], setup: str | N
     if problem is not None:
         print(f"phxqueue: {problem}", file=sys.stderr)
         return 2
-    # It does not load on other systems.
+    # They do not load on other systems.
     from ._pool.parent import Pool
+    from ._pool.reloader import run_reloading
 
     async def run() -> int:
-        return await Pool(checked).run()
+        return await (run_reloading(checked) if checked.reload else Pool(checked).run())
 
     # These lines do nothing if a framework has configured logging.
     logging.basicConfig(format=LOG_FORMAT)

@@ -14,12 +14,14 @@ from ._job import Batching
 from ._limits import check_group, check_name
 from ._queue import BaseQueue
 from ._runners import Around, AroundAsync
-from ._work_options import WorkOptions, check_batching, check_work
+from ._work_options import WorkOptions, check_batching, check_process_hook, check_work
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 Function = TypeVar("Function", bound=Callable[..., object])
+Hook = Callable[[], object]
+HookFunction = TypeVar("HookFunction", bound=Hook)
 
 
 @dataclass(frozen=True)
@@ -46,6 +48,8 @@ class Handlers:
             raise argument_error(f"Handlers takes a client or no argument, not {client!r}")
         self._client = client
         self._registered: list[Registration] = []
+        self._on_start: list[Hook] = []
+        self._on_stop: list[Hook] = []
 
     def on(
         self,
@@ -73,6 +77,24 @@ class Handlers:
     ) -> Callable[[Function], Function]:
         """Like `on`, for a function that takes a list of messages. See `Queue.work_batch`."""
         return self._register(queue, choose_codec(codec, schema), options, check_batching(size, wait_ms))
+
+    def on_start(self, hook: HookFunction) -> HookFunction:
+        """Decorates a function without arguments, which each process of a pool calls before it receives messages.
+
+        An async function runs on the event loop of the async handlers. If it raises, the process fails to start.
+        """
+        check_process_hook("on_start", hook)
+        self._on_start.append(hook)
+        return hook
+
+    def on_stop(self, hook: HookFunction) -> HookFunction:
+        """Like `on_start`, for the time after a process's handlers have ended and before its clients close.
+
+        The last hook runs first. A process that is killed, or that abandons a running handler, calls none.
+        """
+        check_process_hook("on_stop", hook)
+        self._on_stop.append(hook)
+        return hook
 
     def _register(
         self, queue: str | BaseQueue[Any], codec: Codec[Any], options: WorkOptions, batching: Batching | None

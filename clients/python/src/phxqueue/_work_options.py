@@ -104,6 +104,11 @@ def check_handler(handler: Callable[..., object], *, is_batch: bool, is_blocking
     _check_function("the handler", handler, "messages" if is_batch else "message")
 
 
+def check_process_hook(name: str, hook: Callable[..., object]) -> None:
+    """Raises a TypeError for an `on_start` or `on_stop` that can never succeed."""
+    _check_function(name, hook)
+
+
 def _check_function(name: str, function: Callable[..., object], *parameters: str) -> None:
     """A function that can never succeed would make every message a dead letter."""
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):

@@ -101,6 +101,12 @@ def find_handlers(options: PoolOptions, setup: Setup) -> list[Served]:
     return served
 
 
+def find_collections(options: PoolOptions, setup: Setup) -> list[Handlers]:
+    """Returns each `Handlers` of the application once."""
+    found = [*map(_load, options.handlers), *setup.handlers]
+    return list(dict.fromkeys(each for each in found if isinstance(each, Handlers)))
+
+
 def _apply_flags(options: PoolOptions, registration: Registration) -> Registration:
     names = _WORK_OPTIONS if registration.batching else (*_WORK_OPTIONS, "prefetch")
     flags = {name: value for name in names if (value := getattr(options, name)) is not None}

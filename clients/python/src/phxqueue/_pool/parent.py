@@ -12,7 +12,7 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 
 from .._errors import logger
 from .._io import backoff, now, spawn, wake
@@ -67,7 +67,7 @@ class Pool:
         self._loop = asyncio.get_running_loop()
         self._children: list[Child] = []
         self._stopped: asyncio.Future[None] = self._loop.create_future()
-        self._stopped_at = math.inf
+        self._signalled_at = math.inf
         self._is_releasing = False
         self._status = 0
         self._healthy_at = -math.inf
@@ -79,10 +79,12 @@ class Pool:
         self._dead_letters: dict[str, _DeadLetter] = {}
 
     async def run(self) -> int:
-        """Returns the exit status: 0 if the pool has started, and every process has finished its handlers.
+        """Serves until a signal arrives, and returns the exit status."""
+        with on_stop_signals(self._stop):
+            return await self.serve()
 
-        Afterwards the process ignores SIGTERM and SIGINT, which would end it with another status while it exits.
-        """
+    async def serve(self) -> int:
+        """Returns the exit status: 0 if the pool has started, and every process has finished its handlers."""
         with contextlib.ExitStack() as stack:
             if (address := self._options.health_listen) is not None:
                 try:
@@ -90,10 +92,7 @@ class Pool:
                 except OSError as error:
                     logger.error("cannot listen on the address of --health-listen: %s", error)
                     return 1
-            for number in STOP_SIGNALS:
-                self._handle(number, self._stop)
-                stack.callback(signal.signal, number, signal.SIG_IGN)
-            self._handle(signal.SIGCHLD, self._reap)
+            _handle(signal.SIGCHLD, self._reap)
             stack.callback(signal.signal, signal.SIGCHLD, signal.SIG_DFL)
             places = asyncio.gather(*(self._fill_place() for _ in range(self._options.processes)))
             while not (await asyncio.wait([places], timeout=_REAP_S))[0]:
@@ -105,9 +104,14 @@ class Pool:
             _warn_of_skipped_hook(letter.fields)
         return self._status
 
-    def _handle(self, number: int, action: Callable[[], None]) -> None:
-        """The loop's own `add_signal_handler` would restore the default action when the loop closes."""
-        signal.signal(number, lambda *_: self._loop.call_soon_threadsafe(action))
+    def drain(self) -> None:
+        """Stops receiving, and ends `serve` once the running handlers have ended."""
+        if not self._stopped.done():
+            wake(self._stopped)
+            for child in self._children:
+                child.stop()
+            if self._options.stop_timeout_ms is not None:
+                self._loop.call_later(self._options.stop_timeout_ms / 1000, self._release)
 
     async def _fill_place(self) -> None:
         """Keeps one process receiving. At most one more waits here for the end of a handler that has timed out."""
@@ -138,7 +142,7 @@ class Pool:
                 # A wrong name or a broken module must fail the deployment, and not look like a running pool.
                 logger.error("%s before its workers had started", _describe_end(child))
                 self._status = 1
-                self._stop()
+                self.drain()
             else:
                 is_first = False
                 logger.warning("%s, replacing it in %.1f s", _describe_end(child), pause_s := next(pauses))
@@ -227,15 +231,11 @@ class Pool:
         return None if now() - self._healthy_at < _UNHEALTHY_S else "no process runs its workers"
 
     def _stop(self) -> None:
-        if not self._stopped.done():
-            self._stopped_at = now()
-            wake(self._stopped)
-            for child in self._children:
-                child.stop()
-            if self._options.stop_timeout_ms is not None:
-                self._loop.call_later(self._options.stop_timeout_ms / 1000, self._release)
+        if self._signalled_at == math.inf:
+            self._signalled_at = now()
+            self.drain()
             logger.info("stopping: waiting for the running handlers; another signal releases their messages")
-        elif now() - self._stopped_at >= _REPETITION_S:
+        elif now() - self._signalled_at >= _REPETITION_S:
             self._release()
 
     def _release(self) -> None:
@@ -248,7 +248,8 @@ class Pool:
             self._loop.call_later(_RELEASE_S, self._kill)
 
     def _kill(self) -> None:
-        logger.warning("killing the processes that have not ended")
+        if self._children:
+            logger.warning("killing the processes that have not ended")
         for child in self._children:
             child.kill()
 
@@ -259,6 +260,22 @@ class Pool:
                 for child in self._children:
                     if child.pid == ended[0] and not child.exited.done():
                         child.note_exit(os.waitstatus_to_exitcode(ended[1]))
+
+
+@contextlib.contextmanager
+def on_stop_signals(action: Callable[[], None]) -> Generator[None]:
+    """Afterwards the process ignores SIGTERM and SIGINT, which would end it with another status while it exits."""
+    with contextlib.ExitStack() as stack:
+        for number in STOP_SIGNALS:
+            _handle(number, action)
+            stack.callback(signal.signal, number, signal.SIG_IGN)
+        yield
+
+
+def _handle(number: int, action: Callable[[], None]) -> None:
+    """The loop's own `add_signal_handler` would restore the default action when the loop closes."""
+    loop = asyncio.get_running_loop()
+    signal.signal(number, lambda *_: loop.call_soon_threadsafe(action))
 
 
 def _describe_end(child: Child) -> str:

@@ -1,7 +1,6 @@
 """The main thread of one process of the pool. It imports the application, and runs a worker for each handler."""
 
 import asyncio
-import concurrent.futures
 import contextlib
 import functools
 import inspect
@@ -19,10 +18,10 @@ from concurrent.futures import Future
 from multiprocessing import resource_tracker
 from typing import Any, NoReturn
 
-from .._calls import block_on, wait_on
+from .._calls import block_on
 from .._errors import PhxQueueError, logger
 from .._handlers import Setup
-from .._io import Channel, complete
+from .._io import Channel, complete, io_thread
 from .._json import Json
 from .._limits import check_group
 from .._message import AsyncMessage, Message
@@ -30,13 +29,15 @@ from .._queue import BaseQueue
 from .._runners import NEEDS_LOOP, Abandoned, LoopRunner, ThreadRunner, resolve_without_loop
 from .._session import Session
 from .._worker import current_worker
-from .loading import Served, default_client, find_handlers, import_application
+from .hooks import Hooks
+from .loading import Served, default_client, find_collections, find_handlers, import_application
+from .main_loop import MainLoop
 from .protocol import LOG_FORMAT, STOP_SIGNALS, PoolOptions, encode
 from .rescue import describe_server
 from .supervision import Supervision, WorkerSupervisor
 from .table import Table
 
-# How long a process whose clients have closed may take to exit, if a handler has timed out and may still be running.
+# How long a process may take to exit, if a handler that has timed out or a failed start may have left a thread running.
 _EXIT_S = 3
 # How long a process has to release its messages and end, once its parent has died.
 _ORPHAN_S = 10
@@ -93,12 +94,10 @@ class _Link:
 
 
 class _Workers:
-    """Runs blocking handlers in threads, and async ones on an event loop in the main thread.
+    """Runs blocking handlers in threads, and async ones on an event loop in the main thread."""
 
-    That loop exists only if it is needed, because under gevent every blocking handler would see it as its own.
-    """
-
-    def __init__(self, served: list[Served], setup: Setup, supervision: Supervision) -> None:
+    def __init__(self, served: list[Served], setup: Setup, supervision: Supervision, loop: MainLoop) -> None:
+        self._loop = loop
         self._served = served
         self._setup = setup
         self._supervision = supervision
@@ -106,36 +105,41 @@ class _Workers:
         # For each handler, a future that resolves if the handler is async.
         self._is_async: list[Future[None]] = [Future() for _ in served]
 
-    def run(self, async_workers: list[int]) -> None:
-        """Returns once the process has retired and its handlers have ended."""
-        finished = self._supervision.finished
+    def run(self, async_workers: list[int], hooks: Hooks) -> None:
+        """Returns once the process has retired, and its handlers and hooks have ended."""
+        supervision = self._supervision
         try:
             for index, each in enumerate(self._served):
                 if each.is_async or index in async_workers:
                     complete(self._is_async[index], None)
                 else:
                     self._start(index, is_async=False)
-            concurrent.futures.wait([finished, *self._is_async], return_when=concurrent.futures.FIRST_COMPLETED)
-            if not finished.done():
-                asyncio.run(self._run_async())
+            self._serve_until(supervision.cleanup_due, supervision.finished)
+            if supervision.cleanup_due.done():
+                hooks.stop()
+                supervision.io.post(supervision.end_cleanup)
+                self._loop.wait(supervision.finished)
         finally:
-            # An async handler that calls `sys.exit` ends the event loop.
-            self._supervision.retire(None)
-            finished.result()
+            # An async handler that calls `sys.exit` ends the event loop. Closing it releases the other messages.
+            supervision.io.post(supervision.end_cleanup)
+            try:
+                self._loop.close()
+            finally:
+                supervision.retire(None)
+                supervision.finished.result()
 
-    async def _run_async(self) -> None:
-        async def start(index: int) -> None:
-            await wait_on(self._is_async[index])
-            self._start(index, is_async=True)
+    def _serve_until(self, *ends: Future[None]) -> None:
+        """Starts the worker of each handler that is async, or turns out to be."""
+        waiting = dict(enumerate(self._is_async))
+        while not any(end.done() for end in ends):
+            for index in [index for index, is_async in waiting.items() if is_async.done()]:
+                del waiting[index]
+                self._loop.run(self._start_async(index))
+            self._loop.wait(*ends, *waiting.values())
 
+    async def _start_async(self, index: int) -> None:
         self._supervision.calls.loop = asyncio.get_running_loop()
-        starting = [asyncio.create_task(start(index)) for index in range(len(self._served))]
-        # Unlike `finished`, this future may be cancelled.
-        ended: Future[None] = Future()
-        self._supervision.finished.add_done_callback(lambda _: complete(ended, None))
-        await wait_on(ended)
-        for task in starting:
-            task.cancel()
+        self._start(index, is_async=True)
 
     def _start(self, index: int, *, is_async: bool) -> None:
         supervision, client, each = self._supervision, self._served[index].client, self._served[index].registration
@@ -292,11 +296,21 @@ def _check(session: Session) -> None:
             raise
 
 
-def _serve(options: PoolOptions, setup: Setup, served: list[Served], link: _Link, table: Table) -> None:
+def _serve(options: PoolOptions, setup: Setup, served: list[Served], link: _Link, table: Table) -> int:
     clients = list(dict.fromkeys(each.client for each in served))
     for client in clients:
         _check(client._session)
+    loop = MainLoop()
+    hooks = Hooks(find_collections(options, setup), setup, loop)
+    hooks.start()
+    if hooks.has_failed:
+        # Python would wait for the threads that earlier hooks have started.
+        io = io_thread()
+        io.post(lambda: io.loop.call_later(_EXIT_S, _exit_now, 1))
+        loop.close()
+        return 1
     supervision = link.supervision = Supervision(options, table, [client._session for client in clients], link.tell)
+    supervision.needs_cleanup = hooks.has_stop_hooks
 
     def exit_soon() -> None:
         """A handler that has timed out may block the event loop, or a thread that Python waits for."""
@@ -321,7 +335,8 @@ def _serve(options: PoolOptions, setup: Setup, served: list[Served], link: _Link
     supervision.io.post(link.tell, "loaded", {"workers": workers, "servers": servers})
     async_workers = link.start_order.get()["async_workers"]
     logger.info("serving %s", ", ".join(each.registration.name for each in served))
-    _Workers(served, setup, supervision).run(async_workers)
+    _Workers(served, setup, supervision, loop).run(async_workers, hooks)
+    return int(hooks.has_failed)
 
 
 def run_process(start: Json) -> int:
@@ -342,10 +357,10 @@ def run_process(start: Json) -> int:
         logging.basicConfig(format=LOG_FORMAT)
         served = find_handlers(options, setup)
         with setup.running(default_client(options, setup)) if setup.running else contextlib.nullcontext():
-            _serve(options, setup, served, link, Table(start["table"]))
+            status = _serve(options, setup, served, link, Table(start["table"]))
     except PhxQueueError as error:
         print(f"phxqueue: {error}", file=sys.stderr)
         return 1
     finally:
         link.end_if_orphan()
-    return 0
+    return status

@@ -3,7 +3,7 @@
 A process reports:
 
 - `import_first`: the handlers' module must be imported before the client. The process then exits.
-- `loaded`: its `workers` and their `servers`. It then waits for `start`.
+- `loaded`: its `workers` and their `servers`, once `on_start` has run. It then waits for `start`.
 - `async`: the handler of a `worker` looks blocking, but is async.
 - `retiring`: it receives no more messages, and exits when its handlers have ended. `why` is a text for the log.
 - `timed_out`: a handler has exceeded its time limit.
@@ -57,8 +57,9 @@ class PoolOptions:
     ca_file: str | None
     client_cert_file: str | None
     client_key_file: str | None
-    # A parent of 0.5.0 lacks this option, and may start a process after the package has been upgraded.
+    # A parent of 0.5.0 lacks these options, and may start a process after the package has been upgraded.
     prefetch: int | None = None
+    reload: bool = False
 
 
 def encode(kind: str, fields: Json) -> bytes:

@@ -38,6 +38,10 @@ class Supervision:
         self.calls = Calls(table)
         self.turns = Turns(self._apply_pause)
         self.workers: dict[int, WorkerLoop] = {}
+        # The main thread sets this if it has `on_stop` hooks. The clients then stay open until it calls `end_cleanup`.
+        self.needs_cleanup = False
+        # Resolves if those hooks are due.
+        self.cleanup_due: Future[None] = Future()
         # Resolves once the handlers have ended and the clients have closed.
         self.finished: Future[None] = Future()
         self._options = options
@@ -123,9 +127,15 @@ class Supervision:
 
     def release(self) -> None:
         """Gives all messages back without waiting for their handlers."""
+        self.end_cleanup()
         self.stop()
         for session in self._sessions:
             session.close(0)
+
+    def end_cleanup(self) -> None:
+        """Lets the clients close, because the `on_stop` hooks have ended or will not run."""
+        self.needs_cleanup = False
+        self._changes.notify()
 
     def _beat(self) -> None:
         self.io.loop.call_later(HEARTBEAT_S, self._beat)
@@ -167,6 +177,10 @@ class Supervision:
             await asyncio.wrap_future(worker.join(math.inf))
         # A handler that has timed out may be cleaning up. The parent limits this wait.
         await self._changes.until(lambda: self.is_stopping or not self.calls)
+        # A hook must not close or commit what a handler still uses.
+        if self.needs_cleanup and not self.calls:
+            complete(self.cleanup_due, None)
+            await self._changes.until(lambda: not self.needs_cleanup)
         for closing in [asyncio.wrap_future(session.close(math.inf)) for session in self._sessions]:
             await any_done(math.inf, closing)
         complete(self.finished, None)
