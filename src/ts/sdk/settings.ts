@@ -235,6 +235,10 @@ export interface PeekOptions extends ListingOptions {
 export interface DeadLetterOptions extends ListingOptions {
   /** @default all groups */
   readonly group?: string | undefined;
+  /** Selects the dead letters with this key. */
+  readonly key?: string | undefined;
+  /** Selects the dead letters of this tenant. Without it, `key` selects among those that have none. */
+  readonly tenant?: string | undefined;
   /** Selects the dead letters whose last error, without its stack, contains this text. */
   readonly reason?: string | undefined;
 }

@@ -1,4 +1,4 @@
-/** The options `contains` and `signal` of listings. */
+/** The filters of listings, and their option `signal`. */
 import test, { type ExecutionContext } from 'ava';
 import { like } from '../../support/like.js';
 import { nodeInProcess } from '../../support/node.js';
@@ -76,4 +76,24 @@ test('a search on an older server asks for an upgrade', async (t) => {
   const refusal = { field: 'contains', detail: 'contains is not a known query parameter' };
   const { queue } = await scripted(t, () => problem(400, 'invalid_argument', refusal));
   await t.throwsAsync(all(queue.peek({ contains: 'A' })), { code: 'upgrade_required', message: /0\.6\.0 .* level 6/ });
+});
+
+test('lists the dead letters of a key or a tenant, in one group or in all', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
+  await queue.group('audit').create();
+  await queue.sendBatch([
+    { body: 1, key: 'a' },
+    { body: 2, key: 'b' },
+    { body: 3, key: 'a', tenant: 'acme' },
+  ]);
+  for (const group of ['audit', 'default']) {
+    for (const message of await queue.receive({ group, max: 3 })) await message.nack({ dead: true });
+  }
+  like(t, await all(queue.deadLetters({ key: 'a' })), [
+    { body: 1, group: 'audit' },
+    { body: 1, group: 'default' },
+  ]);
+  like(t, await all(queue.deadLetters({ key: 'b', group: 'audit' })), [{ body: 2 }]);
+  like(t, await all(queue.deadLetters({ tenant: 'acme' })), [{ body: 3 }, { body: 3 }]);
+  t.deepEqual(await all(queue.deadLetters({ key: 'a', contains: '2' })), []);
 });

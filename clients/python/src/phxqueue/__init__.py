@@ -1,6 +1,6 @@
 """The Python client of PhxQueue. Start with `connect`, or with `connect_async` in asyncio."""
 
-from ._bodies import BYTES, JSON, TEXT, BatchMessage, Codec, MessageOptions, RetryOptions, StoredMessage
+from ._bodies import BYTES, JSON, TEXT, BatchMessage, Codec, GroupStatus, MessageOptions, RetryOptions, StoredMessage
 from ._client import AsyncClient, Client, ConnectOptions, connect, connect_async
 from ._errors import NonRetryableError, PhxQueueError, StepLimitError, Suspended
 from ._group import AsyncGroup, Group
@@ -30,6 +30,7 @@ __all__ = [
     "Codec",
     "ConnectOptions",
     "Group",
+    "GroupStatus",
     "Handlers",
     "Joined",
     "Message",

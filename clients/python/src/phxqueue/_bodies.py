@@ -167,11 +167,15 @@ def decode_result(status: Json) -> Any:
     """Returns the result in the status of a message or a child, or None."""
     if "result_base64" in status:
         return base64.b64decode(status["result_base64"])
+    return _parse_or_keep(status.get("result", "null"))
+
+
+def _parse_or_keep(text: str) -> Any:
     try:
-        return json.loads(status.get("result", "null"))
+        return json.loads(text)
     except ValueError:
         # A worker that uses the HTTP API may store any text.
-        return status["result"]
+        return text
 
 
 def bytes_of(message: Json) -> bytes:
@@ -193,8 +197,22 @@ def decode_body(codec: Codec[Body], message: Json) -> Body:
         raise PhxQueueError("invalid_body", f"the queue's codec cannot decode the body: {cause}") from cause
 
 
+class GroupStatus(dict[str, Any]):
+    """A message's status in one group, as a dictionary in the form of the HTTP API. Its attributes are decoded."""
+
+    @property
+    def result(self) -> Any:
+        """The value that the handler has returned, or None if the status has none."""
+        return decode_result(self)
+
+    @property
+    def progress(self) -> Any:
+        """The last value that the handler has passed to `message.progress`, or None."""
+        return _parse_or_keep(self.get("progress", "null"))
+
+
 class StoredMessage(dict[str, Any], Generic[Body]):
-    """A message and its status, as a dictionary in the form of the HTTP API. Its attribute `body` is decoded."""
+    """A message and its status, as a dictionary in the form of the HTTP API. Its attributes are decoded."""
 
     def __init__(self, fields: Json, codec: Codec[Body]) -> None:
         super().__init__(fields)
@@ -209,6 +227,28 @@ class StoredMessage(dict[str, Any], Generic[Body]):
     def data(self) -> bytes:
         """The body, byte for byte as it was sent."""
         return bytes_of(self)
+
+    @property
+    def groups(self) -> list[GroupStatus]:
+        """The status in each group. A message of a listing has only that of the listed group."""
+        return [GroupStatus(each) for each in self.get("groups", [self])]
+
+    @property
+    def result(self) -> Any:
+        """The `result` of the only element of `groups`, or else of the group "default"."""
+        return self._main_status().result
+
+    @property
+    def progress(self) -> Any:
+        """The `progress` of the only element of `groups`, or else of the group "default"."""
+        return self._main_status().progress
+
+    def _main_status(self) -> GroupStatus:
+        for status in (groups := self.groups):
+            if len(groups) == 1 or status["group"] == "default":
+                return status
+        # A serializer that looks for optional attributes expects this type.
+        raise AttributeError('the message has no group "default": read an element of its attribute groups')
 
     def __reduce__(self) -> tuple[Any, ...]:
         # A codec cannot be pickled, and a cache or another process must still be able to take a status.

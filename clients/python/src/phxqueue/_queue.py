@@ -352,14 +352,17 @@ class BaseQueue(QueueRef[Body]):
         *,
         group: str | None = None,
         reason: str | None = None,
+        key: str | None = None,
+        tenant: str | None = None,
         contains: str | None = None,
         timeout_ms: float | None = None,
     ) -> _Listing[Body]:
         """Lists the dead letters of one group or of all. `reason` is a text that their last error contains.
 
-        `contains` and `timeout_ms` work as in `peek`.
+        `key`, `tenant`, `contains` and `timeout_ms` work as in `peek`.
         """
-        return self._pages("dead-letters", contains, timeout_ms, group=group, reason=_as_reason(reason))
+        texts = {"reason": _as_reason(reason), "key": as_text(key), "tenant": as_tenant(tenant)}
+        return self._pages("dead-letters", contains, timeout_ms, group=group, **texts)
 
     @operation
     def redrive_dead_letters(
@@ -430,6 +433,14 @@ class BaseQueue(QueueRef[Body]):
         options = _given(key=key, headers=headers, priority=priority, tenant=tenant)
         request["message"] = self._schedule_message(body, options, reply.get("message") or {})
         return self._client._session.request("PUT", f"{self._path}/schedules/{check_name(name)}", request)
+
+    @operation
+    def run_schedule(self, name: str) -> Future[Json]:
+        """Sends a schedule's message now, even if the schedule is paused.
+
+        Returns the schedule with the `id` of the message, which is absent if another partition gets it.
+        """
+        return self._client._session.request("POST", f"{self._path}/schedules/{check_name(name)}/run")
 
     @operation
     def unschedule(self, name: str) -> Future[Json]:

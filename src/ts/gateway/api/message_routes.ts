@@ -59,6 +59,10 @@ const Reason = Type.String({
   maxLength: REASON_BYTES_MAX,
   description: 'Selects the dead letters whose last error, without its stack, contains this text.',
 });
+const KEY_FILTER = {
+  key: shortText('Selects the messages with this key. Without `tenant`, they have no tenant.'),
+  tenant: shortText('Selects the messages of this tenant.'),
+};
 const MessageParams = Type.Object({ queue: Name, id: Type.String() });
 
 const listMessages = route({
@@ -80,8 +84,7 @@ const listMessages = route({
         default: 'asc',
         description: 'Finished messages are sorted by the time at which the group finished them.',
       }),
-      key: shortText('Selects the messages with this key. Without `tenant`, they have no tenant.'),
-      tenant: shortText('Selects the messages of this tenant.'),
+      ...KEY_FILTER,
       waiting_step: shortText('Selects the workflows that wait at this step. It implies the state `delayed`.'),
       contains: Contains,
     }),
@@ -235,7 +238,10 @@ const listDeadLetters = route({
   summary: 'List the dead letters of one group, or of all groups',
   access: READ,
   params: QueueParams,
-  query: Type.Object({ ...Type.AllOptional({ group: Name, reason: Reason, contains: Contains }), ...PAGE_QUERY }),
+  query: Type.Object({
+    ...Type.AllOptional({ group: Name, reason: Reason, ...KEY_FILTER, contains: Contains }),
+    ...PAGE_QUERY,
+  }),
   replies: { 200: Page },
   async handle({ client, caller, params: { queue }, query }) {
     if (query.group === undefined) return pageJson(await deadLettersOfAllGroups(client, caller, queue, query));
@@ -342,7 +348,12 @@ async function deadLettersOfAllGroups(
   client: QueueClient,
   caller: Caller,
   queue: string,
-  { after = '', limit = PAGE_SIZE, reason, contains }: Pick<ListOptions, 'after' | 'limit' | 'reason' | 'contains'>,
+  {
+    after = '',
+    limit = PAGE_SIZE,
+    contains,
+    ...filter
+  }: Pick<ListOptions, 'after' | 'limit' | 'reason' | 'key' | 'tenant' | 'contains'>,
 ): Promise<MessagePage> {
   checkKey('contains', contains ?? '');
   const [first_group = '', position] = after.split('~');
@@ -357,10 +368,10 @@ async function deadLettersOfAllGroups(
     const page = await client.admin.listMessages(queue, {
       group,
       state: 'dead',
-      reason,
       contains,
       after: start,
       limit: limit - messages.length,
+      ...filter,
     });
     bytes += sizeOfPage(page);
     if (messages.length > 0 && bytes > BATCH_BYTES_MAX) return totals.page(messages, `${group}~`);
