@@ -132,14 +132,16 @@ class _Workers:
         """Starts the worker of each handler that is async, or turns out to be."""
         waiting = dict(enumerate(self._is_async))
         while not any(end.done() for end in ends):
-            for index in [index for index, is_async in waiting.items() if is_async.done()]:
-                del waiting[index]
-                self._loop.run(self._start_async(index))
+            if found := [index for index, is_async in waiting.items() if is_async.done()]:
+                waiting = {index: is_async for index, is_async in waiting.items() if index not in found}
+                self._loop.run(self._start_async(found))
             self._loop.wait(*ends, *waiting.values())
 
-    async def _start_async(self, index: int) -> None:
+    async def _start_async(self, indexes: list[int]) -> None:
+        """Starts them in one turn of the loop, which the first handler may block."""
         self._supervision.calls.loop = asyncio.get_running_loop()
-        self._start(index, is_async=True)
+        for index in indexes:
+            self._start(index, is_async=True)
 
     def _start(self, index: int, *, is_async: bool) -> None:
         supervision, client, each = self._supervision, self._served[index].client, self._served[index].registration
