@@ -27,6 +27,7 @@ const TOOLS = {
   zig: pip('ziglang==0.15.2', 'cargo-zigbuild==0.24.0'),
   // The tests add this folder behind .venv, which has SQLAlchemy.
   python_databases: pip('alembic==1.20.1', 'asyncpg==0.32.0', 'psycopg2-binary==2.9.13', 'SQLAlchemy==2.0.59'),
+  fastapi: pip('fastapi==0.170.9', 'uvicorn==0.58.0', 'sqlalchemy[asyncio]==2.0.59', 'psycopg[binary]==3.3.11'),
   node22: conda('nodejs=22'),
   node24: conda('nodejs=24'),
   node26: conda('nodejs=26'),

@@ -13,6 +13,10 @@ export const OWN_TESTS: Readonly<Record<string, OwnTests>> = {
   // The first block is `npm start`, which test/system/package/long/installs.test.ts runs in a fresh clone.
   'docs/getting-started.md': { blocks: 'console js js text sh sh', tests: ['test/system/guide/first_steps.test.ts'] },
   'docs/guide/cli.md': { blocks: `${'console '.repeat(7)}sh`, tests: ['test/system/cli/phxqueue/guide.test.ts'] },
+  'docs/guide/fastapi.md': {
+    blocks: 'sh python python python sh text',
+    tests: ['test/system/guide/long/fastapi.test.ts'],
+  },
   'docs/guide/django.md': {
     blocks: 'python python python python sh python sh python python',
     tests: ['clients/python/tests/test_django_guide.py', 'test/system/guide/long/django.test.ts'],

@@ -1,0 +1,86 @@
+/** Runs the files and commands of the FastAPI guide, with the client's wheel and a real PostgreSQL. */
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { freePorts } from '../../../../harness/free_ports.js';
+import { HAS_PYTHON, PYTHON } from '../../../../harness/python.js';
+import { connect } from '../../../../src/ts/client.js';
+import { startServer } from '../../../../src/ts/testing.js';
+import { openPool, ownPostgres, serialPostgresTest } from '../../../postgres/fixture.js';
+import { scratchFolder } from '../../../support/folders.js';
+import { PHXQUEUE, Run } from '../../../support/processes.js';
+import { until } from '../../../support/waiting.js';
+import { tool } from '../../package/project.js';
+import { codeOf, pythonBlocksOf } from '../snippets.js';
+
+const PAGE = 'docs/guide/fastapi.md';
+const INSTALL_MS_MAX = 1_200_000;
+
+/** Installs the wheel in a new virtual environment, and returns the variables that select it and the guide's packages. */
+async function install(folder: string): Promise<NodeJS.ProcessEnv> {
+  const [libraries, wheels, venv] = [await tool('fastapi'), join(folder, 'wheels'), join(folder, 'venv')];
+  const python = (...args: string[]): Promise<Run> => new Run(PYTHON, ['-m', ...args]).succeeded();
+  await python('pip', 'wheel', '--no-deps', '--wheel-dir', wheels, './clients/python');
+  await python('venv', '--without-pip', venv);
+  await python('pip', '--python', join(venv, 'bin/python'), 'install', join(wheels, readdirSync(wheels)[0] ?? ''));
+  const PATH = [join(venv, 'bin'), dirname(PHXQUEUE), process.env['PATH']].join(':');
+  return { PATH, PYTHONPATH: libraries, PYTHONUNBUFFERED: '1' };
+}
+
+serialPostgresTest(
+  'the program of the FastAPI guide books each order once, also after a replay and a reload',
+  async (t) => {
+    t.timeout(INSTALL_MS_MAX);
+    const installed = await install(scratchFolder(t));
+    const [{ url, stop }, postgres, [port]] = await Promise.all([startServer(), ownPostgres(t), freePorts(1)]);
+    t.teardown(stop);
+    const cwd = scratchFolder(t);
+    mkdirSync(join(cwd, 'shop'));
+    for (const code of pythonBlocksOf(PAGE)) writeFileSync(join(cwd, /^# (\S+)/.exec(code)?.[1] ?? ''), code);
+    const env = { PHXQUEUE_URL: url, DATABASE_URL: postgres.url(), ...installed };
+    const start = (line: string): Run => {
+      // The launcher of uvicorn would name the interpreter that has installed it, which lacks the wheel.
+      const command = line.replace(/^uvicorn/, 'python -m uvicorn').replace('8000', String(port));
+      const run = new Run('sh', ['-c', `exec ${command}`], { cwd, env });
+      t.teardown(async () => {
+        run.child.kill('SIGTERM');
+        await run.ended();
+        if (!t.passed) t.log(run.stderr);
+      });
+      return run;
+    };
+    // The tool has the packages of the first line.
+    const [, serve = '', work = '', relay = '', order = '', ...rest] = codeOf(PAGE, 'sh').join('').trim().split('\n');
+    t.deepEqual(rest, []);
+
+    const [web, worker] = [start(serve), start(work), start(relay)];
+    const webStarts = (count: number) =>
+      until('the web server has started', () => web.stderr.split('startup complete').length > count, 200);
+    await webStarts(1);
+    await until('the web server takes the order', async () => (await start(order).ended()).status === 0, 500);
+    const receipt = codeOf(PAGE, 'text').join('');
+    await worker.prints(receipt);
+
+    const jobs = join(cwd, 'shop/jobs.py');
+    writeFileSync(jobs, readFileSync(jobs, 'utf8').replace('receipt for', 'invoice for'));
+    await until('the worker reloads', () => worker.stderr.includes('reloading'), 200);
+    await webStarts(2);
+    const client = await connect(url);
+    t.teardown(() => client.close());
+    const replay = () => client.queue('orders').group().replay(new Date(0));
+    await until('the first order is delivered again', async () => (await replay()) === 1, 200);
+    // The second order has the same key, so it runs after the repetition of the first.
+    await start(order).succeeded();
+    const invoice = receipt.replace('receipt for order 1', 'invoice for order 2');
+    await worker.prints(invoice);
+
+    const { rows } = await openPool(t, postgres.url()).query('select order_id, cents from bookings order by id');
+    t.deepEqual(rows, [
+      { order_id: 1, cents: 350 },
+      { order_id: 2, cents: 350 },
+    ]);
+    worker.child.kill('SIGTERM');
+    t.is((await worker.succeeded()).stdout, receipt + invoice);
+    t.notRegex(web.stderr + worker.stderr, /Traceback/);
+  },
+  HAS_PYTHON ? undefined : 'Python',
+);
