@@ -41,6 +41,8 @@ def open_plain():
 async def close_async():
     assert loops == [asyncio.get_running_loop()]
     note("close_async")
+    if Path("hang").exists():
+        await asyncio.sleep(600)
 
 
 @handlers.on_stop
@@ -62,5 +64,7 @@ def block(message):
 async def handle(message):
     assert loops == [asyncio.get_running_loop()]
     note("handle")
+    if message.body == "exit":
+        raise SystemExit(3)
     await asyncio.sleep(message.body)
     return os.getpid()

@@ -51,3 +51,18 @@ def test_a_process_that_abandons_a_handler_skips_its_stop_hooks(pools):
     assert pools.stop() == 1
     assert calls(pools) == [*OPEN, "block"]
     assert status(pools.blocking, sent)["state"] == "ready"
+
+
+def test_an_async_handler_that_exits_ends_its_process_without_the_stop_hooks(pools):
+    pools.start(handlers=APP)
+    pools.awaiting.send("exit")
+    until(lambda: calls(pools) == [*OPEN, "handle", *OPEN])
+    assert "ended with status 3" in pools.log
+
+
+def test_a_stop_hook_that_hangs_does_not_keep_the_pool_from_stopping(pools):
+    (pools.folder / "hang").touch()
+    pools.start("--kill-after-ms=0", handlers=APP)
+    result(pools.awaiting, pools.awaiting.send(0))
+    pools.stop()
+    assert "hangs outside of its handlers" in pools.log
