@@ -460,7 +460,7 @@ export function inboxCases(url: string): void {
       [queue, 1, { headers: { 'outbox-id': '7' } }],
     ] as const) {
       const [sent] = await target.source(`outbox-${randomUUID()}`).send([{ body, ...options }], { firstSequence: 1 });
-      await target.result(sent?.id ?? '', { timeoutMs: TEST_TIMEOUT_MS });
+      await target.result(sent && 'id' in sent ? String(sent.id) : '', { timeoutMs: TEST_TIMEOUT_MS });
       counts.push(await countRows(pool, 'bookings'));
     }
     t.deepEqual(counts, [1, 1, 2, 3, 4, 5, 6, 7, 8]);

@@ -37,8 +37,8 @@ from ._step_failures import Failure, Failures
 from ._step_grace import Grace
 from ._step_order import ReadyCalls
 from ._step_pace import LoopPace, Pace, ThreadPace
-from ._step_starts import StepStarts
 from ._step_sends import find_lost_sends
+from ._step_starts import StepStarts
 from ._step_writer import ROOM_S, NoRoom, Stop, Undecided, Writer
 
 # The longest timer. A longer one would keep the run in memory after its message has been suspended.
