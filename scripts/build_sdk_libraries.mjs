@@ -1,8 +1,8 @@
 // Builds the forms of undici's pool and of ws that the SDK imports as `#undici` and `#ws`. The packages
 // themselves do not do, for two reasons. Their `require` calls fail in an application's ES module bundle. And they use
 // the global timers, so every request hangs while an application's tests use fake ones. The gateway imports `#ws`
-// too, for its faster masking.
-import { readFileSync } from 'node:fs';
+// too, for its faster masking. This script also turns the program of the lease thread into the text `#lease-thread`.
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -16,18 +16,38 @@ const require = (name) => process.getBuiltinModule(name);
 const { setTimeout, clearTimeout, setImmediate, clearImmediate } = node_timers;
 const queueMicrotask = (callback) => void Promise.resolve().then(callback);`;
 
-/** Writes the files to which package.json maps `#undici` and `#ws`. */
+/** Writes the files to which package.json maps `#undici`, `#ws` and `#lease-thread`. */
 export async function buildSdkLibraries() {
-  await Promise.all([bundle('undici', 'lib/dispatcher/pool.js'), bundle('ws', 'index.js')]);
+  await Promise.all([bundle('undici', 'lib/dispatcher/pool.js'), bundle('ws', 'index.js'), bundleLeaseThread()]);
+}
+
+function fileOf(name) {
+  const { imports } = JSON.parse(readFileSync(new URL('../package.json', import.meta.url), 'utf8'));
+  return fileURLToPath(new URL(`../${imports[`#${name}`]}`, import.meta.url));
+}
+
+async function bundleLeaseThread() {
+  const { outputFiles } = await build({
+    entryPoints: [fileURLToPath(new URL('../src/ts/sdk/lease_thread/program/main.ts', import.meta.url))],
+    bundle: true,
+    write: false,
+    platform: 'node',
+    format: 'iife',
+    target: 'node20',
+    minifyWhitespace: true,
+    logLevel: 'error',
+  });
+  const file = fileOf('lease-thread');
+  mkdirSync(dirname(file), { recursive: true });
+  writeFileSync(file, `export default ${JSON.stringify(outputFiles[0].text)};\n`);
 }
 
 async function bundle(name, entry) {
-  const { imports } = JSON.parse(readFileSync(new URL('../package.json', import.meta.url), 'utf8'));
   const folder = dirname(resolve(`${name}/package.json`));
   const license = readFileSync(join(folder, 'LICENSE'), 'utf8');
   await build({
     entryPoints: [join(folder, entry)],
-    outfile: fileURLToPath(new URL(`../${imports[`#${name}`]}`, import.meta.url)),
+    outfile: fileOf(name),
     bundle: true,
     platform: 'node',
     format: 'esm',

@@ -75,6 +75,11 @@ export class Session {
     return this.#transport.url;
   }
 
+  /** What another thread needs to reach the same servers. */
+  get access(): Transport['access'] {
+    return this.#transport.access;
+  }
+
   /** Whether `close` has been called. */
   get is_closing(): boolean {
     return this.#closing !== undefined;

@@ -23,6 +23,14 @@ export interface TransportOptions {
   readonly transport?: TransportName | undefined;
 }
 
+/** What another thread needs to reach the servers of a client. */
+export interface ServerAccess {
+  /** The server in use comes first. */
+  readonly urls: readonly string[];
+  readonly headers: Readonly<Record<string, string>>;
+  readonly tls: TlsOptions | undefined;
+}
+
 /** The state that all requests of a `Transport` share. */
 export class Servers {
   readonly timeout_ms: number;
@@ -40,6 +48,7 @@ export class Servers {
   fails_fast = false;
   readonly #endpoints: readonly Endpoint[];
   readonly #logger: Logger;
+  readonly #tls: TlsOptions | undefined;
   /** The servers whose failure has been logged, and which have not answered since. */
   readonly #down = new Set<Endpoint>();
 
@@ -57,9 +66,15 @@ export class Servers {
     this.headers = apiKey ? { authorization: `Bearer ${apiKey}` } : {};
     this.leaders = new Leaders(this.#endpoints, this.headers);
     this.#logger = logger;
+    this.#tls = tls;
     this.timeout_ms = timeoutMs;
     this.failover_ms = failoverMs;
     this.is_hurried = Number.isFinite(timeoutMs) && timeoutMs <= 2 * failoverMs;
+  }
+
+  get access(): ServerAccess {
+    const urls = [...new Set([this.current, ...this.#endpoints])].map(({ url }) => url);
+    return { urls, headers: this.headers, tls: this.#tls };
   }
 
   /** The number of attempts in which a request reaches every address of every server. */

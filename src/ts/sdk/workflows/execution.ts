@@ -86,7 +86,7 @@ export class Execution {
     const journal = new Journal(lease.json.steps);
     const abort = new Abort(lease, source.worker?.throws_abort === true, journal.has_abort);
     const listener = { onIdle: () => this.#scheduleIfNeeded(), onAbort: () => abort.noteReported() };
-    lease.step_clock ??= new StepClock();
+    lease.step_clock ??= new StepClock([lease]);
     this.source = source;
     this.journal = journal;
     this.actions = new Actions(source, lease);

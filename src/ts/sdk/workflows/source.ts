@@ -33,9 +33,16 @@ export class StepClock {
   repetitions = 0;
   #stops = 0;
   #restarted_ms = Number.NEGATIVE_INFINITY;
+  /** The handler's leases, until the lease thread has learnt that their time can restart. */
+  readonly #leases: Lease[];
+
+  constructor(leases: Lease[] = []) {
+    this.#leases = leases;
+  }
 
   /** Stops the handler's time until `restart`. */
   stop(): void {
+    for (const lease of this.#leases.splice(0)) lease.row?.noteSteps();
     this.#stops += 1;
     this.#restarted_ms = now();
   }

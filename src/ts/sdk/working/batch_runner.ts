@@ -49,7 +49,7 @@ export async function runBatch<Body>(
   /** Gets the messages that are released, because an earlier one of their key is not acknowledged. */
   let skip = (_: Delivery<Body>): void => undefined;
   try {
-    const step_clock = new StepClock();
+    const step_clock = new StepClock(batch.map(({ held }) => held.lease));
     for (const { held } of batch) {
       held.lease.cannot_wait_in = 'workBatch';
       held.lease.step_clock = step_clock;

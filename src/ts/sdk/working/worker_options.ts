@@ -58,6 +58,12 @@ export interface WorkOptions<Body = unknown> extends LeaseOptions {
    */
   readonly timeoutMs?: number | undefined;
   /**
+   * Whether a thread extends the worker's leases while the event loop is blocked, for up to `timeoutMs`. All workers of
+   * a process share that thread.
+   * @default true
+   */
+  readonly leaseThread?: boolean | undefined;
+  /**
    * What `Queue.abort` does to a workflow. With `signal`, it ends one that waits, and fires `message.signal` of one that
    * runs. With `throw`, the next step or wait fails once with the code `abort_requested`, so that a `catch` can clean up.
    * That needs feature level 5.
@@ -126,6 +132,13 @@ export function readPrefetch(prefetch: number | undefined): number | undefined {
   if (given === undefined || given === '') return undefined;
   if (typeof given === 'number' && Number.isInteger(given) && given >= 0 && given <= PREFETCH_MAX) return given;
   return ignoreOption('prefetch', given, `an integer from 0 to ${PREFETCH_MAX}`);
+}
+
+/** Reads the option `leaseThread`. A wrong value gives the default and a warning. */
+export function readLeaseThread(given: unknown): boolean {
+  if (typeof given === 'boolean') return given;
+  if (given !== undefined && given !== '') ignoreOption('leaseThread', given, 'true or false');
+  return true;
 }
 
 const CLOSE_OPTIONS = new OptionReader<CloseOptions>('close', { timeoutMs: 'number' });

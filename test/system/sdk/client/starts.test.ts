@@ -72,7 +72,7 @@ test.serial('a message loses no attempt if another handler blocks the process be
     blocked.open();
     void worker.close();
   };
-  const worker = queue.work(handler, { concurrency: 2, leaseMs: 600, onError: () => undefined });
+  const worker = queue.work(handler, { concurrency: 2, leaseMs: 600, leaseThread: false, onError: () => undefined });
   await blocked.opened;
   await worker.close();
   like(t, (await queue.get(id)).groups, [{ state: 'ready', attempts: 0 }]);

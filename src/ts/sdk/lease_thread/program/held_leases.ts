@@ -1,0 +1,92 @@
+import { BATCH_MESSAGES_MAX } from '../../../common/api_limits.js';
+import { RECEIPT_RADIX } from '../../../common/id_formats.js';
+import { type Page, Row, readText } from '../memory.js';
+import { type Block, USED_SHARE } from './block.js';
+import type { Action, QueueCalls } from './queue_calls.js';
+
+/** A shared page, and what the thread remembers about it. */
+interface KnownPage extends Page {
+  /** By row: the serial of a lease that needs no request, because one is in progress or the lease has ended. */
+  readonly skipped: Float64Array;
+}
+
+/** A lease that needs a request. */
+interface Due {
+  readonly page: KnownPage;
+  readonly row: number;
+  readonly serial: number;
+  readonly receipt: string;
+  readonly lease_ms: number;
+  readonly action: Action;
+}
+
+/** Extends the leases of a blocked worker up to its time limit, and then releases those that no handler has seen. */
+export class HeldLeases {
+  readonly #calls: QueueCalls;
+  readonly #timeout_ms: number;
+  readonly #pages: KnownPage[] = [];
+
+  constructor(calls: QueueCalls, timeout_ms: number) {
+    this.#calls = calls;
+    this.#timeout_ms = timeout_ms;
+  }
+
+  addPage(page: Page): void {
+    this.#pages.push({ skipped: new Float64Array(page.numbers.length / Row.LENGTH), ...page });
+  }
+
+  /** Starts the requests that are due. Returns the number of the worker's leases. */
+  keep(block: Block): number {
+    const batches = new Map<string, Due[]>();
+    let count = 0;
+    for (const page of this.#pages) {
+      for (let row = 0; row < page.skipped.length; row += 1) {
+        if (page.numbers[row * Row.LENGTH + Row.SERIAL] === 0) continue;
+        count += 1;
+        const due = this.#dueOf(page, row, block);
+        if (due === undefined) continue;
+        const key = `${due.action} ${due.lease_ms}`;
+        if (batches.get(key)?.push(due) === undefined) batches.set(key, [due]);
+      }
+    }
+    // An event loop that has continued may have missed the mark of a release.
+    if (!block.lasts() || this.#calls.is_pausing) return count;
+    for (const batch of batches.values()) {
+      while (batch.length > 0) void this.#send(batch.splice(0, BATCH_MESSAGES_MAX), block.now_ms);
+    }
+    return count;
+  }
+
+  #dueOf(page: KnownPage, row: number, { since_ms, now_ms }: Block): Due | undefined {
+    const read = (field: number): number => page.numbers[row * Row.LENGTH + field] ?? 0;
+    const [serial, lease_ms, limit_ms] = [read(Row.SERIAL), read(Row.LEASE_MS), read(Row.LIMIT_MS)];
+    const until_ms = Math.max(read(Row.UNTIL_MS), read(Row.KEPT_SERIAL) === serial ? read(Row.KEPT_UNTIL_MS) : 0);
+    if (page.skipped[row] === serial || until_ms - now_ms > lease_ms * (1 - USED_SHARE)) return undefined;
+    const is_over = now_ms >= (Number.isFinite(limit_ms) ? limit_ms : since_ms + this.#timeout_ms);
+    if (is_over && read(Row.HAS_STARTED) === 1) return undefined;
+    let receipt = readText(page.texts, row);
+    if (read(Row.PARTITION) >= 0) {
+      const own = [Row.PARTITION, Row.MESSAGE, Row.LEASE].map((field) => read(field).toString(RECEIPT_RADIX));
+      receipt = [...receipt.split('.').slice(0, -own.length), ...own].join('.');
+    }
+    if (serial === 0 || read(Row.SERIAL) !== serial) return undefined;
+    if (is_over) page.numbers[row * Row.LENGTH + Row.RELEASED_SERIAL] = serial;
+    return { page, row, serial, receipt, lease_ms, action: is_over ? 'release' : 'extend' };
+  }
+
+  async #send(batch: readonly Due[], now_ms: number): Promise<void> {
+    if (batch[0] === undefined) return;
+    const { action, lease_ms } = batch[0];
+    for (const { page, row, serial } of batch) page.skipped[row] = serial;
+    const receipts = batch.map(({ receipt }) => receipt);
+    const outcomes = await this.#calls.settle(action, receipts, lease_ms);
+    for (const [at, { page, row, serial }] of batch.entries()) {
+      if (page.skipped[row] !== serial) continue;
+      if (outcomes[at] === 'done' && action === 'extend') {
+        page.numbers[row * Row.LENGTH + Row.KEPT_UNTIL_MS] = now_ms + lease_ms;
+        page.numbers[row * Row.LENGTH + Row.KEPT_SERIAL] = serial;
+        page.skipped[row] = 0;
+      } else if (outcomes[at] === 'failed') page.skipped[row] = 0;
+    }
+  }
+}

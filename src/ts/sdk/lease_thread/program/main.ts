@@ -1,0 +1,40 @@
+/**
+ * This folder is the program of the lease thread. The build turns it into a text, so that it needs no file and no
+ * bundler can change it. While the event loop runs, it only reads the heartbeat.
+ */
+import { parentPort, workerData } from 'node:worker_threads';
+import { BEAT_MS, Beat, type Notice, uptimeMs } from '../memory.js';
+import { HeldLeases } from './held_leases.js';
+import { QueueCalls } from './queue_calls.js';
+import { UnreadDeliveries } from './unread_deliveries.js';
+
+/** The event loop counts as blocked once its heartbeat is this old. */
+const BLOCKED_MS_MIN = 2 * BEAT_MS;
+
+const beat: Float64Array = workerData;
+const workers = new Map<number, { readonly held: HeldLeases; readonly unread: UnreadDeliveries }>();
+let timer: NodeJS.Timeout | undefined;
+let seen_ms: number | undefined;
+
+function check(): void {
+  timer = workers.size > 0 ? setTimeout(check, BEAT_MS) : undefined;
+  const since_ms = beat[Beat.AT_MS] ?? 0;
+  const now_ms = uptimeMs() + (beat[Beat.OFFSET_MS] ?? 0);
+  const is_blocked = since_ms === seen_ms && now_ms - since_ms >= BLOCKED_MS_MIN;
+  seen_ms = since_ms;
+  if (!is_blocked) return;
+  const block = { since_ms, now_ms, lasts: (): boolean => beat[Beat.AT_MS] === since_ms };
+  let leases = 0;
+  for (const { held } of workers.values()) leases += held.keep(block);
+  for (const { unread } of workers.values()) void unread.release(block, leases > 0);
+}
+
+parentPort?.on('message', (notice: Notice) => {
+  if (notice.kind === 'open') {
+    const { id, facts, receive } = notice;
+    const calls = new QueueCalls(facts);
+    workers.set(id, { held: new HeldLeases(calls, facts.timeout_ms), unread: new UnreadDeliveries(calls, receive) });
+    if (timer === undefined) check();
+  } else if (notice.kind === 'page') workers.get(notice.id)?.held.addPage(notice.page);
+  else workers.delete(notice.id);
+});

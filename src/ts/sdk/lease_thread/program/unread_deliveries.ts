@@ -1,0 +1,75 @@
+import { BATCH_MESSAGES_MAX } from '../../../common/api_limits.js';
+import { type Page, Receive, readText } from '../memory.js';
+import { type Block, USED_SHARE } from './block.js';
+import type { QueueCalls } from './queue_calls.js';
+
+/** The longest time between two searches. */
+const PAUSE_MS_MAX = 2_000;
+/** While a handler computes, a worker that has never had a lease assumes this short one. */
+const ASSUMED_LEASE_MS = 1_500;
+/** A server ends the receives of a silent client within a minute, so a later search is the last of its block. */
+const DELIVERING_MS_MAX = 65_000;
+/** The most requests of one search. The next one then follows at once. */
+const LOOKUPS_MAX = 50;
+
+/**
+ * Releases the messages that a master delivers to a blocked worker, so that they lose no attempt and another worker can
+ * take them. They wait in a socket of the event loop, so the thread asks for them again by their request ids.
+ */
+export class UnreadDeliveries {
+  readonly #calls: QueueCalls;
+  readonly #receive: Page<Int32Array>;
+  /** The receipts that the thread has claimed, and has yet to release. */
+  readonly #claimed: string[] = [];
+  /** The latest delivery that a search has found. */
+  #found = { request_id: '', number: 0 };
+  /** When the latest complete search began. */
+  #searched_ms = Number.NEGATIVE_INFINITY;
+  #is_busy = false;
+
+  constructor(calls: QueueCalls, receive: Page<Int32Array>) {
+    this.#calls = calls;
+    this.#receive = receive;
+  }
+
+  /** Searches and releases, if that is due. `has_leases` says whether any worker of the process holds a message. */
+  async release(block: Block, has_leases: boolean): Promise<void> {
+    if (this.#is_busy || this.#calls.is_pausing) return;
+    const { since_ms, now_ms } = block;
+    const assumed_ms = has_leases ? ASSUMED_LEASE_MS : Number.POSITIVE_INFINITY;
+    const lease_ms = this.#receive.numbers[Receive.LEASE_MS] || assumed_ms;
+    const due_ms = Math.max(since_ms, this.#searched_ms) + Math.min(PAUSE_MS_MAX, lease_ms * USED_SHARE);
+    const is_due = now_ms >= due_ms && this.#searched_ms < since_ms + DELIVERING_MS_MAX;
+    this.#is_busy = true;
+    if (is_due && (await this.#search(block, lease_ms))) this.#searched_ms = now_ms;
+    const receipts = this.#claimed.splice(0, BATCH_MESSAGES_MAX);
+    const outcomes = receipts.length === 0 ? [] : await this.#calls.settle('release', receipts, lease_ms);
+    this.#claimed.push(...receipts.filter((_, at) => outcomes[at] === 'failed'));
+    this.#is_busy = false;
+  }
+
+  /** Claims unread deliveries. Returns false if there may be more. */
+  async #search(block: Block, lease_ms: number): Promise<boolean> {
+    const { numbers, texts } = this.#receive;
+    const version = Math.abs(Atomics.load(numbers, Receive.VERSION));
+    if (version === 0) return true;
+    const request_id = readText(texts, 0);
+    // A gateway uses an id again if a search has cancelled its delivery, so the latest one is asked for once more.
+    const found = this.#found.request_id === request_id ? this.#found.number : 0;
+    const first = Math.max(Atomics.load(numbers, Receive.READ), found);
+    let was_empty = false;
+    for (let number = first; number < first + LOOKUPS_MAX; number += 1) {
+      if (!block.lasts() || this.#claimed.length >= BATCH_MESSAGES_MAX) return false;
+      const receipts = await this.#calls.lookUp(number === 0 ? request_id : `${request_id}/${number}`, lease_ms);
+      if (receipts === undefined) return false;
+      if (receipts.length === 0 && was_empty) return true;
+      was_empty = receipts.length === 0;
+      if (was_empty) continue;
+      // If the event loop has taken a delivery meanwhile, a handler may have these messages.
+      if (Math.abs(Atomics.compareExchange(numbers, Receive.VERSION, version, -version)) !== version) return false;
+      this.#claimed.push(...receipts);
+      this.#found = { request_id, number };
+    }
+    return false;
+  }
+}

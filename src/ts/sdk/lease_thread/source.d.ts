@@ -1,0 +1,5 @@
+// The text that scripts/build_sdk_libraries.mjs makes of program/main.ts.
+declare module '#lease-thread' {
+  const source: string;
+  export default source;
+}
