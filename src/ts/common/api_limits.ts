@@ -27,6 +27,8 @@ export const BATCH_MESSAGES_MAX = 1_000;
 export const BATCH_BYTES_MAX = 8 * MIB;
 /** Maximum size of the error of a failed attempt, with its stack. */
 export const ERROR_BYTES_MAX = 8 * KIB;
+/** The size of the JSON text with the fields of a step's error. */
+export const ERROR_FIELDS_BYTES_MAX = 4 * KIB;
 /** Maximum size of the `reason` of a dead letter. Below feature level 3, no more of an error is stored. */
 export const REASON_BYTES_MAX = KIB;
 /** Maximum size of the result of a message. */

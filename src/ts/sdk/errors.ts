@@ -38,15 +38,15 @@ export class PhxQueueError extends Error {
   }
 }
 
-/** For each error that stands for the failure of a step: the names of the original error's classes. */
-export const ORIGINAL_CLASSES = new WeakMap<object, readonly string[]>();
+/** For each error that stands for the failure of a step: tells whether the original error had a class. */
+export const ORIGINAL_CLASSES = new WeakMap<object, (kind: { name: string; prototype: object }) => boolean>();
 
 /** A handler throws this error to make its message a dead letter at once, without the remaining attempts. */
 export class NonRetryableError extends Error {
   /** Lets `instanceof` with a subclass also match the `StepFailedError` that a workflow gets in place of such an error. */
   static override [Symbol.hasInstance](value: unknown): boolean {
     // biome-ignore lint/complexity/noThisInStatic: `this` is the subclass
-    return super[Symbol.hasInstance](value) || ORIGINAL_CLASSES.get(Object(value))?.includes(this.name) === true;
+    return super[Symbol.hasInstance](value) || ORIGINAL_CLASSES.get(Object(value))?.(this) === true;
   }
 
   constructor(message?: string, options?: { cause?: unknown }) {

@@ -16,9 +16,9 @@ from ._journal import decode_value, encode_value
 from ._json import Json
 from ._runners import NOT_BLOCKING, NOT_CALLED, ThreadRunner, await_call, block_on_call
 from ._step_calls import Scope, StepCall, StepContext
-from ._step_errors import from_record, to_record
 from ._step_sends import to_note
 from ._step_transactions import watch_writes
+from ._step_errors import from_record, to_record, without_details
 from ._workflow import Workflow
 
 _JITTER_FACTOR = 1.5
@@ -105,7 +105,7 @@ class Action:
                 scheduler.wait(call, delay_ms)
 
         self.workflow.free_names(call.action)
-        fields = {"then": "retry", "attempt": attempt, "delay_ms": delay_ms, "error": to_record(error)}
+        fields = {"then": "retry", "attempt": attempt, "delay_ms": delay_ms, "error": without_details(to_record(error))}
         await self.workflow.write(call, "step-failures", fields, take)
 
     async def _attempt(self, call: StepCall) -> object:

@@ -8,8 +8,9 @@ from typing import Any, NoReturn
 
 from ._errors import NonRetryableError, PhxQueueError, is_too_old, members_of, warn_once
 from ._json import Json, well_formed
-from ._limits import ERROR_BYTES_MAX
+from ._limits import ERROR_BYTES_MAX, ERROR_FIELDS_BYTES_MAX
 from ._options import as_text
+from ._step_error_fields import encode_fields, restore_fields
 
 _LABEL_LENGTH_MAX = 256
 _MEMBERS_MAX = 10
@@ -51,13 +52,13 @@ class StepFailedError(RecordedError, NonRetryableError):
     """The final failure of a step, as every run of its handler gets it.
 
     It is also an instance of the original error's class, so that the same `except` clause catches it in every run.
-    It has `step`, `name`, `message` and `code`, and none of that error's other attributes.
+    It has `step`, `name`, `message` and `code`, and that error's primitive attributes.
     """
 
     __module__ = "phxqueue"
 
 
-def to_record(error: BaseException, *, is_caught: bool = False) -> Json:
+def to_record(error: BaseException, *, is_caught: bool = False, fields_bytes_max: int = ERROR_FIELDS_BYTES_MAX) -> Json:
     """Describes an error within the limits of the server.
 
     If the handler has got the error itself, `except NonRetryableError` must match in later runs only if it did then.
@@ -78,11 +79,15 @@ def to_record(error: BaseException, *, is_caught: bool = False) -> Json:
             record["code"] = well_formed(code[: _LABEL_LENGTH_MAX // 2])
         elif isinstance(code, int | float) and not isinstance(code, bool) and math.isfinite(code):
             record["code"] = code
+    if fields := encode_fields(error, fields_bytes_max):
+        record["fields"] = fields
     if (members := members_of(error))[0] is not error:
         # `except*` goes by classes, so the first member of each class comes before the others.
         firsts = {id(each) for each in {type(each): each for each in reversed(members)}.values()}
         kept = sorted(members, key=lambda each: id(each) not in firsts)[:_MEMBERS_MAX]
-        records = (to_record(each, is_caught=is_caught) for each in kept)
+        records = (
+            to_record(each, is_caught=is_caught, fields_bytes_max=fields_bytes_max // _MEMBERS_MAX) for each in kept
+        )
         record["members"] = [{**each, "message": each["message"][: _LABEL_LENGTH_MAX // 2]} for each in records]
     return record
 
@@ -108,13 +113,33 @@ def from_record(step: str, record: Json) -> RecordedError:
             error = combined
             break
     vars(error)["_type"] = record.get("type")
-    # The names that Node.js records have no module.
-    if ":" in (path := (record.get("type") or "").partition(" ")[0]) and path not in map(_path_of, type(error).__mro__):
+    if path := _find_lost_class(error):
         _warn_of_lost_class(step, path)
     if isinstance(error, PhxQueueError):
         detail = error.message.removeprefix(f"{error.code}: ")
         vars(error).update(detail=detail, retryable=False, outcome_unknown=False, status=None, field=None)
+    restore_fields(error, record.get("fields"))
     return error
+
+
+def without_details(record: Json) -> Json:
+    """Returns the parts of a record that release 0.5.0 has too. They suffice for an error that no handler will get."""
+    kept = {name: value for name, value in record.items() if name not in ("fields", "next")}
+    if "members" in kept:
+        kept["members"] = [without_details(each) for each in kept["members"]]
+    return kept
+
+
+def has_lost_class(error: BaseException) -> bool:
+    """Whether this is a recorded error that lacks the class of its original, or a group with such an error."""
+    return any(_find_lost_class(each) for each in (error, *members_of(error)))
+
+
+def may_lose_class(error: BaseException) -> bool:
+    """Whether a later run may get this error, or one in this group, without a class that it has now."""
+    whole = (each for each in (error, *members_of(error)) if not _find_lost_class(each))
+    paths = (each._type if isinstance(each, RecordedError) else _path_of(type(each)) for each in whole)
+    return any(path and not path.startswith(("builtins:", "phxqueue:")) for path in paths)
 
 
 def uncover(error: Exception) -> Exception:
@@ -146,6 +171,12 @@ def is_undecided(error: PhxQueueError, *, is_spawn: bool) -> bool:
     if is_spawn:
         return not is_refusal(error)
     return not (error.code in _MISTAKE_CODES or error.status == 413 or is_too_old(error))
+
+
+def _find_lost_class(error: BaseException) -> str | None:
+    path = (error._type or "").partition(" ")[0] if isinstance(error, RecordedError) else ""
+    # The names that Node.js records have no module.
+    return path if ":" in path and path not in map(_path_of, type(error).__mro__) else None
 
 
 def _path_of(kind: type) -> str:

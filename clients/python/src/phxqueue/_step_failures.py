@@ -1,11 +1,12 @@
 """The failures that a handler has got from its steps. A final one is recorded if the handler goes on."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from ._errors import PhxQueueError, argument_error, is_mistake, logger, members_of
 from ._json import Json
 from ._step_calls import Scope, StepCall
-from ._step_errors import RecordedError, is_abort
+from ._step_errors import RecordedError, is_abort, may_lose_class
 
 
 @dataclass(eq=False)
@@ -48,6 +49,17 @@ class Failures:
     def next_to_record(self, scope: Scope) -> Failure | None:
         """Returns the failure to record before the next call of a scope begins."""
         return next((failure for failure in self._unrecorded if failure.call.scope is scope), None)
+
+    def note_next(self, failure: Failure, calls: Iterable[StepCall]) -> None:
+        """Adds the handler's next call to the record of a failure, if a later run may lack the class of its error."""
+        if failure.fields is None or failure.call.is_nested or not may_lose_class(failure.error):
+            return
+        number = self._all.index(failure)
+        call = next((each for each in calls if each.earlier_failures > number and not each.is_nested), None)
+        if call is not None and call.kind != "continue":
+            between = (each for each in self._all[number + 1 : call.earlier_failures] if not is_mistake(each.error))
+            names = [each.call.name for each in between if each.call.name and not each.call.is_nested]
+            failure.fields["error"]["next"] = {"step": call.name, **({"after": names[-1]} if names else {})}
 
     def end_record(self, failure: Failure, *, is_recorded: bool) -> None:
         """Notes that the server has recorded a failure, or is too old to do so."""

@@ -19,9 +19,9 @@ class Grace:
         # The handler's time stands still while this is set. Only the I/O thread uses it.
         self._timer: asyncio.TimerHandle | None = None
 
-    def start(self) -> None:
+    def start(self, duration_s: float | None = None) -> None:
         """Starts the time again. Any thread may call this."""
-        self.until = now() + _GRACE_S
+        self.until = now() + (duration_s or _GRACE_S)
         self._io.post(self._update)
 
     def cancel(self) -> None:

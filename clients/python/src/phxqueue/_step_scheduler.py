@@ -31,6 +31,7 @@ from ._io import backoff, complete, now
 from ._journal import Journal
 from ._json import Json
 from ._step_awaits import Awaits, skipped_wait_error
+from ._step_branches import PATIENCE_S, BranchGuard, Expectation
 from ._step_calls import Scope, StepCall
 from ._step_errors import abort_error, from_record, is_abort, is_undecided
 from ._step_failures import Failure, Failures
@@ -103,6 +104,8 @@ class Scheduler:
         self._has_failed_to_record = False
         self._needs_new_lease = False
         self._grace = Grace(self._io, self.writer)
+        self.branches = BranchGuard(journal)
+        self._patience = Grace(self._io, self.writer)
         self._timer_at = math.inf
         # Whether a single wait has suspended the message, with no backoff or child beside it.
         self.has_lone_wait = False
@@ -254,6 +257,7 @@ class Scheduler:
                 if self._first_abort < 0 and failure.is_recorded and self.throws_on_abort:
                     self._first_abort = math.inf
                 self._first_abort = min(self._first_abort, len(self._failures))
+            self.branches.note_failure(failure, len(self._failures))
             self._failures.add(failure)
             if failure.is_final and not failure.is_recorded:
                 self._starts.note_failure(failure.call)
@@ -438,6 +442,8 @@ class Scheduler:
             if call.is_spawn and is_spawning:
                 # Spawns run one after another, so that every run gives their children the same indexes.
                 continue
+            if self.branches.find_before(call) and not self._is_awaited_by_action(call):
+                continue
             if error := self._find_refusal(call):
                 return self._refuse([call], error)
             if (call.needs_level_5 or self.throws_on_abort) and not self.writer.has_level_5:
@@ -521,6 +527,9 @@ class Scheduler:
         """Runs when nothing else can happen in this run. Returns whether a call has failed instead."""
         if self._stopped and all(call.is_abortable for call in self._pending):
             return self._throw_abort(next(iter(self._stopped)))
+        for held in () if self._stop else self._admitted:
+            if expected := self.branches.find_before(held):
+                return self._stop_at_branch(held, expected)
         restart = next((call for call in self._admitted if call.kind == "continue"), None)
         must_release = any(call.kind != "continue" for call in self._admitted)
         must_release |= bool((restart or self._pending) and (self._stop or self._needs_new_lease))
@@ -553,6 +562,25 @@ class Scheduler:
         if unabortable := [call for call in self._pending if not call.is_abortable]:
             return self._suspend(None, unabortable)
         return self._throw_abort(wait or next(iter(self._pending)))
+
+    def _stop_at_branch(self, call: StepCall, expected: Expectation) -> bool:
+        """Stops the run, without any `except`, unless the handler makes the expected call soon."""
+        if not expected.is_awaited:
+            expected.is_awaited = True
+            self._patience.start(PATIENCE_S)
+        if now() < self._patience.until:
+            self._wake_at(self._patience.until)
+            return False
+        error = expected.to_error(call)
+        self._stop = Undecided(error)
+
+        async def mark() -> Json:
+            for route, fields in expected.list_marks(error):
+                await self._poster(route, fields)()
+            return {}
+
+        # Without the marks, the run after a redrive reports the same error again.
+        return self._request_alone(mark, lambda _: None, [])
 
     @property
     def _has_backoffs(self) -> bool:
@@ -628,7 +656,8 @@ class Scheduler:
         self._lease.is_suspended = True
         if isinstance(self._stop, Undecided):
             error = self._stop.error
-            self._lease.choose("nack", {"reason": str(error)}, error)
+            dead = {"dead": True} if error.code == "workflow_diverged" else {}
+            self._lease.choose("nack", {"reason": str(error), **dead}, error)
             self.report(error)
         else:
             delay = {"delay_ms": round(next(backoff(ROOM_S)) * 1000)} if self._lacks_room else {}
@@ -645,12 +674,12 @@ class Scheduler:
         """The server inserts the failure before the later entries, so no other request may add one meanwhile."""
         if self._requests:
             return False
+        self._failures.note_next(failure, self._admitted)
         fields = failure.fields or {}
-        post = self._poster("step-failures", fields)
 
         async def record() -> Json:
             try:
-                return await post()
+                return await self.writer.post_failure(fields)
             except PhxQueueError as error:
                 if is_too_old(error):
                     return {}

@@ -7,6 +7,7 @@ from ._delivery import Delivery
 from ._errors import FULL_CODES, PhxQueueError, StepLimitError, is_too_old, is_transient, logger, mistake
 from ._io import backoff, now
 from ._json import Json, to_json
+from ._step_errors import without_details
 
 # The most requests of one message at a time. Each needs a connection, and a handler may gather thousands of steps.
 _REQUESTS_MAX = 16
@@ -25,7 +26,7 @@ class NoRoom(Stop):
 
 
 class Undecided(Stop):
-    """The server has neither confirmed nor refused a request. The attempt fails with `error`."""
+    """The server has neither confirmed nor refused a request, or the run has diverged. The attempt fails with `error`."""
 
     def __init__(self, error: PhxQueueError) -> None:
         super().__init__(error)
@@ -92,6 +93,16 @@ class Writer:
                 if not is_too_old(error):
                     raise
         return await self.post(route, body)
+
+    async def post_failure(self, fields: Json, *, is_optional: bool = False) -> Json:
+        """Reports a failure. A node of release 0.5.0 refuses the details of its error, but must still record it."""
+        try:
+            return await self.post("step-failures", self.encode(fields), is_optional=is_optional)
+        except PhxQueueError as error:
+            if not (is_too_old(error) and (error.field or "").startswith("error.")):
+                raise
+        body = self.encode({**fields, "error": without_details(fields["error"])})
+        return await self.post("step-failures", body, is_optional=is_optional)
 
     def pause_timer(self) -> None:
         """Lifts the handler's time limit until `resume_timer`. Both run on the I/O thread."""

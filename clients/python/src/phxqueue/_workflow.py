@@ -128,6 +128,7 @@ class Workflow:
         with self.scheduler.lock:
             self._call_count += 1
             call.number, call.earlier_failures = self._call_count, len(self._failures)
+            self.scheduler.branches.note_call(call.name)
         coroutine = self._step(call)
         # Python shows this name when it warns of a missing await.
         coroutine.__qualname__ = f"step {call.name or 'continue_as_new'}"  # type: ignore[attr-defined]
@@ -228,7 +229,7 @@ class Workflow:
             # Without a report, the status lacks `failed_step`, or the next attempt gets the abort or the step again.
             for fields in ends if is_dead else [*self._list_final_attempts(), *ends]:
                 with contextlib.suppress(PhxQueueError, NoRoom):
-                    await writer.post("step-failures", writer.encode(fields), is_optional=True)
+                    await writer.post_failure(fields, is_optional=True)
             complete(reported, None)
 
         drained.add_done_callback(lambda _: session.io.post(lambda: session.start(report())))

@@ -8,6 +8,7 @@ import {
   CHILDREN_MAX,
   ERROR_BYTES_MAX,
   JOURNAL_ENTRIES_MAX,
+  ERROR_FIELDS_BYTES_MAX,
   KEY_BYTES_MAX,
   PENDING_STEPS_MAX,
   STEP_VALUE_BYTES_MAX,
@@ -106,10 +107,19 @@ const ERROR_LABELS = Type.AllOptional({
   code: Type.Union([ErrorText, Type.Number()]),
   type: ErrorText,
   retryable: Type.Boolean({ description: 'The error is no `NonRetryableError`, so later runs must not get one.' }),
+  fields: Type.String({
+    maxLength: ERROR_FIELDS_BYTES_MAX,
+    contentMediaType: 'application/json',
+    description: "The error's further fields, as the JSON text of an object.",
+  }),
 });
 const ErrorMembers = Type.Array(
   Type.Object({ name: ErrorText, message: ErrorText, ...ERROR_LABELS }, { title: 'ErrorMember' }),
   { maxItems: 10, description: "The errors in a group, such as Python's `ExceptionGroup`." },
+);
+const NextCall = Type.Object(
+  { step: StepName, after: Type.Optional(shortText('The last step that had failed in between.')) },
+  { title: 'NextCall', description: "The handler's next call, if a later run may lack the error's class." },
 );
 
 const failStep = route({
@@ -133,6 +143,8 @@ const failStep = route({
           message: Type.String({ description: 'It is cut to 8 KiB.' }),
           ...ERROR_LABELS,
           members: Type.Optional(ErrorMembers),
+          class_id: Type.Optional(shortText("Identifies the error's class to the client that has recorded it.")),
+          next: Type.Optional(NextCall),
         },
         {
           description: 'Required with `name`, except for `end`. Later runs get these fields as the value of the entry.',
@@ -167,6 +179,7 @@ const failStep = route({
       throw invalidField(error ? 'name' : 'error', `is required with then "${after}"`);
     if (after === 'retry' && fields.attempt === undefined)
       throw invalidField('attempt', 'is required with then "retry"');
+    for (const each of [error, ...(error?.members ?? [])]) checkJson('error.fields', each?.fields ?? '{}');
     await requireLease(call);
     const value =
       error && JSON.stringify({ ...error, message: cutText(error.message, ERROR_BYTES_MAX), last_attempt, final });
@@ -372,10 +385,14 @@ export const STEP_ROUTES: readonly Route[] = [
 export function checkValue(name: string, value: string | undefined, bytes_max?: number): void {
   if (value === undefined) return;
   checkEntry(name, value, bytes_max);
+  checkJson('value', value);
+}
+
+function checkJson(field: string, text: string): void {
   try {
-    JSON.parse(value);
+    JSON.parse(text);
   } catch {
-    throw invalidField('value', 'must be JSON text, such as "42" or "\\"yes\\""');
+    throw invalidField(field, 'must be JSON text, such as "42" or "\\"yes\\""');
   }
 }
 

@@ -48,6 +48,11 @@ export class CallRules {
     return this.#names.size > 0;
   }
 
+  /** Whether a call has taken this name. */
+  has(name: string): boolean {
+    return this.#names.has(name);
+  }
+
   /** Takes the name of a call, and returns its entry if the journal has one. Throws for a wrong call. */
   claim(call: Call, journal: Journal): Entry | undefined {
     const { name, kind, parent } = call;

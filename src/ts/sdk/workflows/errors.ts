@@ -3,6 +3,8 @@ import { describeError } from '../../common/describe.js';
 import { cutText, cutToLength } from '../../common/error_text.js';
 import { argumentError, NonRetryableError, ORIGINAL_CLASSES, PhxQueueError } from '../errors.js';
 import { ERROR_BYTES_MAX } from '../limits.js';
+import { findClass, identifyClass, mayBeMinified } from './error_classes.js';
+import { encodeFields, restoreFields } from './error_fields.js';
 
 /** The most characters in the name or the code of a recorded error. */
 const LABEL_LENGTH_MAX = 256;
@@ -18,11 +20,26 @@ export interface ErrorSummary {
   readonly type?: string | undefined;
   /** Set if the handler has got an error that is no `NonRetryableError`, as on the message's last attempt. */
   readonly retryable?: boolean | undefined;
+  /** The error's further fields, as JSON text. */
+  readonly fields?: string | undefined;
+  /** Identifies the error's class, unless that follows from the other parts. */
+  readonly class_id?: string | undefined;
 }
 
+/** The call that a handler has made next after a failure. `after` names the last step that had failed in between. */
+export interface NextCall {
+  readonly step: string;
+  readonly after?: string | undefined;
+}
+
+/** The record of each error that stands for another one. */
+const records = new WeakMap<object, ErrorSummary>();
+/** The recorded errors for which `instanceof` may have given another answer than for their originals. */
+const uncertain = new WeakSet<Error>();
+
 /**
- * The final failure of a workflow's step. It has the `name`, `message` and `code` of the original error, which are the
- * same in every run of the handler. A handler that ends with it makes its message a dead letter at once.
+ * The final failure of a workflow's step. It has the `name`, `message`, `code` and other primitive fields of the original
+ * error, which are the same in every run. A handler that ends with it makes its message a dead letter at once.
  * `instanceof` also matches the original's class if that extends `NonRetryableError`.
  */
 export class StepFailedError extends NonRetryableError {
@@ -31,12 +48,15 @@ export class StepFailedError extends NonRetryableError {
   /** The code of the original error, if that was a string or a number. */
   readonly code: string | number | undefined;
 
-  constructor(step: string, { name, message, code, type }: ErrorSummary, options?: { cause?: unknown }) {
+  constructor(step: string, summary: ErrorSummary, options?: { cause?: unknown }) {
+    const { name, message, code } = summary;
     super(message, options);
     this.name = name;
     this.step = step;
     this.code = code;
-    if (typeof type === 'string') ORIGINAL_CLASSES.set(this, type.split(' '));
+    restoreFields(this, summary.fields);
+    records.set(this, summary);
+    matchOriginalClasses(this, summary);
   }
 }
 
@@ -67,13 +87,25 @@ class RecordedClientError extends PhxQueueError {
 export function fromRecord(step: string, summary: ErrorSummary): Error {
   const { name, code, message, retryable } = summary;
   if (retryable !== true) return new StepFailedError(step, summary);
-  if (name === 'PhxQueueError' && typeof code === 'string') return new RecordedClientError(step, code, message);
-  return new RecordedError(step, summary);
+  const is_own = name === 'PhxQueueError' && typeof code === 'string';
+  const error = is_own ? new RecordedClientError(step, code, message) : new RecordedError(step, summary);
+  restoreFields(error, summary.fields);
+  records.set(error, summary);
+  if (summary.class_id === undefined) return error;
+  const prototype = findClass(summary.class_id);
+  if (prototype === undefined) uncertain.add(error);
+  else Object.setPrototypeOf(error, prototype);
+  return error;
 }
 
 /** Whether an error has the form in which every later run gets it. */
 export function hasRecordedForm(error: unknown): boolean {
-  return error instanceof StepFailedError || error instanceof RecordedError || error instanceof RecordedClientError;
+  return records.has(Object(error));
+}
+
+/** Whether a handler that has got this recorded error may have taken it for one of another class. */
+export function hasUncertainClass(error: Error): boolean {
+  return uncertain.has(error);
 }
 
 const mistakes = new WeakSet<PhxQueueError>();
@@ -88,12 +120,20 @@ export function summarize(error: unknown): ErrorSummary {
     message: cutText(text.toWellFormed(), ERROR_BYTES_MAX),
     code: typeof code === 'string' ? toLabel(code) : Number.isFinite(code) ? Number(code) : undefined,
     type: toLabel(subclassesOf(error).join(' ')) || undefined,
+    fields: encodeFields(error),
+    class_id: classIdOf(error),
   };
 }
 
 /** Returns the error that later runs get in place of `cause`. */
 export function toStepFailure(step: string, cause: unknown): StepFailedError {
-  return new StepFailedError(step, summarize(cause), { cause });
+  const { class_id, ...summary } = summarize(cause);
+  return new StepFailedError(step, cause instanceof NonRetryableError ? { class_id, ...summary } : summary, { cause });
+}
+
+/** Returns the parts of a record that release 0.5.0 has too. They suffice for an error that no handler will get. */
+export function withoutDetails({ name, message, code, type, retryable }: ErrorSummary): ErrorSummary {
+  return { name, message, code, type, retryable };
 }
 
 /** Returns the error for a wrong use of a step, which every retry would repeat. */
@@ -161,9 +201,31 @@ export function namingUpgrade<Reply>(
   });
 }
 
+function classIdOf(error: unknown): string | undefined {
+  if (typeof error !== 'object' || error === null) return undefined;
+  if (records.has(error)) return records.get(error)?.class_id;
+  const is_own = error.constructor === NonRetryableError || error.constructor === PhxQueueError;
+  return is_own ? undefined : identifyClass(error);
+}
+
+/** `instanceof` names the class, so this works in a process that has never seen the original. */
+function matchOriginalClasses(error: StepFailedError, { type, class_id }: ErrorSummary): void {
+  if (typeof type !== 'string' && class_id === undefined) return;
+  const names = typeof type === 'string' ? type.split(' ') : [];
+  const original = class_id === undefined ? undefined : findClass(class_id);
+  ORIGINAL_CLASSES.set(error, ({ name, prototype }) => {
+    if (original && (prototype === original || Object.prototype.isPrototypeOf.call(prototype, original))) return true;
+    // A known class may have been defined anew since, by the handler or by a hot reload.
+    const has_name = names.includes(name);
+    if ((has_name || original === undefined) && [name, ...names].some(mayBeMinified)) uncertain.add(error);
+    return has_name;
+  });
+}
+
 function subclassesOf(error: unknown): readonly string[] {
   if (!(error instanceof NonRetryableError)) return [];
-  const names = [...(ORIGINAL_CLASSES.get(error) ?? [])];
+  const type = records.get(error)?.type;
+  const names = typeof type === 'string' ? type.split(' ') : [];
   for (let kind = error.constructor; kind.prototype instanceof NonRetryableError; kind = Object.getPrototypeOf(kind)) {
     if (kind !== StepFailedError && kind.name !== '') names.push(kind.name);
   }

@@ -4,6 +4,7 @@ import { ConditionVariable, endOfTurn, oncePerTurn } from '../waiting.js';
 import type { Lease } from '../working/lease.js';
 import { Abort, abortFailure, isAbortError } from './abort.js';
 import { type Action, Actions } from './actions.js';
+import { BranchGuard, divergenceError } from './branch_guard.js';
 import { type Call, type CallKind, StepCall } from './call.js';
 import { CallRules } from './call_rules.js';
 import {
@@ -12,6 +13,7 @@ import {
   isMistake,
   isRefusal,
   isTooOld,
+  type NextCall,
   noteRefusal,
   StepFailedError,
 } from './errors.js';
@@ -56,6 +58,7 @@ export class Execution {
   readonly #failures: FailureLog;
   readonly #abort: Abort;
   readonly #rules: CallRules;
+  readonly #branches: BranchGuard;
   readonly #stop: Stop;
   readonly #starts: StepStarts;
   readonly #reaction: ReactionTimer;
@@ -101,6 +104,7 @@ export class Execution {
     this.#order = new OutcomeOrder(journal);
     this.#failures = new FailureLog({ journal, abort, writer: this.#writer, order: this.#order });
     this.#rules = new CallRules(source, lease, this.#failures);
+    this.#branches = new BranchGuard(journal, this.#writer, lease.step_clock);
     this.#stop = new Stop(source, lease, () => this.#recordFailures());
     this.#reaction = new ReactionTimer(lease.step_clock, this.#schedule);
   }
@@ -150,6 +154,7 @@ export class Execution {
     const earlier = { failures: this.#failures.count, values: this.#values };
     const call = new StepCall<Value>(name, kind, this.actions.current, earlier);
     if (call.parent === undefined) this.#reaction.cancel();
+    this.#branches.noteCall(name);
     void this.#carryOut(call, perform, read);
     return call.promise;
   }
@@ -158,7 +163,8 @@ export class Execution {
   begin<Value>(call: Call, work: (action: Action) => Promise<Value>, feature?: string): Promise<Value> {
     const needed = feature ?? (this.source.worker?.throws_abort ? "onAbort: 'throw'" : undefined);
     const level_check = needed ? checkLevel(this.source, needed) : undefined;
-    const awaited = level_check ?? this.#failures.recordingIn(call.parent) ?? this.#barrier;
+    const awaited =
+      level_check ?? this.#failures.recordingIn(call.parent) ?? this.#barrier ?? this.#branches.findBefore(call);
     if (awaited !== undefined || this.#is_leaving || this.#may_replay_abort)
       return this.#beginLater(call, work, level_check);
     try {
@@ -314,7 +320,7 @@ export class Execution {
   #perform(call: Call, perform: Perform): Promise<EntryJson> {
     this.#starts.noteCall(call);
     if (this.#ending?.has_thrown !== true) {
-      this.#failures.recordIn(call.parent);
+      this.#failures.recordIn(call.parent, call);
       this.#rules.warnOfUnrecordedFailure(call);
     }
     return perform(call);
@@ -331,6 +337,7 @@ export class Execution {
       await endOfTurn();
       if (!this.#order.is_replaying) break;
     }
+    if (this.#branches.findBefore(call) !== undefined) await this.#checkBranch(call);
     const recording = this.#failures.recordingIn(call.parent);
     try {
       if (recording !== undefined) await recording;
@@ -344,6 +351,19 @@ export class Execution {
     while (this.#is_leaving) await this.#changes.until(() => !this.#is_leaving);
     if (call.failed_attempts === 0) this.#rules.reportIfLate(call);
     return work(this.#admit(call));
+  }
+
+  /** Stops the run, without any `catch`, unless the handler makes the calls that an earlier run has made after its failures. */
+  async #checkBranch(call: Call): Promise<void> {
+    const branches = this.#branches;
+    for (let expected = branches.findBefore(call); expected !== undefined; expected = branches.findBefore(call)) {
+      if (await branches.isMetSoon(expected, this.#lease.loss_signal)) continue;
+      this.#checkMayContinue(call);
+      if (this.#order.is_replaying) continue;
+      const error = this.#stop.fail(divergenceError(expected, call));
+      await branches.mark(expected, error);
+      throw error;
+    }
   }
 
   /** Returns the next action of a call, or throws if that must not start. */
@@ -401,9 +421,11 @@ export class Execution {
     let last_attempt = this.#lease.json.last_attempt === true && this.#lease.json.attempt === 1;
     try {
       if (entry.kind === 'failure') {
-        const failure = decodeValue<ErrorSummary & { last_attempt?: boolean }>(entry.value);
+        const failure = decodeValue<ErrorSummary & { last_attempt?: boolean; next?: NextCall }>(entry.value);
         last_attempt = failure.last_attempt === true;
-        throw fromRecord(call.name, failure);
+        const [error, { next }] = [fromRecord(call.name, failure), failure];
+        if (next && !this.#rules.has(next.step)) this.#branches.expect(call.name, error, this.#failures.count, next);
+        throw error;
       }
       call.resolve(read(entry.value));
       this.#failures.noteValue(call);

@@ -3,9 +3,20 @@ import { isNonRetryable, PhxQueueError } from '../errors.js';
 import { type Abort, isAbortError } from './abort.js';
 import type { Action } from './actions.js';
 import { type Call, outerOf } from './call.js';
-import { hasRecordedForm, isMistake, isRefusal, isTooOld, StepFailedError, summarize } from './errors.js';
+import { isBuiltIn } from './error_classes.js';
+import {
+  type ErrorSummary,
+  hasRecordedForm,
+  isMistake,
+  isRefusal,
+  isTooOld,
+  type NextCall,
+  StepFailedError,
+  summarize,
+  withoutDetails,
+} from './errors.js';
 import type { Journal } from './journal.js';
-import type { JournalWriter } from './journal_writer.js';
+import type { JournalWriter, WriteReply } from './journal_writer.js';
 import type { OutcomeOrder } from './outcome_order.js';
 
 /** The most causes of a handler's error among which the error of a step is looked for. */
@@ -121,14 +132,14 @@ export class FailureLog {
     return this.#scopes.get(action)?.recording;
   }
 
-  /** Starts to record the final failures that the handler or an action has got, because its code continues. */
-  recordIn(action: Action | undefined): void {
+  /** Starts to record the final failures that the handler or an action has got, because its code continues with `next`. */
+  recordIn(action: Action | undefined, next?: Call): void {
     const scope = this.#scopes.get(action);
     const due = scope?.unrecorded.filter(mustBeRecorded) ?? [];
     if (scope === undefined || due.length === 0) return;
     scope.unrecorded = scope.unrecorded.filter((failure) => !mustBeRecorded(failure));
     const recordAll = async (): Promise<void> => {
-      for (const failure of due) await this.#record(failure);
+      for (const failure of due) await this.#record(failure, next);
       if (scope.recording === recording) scope.recording = undefined;
     };
     const recording = scope.recording?.then(recordAll) ?? recordAll();
@@ -148,30 +159,43 @@ export class FailureLog {
       if (kind !== 'run' || !is_final || !isNonRetryable(error) || isAbortError(error)) continue;
       if (journal.get(name) !== undefined || journal.finalErrorOf(name) !== undefined) continue;
       // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
-      const fields = { name, then: 'retry', final: true, attempt: failed_attempts + 1, error: summarize(error) };
+      const fields = { name, then: 'retry', final: true, attempt: failed_attempts + 1 };
+      const write = (summary: ErrorSummary) => writer.write('step-failures', { error: summary, ...fields });
       // The nack that follows reports a server that fails.
-      await writer.write('step-failures', fields).catch(() => undefined);
+      await writeError(summarize(error), write).catch(() => undefined);
     }
   }
 
-  async #record(failure: Failure): Promise<void> {
+  /** Describes the handler's next call, if a later run may lack the class of the failure's error. */
+  #describeNext({ call, number }: Failure, { class_id }: ErrorSummary, next: Call | undefined): NextCall | undefined {
+    if (next === undefined || next.kind === 'continue' || call.parent !== undefined) return undefined;
+    if (class_id === undefined || isBuiltIn(class_id)) return undefined;
+    const between = this.#failures.slice(number + 1, next.earlier_failures);
+    const last = between.findLast((each) => each.call.parent === undefined && !isMistake(each.error));
+    return { step: next.name, after: last?.call.name };
+  }
+
+  async #record(failure: Failure, next: Call | undefined): Promise<void> {
     const { journal, writer, order, abort } = this.#parts;
     const { call, error, last_attempt, earlier_entries } = failure;
     const aborted = (abort.is_enabled && call.parent === undefined && isAbortError(error)) || undefined;
+    const summary = { ...summarize(error), retryable: isNonRetryable(error) ? undefined : true };
+    const record = { next: this.#describeNext(failure, summary, next), ...summary };
     const fields = {
       name: call.name,
       kind: call.kind,
       outer: outerOf(call),
       // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
       then: 'continue',
-      error: { ...summarize(error), retryable: isNonRetryable(error) ? undefined : true },
       last_attempt,
       aborted,
     };
     try {
       // Later runs must get the failure before the entries that were finished after this run had got it.
       const getFields = () => ({ before: order.newEntryAfter(earlier_entries), ...fields });
-      const { step } = await writer.writeAlone('step-failures', getFields);
+      const { step } = await writeError(record, (each) =>
+        writer.writeAlone('step-failures', () => ({ error: each, ...getFields() })),
+      );
       journal.add(step ?? { name: call.name, kind: 'failure' });
     } catch (refusal) {
       // Below feature level 5 the handler continues without the record.
@@ -181,6 +205,15 @@ export class FailureLog {
     failure.is_recorded = true;
     if (aborted) abort.noteRecorded();
   }
+}
+
+/** A node of release 0.5.0 refuses the details of an error, but must still record the failure. */
+function writeError(summary: ErrorSummary, write: (summary: ErrorSummary) => Promise<WriteReply>): Promise<WriteReply> {
+  return write(summary).catch((refusal: unknown) => {
+    const { cause } = Object(refusal);
+    if (cause instanceof PhxQueueError && cause.field?.startsWith('error.')) return write(withoutDetails(summary));
+    throw refusal;
+  });
 }
 
 /** Nothing has reacted to a failure that nothing awaits. But an abort and a used-up `retry` must not come again. */

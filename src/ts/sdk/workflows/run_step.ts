@@ -9,7 +9,15 @@ import { OptionReader, readTimeout } from '../options.js';
 import { isAbortError } from './abort.js';
 import type { Action } from './actions.js';
 import { type Call, outerOf } from './call.js';
-import { checkingArguments, isMistake, mistake, StepFailedError, summarize, toStepFailure } from './errors.js';
+import {
+  checkingArguments,
+  isMistake,
+  mistake,
+  StepFailedError,
+  summarize,
+  toStepFailure,
+  withoutDetails,
+} from './errors.js';
 import type { Execution } from './execution.js';
 import type { EntryJson } from './journal.js';
 import type { WriteReply } from './journal_writer.js';
@@ -100,8 +108,9 @@ async function withRetries(
     if (number >= retry.maxAttempts || isNonRetryable(error)) throw toStepFailure(name, error);
     const delay_ms = backoffMs(retry, number);
     const fields = { name, attempt: number, delay_ms, start_index: execution.startIndexOf(call) };
+    const summary = withoutDetails(summarize(error));
     // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
-    await execution.write('step-failures', { then: 'retry', error: summarize(error), ...fields });
+    await execution.write('step-failures', { then: 'retry', error: summary, ...fields });
     call.failed_attempts = number;
     await execution.freeNamesOf(action);
     await execution.backOff(call, number, delay_ms);

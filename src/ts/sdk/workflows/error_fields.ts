@@ -1,0 +1,71 @@
+/** The fields of an error that a journal keeps. docs/internals/workflows.md has their format. */
+import { ERROR_FIELDS_BYTES_MAX } from '../limits.js';
+
+/** A record has these apart from the other fields, or must not have them. */
+const RESERVED: readonly string[] = ['name', 'message', 'code', 'step', 'stack', 'constructor', '__proto__'];
+/** The most fields of one object that are looked at. */
+const FIELDS_MAX = 256;
+
+/** Returns the JSON text of an error's own primitive fields, and of the numbers and booleans one level down. */
+export function encodeFields(error: unknown): string | undefined {
+  if (typeof error !== 'object' || error === null) return undefined;
+  const names = Object.getOwnPropertyNames(error).filter((name) => !RESERVED.includes(name));
+  const members = names.slice(0, FIELDS_MAX).flatMap((name) => {
+    const value = unlessThrowing(() => encodeField(Reflect.get(error, name)));
+    return value === undefined ? [] : { name, text: `${JSON.stringify(name)}:${JSON.stringify(value)}` };
+  });
+  // A long text must not displace a status. Nor must the cause that a `StepFailedError` adds to the original's fields.
+  members.sort((a, b) => Number(a.name === 'cause') - Number(b.name === 'cause') || a.text.length - b.text.length);
+  let bytes = 1;
+  const kept = members.filter(({ text }) => {
+    bytes += Buffer.byteLength(text) + 1;
+    return bytes <= ERROR_FIELDS_BYTES_MAX;
+  });
+  return kept.length > 0 ? `{${kept.map(({ text }) => text).join()}}` : undefined;
+}
+
+/** Gives an error the fields of a record. It keeps a cause that it has. */
+export function restoreFields(error: Error, text: string | undefined): void {
+  if (typeof text !== 'string') return;
+  for (const [name, json] of Object.entries(Object(JSON.parse(text)))) {
+    if (RESERVED.includes(name) || (name === 'cause' && error.cause !== undefined)) continue;
+    const [value, enumerable] = [decodeField(json), name !== 'cause'];
+    Object.defineProperty(error, name, { value, enumerable, writable: true, configurable: true });
+  }
+}
+
+function encodeField(value: unknown): unknown {
+  if (value === null) return null;
+  if (typeof value === 'string') return value.length < ERROR_FIELDS_BYTES_MAX ? value : undefined;
+  if (typeof value !== 'object') return encodeScalar(value);
+  // A plain object could not stand in for an array, a map or a buffer.
+  if (Symbol.iterator in value) return undefined;
+  const inner: [string, unknown][] = [];
+  let count = 0;
+  // This loop also finds inherited getters, such as the `status` of a `Response`.
+  for (const name in value) {
+    if (++count > FIELDS_MAX) break;
+    const scalar = name.startsWith('_') ? undefined : unlessThrowing(() => encodeScalar(Reflect.get(value, name)));
+    if (scalar !== undefined) inner.push([name, scalar]);
+  }
+  return inner.length > 0 ? Object.fromEntries(inner) : undefined;
+}
+
+function encodeScalar(value: unknown): unknown {
+  if (typeof value === 'boolean' || Number.isFinite(value)) return value;
+  return typeof value === 'number' || typeof value === 'bigint' ? [typeof value, String(value)] : undefined;
+}
+
+function decodeField(json: unknown): unknown {
+  if (Array.isArray(json)) return json[0] === 'bigint' ? BigInt(json[1]) : Number(json[1]);
+  if (typeof json !== 'object' || json === null) return json;
+  return Object.fromEntries(Object.entries(json).map(([name, inner]) => [name, decodeField(inner)]));
+}
+
+function unlessThrowing(read: () => unknown): unknown {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
+}
