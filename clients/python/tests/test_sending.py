@@ -209,14 +209,8 @@ def test_a_copy_of_a_process_loses_no_send_to_another_copy(client, queue, sends,
     assert sends[-1]["producer"]["id"] == sends[-2]["producer"]["id"]
 
 
-def test_a_time_too_far_ahead_fails_a_batch_before_anything_is_sent(queue):
-    far = datetime.now(timezone.utc) + timedelta(days=367)
-    with pytest.raises(PhxQueueError, match=r"messages\[1\].* 366 days"):
-        queue.send_batch([{"body": 1}, {"body": 2, "deliver_at": far}])
-    assert queue.info()["sent"] == 0
-
-
-def test_the_server_judges_a_time_near_the_limit_and_the_error_has_the_position_in_the_batch(queue):
-    near = datetime.now(timezone.utc) + timedelta(days=366, minutes=30)
+def test_a_time_too_far_ahead_fails_only_its_message_and_the_error_has_the_position_in_the_batch(queue):
+    far = datetime.now(timezone.utc) + timedelta(days=400)
     with pytest.raises(phxqueue.SendBatchError, match=r"failed: messages\[1\]"):
-        queue.send_batch([{"body": 1}, {"body": 2, "deliver_at": near}])
+        queue.send_batch([{"body": 1}, {"body": 2, "deliver_at": far}])
+    assert queue.info()["sent"] == 1

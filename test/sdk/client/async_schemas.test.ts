@@ -114,16 +114,6 @@ test('a received message whose schema hangs has no body', async (t) => {
   t.throws(() => message?.body, { code: 'timeout' });
 });
 
-for (const has_schema of [true, false]) {
-  test(`a batch ${has_schema ? 'with' : 'without'} a schema fails as a whole for a time too far ahead`, async (t) => {
-    const { client, queue, sent } = await stallingQueue(t);
-    const messages = [{ body: 1 }, { body: 2, deliverAt: Date.now() + 367 * 86_400_000 }];
-    const sending = (has_schema ? queue : client.queue('q')).sendBatch(messages);
-    await t.throwsAsync(sending, { code: 'invalid_argument', message: /^messages\[1\].* 366 days/ });
-    t.deepEqual(sent(), []);
-  });
-}
-
 test('a schedule takes its headers at the call', async (t) => {
   const { queue, seen } = await sendingQueue(t);
   const headers = { a: '1' };

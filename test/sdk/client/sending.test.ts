@@ -73,10 +73,11 @@ test('an invalid message fails alone, with an error that names the mistake', asy
   t.deepEqual(await readyBodies(queue), [1, 2]);
 });
 
-test('the server judges a time near the limit, and the error has the position in the batch', async (t) => {
+test('a time too far ahead fails only its message, and the error has the position in the batch', async (t) => {
   const queue = await (await open(t, url)).createQueue(newName());
-  const batch = queue.sendBatch([{ body: 1 }, { body: 2, deliverAt: Date.now() + 366 * 86_400_000 + 1_800_000 }]);
+  const batch = queue.sendBatch([{ body: 1 }, { body: 2, deliverAt: Date.now() + 400 * 86_400_000 }]);
   await t.throwsAsync(batch, { instanceOf: SendBatchError, message: /failed: messages\[1\]/ });
+  t.deepEqual(await readyBodies(queue), [1]);
 });
 
 test('a queue that fills up takes the messages that fit, and the error tells which', async (t) => {

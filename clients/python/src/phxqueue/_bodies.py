@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, TypedDict, cast
 
 from . import _limits as limits
@@ -119,8 +119,6 @@ class BatchMessage(MessageOptions):
     body: Any
 
 
-# The cluster's clock decides whether a time is too far ahead, and this one may be behind it.
-_CLOCK_MARGIN = timedelta(hours=1)
 _OUTBOX_ID = re.compile(r"[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}")
 
 
@@ -145,15 +143,6 @@ def encode_message(codec: Codec[Body], body: Body, options: Mapping[str, Any]) -
     if "max_delay_ms" in message and message.get("dedup_mode") != "replace":
         raise argument_error("max_delay_ms needs the dedup_mode 'replace'")
     return message
-
-
-def check_batch_times(messages: list[Json]) -> None:
-    """Refuses a time for which the server would refuse one message of a batch, and store the others."""
-    latest = datetime.now(timezone.utc) + timedelta(milliseconds=limits.DELAY_MS_MAX) + _CLOCK_MARGIN
-    latest_text = to_instant("deliver_at", latest)
-    for at, message in enumerate(messages):
-        if message.get("deliver_at", "") > latest_text:
-            raise argument_error(f"messages[{at}].deliver_at must be at most 366 days ahead")
 
 
 def split_message(message: BatchMessage) -> tuple[Any, Mapping[str, Any]]:

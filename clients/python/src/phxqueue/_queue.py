@@ -21,7 +21,6 @@ from ._bodies import (
     Schema,
     StoredMessage,
     bytes_of,
-    check_batch_times,
     decode_result,
     encode_message,
     schedule_codec,
@@ -456,8 +455,6 @@ class BaseQueue(QueueRef[Body]):
         session = self._client._session
         with SendSpans(self.name, session.transport.url) as spans:
             encoded = [encode_message(self._codec, body, spans.start(options)) for body, options in messages]
-            if len(encoded) > 1:
-                check_batch_times(encoded)
         for message in encoded:
             if "headers" in message:
                 remove_handled_id(message["headers"], self.name)

@@ -1,9 +1,7 @@
 import { NameCheck } from '../../common/option_check.js';
 import type { EncodedBody } from '../body.js';
-import { epochMs } from '../clock.js';
 import { argumentError, PhxQueueError } from '../errors.js';
 import { queue_events } from '../events.js';
-import { DELAY_MS_MAX } from '../limits.js';
 import { OptionReader, optionsObject, readSignal } from '../options.js';
 import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
 import type { SentMessage } from './send_request.js';
@@ -37,9 +35,6 @@ export class SendBatchError extends PhxQueueError {
     this.results = results;
   }
 }
-
-/** The cluster's clock decides whether a time is too far ahead, and this one may be behind it. */
-const CLOCK_MARGIN_MS = 3_600_000;
 
 const SEND_NAMES = new NameCheck('send option', { signal: true, ...MESSAGE_NAMES });
 const BATCH_NAMES = new NameCheck('message field', { body: true, ...MESSAGE_NAMES });
@@ -140,19 +135,9 @@ function prepare<Input>(
     if (encoded instanceof Promise) {
       const encodings = [encoded, ...bodies.slice(at + 1).map(async (each) => encode(each))];
       const rest = encodings.map((each, offset) => toOutgoingLater(each, options[at + offset] ?? {}));
-      return Promise.all(rest).then((all) => checkBatchTimes(ready.concat(all)));
+      return Promise.all(rest).then((all) => ready.concat(all));
     }
     ready.push(toOutgoing(encoded, options[at] ?? {}));
   }
-  return checkBatchTimes(ready);
-}
-
-/** Refuses a time for which the server would refuse one message of a batch, and store the others. */
-function checkBatchTimes(messages: Outgoing[]): Outgoing[] {
-  if (messages.length < 2) return messages;
-  // The first clock may be a test's, and the second one stops while the machine is suspended.
-  const latest_ms = Math.max(Date.now(), epochMs()) + DELAY_MS_MAX + CLOCK_MARGIN_MS;
-  const at = messages.findIndex(({ json }) => json.deliver_at !== undefined && Date.parse(json.deliver_at) > latest_ms);
-  if (at >= 0) throw argumentError(`messages[${at}].deliverAt must be at most 366 days ahead`);
-  return messages;
+  return ready;
 }
