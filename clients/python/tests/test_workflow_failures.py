@@ -336,10 +336,25 @@ def test_a_caught_refusal_of_a_child_is_recorded(flow, kind):
     assert caught == [("queue_not_found", kind == "invoke")] * 2
 
 
-@pytest.mark.parametrize(("kind", "attempts"), [("invoke", 1), ("spawn", 2)])
-def test_a_refused_invoke_makes_a_dead_letter_at_once_and_a_refused_spawn_is_retried(flow, kind, attempts):
+@pytest.mark.parametrize("kind", ["invoke", "spawn"])
+def test_children_whose_queue_is_missing_are_retried(flow, kind):
     found = flow.run(lambda each: getattr(each.step, kind)("ship", "parcels", [{"body": 1}]), "blocking", attempts=2)
-    assert (found["state"], found["attempts"], entries(found)) == ("dead", attempts, [])
+    assert (found["state"], found["attempts"], entries(found)) == ("dead", 2, [])
+
+
+@pytest.mark.parametrize("has_charged", [False, True])
+def test_a_spawn_to_a_missing_queue_is_retried_after_a_step_that_cannot_have_undone_another(flow, has_charged):
+    def handler(message):
+        if has_charged:
+            message.step.run("charge", int)
+        try:
+            message.step.spawn("ship", "parcels", [{"body": 1, "delay_ms": DAY_MS}])
+        finally:
+            message.step.run("clean-up", int)
+            flow.client.create_queue("parcels")
+
+    expected = ["run charge", "failure ship", "run clean-up"] if has_charged else ["run clean-up", "spawn ship"]
+    assert entries(flow.run(handler, "blocking")) == expected
 
 
 def test_a_value_that_does_not_match_its_schema_is_recorded_and_makes_a_dead_letter_at_once(flow):

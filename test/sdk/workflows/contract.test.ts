@@ -677,8 +677,13 @@ for (const [kind, ship] of Object.entries(SENDERS)) {
     const title = `${kind} fails the attempt without a catch after ${code} with ${JSON.stringify(facts)}`;
     check(title, 'spawn ship, nack', new RegExp(code), refunding, refusing('spawn ship', problem(status, code, facts)));
   }
-  const [effect, end] = kind === 'spawn' ? ['fails the attempt', 'nack'] : ['makes a dead letter', 'dead'];
-  check(`a refused ${kind} ${effect}`, `spawn ship, ${end}`, /queue_not_found/, ship, refusing('spawn ship', NO_QUEUE));
+  check(
+    `a ${kind} to a missing queue fails the attempt`,
+    'spawn ship, nack',
+    /queue_not_found/,
+    ship,
+    refusing('spawn ship', NO_QUEUE),
+  );
 }
 check(
   'a refused invoke that the handler may await later does not fail a wait',

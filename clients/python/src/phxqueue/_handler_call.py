@@ -207,7 +207,7 @@ def _is_final(held: Held, error: BaseException) -> bool:
     if (workflow := held.message._workflow) is None:
         return is_final(error)
     # If the server has missed the report of an abort, the next run repeats it.
-    return not workflow.ends_aborted and (is_final(error) or workflow.is_final(error))
+    return not workflow.ends_aborted and workflow.is_final(error)
 
 
 def _is_own_abort(held: Held, error: BaseException) -> bool:

@@ -26,7 +26,7 @@ class NoRoom(Stop):
 
 
 class Undecided(Stop):
-    """The server has neither confirmed nor refused a request, or the run has diverged. The attempt fails with `error`."""
+    """A request is neither confirmed nor refused, or the run has diverged. The attempt fails with `error`."""
 
     def __init__(self, error: PhxQueueError) -> None:
         super().__init__(error)

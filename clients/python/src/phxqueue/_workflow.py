@@ -64,6 +64,7 @@ class Workflow:
         self.message = message
         self.is_async = isinstance(message, Awaiting)
         self.journal = Journal(message)
+        self._has_begun_empty = not self.journal.finished
         self._lease = message._lease
         self._failures = Failures()
         self._awaits = Awaits()
@@ -207,8 +208,17 @@ class Workflow:
         return self.scheduler.throws_on_abort and (is_abort(error) or error is self._lease.abort_request)
 
     def is_final(self, error: BaseException) -> bool:
-        """Whether a retry would only get the recorded form of this error."""
-        return self._failures.has_recorded(error)
+        """Whether every later run would end with this error too, so that a retry is useless."""
+        return not self._find_retried_refusal(error) and (is_final(error) or self._failures.has_recorded(error))
+
+    def _find_retried_refusal(self, error: BaseException) -> Failure | None:
+        """Returns the failure of children whose queue is missing, if this is its error and a retry may send them."""
+        failure = self._failures.find_missing_queue(error)
+        if failure is None or not failure.is_recorded:
+            return failure
+        # A record resets the attempts, so only one run may take it back.
+        is_once = self._has_begun_empty and len(self.journal.finished) > 1
+        return failure if failure.may_be_forgotten and is_once else None
 
     def fail(self, error: BaseException) -> Future[None]:
         """Notes that the attempt fails. Returns a future for the time when the nack may follow.
@@ -222,12 +232,15 @@ class Workflow:
         ends = [{field: value for field, value in end.items() if value}] if name or self.ends_aborted else []
         if self._lease.choice is not None or (drained.done() and not ends and not self._final_attempts):
             return drained
-        is_dead = not self._lease.is_in_batch and (is_final(error) or self.is_final(error))
+        is_dead = not self._lease.is_in_batch and self.is_final(error)
         session, writer, reported = self.message._session, self.scheduler.writer, Future[None]()
+        refusal = self._find_retried_refusal(error)
+        # If this fails, as below feature level 6, the next run ends with the refusal for good.
+        forgotten: list[Json] = [{"name": name, "then": "forget"}] if refusal and refusal.is_recorded else []
 
         async def report() -> None:
             # Without a report, the status lacks `failed_step`, or the next attempt gets the abort or the step again.
-            for fields in ends if is_dead else [*self._list_final_attempts(), *ends]:
+            for fields in ends if is_dead else [*forgotten, *self._list_final_attempts(), *ends]:
                 with contextlib.suppress(PhxQueueError, NoRoom):
                     await writer.post_failure(fields, is_optional=True)
             complete(reported, None)
@@ -374,6 +387,8 @@ class Workflow:
             pass
         elif call.name not in self.journal.finished and (is_last or is_final(error)):
             failure.is_final = True
+            # The steps that follow a refusal may undo earlier ones, on which the children rely.
+            failure.may_be_forgotten = call.kind == "spawn" and self._call_count == 1 and not was_last
             failure.fields = {"name": call.name, "then": "continue", "kind": call.kind}
             failure.fields["error"] = to_record(error, is_caught=True)
             failure.fields |= {"last_attempt": was_last, **({"aborted": True} if self.is_abort(error) else {})}

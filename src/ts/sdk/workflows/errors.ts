@@ -39,8 +39,8 @@ const uncertain = new WeakSet<Error>();
 
 /**
  * The final failure of a workflow's step. It has the `name`, `message`, `code` and other primitive fields of the original
- * error, which are the same in every run. A handler that ends with it makes its message a dead letter at once.
- * `instanceof` also matches the original's class if that extends `NonRetryableError`.
+ * error, which are the same in every run. A handler that ends with it makes its message a dead letter at once, unless
+ * an `invoke` has found no queue. `instanceof` also matches the original's class if that extends `NonRetryableError`.
  */
 export class StepFailedError extends NonRetryableError {
   /** The name of the step that has failed. */

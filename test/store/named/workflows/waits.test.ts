@@ -133,6 +133,22 @@ test("a reschedule without a group leaves another group's wait for a signal alon
   t.is(await run(client.status.reschedule('orders', id, { delay_ms: 0, group: 'default' })), 1);
 });
 
+for (const [level, end, count] of [
+  [6, 'an ack', 1],
+  [6, 'a dead letter', 0],
+  [5, 'an ack', 0],
+] as const) {
+  test(`at level ${level}, a reschedule ${count ? 'ends' : 'spares'} a wait after ${end} in the other group`, async (t) => {
+    const { cluster, begin, next, client, run } = await startWorkflows(t, { groups: ['default', 'mail'] });
+    for (const { log } of cluster.stores) log.level = level;
+    const { id, wait } = await begin();
+    await wait('approved', 'signal');
+    const mail = await next('orders', { group: 'mail' });
+    await (end === 'an ack' ? mail.ack() : mail.nack({ dead: true }));
+    t.is(await run(client.status.reschedule('orders', id, { delay_ms: 0 })), count);
+  });
+}
+
 test('a reschedule ends a backoff, and not the wait beside it, unless it names that', async (t) => {
   const { begin, next, client, run } = await startWorkflows(t);
   const order = await begin();

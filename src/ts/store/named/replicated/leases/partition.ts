@@ -408,7 +408,7 @@ export class Partition implements MessageSource {
       return 1;
     }
     // A call without a group may be meant for one group's retry, and must not skip another group's approval.
-    const spares_events = group_id === 0 && this.groups.size > 1 && hasFeature(now.level, 'guarded_reschedule');
+    const spares_events = group_id === 0 && hasFeature(now.level, 'guarded_reschedule') && this.#isShared(id, now);
     let count = 0;
     for (const group of groups) {
       const { unsettled } = group;
@@ -426,6 +426,13 @@ export class Partition implements MessageSource {
       count += 1;
     }
     return count;
+  }
+
+  /** Whether a reschedule could be meant for more than one group. Its caller may take a dead letter for a retry. */
+  #isShared(id: number, { level }: CommandContext): boolean {
+    if (!hasFeature(level, 'reschedule_of_last_group')) return this.groups.size > 1;
+    const holds = (group: LeaseGroup) => isUnfinished(this, group, id) || group.dead.firstWithId(id) !== undefined;
+    return [...this.groups.values()].filter(holds).length > 1;
   }
 
   /** Points the references of one of `tables` to a copy of their record. */
