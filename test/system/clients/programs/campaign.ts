@@ -35,6 +35,8 @@ export interface Plan extends Dialect {
   readonly wave_size: number;
   /** Whether the second worker runs release 0.4.0. It is then never disturbed, because it would repeat steps. */
   readonly is_second_old?: boolean;
+  /** Whether the second worker begins each `catch` with one more step. */
+  readonly has_deployment?: boolean;
 }
 
 /** What a campaign has seen. */
@@ -115,14 +117,16 @@ export async function runCampaign(t: ExecutionContext, url: string, plan: Plan):
     if (plan.has_new_calls && random.chance(0.015)) request(queue.abort(id));
   };
 
-  const options: WorkerOptions = {
+  const options: Omit<WorkerOptions, 'is_deployed'> = {
     concurrency: CONCURRENCY,
     timeout_ms: plan.is_second_old ? 0 : HANDLER_TIMEOUT_MS,
     ...(plan.has_new_calls && { on_abort: 'throw' }),
   };
   // Only the first worker meets the full disk. The second one uses the stream, which the proxy does not pass.
   const start = (at: 0 | 1): WorkerProcess => {
-    const args = [at === 0 ? disk.url : url, queue.name, children.name, JSON.stringify(options)];
+    // A rollout that never ends makes workflows pass between both versions of the handler, in both directions.
+    const is_deployed = at === 1 && plan.has_deployment === true;
+    const args = [at === 0 ? disk.url : url, queue.name, children.name, JSON.stringify({ is_deployed, ...options })];
     const worker = new WorkerProcess([...plan.commands[at], ...args], onEvent);
     worker.is_old = at === 1 && plan.is_second_old === true;
     t.teardown(() => worker.kill());

@@ -19,7 +19,7 @@ export type Statement =
   | StepStatement
   | { op: 'loop'; times: number; body: Block }
   | { op: 'if'; even: Block; odd: Block }
-  | { op: 'try'; body: Block; rescue: Block }
+  | { op: 'try'; body: Block; rescue: Block; added?: string }
   | { op: 'all' | 'race' | 'settle'; branches: readonly Block[] };
 
 /** Statements that run in order. */
@@ -33,7 +33,7 @@ export interface Program {
 
 /** A line that a worker prints. */
 export interface WorkerEvent {
-  readonly event: 'ready' | 'call' | 'value' | 'error' | 'begin' | 'success' | 'stopped' | 'problem';
+  readonly event: 'ready' | 'call' | 'value' | 'error' | 'begin' | 'success' | 'stopped' | 'problem' | 'added';
   readonly id: string;
   /** Identifies one call of the handler. */
   readonly run: string;
@@ -52,6 +52,8 @@ export interface WorkerOptions {
   readonly concurrency: number;
   readonly timeout_ms: number;
   readonly on_abort?: 'throw';
+  /** Whether the worker has the deployment that adds a step to each `catch`. */
+  readonly is_deployed: boolean;
 }
 
 /** What the programs may use. */
@@ -60,6 +62,8 @@ export interface Dialect {
   readonly has_branches: boolean;
   /** The calls and options that release 0.5.0 has added, and the failures that only it can record. */
   readonly has_new_calls: boolean;
+  /** Each `catch` branches on the fields of its error, which release 0.6.0 records, and gains a step in a deployment. */
+  readonly has_error_fields?: boolean;
 }
 
 /** The time limit of the workers. A few actions exceed it, and many chains of steps do. */
@@ -71,7 +75,7 @@ const DEPTH_MAX = 3;
 const STEPS_MAX = 10;
 
 /** Returns a program in which no two sleeps, joins or waits for signals overlap. */
-export function generateProgram(random: Random, { has_branches, has_new_calls }: Dialect): Program {
+export function generateProgram(random: Random, { has_branches, has_new_calls, has_error_fields }: Dialect): Program {
   let steps = 0;
   const newName = (): string => `s${++steps}`;
   const isNew = (probability: number): boolean => has_new_calls && random.chance(probability);
@@ -117,6 +121,10 @@ export function generateProgram(random: Random, { has_branches, has_new_calls }:
     ] as const);
     if (op === 'loop') return [{ op, times: 2, body: inner() }];
     if (op === 'if') return [{ op, even: inner(), odd: inner() }];
+    if (op === 'try' && has_error_fields) {
+      const body = block(depth + 1, may_wait, true);
+      return [{ op, body, rescue: [{ op: 'if', even: inner(), odd: inner() }], added: newName() }];
+    }
     if (op === 'try') return [{ op, body: block(depth + 1, may_wait, true), rescue: inner() }];
     // The branches of `all` and `race` may outlive the statement.
     const branch = (_: unknown, at: number): Block =>

@@ -15,6 +15,7 @@ import signal
 import sys
 import threading
 import time
+import types
 from datetime import datetime, timedelta, timezone
 
 import phxqueue
@@ -22,12 +23,24 @@ from phxqueue._step_errors import to_record
 
 CLOSE_MS = 20_000
 form, url, queue_name, children, options = *sys.argv[1:5], json.loads(sys.argv[5])
+is_deployed = options.pop("is_deployed")
 run_numbers = itertools.count(1)
 output_lock = threading.Lock()
 
 
-class PlainError(Exception):
+class PlannedError(Exception):
+    def __init__(self, text):
+        super().__init__(text)
+        self.status, self.reason = random.randrange(400, 600), "x" * random.randrange(4)
+        self.response = types.SimpleNamespace(status=random.randrange(9))
+
+
+class PlainError(PlannedError):
     code = "E_TEST"
+
+
+class Declined(PlannedError, phxqueue.NonRetryableError):
+    pass
 
 
 class Halted(Exception):
@@ -91,7 +104,7 @@ class Run:
                 except Halted:
                     raise
                 except Exception as error:
-                    return await self.block(statement["rescue"], suffix, len(str(error)))
+                    return await self.rescue(statement, suffix, error)
             case "all":
                 return sum(await asyncio.gather(*self.start(self.block, statement, suffix, last)))
             case "race":
@@ -104,6 +117,15 @@ class Run:
                 await asyncio.gather(*branches, return_exceptions=True)
                 return sum(branch.result() for branch in branches)
         return await self.call(statement, statement["name"] + suffix, suffix, last)
+
+    async def rescue(self, statement, suffix, error):
+        last = len(str(error))
+        if "added" in statement and isinstance(error, PlannedError):
+            last = error.status + len(error.reason) + error.response.status + isinstance(error, Declined)
+        if "added" in statement and is_deployed:
+            self.write("added", statement["added"] + suffix)
+            await finish(self.step.run(statement["added"] + suffix, int, abortable=False))
+        return await self.block(statement["rescue"], suffix, last)
 
     def start(self, run, statement, suffix, last):
         branches = [asyncio.create_task(run(branch, suffix, last)) for branch in statement["branches"]]
@@ -163,7 +185,7 @@ class Run:
         def end(context):
             fails, text = statement["fails"], f"planned failure {random.randrange(10 ** random.randint(1, 4))}"
             if fails == "finally":
-                raise phxqueue.NonRetryableError(text)
+                raise Declined(text)
             if fails == "always" or (fails == "sometimes" and random.random() < 0.5):
                 raise PlainError(text)
             value = random.randrange(1000)

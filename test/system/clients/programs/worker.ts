@@ -12,6 +12,8 @@ const client = await connect(url, { logger: { debug() {}, info() {}, warn() {}, 
 const children = client.queue<number, number, number>(children_queue);
 let runs = 0;
 
+class Declined extends NonRetryableError {}
+
 /** A killed process must not have kept a line in a buffer. */
 function print(event: Partial<WorkerEvent>): void {
   for (;;) {
@@ -61,7 +63,13 @@ class Run {
     if ('name' in statement) return this.#observe(statement, suffix, last);
     if (statement.op === 'if') return this.#block(last % 2 === 0 ? statement.even : statement.odd, suffix, last);
     if (statement.op === 'try') {
-      const rescue = (error: Error) => this.#block(statement.rescue, suffix, error.message.length);
+      const rescue = (error: Error): Promise<number> => {
+        if (statement.added === undefined) return this.#block(statement.rescue, suffix, error.message.length);
+        const { status = 0, reason = '', response } = Object(error);
+        const sum = status + reason.length + (response?.status ?? 0) + Number(error instanceof Declined);
+        const proceed = () => this.#block(statement.rescue, suffix, sum);
+        return options.is_deployed ? this.#runAdded(statement.added + suffix).then(proceed) : proceed();
+      };
       return this.#block(statement.body, suffix, last).catch(rescue);
     }
     if (statement.op === 'loop') {
@@ -78,6 +86,11 @@ class Run {
       if (failed !== undefined) throw failed.reason;
     }
     return (await Promise.all(branches)).reduce((sum, value) => sum + value, 0);
+  }
+
+  async #runAdded(step: string): Promise<void> {
+    print({ event: 'added', step, ...this.#labels });
+    await this.#message.step.run(step, () => undefined, { abortable: false });
   }
 
   async #observe(statement: StepStatement, suffix: string, last: number): Promise<number> {
@@ -128,9 +141,14 @@ class Run {
     // These choices must differ between runs and processes, so they have no seed.
     await delay((randomInt(1_000) * ms) / 1_000);
     const problem = `planned failure ${randomInt(100, 1_000)}`;
-    if (fails === 'finally') throw new NonRetryableError(problem);
+    const fields = {
+      status: randomInt(400, 600),
+      reason: 'x'.repeat(randomInt(4)),
+      response: { status: randomInt(9) },
+    };
+    if (fails === 'finally') throw Object.assign(new Declined(problem), fields);
     if (fails === 'always' || (fails === 'sometimes' && randomInt(2) === 0)) {
-      throw Object.assign(new Error(problem), { code: 'E_TEST' });
+      throw Object.assign(new Error(problem), { code: 'E_TEST' }, fields);
     }
     // Release 0.4.0 gives an action no signal.
     const { aborted, reason } = context.signal ?? this.#message.signal;

@@ -30,6 +30,15 @@ const CLIENTS = [
 
 const url = await sharedServer();
 
+/** Starts a node of an earlier release, and resolves to its URL. */
+async function startRelease(t: ExecutionContext, version: '0.4.0' | '0.5.0'): Promise<string> {
+  const testing = join(await releaseBuild(version), 'dist', 'src', 'ts', 'testing.js');
+  const { startServer }: typeof Testing = await import(pathToFileURL(testing).href);
+  const server = await startServer();
+  t.teardown(server.stop);
+  return server.url;
+}
+
 function assertCommonRules(t: ExecutionContext, { events, statuses }: Report): void {
   const count = (wanted: string): number => events.filter(({ event }) => event === wanted).length;
   const runs = new Set(events.map(({ run }) => run)).size - 1;
@@ -39,6 +48,10 @@ function assertCommonRules(t: ExecutionContext, { events, statuses }: Report): v
   t.deepEqual(findRepeatedActions(events), []);
   const unexpected = statuses.filter(({ state, reason = '' }) => state === 'dead' && !EXPECTED_REASON.test(reason));
   t.deepEqual(unexpected, []);
+  t.deepEqual(
+    events.filter(({ code }) => code === 'workflow_diverged'),
+    [],
+  );
 }
 
 for (const { name, command, has_branches } of CLIENTS) {
@@ -47,11 +60,40 @@ for (const { name, command, has_branches } of CLIENTS) {
   declare(`${name}: every run takes the same path, and only a kill repeats an action that has succeeded`, async (t) => {
     t.timeout(5 * TEST_TIMEOUT_MS);
     const plan = { seed: SEED, commands: [command, command], has_branches, has_new_calls: true, ...SIZE } as const;
-    const report = await runCampaign(t, url, plan);
+    const report = await runCampaign(t, url, { has_error_fields: true, ...plan });
     t.deepEqual(findDifferentPaths(report.events), []);
     assertCommonRules(t, report);
   });
+
+  // The added step may change the winner of a race, so the paths of the two versions may differ.
+  declare(`${name}: no workflow diverges in a deployment that adds a step to each catch`, async (t) => {
+    t.timeout(5 * TEST_TIMEOUT_MS);
+    const dialect = { has_branches, has_new_calls: true, has_error_fields: true };
+    const plan = { seed: SEED, commands: [command, command], has_deployment: true, ...dialect, ...SIZE } as const;
+    const report = await runCampaign(t, url, { ...plan, waves: 9 });
+    t.true(report.events.some(({ event }) => event === 'added'));
+    assertCommonRules(t, report);
+  });
 }
+
+test.serial('workers of release 0.5.0 and of this one share a group, and take the same paths', async (t) => {
+  t.timeout(10 * TEST_TIMEOUT_MS);
+  const commands = [nodeWorker(resolve('.')), nodeWorker(await releaseBuild('0.5.0'))] as const;
+  const plan = { seed: SEED, commands, has_branches: true, has_new_calls: true, ...SIZE, waves: 9 };
+  const report = await runCampaign(t, url, plan);
+  t.deepEqual(findDifferentPaths(report.events), []);
+  assertCommonRules(t, report);
+});
+
+test.serial('a node of release 0.5.0 records the failures of a worker of this release', async (t) => {
+  t.timeout(10 * TEST_TIMEOUT_MS);
+  const worker = nodeWorker(resolve('.'));
+  const dialect = { has_branches: true, has_new_calls: true };
+  const plan = { seed: SEED, commands: [worker, worker], waves: 3, wave_size: 10, ...dialect } as const;
+  const report = await runCampaign(t, await startRelease(t, '0.5.0'), plan);
+  t.deepEqual(findDifferentPaths(report.events), []);
+  assertCommonRules(t, report);
+});
 
 test.serial('workers of release 0.4.0 and of this one share a group, and see the same values', async (t) => {
   t.timeout(10 * TEST_TIMEOUT_MS);
@@ -72,12 +114,8 @@ test.serial('workers of release 0.4.0 and of this one share a group, and see the
 
 test.serial('programs without new calls run against a node of release 0.4.0', async (t) => {
   t.timeout(10 * TEST_TIMEOUT_MS);
-  const testing = join(await releaseBuild('0.4.0'), 'dist', 'src', 'ts', 'testing.js');
-  const { startServer }: typeof Testing = await import(pathToFileURL(testing).href);
-  const server = await startServer();
-  t.teardown(server.stop);
   const worker = nodeWorker(resolve('.'));
   const dialect = { has_branches: true, has_new_calls: false };
   const plan = { seed: SEED, commands: [worker, worker], waves: 3, wave_size: 10, ...dialect } as const;
-  assertCommonRules(t, await runCampaign(t, server.url, plan));
+  assertCommonRules(t, await runCampaign(t, await startRelease(t, '0.4.0'), plan));
 });
