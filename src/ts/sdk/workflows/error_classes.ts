@@ -1,7 +1,7 @@
 /** Finds the class of a recorded error again. JavaScript cannot list classes, so a process knows those whose errors it has seen. */
 import { hash, randomUUID } from 'node:crypto';
 
-/** A handler may define a class anew in each run, so the process forgets the oldest beyond this number. */
+/** A handler may define a class again in each run, so the process forgets the oldest beyond this number. */
 const CLASSES_MAX = 1_000;
 /** A name of up to this length may come from a minifier, and so belong to another class in the next build. */
 const MINIFIED_LENGTH_MAX = 3;

@@ -215,7 +215,7 @@ function matchOriginalClasses(error: StepFailedError, { type, class_id }: ErrorS
   const original = class_id === undefined ? undefined : findClass(class_id);
   ORIGINAL_CLASSES.set(error, ({ name, prototype }) => {
     if (original && (prototype === original || Object.prototype.isPrototypeOf.call(prototype, original))) return true;
-    // A known class may have been defined anew since, by the handler or by a hot reload.
+    // A known class may have been defined again since, by the handler or by a hot reload.
     const has_name = names.includes(name);
     if ((has_name || original === undefined) && [name, ...names].some(mayBeMinified)) uncertain.add(error);
     return has_name;
