@@ -14,7 +14,7 @@ interface Identified {
  * A row of the outbox that is sent again after a restore has a new message id, but the same header. The digest keeps
  * the messages apart whose sender has copied the headers of another message.
  */
-export function identityOf({ id, headers, key, tenant }: Identified, body: Uint8Array): string {
+function identityOf({ id, headers, key, tenant }: Identified, body: Uint8Array): string {
   const outbox_id = headers[OUTBOX_ID_HEADER];
   if (outbox_id === undefined) return id;
   return createHash('sha256')

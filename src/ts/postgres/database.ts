@@ -117,9 +117,15 @@ export function toAscii(text: string): string {
   return text.replace(/[\0\u0080-\uffff]/g, escapeUnit);
 }
 
+/** Prisma quotes PostgreSQL's code in its message, and Drizzle wraps the driver's error. */
+function sqlStateOf(error: Error): unknown {
+  if (codeOf(error) === 'P2010') return /Code: `(\w+)`/.exec(error.message)?.[1];
+  return codeOf(error) ?? codeOf(error.cause);
+}
+
 /** Throws the error of one of our own statements, and says what to do if the schema is missing. */
 export function rethrowWithRemedy(error: unknown): never {
-  if (error instanceof Error && MISSING_CODES.includes(codeOf(error))) {
+  if (error instanceof Error && MISSING_CODES.includes(sqlStateOf(error))) {
     error.message += ': call outbox.install(pool) first';
   }
   throw error;

@@ -199,6 +199,7 @@ async function inTime(requests: readonly Promise<unknown>[]): Promise<void> {
   await Promise.race([Promise.all(requests), pause(WAIT_MS_MAX, ended.signal)]).finally(() => ended.abort());
 }
 
-function isQueueRefusal(error: unknown): boolean {
+/** Whether a queue refuses all rows until an operator acts. */
+export function isQueueRefusal(error: unknown): boolean {
   return error instanceof PhxQueueError && QUEUE_REFUSALS.includes(error.code);
 }

@@ -1,7 +1,5 @@
 /** The inbox: a record of handled messages, which commits in the same transaction as the handler's writes. */
-import { createHash } from 'node:crypto';
 import type { Pool, PoolClient } from 'pg';
-import { OUTBOX_ID_HEADER } from '../common/message_fields.js';
 import { now } from '../sdk/clock.js';
 import { argumentError, PhxQueueError, warnOnce } from '../sdk/errors.js';
 import { checkRange } from '../sdk/limits.js';
@@ -17,6 +15,8 @@ import { resultFields } from '../sdk/working/outcome.js';
 import { TransactionSends } from '../sdk/working/transaction_sends.js';
 import { work_listeners } from '../sdk/working/worker.js';
 import { checkNotGenerator } from '../sdk/working/worker_options.js';
+import { type ClaimOptions, claimMessage } from './claim.js';
+import { CLEANUP_MS, INBOX_KEEP_MS, PARTLY_COMMITTED, UNFINISHED } from './claim_functions.js';
 import { codeOf, IN_FAILED_TRANSACTION, ignoreError, takeConnection } from './connections.js';
 import {
   checkPool,
@@ -30,16 +30,14 @@ import {
 import { FollowUpSenders } from './follow_up_senders.js';
 import type { FollowUps } from './follow_ups.js';
 import { InboxConnection } from './inbox_connection.js';
+import { type Rows, rowsOf } from './inbox_rows.js';
 import { install } from './install.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
+import type { Transaction } from './transactions.js';
 
-/** The shortest time between two searches for old rows by one handler. */
-const CLEANUP_MS = 60_000;
 /** How often a delivery tries to claim its row, if other deliveries commit or delete it meanwhile. */
 const CLAIMS_MAX = 5;
 const ROW = 'message_id = $1 and queue = $2 and group_name = $3';
-/** The `ack` of a row while its handler runs. Others see it if a handler of release 0.4.0 has run COMMIT itself. */
-const UNFINISHED = '{"unfinished":true}';
 /**
  * A session that is blocked in sending a reply to a frozen worker does not count as idle, and no other time limit of
  * PostgreSQL interrupts it. This lets the kernel end it after the time that the application allows for an idle one.
@@ -94,6 +92,12 @@ export interface Inbox {
   /** The same function as `outbox.install`. */
   install(database: Queryable): Promise<void>;
   /**
+   * Records a message in your open transaction. It resolves to false if the message is claimed already: then skip your
+   * writes, and still commit. A name tells two pieces of work apart, and inside a step the claim is that step's. Send
+   * follow-ups with `outbox.send` in the same transaction.
+   */
+  claim<Body>(tx: Transaction, message: Message<Body>, options?: string | ClaimOptions): Promise<boolean>;
+  /**
    * Wraps a handler for `Queue.work`, so that its writes commit once per message and group. If the message is delivered
    * again after the commit, the handler is skipped, and the ack gets its stored result. The messages of `sendOnAck`
    * commit with the writes, and are then sent once, even if the message is cancelled before its ack.
@@ -109,11 +113,11 @@ export interface Inbox {
  * Makes a handler's writes to PostgreSQL happen once, although a message may be delivered several times.
  *
  * @example
- *     orders.work(inbox.once(pool, async ({ body }, tx) => {
- *       await tx.query('insert into bookings values ($1, $2)', [body.id, body.cents]);
+ *     orders.work((message) => prisma.$transaction(async (tx) => {
+ *       if (await inbox.claim(tx, message)) await tx.booking.create({ data: message.body });
  *     }));
  */
-export const inbox: Inbox = { install, once };
+export const inbox: Inbox = { install, claim: claimMessage, once };
 
 /** What a handler has added to its ack, as the HTTP API takes it. The worker may die between the commit and the ack. */
 interface StoredAck {
@@ -136,9 +140,6 @@ interface Claim {
   readonly isolation: string;
   readonly durability: string;
 }
-
-/** The primary keys of a message's rows in the inbox. The first one is that of its own id. */
-type Rows = readonly [string[], ...string[][]];
 
 /** A transaction that has claimed its rows. */
 interface OpenTransaction {
@@ -166,7 +167,7 @@ function once<Body, Result>(
   handler: InboxHandler<Body, Result>,
   options: InboxOptions = {},
 ): (message: Message<Body>) => Promise<Result> {
-  const { keepMs = 14 * 24 * 3_600_000 } = INBOX_OPTIONS.read(options);
+  const { keepMs = INBOX_KEEP_MS } = INBOX_OPTIONS.read(options);
   checkPool('inbox.once', pool);
   if (typeof handler !== 'function') throw argumentError('the second argument of inbox.once must be the handler');
   checkNotGenerator('inbox.once', handler);
@@ -203,7 +204,7 @@ function once<Body, Result>(
     connection.release();
     noteRowUser(Message.leaseOf(message), pool, handler);
     if (handled.follow_ups !== undefined && sender !== undefined) {
-      if (handled.is_repeated) await sender.takeBackLost(handled.owner ?? rowOf(message));
+      if (handled.is_repeated) await sender.takeBackLost(handled.owner ?? rowsOf(message)[0]);
       await sender.send(handled.follow_ups);
     }
     return handled.result;
@@ -362,24 +363,6 @@ function explainCaught(error: unknown): never {
   throw codeOf(error) === IN_FAILED_TRANSACTION ? caughtError() : error;
 }
 
-/** The primary key of a message's row in the inbox. Each version of a workflow's step has its own row. */
-function rowOf<Body>(message: Message<Body>, identity = identityOf(message)): string[] {
-  const { actions, journal } = Message.leaseOf(message).execution ?? {};
-  const step = actions?.current?.call.name;
-  const version = step && journal?.versionOf(step);
-  // JSON has escaped any line feed in the name.
-  const ending = version ? `\n${version}` : '';
-  // PostgreSQL's text cannot hold the character NUL, which JSON escapes.
-  const suffix = step === undefined ? '' : `/${JSON.stringify(step).slice(1, -1)}${ending}`;
-  return [identity + suffix, message.queue, message.group];
-}
-
-/** A replay of its parent sends a child again under a new id. Workers of release 0.4.0 know only the row of the id. */
-function rowsOf<Body>(message: Message<Body>): Rows {
-  const { stable_id } = Message.leaseOf(message).json;
-  return stable_id === undefined ? [rowOf(message)] : [rowOf(message), rowOf(message, stable_id)];
-}
-
 function caughtError(): PhxQueueError {
   const problem = 'the handler has caught the error of a query, so its transaction cannot commit';
   return new PhxQueueError('rolled_back', problem);
@@ -387,21 +370,5 @@ function caughtError(): PhxQueueError {
 
 /** Running the handler again would repeat its committed writes, and skipping it would lose the others. */
 function partlyCommittedError(identity: string | undefined): PhxQueueError {
-  const problem = 'an earlier handler of this message ran COMMIT itself, and has not finished';
-  const remedy = `undo its writes, and delete the row of phxqueue.inbox whose message_id is "${identity}"`;
-  return new PhxQueueError('partly_committed', `${problem}: ${remedy}`);
-}
-
-/**
- * A row of the outbox that is sent again after a restore has a new message id, but the same header. The digest keeps
- * the messages apart whose sender has copied the headers of another message.
- */
-function identityOf<Body>(message: Message<Body>): string {
-  const { id, headers, key, tenant } = message;
-  const outbox_id = headers[OUTBOX_ID_HEADER];
-  if (outbox_id === undefined) return id;
-  return createHash('sha256')
-    .update(JSON.stringify([outbox_id, key, tenant]))
-    .update(message.bytes)
-    .digest('base64url');
+  return new PhxQueueError('partly_committed', `${PARTLY_COMMITTED} "${identity}"`);
 }

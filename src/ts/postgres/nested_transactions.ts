@@ -16,8 +16,6 @@ export const OPEN_GUARD = `declare phxqueue_guard cursor with hold for
 
 /** The codes for a statement that PostgreSQL refuses within a transaction, such as VACUUM or a procedure's COMMIT. */
 const NEEDS_OWN_TRANSACTION: readonly unknown[] = ['25001', '2D000'];
-/** The first words of the statements that a ROLLBACK need not undo. */
-const READS: readonly unknown[] = ['select', 'show'];
 /** Finds a row if an open savepoint has written or locked a row, for which it gets a transaction id of its own. */
 const FIND_OPEN_WRITES = "select from pg_locks where pid = pg_backend_pid() and locktype = 'transactionid' offset 1";
 /** The isolation levels at which a transaction keeps its first snapshot, weakest first. */
@@ -87,9 +85,7 @@ export class NestedTransactions {
   #has_base = false;
   #has_guard = true;
   #has_committed = false;
-  /** Whether a statement other than a read has run outside the handler's transactions since the last of them ended. */
-  #has_bare_write = false;
-  /** Whether any statement of the current text has. */
+  /** Whether a statement of the current text has run outside the handler's transactions. */
   #has_bare_statement_in_text = false;
   /** Whether a ROLLBACK has ended a transaction, but may have been the `finally` block of one within it. */
   #has_doubtful_rollback = false;
@@ -139,7 +135,6 @@ export class NestedTransactions {
     this.#may_have_new_default ||= NAMES_DEFAULT_LEVEL.test(statement.text);
     const level = this.#levels.at(-1);
     if (level === undefined) {
-      this.#has_bare_write ||= !READS.includes(statement.head[0]);
       this.#has_bare_statement_in_text = true;
       if (!this.#has_base && (effect === 'savepoint' || effect === 'set_mode')) {
         await this.#send(`savepoint ${this.#name}`);
@@ -239,7 +234,6 @@ export class NestedTransactions {
     const result = await (level === undefined ? this.#endWithoutBegin(effect) : this.#endLevel(level, effect));
     this.#has_committed ||= effect === 'commit';
     this.#follows_end = level !== undefined;
-    this.#has_bare_write = false;
     this.#has_bare_statement_in_text = false;
     return is_chained && level !== undefined ? this.#begin(level.begin, false) : result;
   }
@@ -270,7 +264,7 @@ export class NestedTransactions {
       );
     }
     // A ROLLBACK in a `finally` block follows the COMMIT of its transaction, and has nothing to undo.
-    if (effect === 'rollback' && this.#has_committed && !this.#has_bare_write) return this.#send('select');
+    if (effect === 'rollback' && this.#has_committed) return this.#send('select');
     const had_base = this.#has_base;
     this.#has_base = false;
     if (effect === 'commit') return this.#send(had_base ? `release ${this.#name}` : 'select');

@@ -10,12 +10,13 @@ import { Queue } from '../sdk/queue.js';
 import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing } from '../sdk/sending/outgoing.js';
 import { sendOne } from '../sdk/sending/send_calls.js';
 import { toRowText } from './batch.js';
-import { checkQueryable, type Queryable, rethrowWithRemedy } from './database.js';
+import type { Queryable } from './database.js';
 import { INSTALL_SQL, install } from './install.js';
 import { attach, messageId } from './message_ids.js';
 import { OutboxRelay, type Relay, type RelayOptions } from './relay.js';
 import { checkQueueName } from './schema.js';
 import { type FailedOptions, type FailedRow, failed, type OutboxStatus, retry, status } from './status.js';
+import { adapt, type Transaction } from './transactions.js';
 
 const JSON_FORMAT = new BodyFormat<unknown, unknown>({});
 const SEND_NAMES = new NameCheck('outbox.send option', MESSAGE_NAMES);
@@ -25,7 +26,7 @@ const INSERT = 'insert into phxqueue.outbox (queue, message) values ($1, $2::tex
 /** The type of {@link outbox}. */
 export interface Outbox {
   /**
-   * Creates the schema `phxqueue`, with the tables of the outbox and the inbox, and the SQL function `phxqueue.send`.
+   * Creates the schema `phxqueue`, with the tables of the outbox and the inbox, and their SQL functions.
    * It migrates an older schema that the role owns, and leaves a current one alone, so every process may call it.
    * If another role owns an older schema, or a long transaction locks it, it emits the process warning
    * `PHXQUEUE_SCHEMA_OUTDATED`.
@@ -38,7 +39,7 @@ export interface Outbox {
    * in place of a name applies its codec and schema. The message gets the header `outbox-id`, with the returned id.
    */
   send<Input, Body>(
-    tx: Queryable,
+    tx: Transaction,
     queue: string | Queue<Input, Body>,
     body: NoInfer<Input>,
     options?: MessageOptions,
@@ -79,19 +80,19 @@ export const outbox: Outbox = {
 };
 
 async function send<Input, Body>(
-  tx: Queryable,
+  tx: Transaction,
   target: string | Queue<Input, Body>,
   body: Input,
   options: MessageOptions = {},
 ): Promise<{ outboxId: string }> {
-  checkQueryable('outbox.send', tx);
+  const database = adapt('outbox.send', tx);
   const is_object = target instanceof Queue;
   const queue = is_object ? target.name : target;
   checkQueueName(queue);
   const outboxId = newId();
   const insert = async ({ json }: Outgoing) => {
     const values = [queue, toRowText(json)];
-    await tx.query(INSERT, values).catch(rethrowWithRemedy);
+    await database.query(INSERT, values);
     return { id: outboxId, duplicate: false };
   };
   const add = (ready: Outgoing[] | Promise<Outgoing[]>) =>

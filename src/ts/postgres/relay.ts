@@ -12,6 +12,7 @@ import { OptionReader } from '../sdk/options.js';
 import { pause } from '../sdk/waiting.js';
 import { ignoreError } from './connections.js';
 import { checkPool, KEEP_MS_MAX, selectRows } from './database.js';
+import { LeftFollowUps } from './left_follow_ups.js';
 import { attach } from './message_ids.js';
 import { QUEUE_REFUSALS, QueueRelay, type RelayContext } from './queue_relay.js';
 import { RelayConnection } from './relay_connection.js';
@@ -88,6 +89,7 @@ export class OutboxRelay implements Relay {
   readonly #poll_ms: number;
   readonly #context: RelayContext;
   readonly #connection: RelayConnection;
+  readonly #follow_ups: LeftFollowUps;
   readonly #stop = new AbortController();
   readonly #queues = new Map<string, QueueRelay>();
   /** The queues that need a step, in the order in which they get one. */
@@ -128,6 +130,7 @@ export class OutboxRelay implements Relay {
       signal: this.#stop.signal,
       report: (error, queue, line) => this.#report(error, queue, line),
     };
+    this.#follow_ups = new LeftFollowUps(this.#context);
     session.workers.add(this);
     void this.#holdLease();
   }
@@ -194,6 +197,7 @@ export class OutboxRelay implements Relay {
     }
     for (const name of names) this.#wake(name).needs_check = true;
     this.#startSteps();
+    void this.#follow_ups.sweep();
   }
 
   #onNotification(name: string): void {

@@ -40,7 +40,9 @@ export const Received = Type.Object(
     stable_id: Type.Optional(
       Type.String({ description: 'For a child: the same for the one that a replay of its parent sends instead.' }),
     ),
-    inbox_id: Type.Optional(Type.String({ description: 'Identifies the message to the SQL function `phxqueue.claim`.' })),
+    inbox_id: Type.Optional(
+      Type.String({ description: 'Identifies the message to the SQL function `phxqueue.claim`.' }),
+    ),
     steps: Type.Optional(Steps),
     keep_results: Type.Optional(
       Type.Boolean({ description: "Set if a client should store its handler's return value." }),

@@ -4,7 +4,7 @@ import { describeValue } from '../../common/describe.js';
 import { inboxIdOf } from '../../common/inbox_id.js';
 import { asNumber } from '../../common/option_values.js';
 import { bytesOf, type DecodedBody } from '../body.js';
-import { argumentError, PhxQueueError } from '../errors.js';
+import { argumentError, NonRetryableError, PhxQueueError } from '../errors.js';
 import { ACK_SENDS_MAX, checkRange, DELAY_MS_MAX, LEASE_MS_MAX } from '../limits.js';
 import { OptionReader } from '../options.js';
 import type { Queue } from '../queue.js';
@@ -243,6 +243,10 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     }
     if (lease.execution?.actions.current !== undefined) {
       throw mistake('call sendOnAck outside of steps: a later run skips the step, and would lose the message');
+    }
+    if (lease.has_claim) {
+      // A retry could find the claim committed, skip this call, and acknowledge the message without its follow-up.
+      throw new NonRetryableError('sendOnAck cannot follow inbox.claim: call outbox.send in the same transaction');
     }
     if (lease.sends?.length === ACK_SENDS_MAX) throw argumentError(`an ack may send at most ${ACK_SENDS_MAX} messages`);
     TransactionSends.add(lease, queue.prepareAckSend(this.#from.session, body, options));

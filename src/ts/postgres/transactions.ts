@@ -1,0 +1,119 @@
+/** Runs a statement in the transaction of `pg` or of an ORM. Each library is known by its shape, and none is loaded. */
+import { describeValue } from '../common/describe.js';
+import { argumentError } from '../sdk/errors.js';
+import { IDLE } from './connections.js';
+import { type Queryable, rethrowWithRemedy } from './database.js';
+
+/**
+ * An open transaction: a client of `pg`, or the object that TypeORM, Prisma, Kysely, Knex or Drizzle passes to the
+ * callback of its transaction.
+ */
+export type Transaction =
+  | Queryable
+  | PlanRunner
+  | { $queryRawUnsafe(text: string, ...values: unknown[]): PromiseLike<unknown> }
+  | { executeQuery(query: object): PromiseLike<unknown> }
+  | { raw(text: string, values: string[]): PromiseLike<unknown> }
+  | { execute(query: object | string): PromiseLike<unknown> };
+
+/** A transaction of Prisma 8, whose `query` takes a plan. */
+interface PlanRunner {
+  readonly raw: {
+    sql(
+      parts: TemplateStringsArray,
+      ...values: string[]
+    ): {
+      returnsRow(columns: { result: 'pg/text@1' }): { build(): object };
+      affectedCount(): { build(): object };
+    };
+  };
+  query(plan: object): PromiseLike<unknown>;
+  execute(plan: object): PromiseLike<unknown>;
+}
+
+/** A transaction of any library. */
+export interface Adapter {
+  /** Whether it is certain that each statement would commit by itself. */
+  readonly autocommits: boolean;
+  /**
+   * Runs a statement, which must use `$1`, `$2` and so on once each and in that order. A `select` must have one text
+   * column named `result`, to whose value this resolves.
+   */
+  query(text: string, values: string[]): Promise<unknown>;
+}
+
+type Run = (text: string, values: string[]) => PromiseLike<unknown>;
+
+/** Throws `invalid_argument` unless `tx` belongs to a known library. `call` names the function that got it. */
+export function adapt(call: string, tx: Transaction): Adapter {
+  if (runsPlans(tx)) return adapterOf(fieldOf(tx, 'close') !== undefined, (text, values) => runPlan(tx, text, values));
+  // pg, TypeORM, or the application's own adapter
+  if (has(tx, 'query')) return adapterOf(lacksTransaction(tx), (text, values) => tx.query(text, values));
+  // Prisma before version 8
+  if (has(tx, '$queryRawUnsafe')) {
+    return adapterOf(fieldOf(tx, '$connect') !== undefined, (text, values) => tx.$queryRawUnsafe(text, ...values));
+  }
+  // Kysely
+  if (has(tx, 'executeQuery')) {
+    return adapterOf(!fieldOf(tx, 'isTransaction'), (sql, parameters) => {
+      const query = { kind: 'RawNode', sqlFragments: [sql], parameters: [] };
+      return tx.executeQuery({ sql, parameters, query, queryId: { queryId: call } });
+    });
+  }
+  // Knex
+  if (has(tx, 'raw')) {
+    return adapterOf(!fieldOf(tx, 'isTransaction'), (text, values) => tx.raw(text.replace(/\$\d+/g, '?'), values));
+  }
+  // Drizzle. Other libraries also have a method of that name.
+  if (has(tx, 'execute') && fieldOf(tx, 'dialect') !== undefined) {
+    return adapterOf(fieldOf(tx, 'rollback') === undefined, (sql, params) =>
+      tx.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) }),
+    );
+  }
+  const expected = 'a pg client, or a transaction of Prisma, Drizzle, Kysely, Knex or TypeORM';
+  throw argumentError(`the first argument of ${call} must be ${expected}, not ${describeValue(tx)}`);
+}
+
+/** Reads a property that the type of a value does not show. */
+export function fieldOf(value: unknown, name: string): unknown {
+  return Reflect.get(Object(value), name);
+}
+
+function has<Tx, Name extends string>(tx: Tx, method: Name): tx is Extract<Tx, Record<Name, unknown>> {
+  return typeof fieldOf(tx, method) === 'function';
+}
+
+function runsPlans(tx: Transaction): tx is PlanRunner {
+  return typeof fieldOf(fieldOf(tx, 'raw'), 'sql') === 'function' && fieldOf(tx, 'orm') !== undefined;
+}
+
+function runPlan(tx: PlanRunner, text: string, values: string[]): PromiseLike<unknown> {
+  const raw = text.split(/\$\d+/);
+  const statement = tx.raw.sql(Object.assign([...raw], { raw }), ...values);
+  if (!text.startsWith('select')) return tx.execute(statement.affectedCount().build());
+  return tx.query(statement.returnsRow({ result: 'pg/text@1' }).build());
+}
+
+function adapterOf(autocommits: boolean, run: Run): Adapter {
+  return {
+    autocommits,
+    async query(text, values) {
+      const result = await Promise.resolve(run(text, values)).catch(rethrowWithRemedy);
+      const rows = Array.isArray(result) ? result : fieldOf(result, 'rows');
+      return Array.isArray(rows) ? fieldOf(rows[0], 'result') : undefined;
+    },
+  };
+}
+
+/** Whether an object of `pg` or TypeORM shows that it has no transaction open. */
+function lacksTransaction(tx: Queryable): boolean {
+  if ('totalCount' in tx) return true;
+  // TypeORM's DataSource, Repository and QueryRunner each have an EntityManager.
+  const manager = fieldOf(tx, 'manager') ?? tx;
+  if (fieldOf(manager, 'getRepository') !== undefined) {
+    return !fieldOf(fieldOf(manager, 'queryRunner'), 'isTransactionActive');
+  }
+  // An older `pg` keeps no status, and a query that is still running may change it.
+  const getStatus = fieldOf(tx, 'getTransactionStatus');
+  return fieldOf(tx, 'readyForQuery') === true && typeof getStatus === 'function' && getStatus.call(tx) === IDLE;
+}
