@@ -34,6 +34,11 @@ const TOOLS = {
   bun: npm('@oven/bun-linux-x64@1.5.0'),
   deno: npm('@deno/linux-x64-glibc@2.9.6'),
   linters: npm('publint@0.3.25', '@arethetypeswrong/cli@0.18.5'),
+  orms: npm(
+    ...['prisma', '@prisma/client', '@prisma/adapter-pg'].map((name) => `${name}@7.10.0`),
+    ...['drizzle-orm@0.45.4', 'kysely@0.29.10', 'knex@3.3.0', 'typeorm@1.1.4', 'pg@8.23.1', 'postgres@3.4.7'],
+  ),
+  prisma8: npm('@prisma/orm-postgres@8.0.1'),
   frameworks: npm(
     ...['common', 'core', 'platform-express', 'testing'].map((name) => `@nestjs/${name}@12.6.3`),
     '@opentelemetry/api@1.9.1',

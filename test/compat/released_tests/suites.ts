@@ -31,7 +31,10 @@ export const SDK: Suite = {
 export const INBOX: Suite = {
   folders: ['test/postgres'],
   passed_min: 160,
-  corrected: {},
+  corrected: {
+    "test/postgres/postgres.test.ts: a handler's transaction commands keep their meaning, or fail the attempt":
+      'a ROLLBACK in a finally block failed a handler that works in 0.4.0 and on a plain connection',
+  },
   private_names: {},
 };
 

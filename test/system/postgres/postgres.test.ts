@@ -1,5 +1,6 @@
 /** The quick tests of the outbox, the inbox and the shop. They are one file, so that they share their two servers. */
 import { sharedServer } from '../../support/node.js';
+import { claimCases } from './claim_cases.js';
 import { clusterCases } from './cluster_cases.js';
 import { connectionCases } from './connection_cases.js';
 import { disturbanceCases } from './disturbance_cases.js';
@@ -22,6 +23,7 @@ for (const declare of [
   optionCases,
   relayCases,
   inboxCases,
+  claimCases,
   statementCases,
   statementProperties,
   scopeCases,

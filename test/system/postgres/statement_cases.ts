@@ -26,7 +26,8 @@ const PROGRAMS: Readonly<Record<string, readonly [queries: string[], committed?:
   ],
   'a ROLLBACK right after a COMMIT': [['begin', put(1), 'commit', 'rollback'], [1]],
   'a ROLLBACK without a BEGIN': [[put(1), 'rollback', put(2)]],
-  'a ROLLBACK of writes after a COMMIT': [['begin', 'commit', put(1), 'rollback']],
+  'a ROLLBACK of writes after a COMMIT': [['begin', 'commit', put(1), 'rollback'], [1]],
+  'a ROLLBACK of a WITH after a COMMIT': [['begin', put(1), 'commit', 'with a as (select) table a', 'rollback'], [1]],
   'a ROLLBACK of reads after a COMMIT': [['begin', put(1), 'commit', 'select from writes', 'rollback'], [1]],
   'a BEGIN without an end': [['begin', put(1)]],
   'a BEGIN without an end around a COMMIT': [['begin', 'begin', put(1), 'commit']],
@@ -102,7 +103,7 @@ export function statementCases(url: string): void {
       t.deepEqual(outcome, committed === undefined ? FAILED : { committed }, title);
     }
     const declined = await attempt(async (tx) => {
-      await tx.query(`begin; ${put(1)}; commit; rollback; ${put(2)}; rollback`);
+      await tx.query(`${put(1)}; rollback; ${put(2)}; rollback`);
       throw new Error('declined');
     });
     t.deepEqual(declined, { committed: [], code: 'declined' }, "the handler's own error");

@@ -1,0 +1,30 @@
+/** Books each message once with pg. */
+import pg from 'pg';
+import type { Message } from 'phxqueue/client';
+import { inbox, outbox } from 'phxqueue/postgres';
+
+/** Connects to a database. `migrate` installs the schema `phxqueue`, and `book` is a handler for `queue.work`. */
+export function open(url: string) {
+  const db = new pg.Pool({ connectionString: url });
+  return {
+    db,
+    migrate: () => outbox.install(db),
+    async book(message: Message<string>) {
+      const tx = await db.connect();
+      try {
+        await tx.query('begin');
+        if (await inbox.claim(tx, message)) {
+          await tx.query('insert into bookings (note) values ($1)', [message.body]);
+          await outbox.send(tx, 'receipts', message.body);
+        }
+        await tx.query('commit');
+      } catch (error) {
+        await tx.query('rollback');
+        throw error;
+      } finally {
+        tx.release();
+      }
+    },
+    close: () => db.end(),
+  };
+}

@@ -1,0 +1,171 @@
+/** The rules of `inbox.claim`, on a client of `pg`. long/orms.test.ts covers the other libraries. */
+import type { ExecutionContext } from 'ava';
+import type pg from 'pg';
+import { type ClaimOptions, inbox, outbox } from '../../../src/ts/postgres.js';
+import { Message } from '../../../src/ts/sdk/working/message.js';
+import {
+  begin,
+  countRows,
+  installedPool,
+  newDatabase,
+  openPool,
+  postgresTest,
+  receiveOne,
+  releasedSchema,
+  startRelay,
+  untilRelayed,
+} from '../../postgres/fixture.js';
+import { newName, open, range, readyBodies, SETTINGS } from '../../sdk/client/fixture.js';
+import { like } from '../../support/like.js';
+import { assertEventually } from '../../support/waiting.js';
+
+const SERIALIZABLE = { options: '-c default_transaction_isolation=serializable' };
+const ADD_EXPIRED = "insert into phxqueue.inbox select n, 'old', 'default', 'epoch' from generate_series(1, 600) n";
+const EXPIRED = "phxqueue.inbox where queue = 'old'";
+
+/** Claims a message in a transaction of its own. */
+async function claim(pool: pg.Pool, message: Message<number>, options?: string | ClaimOptions): Promise<boolean> {
+  const tx = await pool.connect();
+  await tx.query('begin');
+  return inbox.claim(tx, message, options).finally(() => tx.query('commit').finally(() => tx.release()));
+}
+
+/** Declares the tests. `url` is that of the PhxQueue server. */
+export function claimCases(url: string): void {
+  async function setUp(t: ExecutionContext) {
+    const client = await open(t, url);
+    const queue = await client.createQueue<number>(newName(), SETTINGS);
+    await queue.send(1);
+    return { client, queue, message: await receiveOne(queue) };
+  }
+
+  postgresTest('each name and each step has its own claim, and a step shares its row with once', async (t) => {
+    const [pool, { message }] = [await installedPool(t), await setUp(t)];
+    const handle = inbox.once<number, string>(pool, () => 'ran');
+    await message.step.run('a"\n', async () => {
+      t.deepEqual(
+        [await handle(message), await claim(pool, message), await claim(pool, message, 'b')],
+        ['ran', false, true],
+      );
+    });
+    t.true(await message.step.run('b', () => claim(pool, message)));
+    for (const name of [undefined, 'b', '/b']) {
+      t.true(await claim(pool, message, { name, keepMs: 3_600_000 }));
+      t.false(await claim(pool, message, name));
+    }
+    t.is(await countRows(pool, "phxqueue.inbox where expires_at < now() + interval '2 h'"), 3);
+  });
+
+  postgresTest('a claim recognises a child that a replay has sent again, and leaves its result to once', async (t) => {
+    const [pool, { queue, message }] = [await installedPool(t), await setUp(t)];
+    await queue.send(1);
+    const replayed = await receiveOne(queue);
+    for (const each of [message, replayed])
+      Object.assign(Message.leaseOf(each).json, { stable_id: 'f', keep_results: true });
+    const handle = inbox.once<number, string>(pool, ({ id }) => id);
+    await handle(message);
+    t.false(await claim(pool, replayed));
+    t.is(await handle(replayed), message.id);
+    t.deepEqual([await claim(pool, message, 'a'), await claim(pool, replayed, 'a')], [true, false]);
+  });
+
+  postgresTest('a claim refuses what is no transaction, wrong arguments and an unfinished row', async (t) => {
+    const [pool, { message }] = [await installedPool(t), await setUp(t)];
+    const ended = await begin(t, pool);
+    await ended.query('commit');
+    for (const tx of [pool, ended, { query: async () => ({ rows: [] }) }]) {
+      await t.throwsAsync(inbox.claim(tx, message), { code: 'invalid_argument' });
+    }
+    await t.throwsAsync(claim(pool, message, { keepMs: 0 }), { code: 'invalid_argument' });
+    for (const id of [null, ''])
+      await t.throwsAsync(pool.query("select phxqueue.claim('a', 'b', $1)", [id]), { code: '22023' });
+    t.true(await claim(pool, message));
+    await pool.query(`update phxqueue.inbox set ack = '{"unfinished":true}'`);
+    await t.throwsAsync(claim(pool, message), { code: 'partly_committed' });
+  });
+
+  postgresTest('a repeated claim writes, so that its commit waits for a synchronous standby', async (t) => {
+    const [pool, { message }] = [await installedPool(t), await setUp(t)];
+    await claim(pool, message);
+    const before = (await pool.query('select xmin from phxqueue.inbox')).rows;
+    t.false(await claim(pool, message));
+    t.notDeepEqual((await pool.query('select xmin from phxqueue.inbox')).rows, before);
+  });
+
+  postgresTest('sendOnAck after a claim is refused for good, unless the claim was in a step', async (t) => {
+    const [pool, { queue, message }] = [await installedPool(t), await setUp(t)];
+    await message.step.run('book', () => claim(pool, message));
+    message.sendOnAck(queue, 2);
+    await claim(pool, message);
+    t.throws(() => message.sendOnAck(queue, 3), { name: 'NonRetryableError', message: /outbox\.send/ });
+  });
+
+  postgresTest('HTTP shows the identity of a claim, which a copy from its handler does not inherit', async (t) => {
+    const [pool, { client, queue }] = [await installedPool(t), await setUp(t)];
+    await outbox.send(pool, queue, 2, { key: 'ü', tenant: 't' });
+    startRelay(t, pool, client);
+    const message = await receiveOne(queue);
+    const sendCopy = () => queue.send(2, { key: 'ü', tenant: 't', headers: message.headers });
+    await claim(pool, message);
+    await sendCopy();
+    await message.ack();
+    const copy = await receiveOne(queue);
+    t.is(copy.inboxId, copy.id);
+    await copy.ack();
+    await sendCopy();
+    const reply = await fetch(`${url}/v1/queues/${queue.name}/receive`, { method: 'POST', body: '{"wait_ms":10000}' });
+    like(t, await reply.json(), { messages: [{ inbox_id: message.inboxId }] });
+  });
+
+  postgresTest('claims delete old rows in bounded parts, and then pause', async (t) => {
+    const [pool, { message }] = [await installedPool(t), await setUp(t)];
+    await pool.query(ADD_EXPIRED);
+    for (const left of [100, 0, 600]) {
+      await claim(pool, message, String(left));
+      t.is(await countRows(pool, EXPIRED), left);
+      if (left === 0) await pool.query(ADD_EXPIRED);
+    }
+  });
+
+  postgresTest('serializable claims do not conflict, while the relay deletes old rows for them', async (t) => {
+    const [pool, { client, message }] = [await installedPool(t, undefined, SERIALIZABLE), await setUp(t)];
+    await pool.query(ADD_EXPIRED);
+    const transactions = await Promise.all(range(3).map(() => begin(t, pool)));
+    for (const [at, tx] of transactions.entries()) {
+      t.deepEqual([await inbox.claim(tx, message, `${at}`), await inbox.claim(tx, message, `${at}`)], [true, false]);
+      t.is((await tx.query("select from pg_locks where pid = pg_backend_pid() and mode = 'SIReadLock'")).rowCount, 0);
+    }
+    startRelay(t, pool, client);
+    await assertEventually(t, () => countRows(pool, EXPIRED), 0);
+    for (const tx of transactions) await tx.query('commit');
+  });
+
+  for (const release of ['0.3.0', '0.4.0', '0.5.0'] as const) {
+    postgresTest(
+      `after a migration from ${release}, a claim skips the work of once, and the relay sends its follow-up`,
+      async (t) => {
+        const [database, { client, message }, target] = [await newDatabase(), await setUp(t), newName()];
+        const [admin, old, role] = [openPool(t, database), openPool(t, database), `claimer_${release[2]}`];
+        await admin.query(`${releasedSchema(release)}; create role ${role}; grant usage on schema phxqueue to ${role};
+        grant select, insert, update, delete on all tables in schema phxqueue to ${role}`);
+        const pool = openPool(t, database, { options: `-c role=${role}` });
+        // The follow-up stays behind, because its queue is missing.
+        await Promise.allSettled([
+          inbox.once<number, void>(old, () => message.sendOnAck(client.queue(target), 7))(message),
+        ]);
+        await old.end();
+        await t.throwsAsync(claim(pool, message), { message: /call outbox\.install/ });
+        await Promise.all(range(3).map(() => outbox.install(admin)));
+        await admin.query(releasedSchema(release));
+        t.deepEqual(
+          [await claim(pool, message), await claim(pool, message), await claim(pool, message, 'a')],
+          [false, false, true],
+        );
+        const shipments = await client.createQueue<number>(target, SETTINGS);
+        startRelay(t, pool, client);
+        await untilRelayed(pool);
+        await assertEventually(t, () => readyBodies(shipments), [7]);
+      },
+    );
+  }
+}

@@ -1,0 +1,135 @@
+/**
+ * Runs every case against one compiled file of examples/orms, in a process of its own, because the libraries need a recent
+ * Node.js. The arguments are that file, an empty database and a server. With a queue as a fourth, it books and is killed.
+ */
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { inspect } from 'node:util';
+import pg from 'pg';
+import { connect, type Message, type Queue } from '../../../../src/ts/client.js';
+import { inbox, outbox, type Transaction } from '../../../../src/ts/postgres.js';
+
+interface Example {
+  readonly db: Transaction;
+  migrate(): PromiseLike<unknown>;
+  book(message: Message<string>): Promise<void>;
+  close(): Promise<void>;
+}
+
+const WAIT_MS = 20_000;
+const AWKWARD = String.raw`? ?? \? $1 $2 :name 'a'' "b" \ $$; -- 🐢`;
+/** The trigger fails a commit, after the claim, the booking and the follow-up. */
+const TABLES = `create table bookings (id serial primary key, note text not null);
+  create table outages ();
+  create function decline() returns trigger language plpgsql as $$
+    begin if exists (select from outages) then raise 'declined'; end if; return null; end $$;
+  create constraint trigger decline after insert on bookings initially deferred for each row execute function decline()`;
+
+const [file = '', database = '', url = '', doomed_queue] = process.argv.slice(2);
+const { open }: { open(url: string): Example | Promise<Example> } = await import(file);
+const client = await connect(url);
+
+async function receive(queue: Queue<string>): Promise<Message<string>> {
+  const [message] = await queue.receive({ waitMs: WAIT_MS, leaseMs: doomed_queue ? 1_000 : 60_000 });
+  assert.ok(message, `a message in ${queue.name}`);
+  return message;
+}
+
+if (doomed_queue !== undefined) {
+  await (await open(database)).book(await receive(client.queue<string>(doomed_queue)));
+  process.kill(process.pid, 'SIGKILL');
+}
+
+const pool = new pg.Pool({ connectionString: database });
+const orders = await client.createQueue<string>(`orders-${randomUUID()}`, { backoffMinMs: 1, backoffMaxMs: 1 });
+const receipts = await client.createQueue<string>('receipts');
+const column = async (text: string): Promise<unknown[]> => (await pool.query({ text, rowMode: 'array' })).rows.flat();
+const bookings = (): Promise<unknown[]> => column('select note from bookings order by id');
+const bookOnce = inbox.once<string, void>(pool, async (message, tx) => {
+  await tx.query('insert into bookings (note) values ($1)', [message.body]);
+  message.sendOnAck(receipts, message.body);
+});
+
+async function untilRow(select: string): Promise<void> {
+  for (const end_ms = Date.now() + WAIT_MS; (await column(select)).length === 0; await sleep(10)) {
+    assert.ok(Date.now() < end_ms, select);
+  }
+}
+
+/** Books the next delivery, and gives it back. */
+async function deliver(book: Example['book']): Promise<void> {
+  const message = await receive(orders);
+  await book(message).finally(() => message.release());
+}
+
+/** Each case books the waiting message, and leaves it unacknowledged. */
+const CASES: Record<string, (book: Example['book'], level: string) => Promise<void>> = {
+  async rollback(book) {
+    await pool.query('insert into outages default values');
+    await assert.rejects(deliver(book), (error) => inspect(error).includes('declined'));
+    await pool.query('delete from outages');
+    await deliver(book);
+  },
+  async 'kill between commit and ack'() {
+    const child = spawn(process.execPath, [...process.argv.slice(1), orders.name], { stdio: 'inherit' });
+    assert.deepEqual(await once(child, 'exit'), [null, 'SIGKILL']);
+  },
+  'three concurrent copies': (book, level) =>
+    deliver(async (message) => {
+      const blocker = await pool.connect();
+      await blocker.query('begin; lock table bookings');
+      const copies = Promise.allSettled([book(message), book(message), book(message)]);
+      await untilRow('select 1 from pg_locks where not granted having count(*) >= 3');
+      await blocker.query('commit').finally(() => blocker.release());
+      const failures = (await copies).filter(({ status }) => status === 'rejected');
+      assert.equal(failures.length, level === 'read committed' ? 0 : 2, inspect(failures));
+      for (const failure of failures) assert.match(inspect(failure, { depth: 6 }), /40001/);
+    }),
+  'once, then claim': () => deliver(bookOnce),
+  async 'claim, then once'(book) {
+    await deliver(book);
+    await deliver(bookOnce);
+  },
+};
+
+await pool.query(TABLES);
+const installer = await open(database);
+await orders.send('refused');
+const refused = await receive(orders);
+await assert.rejects(installer.book(refused), file.endsWith('sql.js') ? /does not exist/ : /call outbox.install/);
+await installer.migrate();
+await installer.migrate();
+await assert.rejects(inbox.claim(installer.db, refused), /needs an open transaction/);
+await Promise.all([refused.ack(), installer.close()]);
+
+outbox.relay({ pool, client });
+const notes: string[] = [];
+for (const level of ['read committed', 'repeatable read', 'serializable']) {
+  await pool.query(
+    `alter database ${new URL(database).pathname.slice(1)} set default_transaction_isolation = '${level}'`,
+  );
+  const example = await open(database);
+  for (const [title, run] of Object.entries(CASES)) {
+    const note = `${title} at ${level} ${AWKWARD}`;
+    console.log(note);
+    // A message from the outbox has another kind of identity.
+    await (notes.push(note) % 2 === 0 ? orders.send(note) : outbox.send(pool, orders, note));
+    await run(example.book, level);
+    assert.deepEqual(await bookings(), notes);
+    const repeated = await receive(orders);
+    await example.book(repeated);
+    await repeated.ack();
+    assert.deepEqual(await bookings(), notes);
+    const receipt = await receive(receipts);
+    assert.equal(receipt.body, note);
+    await receipt.ack();
+  }
+  await example.close();
+}
+await untilRow('select 1 from phxqueue.status having sum(waiting + failed) = 0');
+assert.deepEqual(await receipts.receive({ waitMs: 0 }), []);
+await client.close();
+await pool.end();

@@ -1,0 +1,60 @@
+/** Compiles examples/orms with the real libraries, which it installs from the registry, and runs one scenario on each. */
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join, resolve } from 'node:path';
+import test from 'ava';
+import { newDatabase, serialPostgresTest } from '../../../postgres/fixture.js';
+import { sharedServer } from '../../../support/node.js';
+import { Run } from '../../../support/processes.js';
+import { INSTALL_MS_MAX, onPath, tool } from '../../package/project.js';
+
+const EXAMPLES = 'examples/orms';
+const SCENARIO = 'dist/test/system/postgres/long/orm_scenario.js';
+const PACKAGES = {
+  orms: ['prisma', '@prisma/client', '@prisma/adapter-pg', 'drizzle-orm', 'kysely', 'knex', 'typeorm', 'pg'],
+  prisma8: ['@prisma/orm-postgres'],
+};
+/** Prisma would report its use, and download an engine that `generate` does not need. */
+const env = { CHECKPOINT_DISABLE: '1', DO_NOT_TRACK: '1', PRISMA_SCHEMA_ENGINE_BINARY: onPath('true') };
+
+const url = await sharedServer();
+const cwd = mkdtempSync(join(tmpdir(), 'phxqueue-orms-'));
+test.after.always(() => rmSync(cwd, { recursive: true, force: true }));
+
+function link(name: string, target: string): void {
+  const path = join(cwd, 'node_modules', name);
+  mkdirSync(dirname(path), { recursive: true });
+  symlinkSync(resolve(target), path);
+}
+
+/** Checks the types, and resolves to a Node.js that all libraries support. */
+async function compile(): Promise<string> {
+  const node = join(await tool('node26'), 'bin/node');
+  cpSync(EXAMPLES, cwd, { recursive: true });
+  link('phxqueue', '.');
+  link('@types', 'node_modules/@types');
+  for (const [tool_name, names] of Object.entries(PACKAGES)) {
+    const folder = await tool(tool_name);
+    for (const name of names) link(name, join(folder, 'node_modules', name));
+  }
+  const compilerOptions = { module: 'nodenext', target: 'es2023', strict: true, skipLibCheck: true, types: ['node'] };
+  writeFileSync(join(cwd, 'tsconfig.json'), JSON.stringify({ compilerOptions }));
+  writeFileSync(join(cwd, 'package.json'), '{ "private": true, "type": "module" }');
+  await new Run(node, ['node_modules/prisma/build/index.js', 'generate'], { cwd, env }).succeeded();
+  await new Run(resolve('node_modules/.bin/tsc'), [], { cwd }).succeeded();
+  return node;
+}
+
+let compiled: Promise<string> | undefined;
+for (const file of readdirSync(EXAMPLES).filter((name) => name.endsWith('.ts'))) {
+  serialPostgresTest(
+    `${file} books each message once, with one follow-up`,
+    async (t) => {
+      t.timeout(INSTALL_MS_MAX);
+      compiled ??= compile();
+      const args = [SCENARIO, join(cwd, file.replace(/ts$/, 'js')), await newDatabase(), url];
+      await t.notThrowsAsync(new Run(await compiled, args, { env }).succeeded());
+    },
+    onPath('micromamba') === undefined ? 'micromamba' : undefined,
+  );
+}
