@@ -25,6 +25,22 @@ await pool.query(`
   create table if not exists bookings (order_id text not null, cents integer not null, booked_at timestamptz default now());
   create index if not exists bookings_order on bookings (order_id)`);
 
+/** Runs `work` in a transaction. With an ORM, use its own function for this. */
+export async function transaction<Result>(work: (tx: pg.PoolClient) => Promise<Result>): Promise<Result> {
+  const tx = await pool.connect();
+  try {
+    await tx.query('begin');
+    const result = await work(tx);
+    await tx.query('commit');
+    return result;
+  } catch (error) {
+    await tx.query('rollback');
+    throw error;
+  } finally {
+    tx.release();
+  }
+}
+
 export const client = await connect(PHXQUEUE_URL, { apiKey: PHXQUEUE_API_KEY });
 const settings = { maxAttempts: 30, ifExists: 'keep' } as const;
 // No customer has more than two orders with the workers, so a large customer cannot hold up the others.

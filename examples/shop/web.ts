@@ -5,7 +5,7 @@ import { json, text } from 'node:stream/consumers';
 import pg from 'pg';
 import { outbox } from 'phxqueue/postgres';
 import { Webhook, WebhookVerificationError } from 'standardwebhooks';
-import { client, Order, orders, pool, shipments } from './shop.js';
+import { client, Order, orders, pool, shipments, transaction } from './shop.js';
 
 type Reply = readonly [status: number, text: string];
 
@@ -15,22 +15,18 @@ const url = `http://127.0.0.1:${PORT}`;
 async function placeOrder(request: IncomingMessage): Promise<Reply> {
   const { data: order } = Order.safeParse(await json(request).catch(() => null));
   if (order === undefined) return [400, 'expected {"id", "customer", "product"}'];
-  const tx = await pool.connect();
   try {
-    await tx.query('begin');
-    // The message exists if and only if the order does. Its dedupId lets the status page find it.
-    await outbox.send(tx, orders, order, { tenant: order.customer, dedupId: order.id, dedupMode: 'pending' });
-    await tx.query('insert into orders values ($1, $2, $3)', [order.id, order.customer, order.product]);
-    await tx.query('commit');
+    await transaction(async (tx) => {
+      // The message exists if and only if the order does. Its dedupId lets the status page find it.
+      await outbox.send(tx, orders, order, { tenant: order.customer, dedupId: order.id, dedupMode: 'pending' });
+      await tx.query('insert into orders values ($1, $2, $3)', [order.id, order.customer, order.product]);
+    });
     return [202, `accepted: ${url}/orders/${order.id}`];
   } catch (error) {
-    await tx.query('rollback');
     if (error instanceof pg.DatabaseError && error.constraint === 'orders_pkey') return [200, 'already accepted'];
     if (error instanceof pg.DatabaseError && error.constraint === 'orders_product_fkey')
       return [404, 'no such product'];
     throw error;
-  } finally {
-    tx.release();
   }
 }
 

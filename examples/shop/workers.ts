@@ -2,21 +2,28 @@
 import { once } from 'node:events';
 import { type Message, NonRetryableError } from 'phxqueue/client';
 import { inbox, outbox } from 'phxqueue/postgres';
-import { client, ledger, type Order, orders, pool, reports, shipments } from './shop.js';
+import { client, ledger, type Order, orders, pool, reports, shipments, transaction } from './shop.js';
 
 const CARD_LIMIT_CENTS = 100_000;
 const sendEmail = (to: string, text: string): void => console.log(`e-mail to ${to}: ${text}`);
 const postToBank = (idempotency_key: string, entry: string): void => console.log(`bank: ${entry} (${idempotency_key})`);
 
 // The booking commits once, wherever this program crashes.
-const charge = inbox.once<Order, number>(pool, async ({ body: order }, tx) => {
-  const book = 'insert into bookings (order_id, cents) select $1, cents from products where name = $2 returning cents';
-  const [{ cents }] = (await tx.query(book, [order.id, order.product])).rows;
-  // Any error rolls the booking back. This one also skips the retries.
-  if (cents > CARD_LIMIT_CENTS) throw new NonRetryableError('the card was declined');
-  await outbox.send(tx, ledger, { cents }, { key: order.customer });
-  return cents;
-});
+function charge(message: Message<Order>): Promise<number> {
+  const order = message.body;
+  return transaction(async (tx) => {
+    if (!(await inbox.claim(tx, message))) {
+      // An earlier delivery has committed, so the booking has the result.
+      return (await tx.query('select cents from bookings where order_id = $1', [order.id])).rows[0].cents;
+    }
+    const book = 'insert into bookings select $1, cents from products where name = $2 returning cents';
+    const [{ cents }] = (await tx.query(book, [order.id, order.product])).rows;
+    // Any error rolls the booking and the claim back. This one also skips the retries.
+    if (cents > CARD_LIMIT_CENTS) throw new NonRetryableError('the card was declined');
+    await outbox.send(tx, ledger, { cents }, { key: order.customer });
+    return cents;
+  });
+}
 
 // After a crash or a wait, the handler starts again and skips its finished steps.
 async function fulfil(message: Message<Order>): Promise<void> {
