@@ -6,9 +6,7 @@ import { BY_INDEX, CHUNK_ROWS_MAX, leaseFunction } from './relay_functions.js';
 export const INBOX_KEEP_MS = 14 * 24 * 3_600_000;
 /** The time between two searches for old rows of the inbox. */
 export const CLEANUP_MS = 60_000;
-/** The `ack` of a row while its handler runs. Others see it if a handler of release 0.4.0 has run COMMIT itself. */
-export const UNFINISHED = '{"unfinished":true}';
-/** The error for such a row, up to the row's `message_id`. */
+/** The error for a row that a handler of `inbox.once` has left unfinished, up to the row's `message_id`. */
 export const PARTLY_COMMITTED: string =
   'an earlier handler of this message ran COMMIT itself, and has not finished: ' +
   'undo its writes, and delete the row of phxqueue.inbox whose message_id is';
@@ -74,7 +72,7 @@ begin
     ${INSERT_ROW}
     on conflict (message_id, queue, group_name) do update set expires_at = i.expires_at
     returning ctid, ack::text into place, old_ack;
-    if old_ack = '${UNFINISHED}' then
+    if starts_with(old_ack, '{"unfinished"') then
       raise object_not_in_prerequisite_state using message = format(
         'phxqueue.claim: ${PARTLY_COMMITTED} "%s"', row_id);
     end if;

@@ -16,7 +16,7 @@ import { TransactionSends } from '../sdk/working/transaction_sends.js';
 import { work_listeners } from '../sdk/working/worker.js';
 import { checkNotGenerator } from '../sdk/working/worker_options.js';
 import { type ClaimOptions, claimMessage } from './claim.js';
-import { CLEANUP_MS, INBOX_KEEP_MS, PARTLY_COMMITTED, UNFINISHED } from './claim_functions.js';
+import { CLEANUP_MS, INBOX_KEEP_MS, PARTLY_COMMITTED } from './claim_functions.js';
 import { codeOf, IN_FAILED_TRANSACTION, ignoreError, takeConnection } from './connections.js';
 import {
   checkPool,
@@ -38,6 +38,8 @@ import type { Transaction } from './transactions.js';
 /** How often a delivery tries to claim its row, if other deliveries commit or delete it meanwhile. */
 const CLAIMS_MAX = 5;
 const ROW = 'message_id = $1 and queue = $2 and group_name = $3';
+/** The `ack` of a row while its handler runs. Others see it if a handler of release 0.4.0 has run COMMIT itself. */
+const UNFINISHED = '{"unfinished":true}';
 /**
  * A session that is blocked in sending a reply to a frozen worker does not count as idle, and no other time limit of
  * PostgreSQL interrupts it. This lets the kernel end it after the time that the application allows for an idle one.

@@ -908,7 +908,7 @@ begin
     values (row_id, claim.queue, claim.group_name, now() + keep_ms * interval '1 ms')
     on conflict (message_id, queue, group_name) do update set expires_at = i.expires_at
     returning ctid, ack::text into place, old_ack;
-    if old_ack = '{"unfinished":true}' then
+    if starts_with(old_ack, '{"unfinished"') then
       raise object_not_in_prerequisite_state using message = format(
         'phxqueue.claim: an earlier handler of this message ran COMMIT itself, and has not finished: undo its writes, and delete the row of phxqueue.inbox whose message_id is "%s"', row_id);
     end if;
