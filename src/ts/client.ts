@@ -2,7 +2,7 @@
 
 export type { LogFields, Logger, LogMethod } from './common/logger.js';
 export { type BodyCodec, type BodyOptions, type BodySchema, bytesCodec, textCodec } from './sdk/body.js';
-export { Client, type ConnectOptions, connect } from './sdk/client.js';
+export { Client, type ConnectOptions, connect, createClient } from './sdk/client.js';
 export type { CreateQueueOptions } from './sdk/create_queue.js';
 export { NonRetryableError, PhxQueueError } from './sdk/errors.js';
 export { type HandleBatchEvent, type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';

@@ -118,7 +118,7 @@ export class OutboxRelay implements Relay {
     if (pool.options.max === 1) throw argumentError('outbox.relay keeps one connection, so its pool needs a max of 2');
     attach(pool, client);
     const session = Client.sessionOf(client);
-    session.checkNotClosing();
+    session.checkUsable();
     this.#options = options;
     this.#poll_ms = pollMs;
     this.#connection = new RelayConnection(pool, listen ? (queue) => this.#onNotification(queue) : undefined);

@@ -9,13 +9,14 @@ import { Queue } from './queue.js';
 import { Session } from './session.js';
 import type { QueueInfo } from './settings.js';
 import type { TlsOptions } from './transport/connector.js';
+import { MissingUrlTransport } from './transport/missing_url.js';
 import { FAILOVER_MS, TIMEOUT_MS } from './transport/servers.js';
 import { TRANSPORTS, type TransportName } from './transport/stream_opener.js';
-import { Transport } from './transport/transport.js';
+import { Transport, type TransportOptions } from './transport/transport.js';
 import { toCamelCase } from './wire.js';
 import type { CloseOptions } from './working/worker_options.js';
 
-/** Options of `connect`. */
+/** Options of `connect` and `createClient`. */
 export interface ConnectOptions {
   /** The API key, if the server requires one. */
   readonly apiKey?: string | undefined;
@@ -44,14 +45,16 @@ export interface ConnectOptions {
   readonly transport?: 'auto' | 'stream' | 'http' | undefined;
 }
 
-const CONNECT_OPTIONS = new OptionReader<ConnectOptions>('connect', {
+const OPTION_KINDS = {
   apiKey: 'value',
   tls: 'value',
   logger: 'value',
   timeoutMs: 'number',
   failoverMs: 'number',
   transport: TRANSPORTS,
-});
+} as const;
+const CONNECT_OPTIONS = new OptionReader<ConnectOptions>('connect', OPTION_KINDS);
+const CREATE_OPTIONS = new OptionReader<ConnectOptions>('createClient', OPTION_KINDS);
 const QUEUE_OPTIONS = new OptionReader<Partial<Record<'codec' | 'schema', unknown>>>('queue', {
   codec: 'value',
   schema: 'value',
@@ -68,13 +71,8 @@ export async function connect(
   urls: string | URL | readonly (string | URL)[],
   options: ConnectOptions = {},
 ): Promise<Client> {
-  const read = CONNECT_OPTIONS.read(options);
-  const { apiKey, tls } = read;
-  const logger = readLogger(read.logger);
-  const name = transportOf(read);
-  const timeoutMs = readTimeoutOrDefault('timeoutMs', read.timeoutMs, TIMEOUT_MS);
-  const failoverMs = readTimeoutOrDefault('failoverMs', read.failoverMs, FAILOVER_MS);
-  const transport = new Transport(urls, { apiKey, tls, logger, timeoutMs, failoverMs, transport: name });
+  const settings = toSettings(CONNECT_OPTIONS.read(options));
+  const transport = new Transport(urls, settings);
   try {
     const path = '/v1/queues?limit=1&counts=false';
     const reply = await transport.request<{ queues?: unknown } | undefined>('GET', path, { isFirst: true });
@@ -83,7 +81,37 @@ export async function connect(
     transport.close();
     throw error;
   }
-  return new Client(new Session(transport, logger));
+  return new Client(new Session(transport, settings.logger));
+}
+
+/**
+ * Like `connect`, but returns at once, and connects at the first call. A module can therefore create its client while a
+ * framework builds the application. If the URL is undefined or empty, each call that needs a server fails with
+ * `invalid_argument`.
+ *
+ * @example
+ *     export const client = createClient(process.env.PHXQUEUE_URL);
+ */
+export function createClient(
+  urls: string | URL | readonly (string | URL)[] | undefined,
+  options: ConnectOptions = {},
+): Client {
+  const settings = toSettings(CREATE_OPTIONS.read(options));
+  const given = [urls ?? []].flat();
+  const is_missing = given.join('').trim() === '';
+  const transport = is_missing ? new MissingUrlTransport(settings) : new Transport(given, settings);
+  return new Client(new Session(transport, settings.logger));
+}
+
+function toSettings(options: ConnectOptions): TransportOptions & { readonly logger: Logger } {
+  return {
+    apiKey: options.apiKey,
+    tls: options.tls,
+    logger: readLogger(options.logger),
+    transport: transportOf(options),
+    timeoutMs: readTimeoutOrDefault('timeoutMs', options.timeoutMs, TIMEOUT_MS),
+    failoverMs: readTimeoutOrDefault('failoverMs', options.failoverMs, FAILOVER_MS),
+  };
 }
 
 /** Release 0.2.0 ignored this option, so a program may pass the `transport` of its logger. */

@@ -7,6 +7,7 @@ import { abortError, closedError, PhxQueueError } from './errors.js';
 import { CLOSE_GRACE_MS } from './limits.js';
 import { QueueLink, type ReceiveRequest, releaseAll } from './link.js';
 import type { CallName } from './transport/calls.js';
+import { MissingUrlTransport, missingUrlError } from './transport/missing_url.js';
 import type { RequestOptions } from './transport/request.js';
 import type { Transport } from './transport/transport.js';
 import { ConditionVariable, onAbort } from './waiting.js';
@@ -85,9 +86,10 @@ export class Session {
     return this.#closing !== undefined;
   }
 
-  /** Throws `closed` once `close` has been called. */
-  checkNotClosing(): void {
+  /** Throws once `close` has been called, or if the client has no URL, for which a worker would wait for ever. */
+  checkUsable(): void {
     if (this.#closing !== undefined) throw closedError();
+    if (this.#transport instanceof MissingUrlTransport) throw missingUrlError();
   }
 
   /** Returns the link to a queue. It works until the workers have stopped, because their handlers may still send. */

@@ -353,7 +353,7 @@ export async function awaitResult<Result>(
         break;
       }
       await pause(OUTBOX_POLL_MS, poll.signal);
-      session.checkNotClosing();
+      session.checkUsable();
       if (poll.signal.aborted) throw abortError(poll.signal);
     }
     if (given === undefined && groupIn(which)) {
