@@ -1,3 +1,5 @@
+import { shareErrorClass } from './common/copies.js';
+
 /**
  * The `code` of a `PhxError`, for applications to switch on. The numeric codes of the wire protocol are in `RetCode`.
  * See docs/from-files/errors.md.
@@ -46,6 +48,7 @@ export class PhxError extends Error {
     this.retryable = options.retryable ?? false;
   }
 }
+shareErrorClass(PhxError, 'PhxError');
 
 /** A server's settings are wrong, or contradict its data folder, so that a restart with the same ones would fail too. */
 export class SettingsError extends PhxError {

@@ -13,6 +13,7 @@ import {
   type TracerProvider,
   trace,
 } from '@opentelemetry/api';
+import { shared } from './common/copies.js';
 import { describeError } from './common/describe.js';
 import { PhxQueueError } from './sdk/errors.js';
 import { type HandleBatchEvent, type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
@@ -24,7 +25,10 @@ export interface InstrumentOptions {
 }
 
 /** For each provider: how many calls of `instrument` have not been stopped, and the functions that unsubscribe it. */
-const SUBSCRIPTIONS = new WeakMap<TracerProvider, { calls: number; stops: (() => void)[] }>();
+const SUBSCRIPTIONS = shared(
+  'tracer subscriptions',
+  new WeakMap<TracerProvider, { calls: number; stops: (() => void)[] }>(),
+);
 
 /**
  * Makes a span for each message that this process sends, and one for each handler call. The global propagator carries

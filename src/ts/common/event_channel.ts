@@ -1,4 +1,5 @@
 import { type Channel, channel } from 'node:diagnostics_channel';
+import { shared } from './copies.js';
 
 /**
  * A typed channel of node:diagnostics_channel. Components publish events here, so they need not depend on a metrics or
@@ -7,11 +8,13 @@ import { type Channel, channel } from 'node:diagnostics_channel';
 export class EventChannel<T> {
   readonly name: string;
   readonly #channel: Channel;
-  #current: T | undefined;
+  /** The latest event that any copy of the package has published. */
+  readonly #latest: { event: T | undefined };
 
   constructor(name: string) {
     this.name = name;
     this.#channel = channel(name);
+    this.#latest = shared(`channel ${name}`, { event: undefined });
   }
 
   /** Whether the channel has subscribers. Check it before building a message on a hot path. */
@@ -22,7 +25,7 @@ export class EventChannel<T> {
   /** Passes an event to all subscribers, synchronously. */
   publish(message: T): void {
     if (!this.#channel.hasSubscribers) return;
-    this.#current = message;
+    this.#latest.event = message;
     this.#channel.publish(message);
   }
 
@@ -39,6 +42,6 @@ export class EventChannel<T> {
 
   /** Filters out messages that other code publishes under the same channel name, whose type is unknown. */
   #isCurrent(message: unknown): message is T {
-    return message === this.#current;
+    return message === this.#latest.event;
   }
 }

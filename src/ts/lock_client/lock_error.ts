@@ -1,3 +1,4 @@
+import { shareErrorClass } from '../common/copies.js';
 import type { ErrorCode, PhxError } from '../errors.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
 import { CallError, type CallErrorOptions, noReplyDetails, SERVICE_CODES } from '../rpc/client/call_error.js';
@@ -49,3 +50,4 @@ export class LockError extends CallError {
     return TRANSIENT_CODES;
   }
 }
+shareErrorClass(LockError, 'LockError');

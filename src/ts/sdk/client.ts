@@ -1,4 +1,6 @@
 /** The SDK: a client of the HTTP API. It imports nothing of the server. docs/guide/sdk.md is its guide. */
+
+import { foreignClass, shareClass } from '../common/copies.js';
 import type { Logger } from '../common/logger.js';
 import type { BodyOptions } from './body.js';
 import { type CreateQueueOptions, createQueue } from './create_queue.js';
@@ -131,7 +133,7 @@ export class Client {
 
   /** @internal */
   static sessionOf(client: Client): Session {
-    return client.#session;
+    return foreignClass(Client, client)?.sessionOf(client) ?? client.#session;
   }
 
   /**
@@ -180,3 +182,4 @@ export class Client {
     return this.#session.close(options);
   }
 }
+shareClass(Client, 'Client');

@@ -1,4 +1,6 @@
 /** The errors of the SDK. docs/reference/errors.md lists their codes. */
+
+import { shared, shareErrorClass } from '../common/copies.js';
 import { emitWarning, NameCheck, type NamesOf } from '../common/option_check.js';
 
 /** The facts about a failure, besides its code and message. */
@@ -37,9 +39,10 @@ export class PhxQueueError extends Error {
     this.retryAfterMs = details.retryAfterMs;
   }
 }
+shareErrorClass(PhxQueueError, 'PhxQueueError');
 
 /** For each error that stands for the failure of a step: tells whether the original error had a class. */
-export const ORIGINAL_CLASSES = new WeakMap<object, (kind: { name: string; prototype: object }) => boolean>();
+export const ORIGINAL_CLASSES = shared('original classes', new WeakMap<object, (kind: { name: string; prototype: object }) => boolean>());
 
 /** A handler throws this error to make its message a dead letter at once, without the remaining attempts. */
 export class NonRetryableError extends Error {
@@ -54,8 +57,9 @@ export class NonRetryableError extends Error {
     this.name = 'NonRetryableError';
   }
 }
+shareErrorClass(NonRetryableError, 'NonRetryableError');
 
-/** Whether an error is a `NonRetryableError`, also of a subclass or from another copy of this package. */
+/** Whether an error is a `NonRetryableError`, also from a release before 0.6.0, which `instanceof` misses. */
 export function isNonRetryable(error: unknown): boolean {
   return error instanceof NonRetryableError || (error instanceof Error && error.name === 'NonRetryableError');
 }

@@ -1,3 +1,4 @@
+import { shareClass } from '../common/copies.js';
 import { readField } from '../common/message_check.js';
 import { asChoice } from '../common/option_values.js';
 import { argumentError, PhxQueueError } from './errors.js';
@@ -142,3 +143,4 @@ export class Group {
     await this.#session.request('DELETE', this.#path);
   }
 }
+shareClass(Group, 'Group');

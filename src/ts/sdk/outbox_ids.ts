@@ -1,14 +1,19 @@
 /** The ids of outbox rows. Calls that name a message take one, which only the database can translate. */
+
+import { shared } from '../common/copies.js';
 import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../common/message_fields.js';
 import { PhxQueueError } from './errors.js';
 import type { Session } from './session.js';
 
 /** By client: for each of its databases, a function that finds the message id of an outbox row. */
-export const outbox_lookups: WeakMap<Session, Map<object, (id: string) => Promise<string | undefined>>> = new WeakMap();
+export const outbox_lookups: WeakMap<Session, Map<object, (id: string) => Promise<string | undefined>>> = shared(
+  'outbox lookups',
+  new WeakMap(),
+);
 
 /** The messages for which this process is running a handler of an inbox, or the action of a step. */
 export const handled_messages: Set<{ readonly queue: string; readonly headers: Readonly<Record<string, string>> }> =
-  new Set();
+  shared('handled messages', new Set());
 
 /** Removes the id that a handler has copied into a send to its own queue, where the inbox would take it for a repetition. */
 export function removeHandledId(headers: Record<string, string>, queue: string): void {

@@ -1,3 +1,4 @@
+import { shareErrorClass } from '../common/copies.js';
 import type { ErrorCode, PhxError } from '../errors.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
 import { CallError, type CallErrorOptions, noReplyDetails, SERVICE_CODES } from '../rpc/client/call_error.js';
@@ -76,3 +77,4 @@ export class EnqueueError extends CallError {
     return new EnqueueError(ret, message, { code, outcome_unknown: true, cause });
   }
 }
+shareErrorClass(EnqueueError, 'EnqueueError');

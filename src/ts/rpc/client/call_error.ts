@@ -1,4 +1,6 @@
 /** The base class of the errors that the producer and the lock client throw. */
+
+import { shareErrorClass } from '../../common/copies.js';
 import { type ErrorCode, PhxError } from '../../errors.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';
 
@@ -64,3 +66,4 @@ export abstract class CallError extends PhxError {
     return this.transient;
   }
 }
+shareErrorClass(CallError, 'CallError');

@@ -1,3 +1,4 @@
+import { shareErrorClass } from '../../common/copies.js';
 import { NameCheck } from '../../common/option_check.js';
 import type { EncodedBody } from '../body.js';
 import { argumentError, PhxQueueError } from '../errors.js';
@@ -35,6 +36,7 @@ export class SendBatchError extends PhxQueueError {
     this.results = results;
   }
 }
+shareErrorClass(SendBatchError, 'SendBatchError');
 
 const SEND_NAMES = new NameCheck('send option', { signal: true, ...MESSAGE_NAMES });
 const BATCH_NAMES = new NameCheck('message field', { body: true, ...MESSAGE_NAMES });

@@ -1,3 +1,4 @@
+import { shareClass } from '../../common/copies.js';
 import { describeValue } from '../../common/describe.js';
 import { NameCheck } from '../../common/option_check.js';
 import { FrameKind } from '../../common/stream_frames.js';
@@ -132,3 +133,4 @@ export class Source<Input = unknown> {
     }
   }
 }
+shareClass(Source, 'Source');

@@ -1,4 +1,6 @@
 /** The errors of steps: how a journal keeps them, and which ones no retry can fix. */
+
+import { shared, shareErrorClass } from '../../common/copies.js';
 import { describeError } from '../../common/describe.js';
 import { cutText, cutToLength } from '../../common/error_text.js';
 import { argumentError, NonRetryableError, ORIGINAL_CLASSES, PhxQueueError } from '../errors.js';
@@ -59,6 +61,7 @@ export class StepFailedError extends NonRetryableError {
     matchOriginalClasses(this, summary);
   }
 }
+shareErrorClass(StepFailedError, 'StepFailedError');
 
 /** Stands for a recorded error that was no `NonRetryableError`. A `StepFailedError` would take the handler into another branch. */
 class RecordedError extends Error {
@@ -108,7 +111,7 @@ export function hasUncertainClass(error: Error): boolean {
   return uncertain.has(error);
 }
 
-const mistakes = new WeakSet<PhxQueueError>();
+const mistakes = shared('mistakes', new WeakSet<PhxQueueError>());
 const refusals = new WeakSet<PhxQueueError>();
 
 /** Returns the parts of a thrown value that a journal keeps, cut to the server's limits. */

@@ -1,5 +1,6 @@
 /** The messages that applications see. */
 import { DEFAULT_PRIORITY } from '../../common/api_limits.js';
+import { foreignClass, shareClass } from '../../common/copies.js';
 import { describeValue } from '../../common/describe.js';
 import { inboxIdOf } from '../../common/inbox_id.js';
 import { asNumber } from '../../common/option_values.js';
@@ -131,6 +132,7 @@ export class StoredMessage<Body = unknown> {
     return this.#json.origin && toCamelCase(this.#json.origin);
   }
 }
+shareClass(StoredMessage, 'StoredMessage');
 
 /** One delivery of a message. Its methods resolve once the server has stored the action, or reject with `lease_lost`. */
 export class Message<Body = unknown> extends StoredMessage<Body> {
@@ -173,12 +175,12 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
 
   /** @internal */
   static leaseOf<Body>(message: Message<Body>): Lease {
-    return message.#lease;
+    return foreignClass(Message, message)?.leaseOf(message) ?? message.#lease;
   }
 
   /** @internal */
   static sessionOf<Body>(message: Message<Body>): Session {
-    return message.#from.session;
+    return foreignClass(Message, message)?.sessionOf(message) ?? message.#from.session;
   }
 
   /**
@@ -335,6 +337,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     return call;
   }
 }
+shareClass(Message, 'Message');
 
 /** Earlier releases lacked these getters, so a program may keep its own values under their names. */
 function allowOwnValues(prototype: object, names: readonly string[]): void {

@@ -3,19 +3,21 @@
  * the process, and could not tell that handler from one that only starts the `close`. V8's async stack traces cost
  * nothing until one is taken, and list the functions that await the present one.
  */
+
+import { shared } from '../../common/copies.js';
 import { pause } from '../waiting.js';
 
 /** A handler may start a `close` and await it later, so the check is repeated this often. */
 const CHECK_MS = 100;
 const FRAMES_MAX = 1_000;
 
-let workers = 0;
+const workers = shared('workers', { count: 0 });
 
 /** The calls of an application's functions that one worker waits for. */
 export class OwnCalls {
   /** Awaits a call in a function whose name stands for this worker in a stack trace. */
   readonly mark: (call: unknown) => Promise<unknown>;
-  readonly #name = `phxqueueWorker${++workers}Call`;
+  readonly #name = `phxqueueWorker${++workers.count}Call`;
   readonly #takeUnmarked: () => Iterable<Promise<unknown>>;
 
   /** `takeUnmarked` returns each running call once for which a mark at its start would have been too expensive. */

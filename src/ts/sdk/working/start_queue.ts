@@ -2,6 +2,8 @@
  * Decides when the handlers of a process start. A handler may block the event loop, so each lease is checked right
  * before its own handler starts, and handlers pause between slices of time, in which acks and extensions travel.
  */
+
+import { shared } from '../../common/copies.js';
 import { now } from '../clock.js';
 import { oncePerTurn } from '../waiting.js';
 
@@ -88,4 +90,4 @@ class StartQueue {
 }
 
 /** All workers of a process share one event loop, and therefore one queue. */
-export const STARTS = new StartQueue();
+export const STARTS = shared('start queue', new StartQueue());

@@ -1,14 +1,15 @@
 /** Tells the `sendOnAck` messages of an inbox's handler from those of its caller and of other handlers. */
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { shared } from '../../common/copies.js';
 import type { Lease } from './lease.js';
 
 type Send = NonNullable<Lease['sends']>[number];
 
 /** Identifies the transaction whose handler runs. It is a symbol, because timers and sockets retain it. */
-const current_transaction = new AsyncLocalStorage<symbol>();
-const OPEN_TRANSACTIONS = new Map<symbol, TransactionSends>();
+const current_transaction = shared('current transaction', new AsyncLocalStorage<symbol>());
+const OPEN_TRANSACTIONS = shared('open transactions', new Map<symbol, TransactionSends>());
 /** The transaction of each message that a handler has added, until that transaction ends. */
-const OWNERS = new WeakMap<Send, TransactionSends>();
+const OWNERS = shared('owners of sends', new WeakMap<Send, TransactionSends>());
 
 /** The follow-ups of one transaction of the inbox. */
 export class TransactionSends {
@@ -27,9 +28,14 @@ export class TransactionSends {
     lease.sends = [...(lease.sends ?? []), send];
     const key = current_transaction.getStore();
     const owner = key && OPEN_TRANSACTIONS.get(key);
-    if (owner === undefined || owner.#lease !== lease) return;
-    owner.#own.push(send);
-    OWNERS.set(send, owner);
+    owner?.adopt(lease, send);
+  }
+
+  /** Notes a message of this transaction's handler. Another copy of the package may be the caller. */
+  adopt(lease: Lease, send: Send): void {
+    if (this.#lease !== lease) return;
+    this.#own.push(send);
+    OWNERS.set(send, this);
   }
 
   /** Runs the transaction. If it fails, its handler's messages are dropped, and all others stay with the ack. */
