@@ -39,6 +39,10 @@ const TOOLS = {
     ...['drizzle-orm@0.45.4', 'kysely@0.29.10', 'knex@3.3.0', 'typeorm@1.1.4', 'pg@8.23.1', 'postgres@3.4.7'],
   ),
   prisma8: npm('@prisma/orm-postgres@8.0.1'),
+  nextjs: npm(
+    ...['next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1', 'drizzle-orm@0.45.4', 'pg@8.23.1', 'tsx@4.23.18'],
+    ...['typescript@5.9.3', '@types/node@20.19.43', '@types/pg@8.23.1', '@types/react@19.3.4'],
+  ),
   frameworks: npm(
     ...['common', 'core', 'platform-express', 'testing'].map((name) => `@nestjs/${name}@12.6.3`),
     '@opentelemetry/api@1.9.1',

@@ -21,6 +21,7 @@ export const OWN_TESTS: Readonly<Record<string, OwnTests>> = {
     blocks: 'python python python python sh python sh python python',
     tests: ['clients/python/tests/test_django_guide.py', 'test/system/guide/long/django.test.ts'],
   },
+  'docs/guide/nextjs.md': { blocks: 'ts ts ts ts ts ts sh sh', tests: ['test/system/guide/long/nextjs.test.ts'] },
   'docs/guide/nestjs.md': { blocks: 'ts ts ts sh ts', tests: ['test/system/guide/long/frameworks.test.ts'] },
   'docs/guide/payments.md': {
     blocks: 'console ts console ts ts ts ts ts ts ts',
