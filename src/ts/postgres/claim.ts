@@ -1,4 +1,6 @@
 /** `inbox.claim`: records a message in a transaction that the application owns. */
+
+import { shared } from '../common/copies.js';
 import { describeValue } from '../common/describe.js';
 import { OUTBOX_ID_HEADER } from '../common/message_fields.js';
 import { now } from '../sdk/clock.js';
@@ -44,7 +46,7 @@ export async function claimMessage<Body>(
     throw argumentError('inbox.claim needs an open transaction, or the claim would commit without your writes');
   }
   if (!(message instanceof Message)) {
-    throw argumentError('inbox.claim needs a message from a client of the same package, phxqueue or phxqueue-client');
+    throw argumentError('inbox.claim needs a message from a client of the same package version');
   }
   const given = typeof options === 'object' ? options : { name: options };
   const { name = '', keepMs = INBOX_KEEP_MS } = CLAIM_OPTIONS.read(given);
@@ -89,7 +91,7 @@ class ClaimedMessage {
   }
 }
 
-const CLAIMED = new Set<ClaimedMessage>();
+const CLAIMED = shared('claimed messages', new Set<ClaimedMessage>());
 
 function noteClaim(queue: string, lease: Lease): void {
   if (lease.has_claim) return;

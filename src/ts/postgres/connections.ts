@@ -2,6 +2,7 @@
 import type { EventEmitter } from 'node:events';
 import { connect } from 'node:net';
 import type { Pool, PoolClient, PoolConfig, QueryResult } from 'pg';
+import { shared } from '../common/copies.js';
 import { now, startTimeLimit, startTimer, stopTimer } from '../sdk/clock.js';
 import { PhxQueueError, warnOnce } from '../sdk/errors.js';
 import { pause } from '../sdk/waiting.js';
@@ -39,7 +40,7 @@ interface ClientInternals {
 }
 
 /** By pool: the number of our calls that wait for a connection. */
-const WAITING = new WeakMap<Pool, { count: number }>();
+const WAITING = shared('waits for connections', new WeakMap<Pool, { count: number }>());
 
 /** Shows the parts of a client that its type leaves out. */
 export function internalsOf(client: PoolClient): ClientInternals {

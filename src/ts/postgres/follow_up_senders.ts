@@ -1,5 +1,6 @@
 /** Finds the sender for a message's follow-ups, and looks regularly for follow-ups that a failure has left unsent. */
 import type { Pool } from 'pg';
+import { shared } from '../common/copies.js';
 import { describeError } from '../common/describe.js';
 import { now, startTimer } from '../sdk/clock.js';
 import type { Session } from '../sdk/session.js';
@@ -19,7 +20,7 @@ const REPORT_MS = 30_000;
 const RIGHTS = `select has_table_privilege(to_regclass('phxqueue.follow_ups'), 'insert') as follow_ups,
   has_table_privilege(to_regclass('phxqueue.clusters'), 'insert') as clusters`;
 
-const INSTANCES = new WeakMap<Session, WeakMap<Pool, FollowUpSenders>>();
+const INSTANCES = shared('follow-up senders', new WeakMap<Session, WeakMap<Pool, FollowUpSenders>>());
 
 /** The senders of one client and one pool. There are several if the client's address has led to several clusters. */
 export class FollowUpSenders {
@@ -46,8 +47,13 @@ export class FollowUpSenders {
     const by_pool = INSTANCES.get(session) ?? new WeakMap<Pool, FollowUpSenders>();
     const senders = by_pool.get(pool) ?? new FollowUpSenders(pool, session);
     INSTANCES.set(session, by_pool.set(pool, senders));
-    if (!senders.#from_queues.has(from_queue)) senders.#from_queues.set(from_queue, undefined);
+    senders.addQueue(from_queue);
     return senders;
+  }
+
+  /** Adds a queue that the client works on. Another copy of the package may be the caller. */
+  addQueue(from_queue: string): void {
+    if (!this.#from_queues.has(from_queue)) this.#from_queues.set(from_queue, undefined);
   }
 
   /** Resolves to the sender for a delivery, or to undefined if the role can use no table of follow-ups. */

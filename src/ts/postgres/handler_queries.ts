@@ -1,5 +1,6 @@
 /** The `tx` of an inbox's handler: it takes every form of query that `pg` takes, and sends one statement at a time. */
 import type { PoolClient, QueryResult } from 'pg';
+import { shared } from '../common/copies.js';
 import { TIMER_MS_MAX } from '../common/timers.js';
 import { endOfTurn } from '../sdk/waiting.js';
 import { codeOf, ignoreError, internalsOf, lastResult } from './connections.js';
@@ -41,7 +42,7 @@ export interface QueryTarget {
 }
 
 /** By connection: the texts of named transaction commands. They are never prepared, so `pg` does not know them. */
-const NAMED_COMMANDS = new WeakMap<PoolClient, Map<string, string>>();
+const NAMED_COMMANDS = shared('named commands', new WeakMap<PoolClient, Map<string, string>>());
 
 /** The queries of one call of a handler. They run in the order of their calls, whether or not they are awaited. */
 export class HandlerQueries {

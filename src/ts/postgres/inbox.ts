@@ -1,5 +1,6 @@
 /** The inbox: a record of handled messages, which commits in the same transaction as the handler's writes. */
 import type { Pool, PoolClient } from 'pg';
+import { shared } from '../common/copies.js';
 import { now } from '../sdk/clock.js';
 import { argumentError, PhxQueueError, warnOnce } from '../sdk/errors.js';
 import { checkRange } from '../sdk/limits.js';
@@ -158,9 +159,12 @@ interface Handled<Result> extends Pick<StoredAck, 'follow_ups' | 'owner'> {
 }
 
 /** The transactions that have ended in each delivery. */
-const ROW_USERS = new WeakMap<Lease, { pool: Pool; step: Action | undefined; handler: unknown }[]>();
+const ROW_USERS = shared(
+  'users of inbox rows',
+  new WeakMap<Lease, { pool: Pool; step: Action | undefined; handler: unknown }[]>(),
+);
 
-const GUARDED_POOLS = new WeakSet<Pool>();
+const GUARDED_POOLS = shared('guarded pools', new WeakSet<Pool>());
 
 const INBOX_OPTIONS = new OptionReader<InboxOptions>('inbox', { keepMs: 'number' });
 
@@ -180,7 +184,7 @@ function once<Body, Result>(
   let cleanup_at_ms = 0;
   const handle = async (message: Message<Body>): Promise<Result> => {
     if (!(message instanceof Message)) {
-      throw argumentError('inbox.once needs a message from a client of the same package, phxqueue or phxqueue-client');
+      throw argumentError('inbox.once needs a message from a client of the same package version');
     }
     const senders = FollowUpSenders.of(pool, Message.sessionOf(message), message.queue);
     // `message.signal` also fires at a request to abort, after which the handler decides whether to commit.

@@ -47,7 +47,11 @@ export async function messageId(database: Queryable, outboxId: string): Promise<
 /** See `Outbox.attach`. */
 export function attach(database: Queryable, client: Client): void {
   checkQueryable('outbox.attach', database);
-  if (!(client instanceof Client)) throw argumentError('the client of outbox.attach must be the awaited connect()');
+  if (!(client instanceof Client)) {
+    throw argumentError(
+      'outbox.attach needs the client of createClient() or the awaited connect(), of the same release',
+    );
+  }
   const session = Client.sessionOf(client);
   const lookups = outbox_lookups.get(session) ?? new Map();
   outbox_lookups.set(

@@ -1,9 +1,11 @@
 /** The outbox: messages that an application stores in its own PostgreSQL transaction, and a relay sends on. */
 
+import { describeValue } from '../common/describe.js';
 import { OUTBOX_ID_HEADER } from '../common/message_fields.js';
 import { NameCheck } from '../common/option_check.js';
 import { BodyFormat } from '../sdk/body.js';
 import type { Client } from '../sdk/client.js';
+import { argumentError } from '../sdk/errors.js';
 import { newId } from '../sdk/ids.js';
 import { optionsObject } from '../sdk/options.js';
 import { Queue } from '../sdk/queue.js';
@@ -88,6 +90,9 @@ async function send<Input, Body>(
   const database = adapt('outbox.send', tx);
   const is_object = target instanceof Queue;
   const queue = is_object ? target.name : target;
+  if (typeof queue === 'object') {
+    throw argumentError(`outbox.send needs a name, or a queue of the same release, not ${describeValue(queue)}`);
+  }
   checkQueueName(queue);
   const outboxId = newId();
   const insert = async ({ json }: Outgoing) => {

@@ -108,7 +108,11 @@ export class OutboxRelay implements Relay {
     const options = RELAY_OPTIONS.read(given);
     const { pool, client, keepMs = 7 * 24 * 3_600_000, pollMs = 200, listen = true } = options;
     checkPool('outbox.relay', pool);
-    if (!(client instanceof Client)) throw argumentError('the client of outbox.relay must be the awaited connect()');
+    if (!(client instanceof Client)) {
+      throw argumentError(
+        'outbox.relay needs the client of createClient() or the awaited connect(), of the same release',
+      );
+    }
     checkRange('keepMs', keepMs, 0, KEEP_MS_MAX);
     checkRange('pollMs', pollMs, 1, POLL_MS_MAX);
     // Any other text would count as true.
