@@ -12,7 +12,10 @@ const OWN_CLASS = Symbol.for('phxqueue.class');
 
 const VALUES = findValues();
 
-type Class = abstract new (...args: never[]) => object;
+/** A class, whose constructor may be protected. */
+interface Class {
+  readonly prototype: object;
+}
 
 /** Returns the value that the first copy of this release has given for `name`. Use it for state that is one per process. */
 export function shared<Value extends object>(name: string, value: Value): Value {
@@ -55,7 +58,7 @@ function findValues(): Map<string, object> {
 }
 
 function addBrand(kind: Class, brand: symbol): void {
-  const usual = kind[Symbol.hasInstance];
+  const usual: (value: unknown) => boolean = Reflect.get(kind, Symbol.hasInstance);
   function hasInstance(this: unknown, value: unknown): boolean {
     if (usual.call(this, value)) return true;
     // A subclass inherits this method, and must not match all instances of its base.
