@@ -42,7 +42,10 @@ export class PhxQueueError extends Error {
 shareErrorClass(PhxQueueError, 'PhxQueueError');
 
 /** For each error that stands for the failure of a step: tells whether the original error had a class. */
-export const ORIGINAL_CLASSES = shared('original classes', new WeakMap<object, (kind: { name: string; prototype: object }) => boolean>());
+export const ORIGINAL_CLASSES = shared(
+  'original classes',
+  new WeakMap<object, (kind: { name: string; prototype: object }) => boolean>(),
+);
 
 /** A handler throws this error to make its message a dead letter at once, without the remaining attempts. */
 export class NonRetryableError extends Error {

@@ -16,9 +16,9 @@ from ._journal import decode_value, encode_value
 from ._json import Json
 from ._runners import NOT_BLOCKING, NOT_CALLED, ThreadRunner, await_call, block_on_call
 from ._step_calls import Scope, StepCall, StepContext
+from ._step_errors import from_record, to_record, without_details
 from ._step_sends import to_note
 from ._step_transactions import watch_writes
-from ._step_errors import from_record, to_record, without_details
 from ._workflow import Workflow
 
 _JITTER_FACTOR = 1.5

@@ -35,7 +35,7 @@ export interface NextCall {
 }
 
 /** The record of each error that stands for another one. */
-const records = new WeakMap<object, ErrorSummary>();
+const records = shared('error records', new WeakMap<object, ErrorSummary>());
 /** The recorded errors for which `instanceof` may have given another answer than for their originals. */
 const uncertain = new WeakSet<Error>();
 
