@@ -4,6 +4,7 @@ import { claimCases } from './claim_cases.js';
 import { clusterCases } from './cluster_cases.js';
 import { connectionCases } from './connection_cases.js';
 import { disturbanceCases } from './disturbance_cases.js';
+import { droppedWriteCases } from './dropped_write_cases.js';
 import { followUpCases } from './follow_up_cases.js';
 import { inboxCases } from './inbox_cases.js';
 import { optionCases } from './option_cases.js';
@@ -24,6 +25,7 @@ for (const declare of [
   relayCases,
   inboxCases,
   claimCases,
+  droppedWriteCases,
   statementCases,
   statementProperties,
   scopeCases,
