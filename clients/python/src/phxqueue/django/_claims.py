@@ -1,5 +1,6 @@
 """Claims a message in the current transaction."""
 
+import sys
 from datetime import timedelta
 from typing import Any
 
@@ -9,6 +10,7 @@ from django.db import connections
 from .._errors import argument_error
 from .._message import BaseMessage
 from .._step_transactions import is_from_test
+from ..postgres._aborted import aborted_error, is_aborted
 from ..postgres._claims import begin_claim
 from ._outbox import open_cursor
 from ._settings import get_settings
@@ -33,4 +35,24 @@ def claim(message: BaseMessage[Any], name: str | None = None, *, keep_ms: int | 
     statement = begin_claim(message, name, keep_ms)
     with open_cursor(settings.database) as cursor:
         cursor.execute(statement.text, statement.values)
-        return cursor.fetchone() is not None
+        is_new = cursor.fetchone() is not None
+    if is_new and connection.in_atomic_block and connection.commit_on_exit:
+        _report_silent_rollback(connection)
+    return is_new
+
+
+def _report_silent_rollback(connection: Any) -> None:
+    """Makes the outermost `atomic` block raise if it ends without an exception after a failed query.
+
+    Django has no hook for that, so this overrides two methods of the connection until the transaction ends.
+    """
+
+    def end(*, commits: bool) -> None:
+        del connection.commit, connection.rollback
+        if (commits or sys.exc_info()[1] is None) and connection.connection and is_aborted(connection.connection):
+            connection.rollback()
+            raise aborted_error()
+        (connection.commit if commits else connection.rollback)()
+
+    connection.commit = lambda: end(commits=True)
+    connection.rollback = lambda: end(commits=False)

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Generator
 from typing import Any, Protocol
 
 from .._errors import PhxQueueError, argument_error
+from ._aborted import aborted_error, is_aborted
 from ._statements import MISSING_CODES, Statement, sqlstate_of
 
 
@@ -73,12 +74,22 @@ def _execute_in_sqlalchemy(connection: Any, statement: Statement) -> bool:
         raise argument_error(f"phxqueue.postgres needs PostgreSQL, not {connection.dialect.name}")
     # In the mode AUTOCOMMIT, SQLAlchemy's `begin` opens no transaction, which only the driver shows.
     _check_transaction(connection.connection.dbapi_connection, statement)
+    sqlalchemy = importlib.import_module("sqlalchemy")
+    if statement.needs_transaction:
+        sqlalchemy.event.listen(connection, "commit", _check_commit)
     if statement.values is None:
         result = connection.exec_driver_sql(statement.text, execution_options={"no_parameters": True})
     else:
         text = statement.text % {name: f":{name}" for name in statement.values}
-        result = connection.execute(importlib.import_module("sqlalchemy").text(text), statement.values)
+        result = connection.execute(sqlalchemy.text(text), statement.values)
     return statement.is_select and result.first() is not None
+
+
+def _check_commit(connection: Any) -> None:
+    if is_aborted(driver := connection.connection.dbapi_connection):
+        # SQLAlchemy assumes that a failed commit has ended the transaction.
+        driver.rollback()
+        raise aborted_error()
 
 
 def _find_owner(tx: Any) -> Any:

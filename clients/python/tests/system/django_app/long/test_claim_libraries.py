@@ -245,3 +245,18 @@ def test_an_alembic_migration_installs_the_schema(further_packages, admin, queue
     with psycopg.connect(dbname=database) as tx:
         assert claim(tx, deliver(queue)) and send(tx, queue, 1)
         assert tx.execute(sources).fetchall() == admin.execute(sources).fetchall()
+
+
+@pytest.mark.parametrize("library", [each for each in LIBRARIES if not each.startswith("psycopg")], indirect=True)
+def test_a_commit_after_a_caught_error_fails(library, queue, check_booked):
+    message = deliver(queue)
+
+    async def work(tx):
+        await done(tx.claim(message))
+        with pytest.raises(Exception, match="not-null"):
+            await done(tx.insert(None))
+
+    with pytest.raises(phxqueue.PhxQueueError, match="rolled_back"):
+        transact(library, work)
+    assert book(library, message)
+    check_booked()
