@@ -1,6 +1,9 @@
 /** A sender that waits until its signal is read. */
 import test, { type ExecutionContext } from 'ava';
+import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
+import { TwoCutMachine } from '../../../../src/ts/store/backup/two_cuts.js';
 import { SIGNAL_READS_KEPT } from '../../../../src/ts/store/named/replicated/workflows/signal_reads.js';
+import { stateOfSignal } from '../../../../src/ts/store/named/replicated/workflows/watched_signals.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import type { CallOptions } from '../../../../src/ts/store_client/queues/connection.js';
 import { startWorkflows } from './fixture.js';
@@ -59,6 +62,24 @@ test('the answer outlasts the history, a restart and a move', async (t) => {
   await run(client.moves.start({ queue: 'orders', stores: [2] }));
   await clock.until('the move has ended', () => store.machine.features(0).catalog.moves.by_id.size === 0);
   t.deepEqual([await ask(read), await ask(unread)], ['read', 'message_finished']);
+});
+
+test('a restore keeps a read, and a signal whose read came after the first cut is pending again', async (t) => {
+  const { begin, watch, store } = await start(t);
+  const [{ log }, order] = [store, await begin()];
+  const tickets = [await watch(order.id, 'a')];
+  await order.suspend(any('first'));
+  const machine = new TwoCutMachine(1, log.appliedThrough(0));
+  tickets.push(await watch(order.id, 'b'));
+  await order.suspend(any('second'));
+  for (let at = 1; at <= log.appliedThrough(0); at += 1)
+    machine.apply(0, at, commandsIn(log.value(0, at) as Uint8Array));
+  const [partition] = machine.features(0).partitions.values();
+  const states = tickets.map((ticket) => {
+    const [, name_hash = 0, id_hash = 0, reads = 0] = ticket.split('.').map(Number);
+    return partition && stateOfSignal(partition, { id: 1, name_hash, id_hash, reads });
+  });
+  t.deepEqual(states, ['read', 'pending']);
 });
 
 test('a held wait continues at a new master', async (t) => {
@@ -151,6 +172,19 @@ test('a forgotten read is never reported as unread, and a held wait forgets noth
   fillRing();
   await order.ack();
   t.deepEqual([await run(held), await ask(read)], ['message_finished', 'message_not_found']);
+});
+
+test('the reads count as state, which is bounded and has the same size after a restart', async (t) => {
+  const { begin, watch, store, restart, fillRing } = await start(t);
+  const bytes = () => store.partition('orders').control?.workflows?.state_bytes ?? 0;
+  await watch((await begin()).id, 'a');
+  const before = bytes();
+  fillRing();
+  const full = bytes();
+  t.true(full > before + SIGNAL_READS_KEPT);
+  fillRing();
+  restart();
+  t.is(bytes(), full);
 });
 
 test('below feature level 6, the option is refused and nothing is stored', async (t) => {
