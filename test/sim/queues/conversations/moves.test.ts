@@ -11,7 +11,12 @@ import { CONVERSATION_PATHS, Conversations } from './programs.js';
 const SEEDS = IS_SOAK ? 200 : 2;
 const ROUNDS = 4;
 const MOVED = 'a conversation moves';
-const USUAL_PATHS = [MOVED, 'a workflow continues as new', 'a workflow is redriven from a step'];
+const USUAL_PATHS = [
+  MOVED,
+  'a sender learns that its signal was read',
+  'a workflow continues as new',
+  'a workflow is redriven from a step',
+];
 
 class MovingRun extends VirtualRun {
   protected readonly programs = new Conversations(this.random('workload'), this.reporter);

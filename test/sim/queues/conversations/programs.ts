@@ -4,6 +4,8 @@
  * workers and operators, and rules.ts judges what they see.
  */
 
+import { hasReason } from '../../../../src/ts/protocol/queues/errors.js';
+import type { NewSignal } from '../../../../src/ts/store_client/queues/workflow_client.js';
 import type { Random } from '../../../support/random.js';
 import { unlessPassing } from '../clients.js';
 import { listDelayed } from '../pages.js';
@@ -16,6 +18,7 @@ import { Conversation, type SentSignal } from './rules.js';
 export const CONVERSATION_PATHS: readonly string[] = [
   'a signal is late',
   'a signal is repeated with its id',
+  'a sender learns that its signal was read',
   'a workflow continues as new',
   'a backoff and an invoke are pending together',
   'a wait starts beside an action',
@@ -77,6 +80,7 @@ export class Conversations implements Surroundings {
         await client.sleep(RETRY_MS);
       }
     }
+    await this.#checkTickets(client);
     if (!client.alive) return;
     this.unfinished = null;
     for (const { id, ended, may_be_aborted } of this.#conversations.values()) {
@@ -111,12 +115,31 @@ export class Conversations implements Surroundings {
     const { signals } = conversation;
     const repeats = signals.length >= SIGNALS_MAX || (signals.length > 0 && random.chance(0.2));
     const signal = repeats ? random.pick(signals) : conversation.sending(random.pick([SAID, SAID, ONCE]));
-    await this.#signal(client, conversation, signal);
+    if (repeats || signal.name !== SAID || signals.length % 2 === 0) return this.#signal(client, conversation, signal);
+    const answer = await client.queues.signal_reads.send(CHATS, conversation.id, requestOf(signal), client.options());
+    client.trace(`has signalled ${signal.value} to ${conversation.id}: ${JSON.stringify(answer)}`);
+    signal.ticket = answer.ticket;
+    conversation.confirmed(signal, { duplicate: answer.duplicate, late: false });
+  }
+
+  /** Checks that the senders can learn of each read that a handler has seen, whatever has happened since. */
+  async #checkTickets(client: Process): Promise<void> {
+    for (const { id, signals } of this.#conversations.values()) {
+      for (const { value, ticket, is_read } of signals) {
+        if (ticket === undefined || !is_read) continue;
+        const asking = client.queues.signal_reads.wait(CHATS, ticket, 0).catch((error: unknown) => {
+          if (hasReason(error, 'message_finished') || hasReason(error, 'message_not_found')) return { read: false };
+          throw error;
+        });
+        const answer = await tolerate(asking);
+        if (answer?.read) this.reporter.sometimes('a sender learns that its signal was read');
+        else if (answer) this.reporter.violate('read denied', `${id} has read ${value}, but its sender is not told so`);
+      }
+    }
   }
 
   async #signal(client: Process, conversation: Conversation, signal: SentSignal): Promise<void> {
-    const request = { name: signal.name, id: signal.value, value: JSON.stringify(signal.value) };
-    const answer = await client.queues.workflows.signal(CHATS, conversation.id, request, client.options());
+    const answer = await client.queues.workflows.signal(CHATS, conversation.id, requestOf(signal), client.options());
     client.trace(`has signalled ${signal.value} to ${conversation.id}: ${JSON.stringify(answer)}`);
     conversation.confirmed(signal, answer);
   }
@@ -205,6 +228,10 @@ export class Conversations implements Surroundings {
     this.#conversations.set(id, conversation);
     return conversation;
   }
+}
+
+function requestOf({ name, value }: SentSignal): NewSignal {
+  return { name, id: value, value: JSON.stringify(value) };
 }
 
 /** Resolves to undefined after a failure that the faults or the operators explain. */

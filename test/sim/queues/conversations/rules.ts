@@ -13,6 +13,9 @@ export interface SentSignal {
   /** The time and the content of the first answer. */
   confirmed_ms: number;
   is_late: boolean;
+  /** Set if its first request has asked to learn when it is read. */
+  ticket?: string;
+  is_read?: boolean;
 }
 
 /** A signal in a transcript. A wait for one name may pass older signals of other names. */
@@ -90,6 +93,7 @@ export class Conversation {
       this.#violate('signal invented', `group ${group} reads ${last?.value}`);
       return;
     }
+    signal.is_read = true;
     if (earlier.has(signal.value)) this.#violate('signal read twice', `group ${group} reads ${signal.value} again`);
     if (signal.is_late) this.#violate('late signal read', `group ${group} reads ${signal.value}`);
     for (const other of this.signals) {

@@ -1,7 +1,10 @@
 /** Runs the programs of workflows on two virtual stores, with lost requests but without replication. */
 import { sleep } from '../../../../src/ts/common/environment.js';
 import { PhxError } from '../../../../src/ts/errors.js';
+import { REF_BYTES } from '../../../../src/ts/store/named/replicated/leases/message_ref.js';
 import type { Partition } from '../../../../src/ts/store/named/replicated/leases/partition.js';
+import { LANE_BYTES } from '../../../../src/ts/store/named/replicated/leases/ref_chunk.js';
+import { SIGNAL_READS_KEPT } from '../../../../src/ts/store/named/replicated/workflows/signal_reads.js';
 import { describeFinding } from '../../../../src/ts/store/shared/findings.js';
 import { type Generators, generatorsOf } from '../../../support/random.js';
 import { VirtualCluster, type VirtualStore } from '../../../support/virtual_store.js';
@@ -110,7 +113,10 @@ export abstract class VirtualRun {
   async #checkCleanup(): Promise<void> {
     await this.clock.advance(CLEANUP_MS);
     for (const { queue, control } of this.cluster.stores.flatMap(({ state }) => [...state.values()])) {
-      const bytes = control?.workflows?.state_bytes ?? 0;
+      // The ring of reads and the row with their count outlast the workflows.
+      const reads = Math.min(control?.workflows?.signal_reads.count ?? 0, SIGNAL_READS_KEPT);
+      const ring_bytes = reads === 0 ? 0 : (reads + 1) * (REF_BYTES + LANE_BYTES);
+      const bytes = (control?.workflows?.state_bytes ?? 0) - ring_bytes;
       if (bytes > 0) this.violate('state left', `queue ${queue.name} keeps ${bytes} bytes for finished workflows`);
     }
   }
