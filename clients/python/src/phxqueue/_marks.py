@@ -4,9 +4,10 @@ Marks are a text of "0" and "1". The first says whether a secret is masked, and 
 """
 
 import contextlib
+import functools
 import hashlib
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from ._errors import warn_once
@@ -16,6 +17,8 @@ from ._pairing import is_model, keys_of, pair_instances
 MARKS_HEADER = "phxqueue-marks"
 """The header that has the marks of a body."""
 
+# Limits the memory of the cache of `_number_keys`.
+_CACHED_BYTES_MAX = 4096
 _SUFFIX_START = " \t \t"
 _TO_BLANKS = str.maketrans("01", " \t")
 _FROM_BLANKS = str.maketrans(" \t", "01")
@@ -88,8 +91,22 @@ def _header_start(data: bytes) -> str:
     return f"1.{hashlib.sha256(data).hexdigest()[:16]}."
 
 
-def _number_fields(values: Iterable[object], data: bytes | str) -> Iterator[tuple[int, Any, str]]:
-    """Yields the position of each field's mark, its model and its name. Positions depend only on the JSON."""
+def _number_fields(values: Sequence[Any], data: bytes | str) -> Iterable[tuple[int, Any, str]]:
+    """Returns the position of each field's mark, its model and its name. Positions depend only on the JSON."""
+    model, text = values[0], data if isinstance(data, str) else data.decode()
+    # The usual value is one small model without inner objects, which needs no search.
+    is_flat = len(text) <= _CACHED_BYTES_MAX and text.rfind("{") == 0
+    if is_flat and len(values) == 1 and is_model(model) and not model.__pydantic_root_model__:
+        return [(at, model, name) for at, name in _number_keys(model.__class__, tuple(json.loads(text)))]
+    return _search_fields(values, text)
+
+
+@functools.lru_cache(maxsize=256)
+def _number_keys(model_class: Any, keys: tuple[str, ...]) -> list[tuple[int, str]]:
+    return [(keys.index(key) + 1, name) for name, key in keys_of(model_class, keys)]
+
+
+def _search_fields(values: Sequence[object], text: str) -> Iterator[tuple[int, Any, str]]:
     starts: dict[int, int] = {}
     count = 1
 
@@ -99,9 +116,9 @@ def _number_fields(values: Iterable[object], data: bytes | str) -> Iterator[tupl
         count += len(parsed)
         return parsed
 
-    whole = json.loads(data, object_hook=number)
+    whole = json.loads(text, object_hook=number)
     for value in values:
         for model, parsed in pair_instances(value, whole):
             if is_model(model) and isinstance(parsed, dict):
                 positions = {key: at for at, key in enumerate(parsed, starts[id(parsed)])}
-                yield from ((positions[key], model, name) for name, key in keys_of(model, parsed))
+                yield from ((positions[key], model, name) for name, key in keys_of(type(model), parsed))

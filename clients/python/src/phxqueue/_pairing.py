@@ -38,9 +38,9 @@ def pair_instances(value: Any, parsed: object) -> Iterator[tuple[Any, Any]]:
             yield from pair_instances(part, parsed_part)
 
 
-def keys_of(model: Any, parsed: Json) -> Iterator[tuple[str, str]]:
+def keys_of(model_class: Any, parsed: Collection[str]) -> Iterator[tuple[str, str]]:
     """Yields the name of each field that a model's JSON has, and its key there."""
-    for name, keys in _possible_keys(model.__class__):
+    for name, keys in _possible_keys(model_class):
         for key in keys:
             if key in parsed:
                 yield name, key
@@ -58,7 +58,7 @@ def _possible_keys(model_class: Any) -> list[tuple[str, list[str]]]:
 
 def _pair_fields(model: object, parsed: Json) -> list[tuple[object, object]]:
     values = vars(model)
-    return [(values.get(name), parsed[key]) for name, key in keys_of(model, parsed)]
+    return [(values.get(name), parsed[key]) for name, key in keys_of(type(model), parsed)]
 
 
 def _pair_entries(entries: Mapping[Any, object], parsed: object) -> Iterable[tuple[object, object]]:
