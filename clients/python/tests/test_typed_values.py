@@ -69,6 +69,8 @@ def given(value):
     ("schema", "body"),
     [
         (Patch, Patch()),
+        (Patch, Patch(name="{")),
+        (Team, Team(team_lead=None, more=1)),
         (list[Patch], [EVE, CLEARED, EVE]),
         (tuple[int, Patch], (1, EVE)),
         (dict[uuid.UUID, list[Patch]], {uuid.UUID(int=1): [CLEARED], uuid.UUID(int=2): [EVE]}),
@@ -173,3 +175,18 @@ def test_steps_children_signals_and_results_keep_unset_fields(flow, form):
     assert flow.queue.result(flow.sent.id) == json.loads(EVE_JSON)
     with pytest.raises(PhxQueueError, match="the result does not match its schema"):
         flow.queue.result(flow.sent.id, schema=Account)
+
+
+@both_forms
+def test_a_spawn_stores_no_default_because_the_inbox_compares_the_bodies_of_its_children(flow, form):
+    stored = []
+    flow.client.create_queue("teams").work(lambda message: stored.append(list(message.body)))
+
+    async def handler(message):
+        teams = message._client.queue("teams", schema=Team)
+        await done(message.step.spawn("list", teams, [{"body": {}}]))
+        await done(message.step.spawn("iterator", teams, iter([{"body": {}}])))
+        await done(message.step.invoke("one", teams, {}))
+
+    flow.run(handler, form)
+    assert sorted(stored) == [[], [], ["requestId"]]

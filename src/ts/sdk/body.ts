@@ -84,8 +84,11 @@ export class BodyFormat<Input, Body> {
     return this.#encode(body, true);
   }
 
-  /** Like `encode`, but adds no defaults, because all runs of the schedule would share one id or time. */
-  encodeForSchedule(body: Input): EncodedBody | Promise<EncodedBody> {
+  /**
+   * Like `encode`, but adds no defaults. The runs of a schedule must not share an id, and the inbox recognises the child
+   * of a replayed spawn by its body.
+   */
+  encodeAsGiven(body: Input): EncodedBody | Promise<EncodedBody> {
     return this.#encode(body, false);
   }
 

@@ -6,7 +6,7 @@ import { z } from 'zod';
 import { BodyFormat, type BodySchema, bytesOf } from '../../../src/ts/sdk/body.js';
 import { nodeInProcess } from '../../support/node.js';
 import { assertEventually } from '../../support/waiting.js';
-import { newName, open, readyBodies, SETTINGS } from './fixture.js';
+import { gate, newName, open, readyBodies, SETTINGS } from './fixture.js';
 
 const url = await nodeInProcess();
 const id = z.string().default(() => randomUUID());
@@ -64,12 +64,29 @@ test('every message gets a default of its own, and a schedule gets none', async 
   const typed = client.queue(plain.name, { schema: z.object({ id }) });
   await typed.send({});
   await typed.sendBatch([{ body: {} }, { body: {} }]);
-  await parents.send(1);
+  await parents.sendBatch([{ body: 1 }, { body: 2 }]);
   parents.work(async (message) => {
-    await message.step.spawn('children', typed, [{ body: {} }]);
-    message.sendOnAck(typed, {});
+    if (message.body === 1) message.sendOnAck(typed, {});
+    else await message.step.invoke('child', typed, {});
   });
   await assertEventually(t, async () => (await readyBodies(plain)).length, 5);
   t.is(new Set((await readyBodies(plain)).flatMap((body) => body.id ?? [])).size, 5);
   t.is((await typed.schedule('daily', { everyMs: 86_400_000, body: {} })).message?.body, '{}');
+});
+
+test('a spawned child keeps its identity in the inbox when its parent is replayed', async (t) => {
+  const client = await open(t, url);
+  const parents = await client.createQueue(newName(), { ...SETTINGS, historyMs: 86_400_000 });
+  const children = await client.createQueue(newName(), { ...SETTINGS, schema: z.object({ id }) });
+  const identities: (string | undefined)[] = [];
+  const repeated = gate();
+  children.work(({ inboxId }) => {
+    if (identities.push(inboxId.split(' ')[1]) === 2) repeated.open();
+  });
+  parents.work(({ step }) => step.spawn('children', children, [{ body: {} }]));
+  await parents.result((await parents.send(1)).id);
+  await parents.group('default').replay(0);
+  await repeated.opened;
+  t.truthy(identities[0]);
+  t.is(identities[1], identities[0]);
 });

@@ -38,7 +38,7 @@ class Codec(Generic[Body]):
 
 @dataclass(frozen=True)
 class _SchemaCodec(Codec[Any]):
-    encode_for_schedule: Callable[[Any], bytes]
+    encode_as_given: Callable[[Any], bytes]
 
 
 JSON: Codec[Any] = Codec(to_marked_json, lambda data: json.loads(data.decode()))
@@ -65,12 +65,15 @@ def choose_codec(codec: Codec[Any], schema: Any) -> Codec[Any]:
         raise argument_error("a schema describes JSON, so set either codec or schema")
     converter = Converter(schema)
     # A body that a worker would refuse must fail in its send, and not become a dead letter.
-    return _SchemaCodec(converter.to_json, converter.validate_json, converter.to_schedule_json)
+    return _SchemaCodec(converter.to_json, converter.validate_json, converter.to_json_as_given)
 
 
-def schedule_codec(codec: Codec[Any]) -> Codec[Any]:
-    """Returns the codec for the body of a schedule, to which a schema adds no defaults."""
-    return Codec(codec.encode_for_schedule, codec.decode) if isinstance(codec, _SchemaCodec) else codec
+def without_defaults(codec: Codec[Any]) -> Codec[Any]:
+    """Returns a codec whose schema adds no defaults.
+
+    The runs of a schedule must not share an id, and the inbox recognises the child of a replayed spawn by its body.
+    """
+    return Codec(codec.encode_as_given, codec.decode) if isinstance(codec, _SchemaCodec) else codec
 
 
 class RetryOptions(TypedDict, total=False):

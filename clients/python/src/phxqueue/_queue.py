@@ -23,8 +23,8 @@ from ._bodies import (
     bytes_of,
     decode_result,
     encode_message,
-    schedule_codec,
     split_message,
+    without_defaults,
 )
 from ._calls import Awaiting, Blocking, LightFuture, ReadPage, block_on, listing, operation, takes_reply, wait_on
 from ._delivery import QueueRef
@@ -468,7 +468,7 @@ class BaseQueue(QueueRef[Body]):
         content: Json = {name: stored[name] for name in ("body", "body_base64", "headers_base64") if name in stored}
         merged = {**{name: value for name, value in stored.items() if name not in content}, **options}
         if body is not _ABSENT:
-            message = encode_message(schedule_codec(self._codec), body, merged)
+            message = encode_message(without_defaults(self._codec), body, merged)
         elif "body" in content or "body_base64" in content:
             message = encode_message(BYTES, bytes_of(content), merged)
             if marks := (stored.get("headers") or {}).get(MARKS_HEADER):

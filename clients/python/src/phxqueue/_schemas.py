@@ -43,8 +43,8 @@ class Converter:
         data, read = self._encode_checked(value, must_match=True)
         return self._mark_with_defaults(value, data, read, self._varying_keys)
 
-    def to_schedule_json(self, value: object) -> bytes:
-        """Like `to_json`, but adds no defaults, because all runs of the schedule would share one id or time."""
+    def to_json_as_given(self, value: object) -> bytes:
+        """Like `to_json`, but adds no defaults."""
         return mark(self._encode_checked(value, must_match=True)[0], value)
 
     def to_step_json(self, value: object) -> bytes:
