@@ -1,5 +1,6 @@
 /** The thread's small client of the HTTP API. It spares the thread a second copy of the SDK's transport. */
 import type { Agent } from 'node:http';
+import { addressTimeout } from '../../../common/net/address_timeout.js';
 import { Addresses } from '../../transport/addresses.js';
 import { uptimeMs, type WorkerFacts } from '../memory.js';
 
@@ -122,7 +123,7 @@ export class QueueCalls {
     const http: Pick<typeof import('node:http'), 'Agent' | 'request'> = server.url.startsWith('https:')
       ? process.getBuiltinModule('node:https')
       : process.getBuiltinModule('node:http');
-    server.agent ??= new http.Agent({ keepAlive: true, timeout: IDLE_MS_MAX });
+    server.agent ??= new http.Agent({ keepAlive: true, timeout: IDLE_MS_MAX, ...addressTimeout() });
     const headers = { 'content-type': 'application/json', 'accept-encoding': 'identity', ...servers.headers };
     const url = `${server.url}/v1/queues/${encodeURIComponent(queue)}/${route}`;
     const { agent, addresses } = server;
