@@ -342,19 +342,16 @@ def test_children_whose_queue_is_missing_are_retried(flow, kind):
     assert (found["state"], found["attempts"], entries(found)) == ("dead", 2, [])
 
 
-@pytest.mark.parametrize("has_charged", [False, True])
-def test_a_spawn_to_a_missing_queue_is_retried_after_a_step_that_cannot_have_undone_another(flow, has_charged):
+def test_a_workflow_that_compensates_for_its_first_spawn_and_raises_again_sends_no_children(flow):
     def handler(message):
-        if has_charged:
-            message.step.run("charge", int)
         try:
             message.step.spawn("ship", "parcels", [{"body": 1, "delay_ms": DAY_MS}])
-        finally:
-            message.step.run("clean-up", int)
+        except PhxQueueError:
+            message.step.run("refund", int)
             flow.client.create_queue("parcels")
+            raise
 
-    expected = ["run charge", "failure ship", "run clean-up"] if has_charged else ["run clean-up", "spawn ship"]
-    assert entries(flow.run(handler, "blocking")) == expected
+    assert entries(flow.run(handler, "blocking")) == ["failure ship", "run refund"]
 
 
 def test_a_value_that_does_not_match_its_schema_is_recorded_and_makes_a_dead_letter_at_once(flow):

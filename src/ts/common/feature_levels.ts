@@ -74,7 +74,6 @@ const FEATURE_LEVELS = {
 
   // Release 0.6.0
   shared_suspects: [6, 'running the suspects of a crash beside other messages'],
-  forgotten_refusals: [6, 'retrying a spawn whose refusal is recorded'],
   reschedule_of_last_group: [6, 'rescheduling the wait of the only unfinished group without naming it'],
   search: [6, 'searching with contains'],
   strict_order: [6, 'strict_order'],

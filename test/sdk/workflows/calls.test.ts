@@ -203,33 +203,23 @@ test.serial('a workflow that has compensated for a missing queue sends no child 
   t.deepEqual(codes, Array(4).fill('queue_not_found'));
 });
 
-for (const [title, has_charged, creates, expected] of [
-  ['is retried after a step in finally', false, true, 'acknowledged in 2 runs'],
-  ['uses up the attempts if the queue stays away', false, false, 'dead in 3 runs'],
-  ['is not retried after a step that may have undone an earlier one', true, true, 'dead in 1 runs'],
-] as const) {
-  test.serial(`a spawn to a missing queue ${title}`, async (t) => {
-    const { client, idle } = await connect(t);
-    const orders = await client.createQueue<number>(newName(), { maxAttempts: 3, backoffMinMs: 0, backoffMaxMs: 0 });
-    const parts = client.queue(newName());
-    let [runs, clean_ups] = [0, 0];
-    orders.work(async ({ step }) => {
-      runs += 1;
-      if (has_charged) await step.run('charge', () => 1);
-      try {
-        await step.spawn('ship', parts, [{ body: 1 }]);
-      } finally {
-        await step.run('clean-up', () => ++clean_ups);
-        if (creates) await client.createQueue(parts.name);
-      }
-    });
-    const { id } = await orders.send(1);
-    await idle(parts);
-    const status = await statusOf(orders, id);
-    t.is(`${status?.state === 'dead' ? 'dead' : status?.outcome} in ${runs} runs`, expected);
-    t.is(clean_ups, 1);
+test.serial('a workflow that compensates for its first spawn and throws again sends no children', async (t) => {
+  const { client, idle } = await connect(t);
+  const orders = await client.createQueue<number>(newName(), { maxAttempts: 3, backoffMinMs: 0, backoffMaxMs: 0 });
+  const parcels = client.queue(newName());
+  orders.work(async ({ step }) => {
+    try {
+      await step.spawn('ship', parcels, [{ body: 1 }]);
+    } catch (error) {
+      await step.run('refund', () => 1);
+      await client.createQueue(parcels.name);
+      throw error;
+    }
   });
-}
+  const { id } = await orders.send(1);
+  await idle(parcels);
+  t.deepEqual([(await statusOf(orders, id))?.state, (await all(parcels.peek())).length], ['dead', 0]);
+});
 
 test.serial('a forced abort skips the clean-up, and a clean-up that fails makes a dead letter', async (t) => {
   const { queue, id, idle, status } = await setUp(t);

@@ -22,8 +22,6 @@ class Failure:
     is_recorded: bool = False
     # Whether it comes from a child that the handler has left behind, or from the abort of a step that has lost a race.
     may_stay_unseen: bool = False
-    # Whether its record may be removed, if it is a refusal with which the handler ends.
-    may_be_forgotten: bool = False
 
 
 class Failures:
@@ -132,10 +130,10 @@ class Failures:
                 errors.append(each.__cause__)
         return None
 
-    def find_missing_queue(self, error: BaseException) -> Failure | None:
-        """Returns the failure with this error, if the server has refused children in this run for lack of a queue."""
+    def is_missing_queue(self, error: BaseException) -> bool:
+        """Whether the server has refused children with this error in this run, for lack of their queue."""
         refusals = (each for each in self._all if each.call.is_refused and members_of(error) == [each.error])
-        return next((each for each in refusals if getattr(each.error, "code", None) == "queue_not_found"), None)
+        return any(getattr(each.error, "code", None) == "queue_not_found" for each in refusals)
 
     def has_recorded(self, error: BaseException) -> bool:
         """Whether later runs get a `RecordedError` in place of this error, or of each error of this group."""

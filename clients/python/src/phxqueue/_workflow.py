@@ -64,7 +64,6 @@ class Workflow:
         self.message = message
         self.is_async = isinstance(message, Awaiting)
         self.journal = Journal(message)
-        self._has_begun_empty = not self.journal.finished
         self._lease = message._lease
         self._failures = Failures()
         self._awaits = Awaits()
@@ -209,16 +208,7 @@ class Workflow:
 
     def is_final(self, error: BaseException) -> bool:
         """Whether every later run would end with this error too, so that a retry is useless."""
-        return not self._find_retried_refusal(error) and (is_final(error) or self._failures.has_recorded(error))
-
-    def _find_retried_refusal(self, error: BaseException) -> Failure | None:
-        """Returns the failure of children whose queue is missing, if this is its error and a retry may send them."""
-        failure = self._failures.find_missing_queue(error)
-        if failure is None or not failure.is_recorded:
-            return failure
-        # A record resets the attempts, so only one run may take it back.
-        is_once = self._has_begun_empty and len(self.journal.finished) > 1
-        return failure if failure.may_be_forgotten and is_once else None
+        return self._failures.has_recorded(error) or (is_final(error) and not self._failures.is_missing_queue(error))
 
     def fail(self, error: BaseException) -> Future[None]:
         """Notes that the attempt fails. Returns a future for the time when the nack may follow.
@@ -234,13 +224,10 @@ class Workflow:
             return drained
         is_dead = not self._lease.is_in_batch and self.is_final(error)
         session, writer, reported = self.message._session, self.scheduler.writer, Future[None]()
-        refusal = self._find_retried_refusal(error)
-        # If this fails, as below feature level 6, the next run ends with the refusal for good.
-        forgotten: list[Json] = [{"name": name, "then": "forget"}] if refusal and refusal.is_recorded else []
 
         async def report() -> None:
             # Without a report, the status lacks `failed_step`, or the next attempt gets the abort or the step again.
-            for fields in ends if is_dead else [*forgotten, *self._list_final_attempts(), *ends]:
+            for fields in ends if is_dead else [*self._list_final_attempts(), *ends]:
                 with contextlib.suppress(PhxQueueError, NoRoom):
                     await writer.post_failure(fields, is_optional=True)
             complete(reported, None)
@@ -387,8 +374,6 @@ class Workflow:
             pass
         elif call.name not in self.journal.finished and (is_last or is_final(error)):
             failure.is_final = True
-            # The steps that follow a refusal may undo earlier ones, on which the children rely.
-            failure.may_be_forgotten = call.kind == "spawn" and self._call_count == 1 and not was_last
             failure.fields = {"name": call.name, "then": "continue", "kind": call.kind}
             failure.fields["error"] = to_record(error, is_caught=True)
             failure.fields |= {"last_attempt": was_last, **({"aborted": True} if self.is_abort(error) else {})}

@@ -130,11 +130,10 @@ const failStep = route({
   body: Type.Object({
     ...WRITE,
     // biome-ignore lint/suspicious/noThenProperty: its value is no function
-    then: Type.Enum(['continue', 'retry', 'end', 'forget'], {
+    then: Type.Enum(['continue', 'retry', 'end'], {
       description:
         '`continue` records a final failure, after which the handler continues. `retry` counts a failed attempt of the ' +
-        'step, and starts its backoff. `end` only names the step for the status, and is followed by a nack. ' +
-        '`forget` is an `end` that also removes the recorded failure of a spawn without children. It needs feature level 6.',
+        'step, and starts its backoff. `end` only names the step for the status, and is followed by a nack.',
     }),
     ...Type.AllOptional({
       name: StepName,
@@ -148,8 +147,7 @@ const failStep = route({
           next: Type.Optional(NextCall),
         },
         {
-          description:
-            'Required with `name`, except for `end` and `forget`. Later runs get these fields as the value of the entry.',
+          description: 'Required with `name`, except for `end`. Later runs get these fields as the value of the entry.',
         },
       ),
       last_attempt: Type.Boolean({ description: "Whether this is the message's last attempt." }),
@@ -177,7 +175,7 @@ const failStep = route({
   replies: { 200: Type.Object({ step: Type.Optional(Step), ...ABORT }) },
   async handle(call) {
     const { then: after, error, last_attempt = false, final, ...fields } = call.body;
-    if (after !== 'end' && after !== 'forget' && (fields.name === undefined || error === undefined))
+    if (after !== 'end' && (fields.name === undefined || error === undefined))
       throw invalidField(error ? 'name' : 'error', `is required with then "${after}"`);
     if (after === 'retry' && fields.attempt === undefined)
       throw invalidField('attempt', 'is required with then "retry"');

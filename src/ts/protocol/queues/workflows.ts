@@ -15,11 +15,8 @@ export const EntryKind = { ...StepKind, failure: 7, retry: 8, open_invoke: 9, st
 /** The names of the kinds, by their numbers. */
 export const STEP_KINDS = Object.keys(EntryKind) as readonly (keyof typeof EntryKind)[];
 
-/**
- * What follows the failure of a step: the handler continues, the step gets another attempt, or the handler has ended.
- * `forget` is an end that also removes the recorded refusal of a spawn.
- */
-export const AfterFailure = { continue: 0, retry: 1, end: 2, forget: 3 } as const;
+/** What follows the failure of a step: the handler continues, the step gets another attempt, or the handler has ended. */
+export const AfterFailure = { continue: 0, retry: 1, end: 2 } as const;
 
 /** The error of a wait that has reached a missed signal. */
 export const MISSED_SIGNAL = `the group has missed a signal for this wait, because it had ${UNREAD_SIGNALS_MAX} unread ones`;

@@ -17,7 +17,7 @@ import {
   noteRefusal,
   StepFailedError,
 } from './errors.js';
-import { type Failure, FailureLog, isFinal, isKept } from './failure_log.js';
+import { FailureLog, isFinal, isKept } from './failure_log.js';
 import { type Entry, type EntryJson, Journal } from './journal.js';
 import {
   checkLevel,
@@ -76,8 +76,6 @@ export class Execution {
   #last_spawn: Promise<unknown> | undefined;
   /** The number of requests in progress that read for the handler. */
   #reads = 0;
-  /** The number of calls that the handler had made at its first failure. */
-  #calls_before_failure = 0;
   /** The number of values that the handler has got before its end. */
   #values = 0;
   /** Whether an earlier run has recorded a failure with an abort. */
@@ -156,7 +154,6 @@ export class Execution {
     const earlier = { failures: this.#failures.count, values: this.#values };
     const call = new StepCall<Value>(name, kind, this.actions.current, earlier);
     if (call.parent === undefined) this.#reaction.cancel();
-    if (this.#failures.count === 0) this.#calls_before_failure += 1;
     this.#branches.noteCall(name);
     void this.#carryOut(call, perform, read);
     return call.promise;
@@ -280,7 +277,6 @@ export class Execution {
     if (lease.settlement !== undefined || (lease.abort_reason !== undefined && !is_timeout)) return;
     const call = is_timeout ? this.actions.oldest?.call : this.#failures.findBehind(error)?.call;
     const [step, is_aborted] = [call?.kind === 'continue' ? undefined : call?.name, this.isAbort(error)];
-    if (step !== undefined && this.#findRetriedRefusal(error)?.is_recorded) await this.#writer.forget(step);
     if (!is_timeout && !is_aborted && this.#isRetriedAfter(error)) await this.#failures.keepFinal();
     if (step !== undefined || is_aborted) await this.#writer.writeEnd(step, is_aborted);
   }
@@ -292,22 +288,11 @@ export class Execution {
 
   /** Whether every later run would end with this error too, so that a retry is useless. */
   isLasting(error: unknown): boolean {
-    if (this.#findRetriedRefusal(error) !== undefined) return false;
-    if (isNonRetryable(error) || isMistake(error)) return true;
-    return this.#failures.since(0).some((each) => each.is_recorded && each.error === error);
-  }
-
-  /** Returns the failure of children whose queue is missing, if the handler's error is theirs and a retry may send them. */
-  #findRetriedRefusal(error: unknown): Failure | undefined {
-    const refusal = error instanceof StepFailedError ? error.cause : error;
-    if (!isRefusal(refusal) || refusal.code !== 'queue_not_found') return undefined;
-    const failure = this.#failures.findBehind(error);
-    if (!failure?.is_recorded) return failure;
-    // The steps that have followed the refusal may have undone earlier ones, on which the children rely.
-    const is_first = failure.number === 0 && this.#calls_before_failure === 1;
-    // A record resets the attempts, so only one run may take it back.
-    const is_once = this.#delivered_entries === 0 && this.journal.size > 1;
-    return failure.call.kind === 'spawn' && is_first && is_once && !failure.last_attempt ? failure : undefined;
+    if (this.#failures.since(0).some((each) => each.is_recorded && each.error === error)) return true;
+    // The queue of an `invoke` may exist by the next attempt.
+    const cause = error instanceof StepFailedError ? error.cause : undefined;
+    if (isRefusal(cause) && cause.code === 'queue_not_found') return false;
+    return isNonRetryable(error) || isMistake(error);
   }
 
   /** The error of a batch may leave all of its messages their attempts. */

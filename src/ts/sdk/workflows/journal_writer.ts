@@ -144,12 +144,6 @@ export class JournalWriter {
     await writing.catch(() => undefined);
   }
 
-  /** Removes the recorded refusal of a spawn. If that fails, as below feature level 6, the next run ends with it for good. */
-  async forget(name: string): Promise<void> {
-    // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
-    await this.#post('step-failures', { name, then: 'forget' }, END_TIMEOUT_MS).catch(() => undefined);
-  }
-
   async #request(route: Route, permits: number, getFields: () => object): Promise<WriteReply> {
     const is_queued = this.#queued.length > 0 || permits > this.#free_permits;
     this.#clock.stop();

@@ -146,7 +146,7 @@ export class WorkflowClient {
   async fail(queue: string, failure: StepFailure, options?: CallOptions): Promise<StepResponse> {
     const { name, value, attempt, delay_ms, before, outer, after, kind = 'run', aborted: is_abort } = failure;
     const { partition, fields } = await this.#leaseOf(queue, failure, options);
-    await this.#checkLevel(partition, after === 'forget' ? 'forgotten_refusals' : 'workflow_control', options);
+    await this.#checkLevel(partition, 'workflow_control', options);
     const request = {
       name,
       value,

@@ -109,16 +109,15 @@ export async function failStep(
   const { id, lease, kind, name, after, attempt, delay_ms, is_abort, generation, catches_abort } = request;
   checkWrite(request);
   checkInteger('kind', kind, 0, StepKind.invoke);
-  checkInteger('after', after, 0, AfterFailure.forget);
+  checkInteger('after', after, 0, AfterFailure.end);
   checkInteger('attempt', attempt, Number(after === AfterFailure.retry));
   checkInteger('delay_ms', delay_ms, 0, DELAY_MS_MAX);
   // The nack that follows has the error.
-  const value = after >= AfterFailure.end ? '' : request.value;
-  checkArgument(after >= AfterFailure.end || (name !== '' && value !== ''), 'a failure needs a name and an error');
+  const value = after === AfterFailure.end ? '' : request.value;
+  checkArgument(after === AfterFailure.end || (name !== '' && value !== ''), 'a failure needs a name and an error');
   if (name !== '') checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
   const partition = context.partition(target);
   context.checkFeature(context.paxosGroupOf(target), 'workflow_control');
-  if (after === AfterFailure.forget) context.checkFeature(context.paxosGroupOf(target), 'forgotten_refusals');
   // biome-ignore format: the fields share lines.
   const command = {
     id, lease, kind, after, attempt, delay_ms, is_abort, generation, catches_abort,

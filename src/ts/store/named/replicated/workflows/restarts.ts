@@ -108,23 +108,6 @@ export function finishRestart(group: LeaseGroup, id: number): void {
     const abort = aborts.of(group, id);
     if (abort?.state === AbortState.caught && removed.has(abort.name_hash)) group.control?.dropAbort(id);
   }
-  recount(workflows, journal, kept, waits_at);
-  journals.save(group, journal);
-}
-
-/** Removes the failure of a spawn that has stored no child, so that the next run tries it again. The caller saves the journal. */
-export function forgetRefusal(workflows: Workflows, journal: Journal, name_hash: number): void {
-  const refusal = workflows.journals.find(journal, name_hash);
-  if (refusal?.kind !== StepKind.spawn || !refusal.is_failure || refusal.total > 0) return;
-  const { entries } = workflows.journals;
-  const kept = without(entries.entriesOf(journal), new Set([name_hash]));
-  const waits_at = entries.entryAt(journal, journal.wait)?.name_hash;
-  entries.rewrite(journal, [...kept, ...entries.signalsOf(journal)]);
-  recount(workflows, journal, kept, waits_at);
-}
-
-/** Updates the counts of a journal whose rows have been rewritten, and the place of its wait. */
-function recount({ journals }: Workflows, journal: Journal, kept: Entry[], waits_at: number | undefined): void {
   const sourced = journals.withSources(journal, kept);
   const carried_bytes = journals.sections.generation.get(journal)?.length ?? 0;
   journal.bytes = sourced.reduce((sum, { length, source }) => sum + length + (source?.length ?? 0), carried_bytes);
@@ -132,6 +115,7 @@ function recount({ journals }: Workflows, journal: Journal, kept: Entry[], waits
   journal.finished = inFinishedOrder(kept).length;
   const wait = waits_at === undefined ? undefined : journals.find(journal, waits_at);
   journal.wait = wait === undefined ? 0 : wait.position - journals.entries.keyOf(journal);
+  journals.save(group, journal);
 }
 
 /** The names of an entry, of the steps inside it, and of the entries that could depend on it. */

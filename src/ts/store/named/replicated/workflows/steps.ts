@@ -20,7 +20,6 @@ import {
   repeated,
   type StepResult,
 } from './journal_writer.js';
-import { forgetRefusal } from './restarts.js';
 import { addChildren, nextChildIndex } from './spawns.js';
 
 /** A command that has passed its checks and will change something. */
@@ -95,7 +94,7 @@ export function checkFailure(group: LeaseGroup, command: FailStepCommand, { leve
   const leased = findLeased(group, command);
   if (leased === undefined) throw leaseLost();
   const { delivery, journal } = leased;
-  if (command.after >= AfterFailure.end) return { delivery, journal, earlier: undefined };
+  if (command.after === AfterFailure.end) return { delivery, journal, earlier: undefined };
   const earlier = group.workflows?.journals.find(journal, command.name_hash);
   if (earlier?.is_open === false) return repeated(group, journal, [earlier]);
   if (earlier !== undefined && command.after === AfterFailure.retry) {
@@ -120,8 +119,7 @@ export function applyFailure(
   const writer = new JournalWriter(partition, group, step, command);
   const { journal, workflows } = writer;
   const record = now.locate(command.record);
-  if (after === AfterFailure.forget) forgetRefusal(workflows, journal, name_hash);
-  if (after >= AfterFailure.end) {
+  if (after === AfterFailure.end) {
     const { failed_step } = workflows.journals.sections;
     failed_step.put({ key: failed_step.keyOf(journal), ...(name_hash === 0 ? NO_RECORD : record) });
     const result = writer.save();
