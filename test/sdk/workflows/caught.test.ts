@@ -52,6 +52,31 @@ test('a later run gets the primitive fields, and the numbers and booleans one le
   like(t, { ...Object(await copyFrom(t, steps)) }, { response: { status: 402, ok: false }, ...fields });
 });
 
+for (const base of [HttpError, Declined] as (new (
+  message: string,
+) => Error)[]) {
+  test(`a later run can read the getters of a subclass of ${base.name}, and can log it`, async (t) => {
+    class ReplyError extends base {
+      readonly #reply = new Response(null, { status: 402 });
+      get status(): number {
+        return this.#reply.status;
+      }
+      get retryAfter(): string | undefined {
+        return this.#reply.headers.get('retry-after') ?? undefined;
+      }
+      toJSON(): string {
+        return this.#reply.url;
+      }
+      override toString(): string {
+        return this.#reply.url;
+      }
+    }
+    const copy = await copyFrom(t, await recordOf(t, catching(new ReplyError('no'))));
+    t.deepEqual(copy instanceof ReplyError && [copy.status, copy.retryAfter], [402, undefined]);
+    t.regex(`${copy} ${JSON.stringify(copy)}`, /Error: no .*"status":402/);
+  });
+}
+
 test('the failure of a step with retry has the same fields and classes in every run', async (t) => {
   const seen: unknown[] = [];
   const fail = () => Promise.reject(Object.assign(new HttpError(), { status: 404 }));

@@ -6,10 +6,11 @@ const RESERVED: readonly string[] = ['name', 'message', 'code', 'step', 'stack',
 /** The most fields of one object that are looked at. */
 const FIELDS_MAX = 256;
 
-/** Returns the JSON text of an error's own primitive fields, and of the numbers and booleans one level down. */
+/** Returns the JSON text of an error's primitive fields and getters, and of the numbers and booleans one level down. */
 export function encodeFields(error: unknown): string | undefined {
   if (typeof error !== 'object' || error === null) return undefined;
-  const names = Object.getOwnPropertyNames(error).filter((name) => !RESERVED.includes(name));
+  const all = new Set([...Object.getOwnPropertyNames(error), ...gettersOf(error)]);
+  const names = [...all].filter((name) => !RESERVED.includes(name));
   const members = names.slice(0, FIELDS_MAX).flatMap((name) => {
     const value = unlessThrowing(() => encodeField(Reflect.get(error, name)));
     return value === undefined ? [] : { name, text: `${JSON.stringify(name)}:${JSON.stringify(value)}` };
@@ -32,6 +33,29 @@ export function restoreFields(error: Error, text: string | undefined): void {
     const [value, enumerable] = [decodeField(json), name !== 'cause'];
     Object.defineProperty(error, name, { value, enumerable, writable: true, configurable: true });
   }
+}
+
+/** Gives a copy the class of its original. It hides the getters and conversions that fail for lack of unrecorded state. */
+export function restoreClass(copy: Error, prototype: object): void {
+  Object.setPrototypeOf(copy, prototype);
+  const hideIfThrowing = (name: string, use: () => unknown): void => {
+    try {
+      use();
+    } catch {
+      const value: unknown = Reflect.get(Error.prototype, name);
+      Object.defineProperty(copy, name, { value, writable: true, configurable: true });
+    }
+  };
+  for (const name of gettersOf(copy)) hideIfThrowing(name, () => Reflect.get(copy, name));
+  for (const name of ['toJSON', 'toString']) hideIfThrowing(name, () => Object(copy)[name]?.());
+}
+
+/** The names of the getters that an object inherits. */
+function gettersOf(owner: object): string[] {
+  const prototype: object | null = Object.getPrototypeOf(owner);
+  if (prototype === null) return [];
+  const members = Object.entries(Object.getOwnPropertyDescriptors(prototype));
+  return [...members.flatMap(([name, { get }]) => (get === undefined ? [] : name)), ...gettersOf(prototype)];
 }
 
 function encodeField(value: unknown): unknown {

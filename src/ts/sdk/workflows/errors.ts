@@ -6,7 +6,7 @@ import { cutText, cutToLength } from '../../common/error_text.js';
 import { argumentError, NonRetryableError, ORIGINAL_CLASSES, PhxQueueError } from '../errors.js';
 import { ERROR_BYTES_MAX } from '../limits.js';
 import { findClass, identifyClass, mayBeMinified } from './error_classes.js';
-import { encodeFields, restoreFields } from './error_fields.js';
+import { encodeFields, restoreClass, restoreFields } from './error_fields.js';
 
 /** The most characters in the name or the code of a recorded error. */
 const LABEL_LENGTH_MAX = 256;
@@ -97,7 +97,7 @@ export function fromRecord(step: string, summary: ErrorSummary): Error {
   if (summary.class_id === undefined) return error;
   const prototype = findClass(summary.class_id);
   if (prototype === undefined) uncertain.add(error);
-  else Object.setPrototypeOf(error, prototype);
+  else restoreClass(error, prototype);
   return error;
 }
 
