@@ -53,8 +53,11 @@ export async function claimMessage<Body>(
   if (typeof name !== 'string') throw argumentError(`the name of a claim must be a string, not ${describeValue(name)}`);
   checkRange('keepMs', keepMs, 1, KEEP_MS_MAX);
   const { inbox_id, step } = claimKeyOf(message);
+  const lease = Message.leaseOf(message);
+  const action = lease.execution?.actions.current;
   // A later run skips a finished step, so the code after that step does not depend on the claim.
-  if (step === null) noteClaim(message.queue, Message.leaseOf(message));
+  if (action === undefined) noteClaim(message.queue, lease);
+  else action.has_claim = true;
   const values = [message.queue, message.group, inbox_id, name, String(Math.ceil(keepMs)), step ?? ''];
   const claimed = await database.query(CLAIM, values).catch(explainPartlyCommitted);
   // To take a missing row for false would skip the work for good.

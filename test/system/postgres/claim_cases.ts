@@ -100,6 +100,24 @@ export function claimCases(url: string): void {
     t.throws(() => message.sendOnAck(queue, 3), { name: 'NonRetryableError', message: /outbox\.send/ });
   });
 
+  for (const place of ['handler', 'step']) {
+    postgresTest(`a step after a claim of the same ${place} does not run, and makes a dead letter`, async (t) => {
+      const [pool, { queue, message: first }] = [await installedPool(t), await setUp(t)];
+      await first.release();
+      const ran: string[] = [];
+      async function book(message: Message<number>): Promise<void> {
+        await message.step.run('reserve', () => claim(pool, message));
+        await message.step.run('price', () => ran.push('price'));
+        if (await claim(pool, message)) await message.step.run('mail', () => ran.push('mail'));
+      }
+      queue.work(place === 'step' ? (message) => message.step.run('book', () => book(message)) : book, {
+        onError: () => {},
+      });
+      await t.throwsAsync(queue.result(first.id), { message: /"mail" cannot follow inbox\.claim/ });
+      t.deepEqual(ran, ['price']);
+    });
+  }
+
   postgresTest('HTTP shows the identity of a claim, which a copy from its handler does not inherit', async (t) => {
     const [pool, { client, queue }] = [await installedPool(t), await setUp(t)];
     await outbox.send(pool, queue, 2, { key: 'ü', tenant: 't' });

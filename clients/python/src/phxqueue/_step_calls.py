@@ -59,6 +59,8 @@ class Scope:
     call: StepCall | None = None
     context: StepContext | None = None
     has_ended: bool = False
+    # Whether the attempt has claimed the message in a database. The lease knows this for the handler.
+    has_claim: bool = False
     # Once the attempt has timed out, its further calls fail with this error.
     timeout: PhxQueueError | None = None
     # The error with which a step inside the attempt has stopped the run. The attempt's outcome is then discarded.

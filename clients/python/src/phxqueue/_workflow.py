@@ -251,6 +251,10 @@ class Workflow:
             return []
         return [fields for name, fields in self._final_attempts.copy().items() if name not in self.journal.finished]
 
+    def note_claim(self) -> None:
+        """Refuses further steps inside the caller's step, which has claimed the message in a database."""
+        self._find_scope().has_claim = True
+
     def _find_scope(self) -> Scope:
         for workflow, scope in reversed(_actions.get()):
             if workflow is self and (not scope.has_ended or scope.timeout is not None):
@@ -295,8 +299,8 @@ class Workflow:
             raise mistake(argument_error(problem))
         if outer is not None and (action or call.is_spawn):
             raise mistake(argument_error(f'{step} cannot {action or "spawn"} inside step "{outer.name}": move it out'))
-        if self._lease.has_claim and outer is None:
-            raise mistake(argument_error(f"{step} cannot follow a claim outside of steps: claim inside step.run"))
+        if self._lease.has_claim if outer is None else call.scope.has_claim:
+            raise mistake(argument_error(f"{step} cannot follow a claim: give its transaction a step.run of its own"))
         self.journal.check_kind(name, call.kind)
         if call.kind == "run" and not self.is_async and name not in self.journal.finished:
             check_no_transaction(name)

@@ -20,6 +20,8 @@ export class Action {
   readonly nested_calls: Call[] = [];
   /** Set once the time of this action, or of one around it, is over, or a step inside it has stopped the run. */
   timeout: PhxQueueError | undefined;
+  /** Set once this action's own code has called `inbox.claim`. */
+  has_claim = false;
   readonly #lease: Lease;
   readonly #timeout_listeners: ((error: PhxQueueError) => void)[] = [];
   readonly #cleanups: (() => void)[] = [];

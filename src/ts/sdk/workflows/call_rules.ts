@@ -63,6 +63,10 @@ export class CallRules {
     if (this.#lease.has_inbox_row) {
       throw mistake(`step "${name}" cannot follow inbox.once outside a step: call inbox.once inside step.run`);
     }
+    // The step would stay recorded after a rollback, or be skipped by a run that finds the claim committed.
+    if ((parent ?? this.#lease).has_claim) {
+      throw mistake(`step "${name}" cannot follow inbox.claim: give its transaction a step.run of its own`);
+    }
     this.reportIfLate(call);
     if (kind === 'continue') return undefined;
     const earlier = this.#names.get(name);

@@ -72,6 +72,17 @@ def test_what_a_second_delivery_would_skip_makes_a_dead_letter(admin, queue, go_
     assert until_state(queue, queue.send(1), "dead")["attempts"] == 1
 
 
+def test_a_step_cannot_follow_a_claim_of_the_step_around_it(admin, message):
+    def book():
+        message.step.run("price", int)
+        with admin.transaction():
+            assert claim(admin, message)
+            message.step.run("write", int)
+
+    with pytest.raises(PhxQueueError, match='"write" cannot follow a claim'):
+        message.step.run("book", book)
+
+
 def test_a_follow_up_may_come_after_the_claim_of_a_step(admin, queue, message):
     assert message.step.run("book", admin.transaction()(lambda: claim(admin, message)))
     message.send_on_ack(queue, 1)
