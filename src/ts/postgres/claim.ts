@@ -11,9 +11,10 @@ import { handled_messages } from '../sdk/outbox_ids.js';
 import type { Lease } from '../sdk/working/lease.js';
 import { Message } from '../sdk/working/message.js';
 import { INBOX_KEEP_MS, PARTLY_COMMITTED } from './claim_functions.js';
+import { checkCommit } from './commit_check.js';
 import { KEEP_MS_MAX } from './database.js';
 import { claimKeyOf } from './inbox_rows.js';
-import { adapt, fieldOf, type Transaction } from './transactions.js';
+import { adapt, driverOf, fieldOf, type Transaction } from './transactions.js';
 
 /** Only texts go in and out, because each library converts other types in its own way. */
 const CLAIM = `select phxqueue.claim($1::text, $2::text, $3::text, $4::text, $5::text::bigint,
@@ -62,6 +63,7 @@ export async function claimMessage<Body>(
   const claimed = await database.query(CLAIM, values).catch(explainPartlyCommitted);
   // To take a missing row for false would skip the work for good.
   if (claimed !== 'true' && claimed !== 'false') throw argumentError('inbox.claim needs the rows of its query from tx');
+  checkCommit(await driverOf(tx));
   return claimed === 'true';
 }
 

@@ -118,6 +118,28 @@ export function claimCases(url: string): void {
     });
   }
 
+  postgresTest('the commit of a claim fails if a caught error turns it into a rollback', async (t) => {
+    const [pool, { message }] = [await installedPool(t), await setUp(t)];
+    const tx = await begin(t, pool);
+    const fail = () => t.throwsAsync(tx.query('savepoint before; select 1 / 0'));
+    const claimAndFail = async () => {
+      await tx.query('begin');
+      t.deepEqual([await inbox.claim(tx, message), await inbox.claim(tx, message, 'a')], [true, true]);
+      await fail();
+    };
+    await claimAndFail();
+    await t.throwsAsync(tx.query('COMMIT;'), { code: 'rolled_back' });
+    await claimAndFail();
+    await tx.query('rollback');
+    await claimAndFail();
+    await tx.query('rollback to before');
+    t.is((await tx.query('commit')).command, 'COMMIT');
+    // A transaction without a claim is left alone.
+    await tx.query('begin');
+    await fail();
+    t.is((await tx.query('commit')).command, 'ROLLBACK');
+  });
+
   postgresTest('HTTP shows the identity of a claim, which a copy from its handler does not inherit', async (t) => {
     const [pool, { client, queue }] = [await installedPool(t), await setUp(t)];
     await outbox.send(pool, queue, 2, { key: 'ü', tenant: 't' });

@@ -10,6 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import pg from 'pg';
 import { connect, type Message, type Queue } from '../../../../src/ts/client.js';
+import { adapt, fieldOf } from '../../../../src/ts/postgres/transactions.js';
 import { inbox, outbox, type Transaction } from '../../../../src/ts/postgres.js';
 
 interface Example {
@@ -95,6 +96,20 @@ const CASES: Record<string, (book: Example['book'], level: string) => Promise<vo
   },
 };
 
+/** Asserts that an ORM's transaction fails if its callback has caught the error of a query after a claim. */
+async function catchQueryError(db: Transaction, message: Message<string>): Promise<void> {
+  const transaction = fieldOf(db, 'transaction');
+  if (typeof transaction !== 'function') return;
+  let has_caught = false;
+  const work = async (tx: Transaction): Promise<void> => {
+    assert.ok(await inbox.claim(tx, message));
+    await assert.rejects(adapt('test', tx).query('select (1 / 0)::text as result', []));
+    has_caught = true;
+  };
+  await assert.rejects(file.endsWith('kysely.js') ? transaction.call(db).execute(work) : transaction.call(db, work));
+  assert.ok(has_caught);
+}
+
 await pool.query(TABLES);
 const installer = await open(database);
 await orders.send('refused');
@@ -103,6 +118,8 @@ await assert.rejects(installer.book(refused), file.endsWith('sql.js') ? /does no
 await installer.migrate();
 await installer.migrate();
 await assert.rejects(inbox.claim(installer.db, refused), /needs an open transaction/);
+// Prisma neither reports such a rollback nor shows its connection.
+if (!/prisma\d\.js$/.test(file)) await catchQueryError(installer.db, refused);
 await Promise.all([refused.ack(), installer.close()]);
 
 outbox.relay({ pool, client });
