@@ -81,7 +81,9 @@ test('the tables have every field of their routes and replies', (t) => {
     const route = ROUTES.find(({ method, url }) => method === 'POST' && url === `/v1/queues/:queue/${path}`);
     const { call, reply } = tablesOf(Number(kind));
     const missing = (json: unknown, table: Table) => pathsOf(json).filter((each) => !hasPath(table, each.split('.')));
-    t.deepEqual([missing(route?.body, call), missing(route?.replies[200], reply)], [[], []], path);
+    // A client of the stream derives this field from the others.
+    const derived = path === 'receive' ? ['messages.inbox_id'] : [];
+    t.deepEqual([missing(route?.body, call), missing(route?.replies[200], reply)], [[], derived], path);
   }
 });
 

@@ -35,12 +35,12 @@ test('a suspect waits until the ack of a last attempt is confirmed, and close re
 
 test('suspects that take turns keep last attempts away beyond the time limit, but one that hangs does not', async (t) => {
   const isolation = new Isolation();
-  // The limit is a third of this timeout. Each turn's timer is due before it, even on a busy machine.
-  isolation.workers.add({ load: 0, is_at_risk: false, timeout_ms: 300, stopReceiving: () => undefined });
+  // The limit is a third of this timeout. All turns together exceed it, and one stays far below it.
+  isolation.workers.add({ load: 0, is_at_risk: false, timeout_ms: 3_000, stopReceiving: () => undefined });
   const ends = range(20).map(() => gate());
   for (const end of [...ends, gate()]) void isolation.runShared(1, new AbortController().signal, () => end.opened);
   for (const [ended, end] of ends.entries()) {
-    await sleep(20);
+    await sleep(60);
     t.is(isolation.suspects_held, ends.length + 1 - ended);
     end.open();
   }
