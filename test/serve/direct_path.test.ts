@@ -71,7 +71,8 @@ test.serial('a message gets from send to ack without JSON, an encoded RPC or a m
   const methods = over_http.mock.calls.map((call) => call.arguments[2]).filter((name) => !is_background.test(name));
   t.deepEqual(methods, []);
   t.is(over_link.mock.callCount(), 0);
-  t.deepEqual([threads, ...posts.map((each) => each.mock.callCount())], [0, 0, 0]);
+  // The lease thread learns of the worker's start, its shared memory and its end. Node.js adds the thread's program.
+  t.deepEqual([threads, ...posts.map((each) => each.mock.callCount())], [1, 3, 4]);
   t.is(answers.filter((path) => path.endsWith('/Send')).length, MESSAGES);
   const metrics = await (await fetch(`${node.url}/metrics`)).text();
   t.regex(metrics, new RegExp(`^phxqueue_\\w+\\{[^}]*method="Send"[^}]*\\} ${MESSAGES}$`, 'm'));
