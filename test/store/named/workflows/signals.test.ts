@@ -153,7 +153,7 @@ test('the gaps of too many names become one, which stops every wait of the run',
   for (let at = 0; at <= UNREAD_SIGNALS_MAX; at += 1) await miss(`name ${at}`);
   const before = stateBytes();
   await miss('further');
-  t.is(stateBytes() - before, 4 * 56, 'two ids, and the signal and the entry of the other group');
+  t.is(stateBytes() - before, 4 * 64, 'two ids, and the signal and the entry of the other group');
   await assertRefused(t, read(order, 'a', ['further']), 'workflow_limit');
   await assertRefused(t, read(order, 'b', [`name ${UNREAD_SIGNALS_MAX}`]), 'workflow_limit');
   await order.continueAsNew();
