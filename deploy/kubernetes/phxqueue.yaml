@@ -1,10 +1,12 @@
-# Three nodes with TLS and API keys. Create the two Secrets first: see docs/operations/deployment.md.
+# Three nodes with TLS and API keys. Set the image and create the two Secrets first: see docs/operations/deployment.md.
+# deploy/helm/render.sh generates this file from the chart.
 apiVersion: v1
 kind: Service
 metadata:
   name: phxqueue
   labels: { app.kubernetes.io/name: phxqueue }
 spec:
+  type: ClusterIP
   selector: { app.kubernetes.io/name: phxqueue }
   ports:
     - { name: api, port: 7400, targetPort: api, appProtocol: https }
@@ -38,43 +40,57 @@ kind: StatefulSet
 metadata:
   name: phxqueue
   labels: { app.kubernetes.io/name: phxqueue }
+  annotations: { phxqueue/members: "3" }
 spec:
   serviceName: phxqueue-peers
   replicas: 3
   # No node becomes ready alone, so the pods must start together.
   podManagementPolicy: Parallel
   # With Parallel, a RollingUpdate may delete a pod while another one is unready, and so lose the majority. After a
-  # change, run rollout.sh, which obeys the disruption budget.
+  # change, the chart's hook or rollout.sh evicts the pods instead.
   updateStrategy: { type: OnDelete }
   minReadySeconds: 10
   selector:
     matchLabels: { app.kubernetes.io/name: phxqueue }
   template:
     metadata:
-      labels: { app.kubernetes.io/name: phxqueue }
+      labels:
+        app.kubernetes.io/name: phxqueue
     spec:
       automountServiceAccountToken: false
       # The variables of the Service would begin with PHXQUEUE_, as the server's own settings do.
       enableServiceLinks: false
-      # The preStop hook takes 10 s, and a graceful stop at most 25 s.
-      terminationGracePeriodSeconds: 40
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+        runAsGroup: 1000
+        runAsNonRoot: true
+        runAsUser: 1000
+        seccompProfile:
+          type: RuntimeDefault
+      # The preStop hook takes 10 s, and a graceful stop at most 25 s.
+      terminationGracePeriodSeconds: 40
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: { app.kubernetes.io/name: phxqueue }
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app.kubernetes.io/name: phxqueue }
       containers:
         - name: phxqueue
-          # Replace this with the name under which you have pushed the image.
           image: registry.example/phxqueue:0.5.0
+          imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          args: ["serve"]
           env:
             - name: POD_NAME
               valueFrom:
@@ -112,20 +128,18 @@ spec:
             httpGet: { path: /readyz, port: api, scheme: HTTPS }
             periodSeconds: 5
             timeoutSeconds: 5
-          # There is no CPU limit, because a throttled master misses its heartbeats.
           resources:
-            requests: { cpu: "1", memory: 2Gi }
-            limits: { memory: 2Gi }
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: "1"
+              memory: 2Gi
           volumeMounts:
             - { name: data, mountPath: /var/lib/phxqueue }
             - { name: tls, mountPath: /etc/phxqueue, readOnly: true }
       volumes:
+        # The mode 288 is 0440.
         - name: tls
-          # The mode is 0440.
           secret: { secretName: phxqueue-tls, defaultMode: 288 }
   volumeClaimTemplates:
     - metadata:

@@ -4,7 +4,7 @@
 replicas: 3
 
 image:
-  # Replace this with the name under which you have pushed the image.
+  # The name under which the image has been pushed.
   repository: registry.example/phxqueue
   # The default is the chart's appVersion.
   tag: ""

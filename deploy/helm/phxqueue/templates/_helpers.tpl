@@ -1,0 +1,98 @@
+{{/* The name of the StatefulSet and the Service, and the prefix of all other names. */}}
+{{- define "phxqueue.name" -}}
+{{ .Release.Name }}{{ if not (contains "phxqueue" .Release.Name) }}-phxqueue{{ end }}
+{{- end }}
+
+{{/* A StatefulSet's selector cannot change, and that of 0.5.0 has one label. Its value therefore tells releases apart. */}}
+{{- define "phxqueue.labels" -}}
+{ app.kubernetes.io/name: {{ include "phxqueue.name" . }} }
+{{- end }}
+
+{{/* The Services and the disruption budget must not select the pods of jobs. */}}
+{{- define "phxqueue.jobLabels" -}}
+{ app.kubernetes.io/name: {{ include "phxqueue.name" . }}.job }
+{{- end }}
+
+{{- define "phxqueue.adminSecret" -}}
+{{ .Values.adminKey.existingSecret | default (printf "%s-admin" (include "phxqueue.name" .)) }}
+{{- end }}
+
+{{- define "phxqueue.monitorSecret" -}}
+{{ .Values.monitoring.existingSecret | default (printf "%s-monitor" (include "phxqueue.name" .)) }}
+{{- end }}
+
+{{/* The Secret with the nodes' certificate. It is empty if each pod issues its own. */}}
+{{- define "phxqueue.tlsSecret" -}}
+{{ if .Values.tls.certManager.enabled }}{{ include "phxqueue.name" . }}-tls{{ else }}{{ .Values.tls.existingSecret }}{{ end }}
+{{- end }}
+
+{{/* The Secret from which clients take ca.crt. */}}
+{{- define "phxqueue.caSecret" -}}
+{{ include "phxqueue.tlsSecret" . | default (printf "%s-ca" (include "phxqueue.name" .)) }}
+{{- end }}
+
+{{/* The hosts of the pods, separated by commas. */}}
+{{- define "phxqueue.podHosts" -}}
+{{- $name := include "phxqueue.name" . }}
+{{- range until (int .Values.replicas) }}{{ if . }},{{ end }}{{ $name }}-{{ . }}.{{ $name }}-peers{{ end }}
+{{- end }}
+
+{{/* The hosts of a node's certificate, separated by commas. */}}
+{{- define "phxqueue.hosts" -}}
+{{- $hosts := list }}
+{{- range prepend (splitList "," (include "phxqueue.podHosts" .)) (include "phxqueue.name" .) }}
+{{- $host := printf "%s.%s" . $.Release.Namespace }}
+{{- $hosts = concat $hosts (list . $host (printf "%s.svc" $host) (printf "%s.svc.%s" $host $.Values.clusterDomain)) }}
+{{- end }}
+{{- concat $hosts .Values.tls.extraHosts | join "," }}
+{{- end }}
+
+{{/* The fields that all pods share. */}}
+{{- define "phxqueue.pod" -}}
+# The variables of the Service would begin with PHXQUEUE_, as the server's own settings do.
+enableServiceLinks: false
+securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- range $field, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}
+{{- if $value }}
+{{ $field }}: {{- toYaml $value | nindent 2 }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The fields that all containers share. */}}
+{{- define "phxqueue.container" -}}
+image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+{{- end }}
+
+{{/* The start of a Job's pod template. The caller continues its `spec`. */}}
+{{- define "phxqueue.jobPod" -}}
+metadata:
+  labels: {{ include "phxqueue.jobLabels" . }}
+  annotations: {{ toJson .Values.jobs.podAnnotations }}
+spec:
+  restartPolicy: Never
+  {{- include "phxqueue.pod" . | nindent 2 }}
+{{- end }}
+
+{{/* The variables of a job that calls the cluster as its administrator. */}}
+{{- define "phxqueue.clientEnv" -}}
+- { name: PHXQUEUE_URL, value: "https://{{ include "phxqueue.name" . }}:7400" }
+- name: PHXQUEUE_API_KEY
+  valueFrom:
+    secretKeyRef: { name: {{ include "phxqueue.adminSecret" . }}, key: key }
+{{- end }}
+
+{{/* The volumes of such a job. */}}
+{{- define "phxqueue.clientVolumes" -}}
+- name: scripts
+  configMap: { name: {{ include "phxqueue.name" . }}-scripts }
+- name: ca
+  secret:
+    secretName: {{ include "phxqueue.caSecret" . }}
+    items: [{ key: ca.crt, path: ca.crt }]
+{{- end }}

@@ -1,0 +1,42 @@
+{{- /* Each value is generated once, and read back from Kubernetes afterwards. */}}
+{{- $name := include "phxqueue.name" . }}
+{{- $is_running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $missing := "%s exists, and would not accept a new Secret %s: restore that Secret, or set %s.existingSecret" }}
+{{- $secrets := dict }}
+
+{{- if not .Values.adminKey.existingSecret }}
+  {{- $secret := include "phxqueue.adminSecret" . }}
+  {{- $data := (lookup "v1" "Secret" .Release.Namespace $secret).data }}
+  {{- if and $is_running (not $data) }}{{ fail (printf $missing $name $secret "adminKey") }}{{ end }}
+  {{- $_ := set $secrets $secret ($data | default (dict "key" (randAlphaNum 64 | b64enc))) }}
+{{- end }}
+
+{{- if and .Values.monitoring.enabled (not .Values.monitoring.existingSecret) }}
+  {{- $secret := include "phxqueue.monitorSecret" . }}
+  {{- $data := (lookup "v1" "Secret" .Release.Namespace $secret).data }}
+  {{- $_ := set $secrets $secret ($data | default (dict "key" (randAlphaNum 64 | b64enc))) }}
+{{- end }}
+
+{{- if not (include "phxqueue.tlsSecret" .) }}
+  {{- $secret := printf "%s-ca-key" $name }}
+  {{- $data := (lookup "v1" "Secret" .Release.Namespace $secret).data }}
+  {{- if not $data }}
+    {{- if $is_running }}{{ fail (printf $missing $name $secret "tls") }}{{ end }}
+    {{- $ca := genCAWithKey (printf "PhxQueue CA %s" (randAlphaNum 8)) 3650 (genPrivateKey "ecdsa") }}
+    {{- $data = dict "ca.crt" (b64enc $ca.Cert) "ca.key" (b64enc $ca.Key) }}
+  {{- end }}
+  {{- $_ := set $secrets $secret $data }}
+  {{- $_ := set $secrets (include "phxqueue.caSecret" .) (pick $data "ca.crt") }}
+{{- end }}
+
+{{- range $secret, $data := $secrets }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $secret }}
+  labels: {{ include "phxqueue.labels" $ }}
+  # The volumes outlive the release, so what gives access to their data must too.
+  annotations: { helm.sh/resource-policy: keep }
+data: {{- toYaml $data | nindent 2 }}
+{{- end }}
