@@ -50,14 +50,14 @@ test('Kubernetes replaces no pod by itself, and a stopping pod outlasts its endp
   t.true(terminationGracePeriodSeconds > Number(seconds) + STOP_MS_MAX / 1_000);
 });
 
-/** Stands in for kubectl. The file `outdated` lists pods. While the file `unready` names one, only that one may go. */
+/** Stands in for kubectl. The file `outdated` lists pods. The file `unready` names those that are not available. */
 const FAKE_KUBECTL = `#!/bin/sh
 case "$*" in
   *'get statefulset'*) echo "payments,2,2,new,3,$((3 - $(wc -l < outdated))),$((3 - $(wc -l < unready)))" ;;
-  *'get pods'*) cat outdated ;;
+  *'get pods'*) for pod in $(cat outdated); do grep -q "$pod" unready && echo "$pod=False" || echo "$pod=True"; done ;;
   '-n payments create --raw /api/v1/namespaces/payments/pods/'*'/eviction -f -')
     pod=$(grep -o 'phxqueue-[0-9]')
-    if grep -qv "$pod" unready; then echo 'Error from server (TooManyRequests)' >&2; exit 1; fi
+    if mkdir refused_once; then echo 'Error from server (TooManyRequests)' >&2; exit 1; fi
     grep -v "$pod" outdated > rest; mv rest outdated; cp unready_after unready ;;
   *) exit 9 ;;
 esac`;
@@ -75,6 +75,8 @@ test('rollout.sh replaces an unready pod first, and stops while a new pod stays 
   };
   t.deepEqual(await rollOut(''), { status: 0, replaced: '1,0,2' });
   t.deepEqual(await rollOut('phxqueue-1\n'), { status: 1, replaced: '1' });
+  // A pod that fails meanwhile must not get the suspect revision too.
+  t.deepEqual(await rollOut('phxqueue-1\nphxqueue-2\n'), { status: 1, replaced: '1' });
 });
 
 testWith(
@@ -104,6 +106,13 @@ testWith('command -v promtool', 'Prometheus accepts the scrape job and the queri
   ];
   for (const check of checks)
     t.regex((await shell(`promtool ${check}`, { cwd: 'deploy/prometheus' })).stdout, /SUCCESS/);
+});
+
+test('the chart has a current copy of the alerts, because Helm reads no file outside it', (t) => {
+  t.is(
+    readFileSync('deploy/helm/phxqueue/files/alerts.yml', 'utf8'),
+    readFileSync('deploy/prometheus/alerts.yml', 'utf8'),
+  );
 });
 
 test('every alert has a test, and names a runbook that exists', (t) => {

@@ -18,7 +18,7 @@ import { PHXQUEUE, Run } from '../../../support/processes.js';
 import { IS_SOAK } from '../../../support/tiers.js';
 import { until } from '../../../support/waiting.js';
 import { BUILD_ENV } from '../../package/project.js';
-import { commandsOf, dashboardQueries, shell } from '../fixture.js';
+import { commandsOf, dashboardQueries, imageSettings, shell } from '../fixture.js';
 
 type Settings = Record<string, string | undefined>;
 
@@ -31,12 +31,6 @@ interface Defined {
 const BUILD_MS_MAX = 1_800_000;
 
 const read = (path: string): string => readFileSync(path, 'utf8');
-
-/** The variables that the image sets. */
-function imageSettings(): Settings {
-  const settings = [...read('deploy/Dockerfile').matchAll(/ (PHXQUEUE_\w+)=(\S+)/g)];
-  return Object.fromEntries(settings.map(([, name, value]) => [name, value]));
-}
 
 /** Creates a folder with copies of files, given by their new names. */
 function folderOf(path: string, files: Record<string, string>): string {
