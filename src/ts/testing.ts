@@ -1,6 +1,7 @@
 /** The entry point `phxqueue/testing`: a throw-away server and other helpers for the tests of an application. */
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { IS_WINDOWS } from './common/platform.js';
 import { PhxError } from './errors.js';
 import type { StartReport } from './serve/temporary.js';
 
@@ -39,7 +40,13 @@ export async function startServer({ port = 0 }: TestServerOptions = {}): Promise
   const yarn_options = process.env['NODE_OPTIONS']?.match(YARN_OPTION) ?? [];
   const env = { ...process.env, NODE_OPTIONS: yarn_options.join(' '), NODE_V8_COVERAGE: '' };
   const program = fileURLToPath(new URL('./serve/temporary.js', import.meta.url));
-  const child = fork(program, [String(port)], { env, execArgv: [], stdio: ['ignore', 'ignore', 'inherit', 'ipc'] });
+  const child = fork(program, [String(port)], {
+    env,
+    // Windows kills any other child together with its parent, before it can delete its data.
+    detached: IS_WINDOWS,
+    execArgv: [],
+    stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+  });
   const ended = new Promise<StartReport>((resolve) => {
     child.once('exit', (code, signal) => resolve({ error: `its process ended with ${signal ?? `status ${code}`}` }));
     child.on('error', ({ message }) => resolve({ error: message }));

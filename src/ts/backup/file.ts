@@ -1,9 +1,10 @@
 /** Writes and opens backup files. */
 import { randomBytes } from 'node:crypto';
 import { createReadStream, existsSync } from 'node:fs';
-import { open, rename, rm } from 'node:fs/promises';
+import { open, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { fileProblem, syncFolder } from '../common/disk.js';
+import { renamePath } from '../common/platform.js';
 import { PhxError } from '../errors.js';
 import { type Progress, type VerifiedBackup, verifyBackup } from './reader.js';
 
@@ -56,7 +57,7 @@ export async function saveBackup(
     const backup = await verifyBackup(written(), onProgress);
     await file.sync().catch(cannotWrite);
     checkAbsent();
-    await rename(draft, path).catch(cannotWrite);
+    await renamePath(draft, path).catch(cannotWrite);
     await syncFolder(dirname(path)).catch(cannotWrite);
     return backup;
   } finally {

@@ -5,9 +5,13 @@ import { constants } from 'node:os';
 import { dirname } from 'node:path';
 import { getSystemErrorMap } from 'node:util';
 import { errorMessage } from '../errors.js';
+import { FOLDER_SYNC_FLAGS } from './platform.js';
 
-/** The errors that mean that a folder cannot be synced: this user may not read it, or its file system lacks support. */
-const UNSYNCABLE_CODES: readonly unknown[] = ['EACCES', 'EPERM', 'EROFS', 'EINVAL', 'ENOTSUP'];
+/**
+ * The errors that mean that a folder cannot be synced: this user may not open it, or its file system lacks support.
+ * The last two come from Windows.
+ */
+const UNSYNCABLE_CODES: readonly unknown[] = ['EACCES', 'EPERM', 'EROFS', 'EINVAL', 'ENOTSUP', 'EBUSY', 'EISDIR'];
 
 /** A disk counts as nearly full once its free space is below both of these. */
 const DISK_FREE_MIN = { share: 0.05, bytes: 5 * 2 ** 30 };
@@ -68,7 +72,7 @@ export async function syncFolderAndAncestors(folder: string): Promise<void> {
 
 /** Makes the creations, renames and removals in a folder durable. */
 export async function syncFolder(folder: string): Promise<void> {
-  const handle = await open(folder, 'r');
+  const handle = await open(folder, FOLDER_SYNC_FLAGS);
   try {
     await handle.sync();
   } finally {

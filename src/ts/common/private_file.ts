@@ -1,9 +1,10 @@
 /** Reads and writes small files that hold credentials. */
 import { constants } from 'node:fs';
-import { open, rename, rm } from 'node:fs/promises';
+import { open, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { PhxError } from '../errors.js';
 import { syncFolder, systemCode } from './disk.js';
+import { isPrivateToUser, renamePath } from './platform.js';
 
 const FILE_BYTES_MAX = 4_096;
 
@@ -19,7 +20,7 @@ export async function readPrivateFile(path: string, bytes_max: number = FILE_BYT
   if (file === null) return null;
   try {
     const found = await file.stat();
-    const is_private = found.uid === process.getuid?.() && (found.mode & 0o007) === 0 && found.nlink === 1;
+    const is_private = isPrivateToUser(found) && found.nlink === 1;
     if (found.isFile() && is_private && found.size <= bytes_max) return await file.readFile('utf8');
     throw new PhxError('CONFIG', `${path} is not a small file that is private to this user: delete it`);
   } finally {
@@ -43,6 +44,6 @@ export async function writePrivateFile(
   } finally {
     await file.close();
   }
-  await rename(draft, path);
+  await renamePath(draft, path);
   await syncFolder(dirname(path));
 }

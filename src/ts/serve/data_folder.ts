@@ -6,6 +6,7 @@ import { decodeChecked, encodeChecked } from '../common/checked_json.js';
 import { fileProblem, isDiskFull, systemCode } from '../common/disk.js';
 import { type Logger, SILENT_LOGGER } from '../common/logger.js';
 import { SOCKET_PATH_BYTES_MAX } from '../common/net/address.js';
+import { IS_WINDOWS, newPipePath } from '../common/platform.js';
 import { writePrivateFile } from '../common/private_file.js';
 import { errorMessage, PhxError } from '../errors.js';
 import { checkComplete, readIdentity } from '../paxos/bootstrap/identity.js';
@@ -135,6 +136,7 @@ export class DataFolder {
 
   /** Returns a path for the RPC socket: in this folder, or in a private temporary one if that path is too long. */
   async socketPath(): Promise<string> {
+    if (IS_WINDOWS) return newPipePath();
     const fits = (path: string): boolean => Buffer.byteLength(path) <= SOCKET_PATH_BYTES_MAX;
     if (fits(join(this.path, SOCKET))) return join(this.path, SOCKET);
     const parent = fits(join(tmpdir(), 'phxqueue-XXXXXX', SOCKET)) ? tmpdir() : '/tmp';

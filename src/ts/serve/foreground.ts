@@ -1,5 +1,6 @@
 /** Runs a server as the process's main job: handles signals, reports progress and sets the exit status. */
 import type { LogFields, Logger, LogLevel } from '../common/logger.js';
+import { IS_WINDOWS } from '../common/platform.js';
 import { errorStack, PhxError, SettingsError } from '../errors.js';
 import type { ForegroundServer } from '../gateway/process/standalone.js';
 import { DUPLICATE_SIGNAL_MS } from '../ops/server_commands.js';
@@ -84,13 +85,15 @@ Otherwise, one node of the cluster has written it to admin.key in its data folde
 
 function thingsToTry(listening: string): string {
   const url = listening.replace(/\/\/(?:0\.0\.0\.0|\[::\]):/, '//127.0.0.1:');
+  // Windows PowerShell has a `curl` of its own, and cmd.exe has no single quotes.
+  const [curl, body] = IS_WINDOWS ? ['curl.exe', '"Hello, world"'] : ['curl', "'Hello, world'"];
   const hint = url.startsWith('https:') ? 'With your own certificate authority, add --cacert ca.crt to curl.\n' : '';
   return `
 PhxQueue is ready. Open ${url} in a browser, or try this in another terminal:
 
-  curl -X PUT ${url}/v1/queues/hello
-  curl ${url}/v1/queues/hello/send -d 'Hello, world'
-  curl -X POST ${url}/v1/queues/hello/receive
+  ${curl} -X PUT ${url}/v1/queues/hello
+  ${curl} ${url}/v1/queues/hello/send -d ${body}
+  ${curl} -X POST ${url}/v1/queues/hello/receive
 
 ${hint}Press Ctrl-C to stop.
 

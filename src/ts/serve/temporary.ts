@@ -49,6 +49,7 @@ try {
 } catch (error) {
   await report({ error: errorMessage(error) });
 } finally {
-  if (data !== undefined) await rm(data, { recursive: true, force: true });
+  // On Windows, a virus scanner may still have a file open.
+  if (data !== undefined) await rm(data, { recursive: true, force: true, maxRetries: 5 });
 }
 process.exit();

@@ -4,23 +4,35 @@
  * socket file is stale, even across containers. Each contender binds a socket with a random name first and checks the
  * other sockets afterwards, so of two simultaneous contenders at least one sees the other. The native engine uses the
  * same scheme (crates/wal/src/lock.rs).
+ *
+ * On Windows, the holder keeps a file open that nobody else can open.
  */
 import { randomBytes } from 'node:crypto';
 import { closeSync, constants, openSync } from 'node:fs';
-import { chmod, readdir, stat, unlink } from 'node:fs/promises';
+import { chmod, mkdtemp, open, readdir, rm, stat, symlink, unlink } from 'node:fs/promises';
 import { connect, createServer, type Server } from 'node:net';
-import { join } from 'node:path';
+import { tmpdir } from 'node:os';
+import { join, resolve as resolvePath } from 'node:path';
+import { systemCode } from '../common/disk.js';
+import { HAS_DESCRIPTOR_PATHS, IS_WINDOWS, openUnshared } from '../common/platform.js';
 import { PhxError } from '../errors.js';
 import type { FolderLock } from './files.js';
 
 const LOCK_NAME = /^lock-[0-9a-f]{16}$/;
+/** The name of the lock on Windows. All names of locks have this length. */
+const LOCK_FILE = `lock-${'0'.repeat(16)}`;
 
-/** A Unix socket path is limited to 107 bytes. Longer paths are reached through the folder's descriptor in /proc. */
+/** A Unix socket path is limited to 107 bytes, and to 103 on macOS. See `withSocketPath` for longer ones. */
 const SOCKET_PATH_BYTES_MAX = 100;
 
 /** Whether `name` is the file name of a lock, held or stale. */
 export function isLockName(name: string): boolean {
   return LOCK_NAME.test(name);
+}
+
+/** Whether the folder's lock can be reached only through a symbolic link, which the native engine does not create. */
+export function needsLinkToLock(folder: string): boolean {
+  return !HAS_DESCRIPTOR_PATHS && !fitsSocket(join(folder, LOCK_FILE));
 }
 
 /**
@@ -29,22 +41,24 @@ export function isLockName(name: string): boolean {
  * @throws PhxError LOG_LOCKED if this process or another one already holds the lock
  */
 export async function lockFolder(folder: string): Promise<FolderLock> {
+  if (IS_WINDOWS) return lockWithFile(folder);
   const name = `lock-${randomBytes(8).toString('hex')}`;
   const folderDescriptor = openSync(folder, constants.O_RDONLY | constants.O_DIRECTORY);
-  const socketPath = (file: string): string => socketPathOf(folder, folderDescriptor, file);
   let server: Server | null = null;
   const release = async (): Promise<void> => {
     if (server !== null) await closeServer(server);
+    // The server cannot remove its file through a link that is gone. If this fails, the next holder removes it.
+    if (needsLinkToLock(folder)) await unlink(join(folder, name)).catch(() => undefined);
     closeSync(folderDescriptor);
   };
   try {
-    server = await listen(socketPath(name));
+    server = await withSocketPath(folder, folderDescriptor, name, listen);
     // Lets other users probe a leftover socket. Some shared volumes refuse chmod, and the lock works without it.
     await chmod(join(folder, name), 0o666).catch(() => undefined);
     for (const other of await readdir(folder)) {
       if (other === name || !isLockName(other)) continue;
-      if (await isListening(socketPath(other))) {
-        throw new PhxError('LOG_LOCKED', `${folder} is in use by another process (its lock is ${other})`);
+      if (await withSocketPath(folder, folderDescriptor, other, isListening)) {
+        throw inUse(folder, other);
       }
       await unlink(join(folder, other)).catch(ignoreMissing);
     }
@@ -61,10 +75,11 @@ export async function lockFolder(folder: string): Promise<FolderLock> {
 
 /** Returns the name of the lock that a running process holds, or null. Does not modify the folder. */
 export async function findHolder(folder: string): Promise<string | null> {
+  if (IS_WINDOWS) return (await isFileHeld(join(folder, LOCK_FILE))) ? LOCK_FILE : null;
   const folderDescriptor = openSync(folder, constants.O_RDONLY | constants.O_DIRECTORY);
   try {
     for (const name of await readdir(folder)) {
-      if (isLockName(name) && (await isListening(socketPathOf(folder, folderDescriptor, name)))) return name;
+      if (isLockName(name) && (await withSocketPath(folder, folderDescriptor, name, isListening))) return name;
     }
     return null;
   } finally {
@@ -72,12 +87,49 @@ export async function findHolder(folder: string): Promise<string | null> {
   }
 }
 
-function socketPathOf(folder: string, folderDescriptor: number, file: string): string {
-  const path = join(folder, file);
-  if (Buffer.byteLength(path) <= SOCKET_PATH_BYTES_MAX) return path;
-  if (process.platform === 'linux') return `/proc/self/fd/${folderDescriptor}/${file}`;
-  const limit = `the path of its lock socket would exceed ${SOCKET_PATH_BYTES_MAX} bytes`;
-  throw new PhxError('LOG_IO', `cannot lock ${folder}: ${limit}; use a shorter path or a symbolic link`);
+async function lockWithFile(folder: string): Promise<FolderLock> {
+  const file = await openUnshared(join(folder, LOCK_FILE)).catch((error: unknown) => {
+    throw systemCode(error) === 'EBUSY' ? inUse(folder, LOCK_FILE) : error;
+  });
+  return { release: () => file.close() };
+}
+
+/** Errors other than a missing file count as a held lock, to be safe. */
+async function isFileHeld(path: string): Promise<boolean> {
+  try {
+    await (await open(path)).close();
+    return false;
+  } catch (error) {
+    return systemCode(error) !== 'ENOENT';
+  }
+}
+
+function inUse(folder: string, lock: string): PhxError {
+  return new PhxError('LOG_LOCKED', `${folder} is in use by another process (its lock is ${lock})`);
+}
+
+function fitsSocket(path: string): boolean {
+  return Buffer.byteLength(path) <= SOCKET_PATH_BYTES_MAX;
+}
+
+/** Calls `use` with a path to the file that fits a socket: its own, one in /proc, or one through a temporary link. */
+async function withSocketPath<T>(
+  folder: string,
+  folderDescriptor: number,
+  file: string,
+  use: (path: string) => Promise<T>,
+): Promise<T> {
+  if (fitsSocket(join(folder, file))) return use(join(folder, file));
+  if (HAS_DESCRIPTOR_PATHS) return use(`/proc/self/fd/${folderDescriptor}/${file}`);
+  const parent = fitsSocket(join(tmpdir(), 'phxqueue-XXXXXX', 'link', file)) ? tmpdir() : '/tmp';
+  const temporary = await mkdtemp(join(parent, 'phxqueue-'));
+  try {
+    await symlink(resolvePath(folder), join(temporary, 'link'));
+    return await use(join(temporary, 'link', file));
+  } finally {
+    // A failure here must not lose a server that already listens.
+    await rm(temporary, { recursive: true }).catch(() => undefined);
+  }
 }
 
 function listen(path: string): Promise<Server> {

@@ -5,6 +5,7 @@
 
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
+import { IS_WINDOWS } from '../common/platform.js';
 import { errorMessage, PhxError } from '../errors.js';
 import type * as Addon from './generated/addon.js';
 
@@ -72,6 +73,7 @@ function readMemoryMap(): string {
 }
 
 function load(): Loaded {
+  if (IS_WINDOWS) return { reason: 'the native engine does not support Windows' };
   const platform = addonPlatform();
   let addon: unknown;
   try {

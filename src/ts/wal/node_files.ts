@@ -1,7 +1,8 @@
 /** Implements `LogFiles` on the real file system. File I/O runs on libuv's thread pool, not on the event loop. */
 import { close, constants, fdatasync, fstat, fsync, open, read, write, writev } from 'node:fs';
-import { mkdir, readdir, rename, statfs, unlink } from 'node:fs/promises';
+import { mkdir, readdir, statfs, unlink } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { FOLDER_SYNC_FLAGS, renamePath } from '../common/platform.js';
 import type { FolderLock, LogFile, LogFiles } from './files.js';
 import { lockFolder } from './folder_lock.js';
 
@@ -104,7 +105,7 @@ export class NodeFiles implements LogFiles {
   async lockFolder(folder: string): Promise<FolderLock> {
     const lock = await lockFolder(folder);
     try {
-      const descriptor = await openDescriptor(folder, constants.O_RDONLY);
+      const descriptor = await openDescriptor(folder, FOLDER_SYNC_FLAGS);
       this.folders.set(folder, descriptor);
       const release = async (): Promise<void> => {
         this.folders.delete(folder);
@@ -134,7 +135,7 @@ export class NodeFiles implements LogFiles {
   }
 
   rename(from: string, to: string): Promise<void> {
-    return rename(from, to);
+    return renamePath(from, to);
   }
 
   unlink(path: string): Promise<void> {
@@ -143,7 +144,7 @@ export class NodeFiles implements LogFiles {
 
   async syncFolder(folder: string): Promise<void> {
     const open = this.folders.get(folder);
-    const descriptor = open ?? (await openDescriptor(folder, constants.O_RDONLY));
+    const descriptor = open ?? (await openDescriptor(folder, FOLDER_SYNC_FLAGS));
     try {
       await call<void>((done) => fsync(descriptor, (error) => done(error, undefined)));
     } finally {

@@ -1,10 +1,11 @@
 /** Chooses the implementation of the write-ahead log: `native` (a Rust addon) or `portable` (TypeScript). */
 import type { LogEngine, LogOptions } from './engine.js';
+import { needsLinkToLock } from './folder_lock.js';
 import { openNative } from './native.js';
 import { loadNative } from './native_binding.js';
 import { openPortable } from './portable.js';
 
-/** `auto` selects the native engine if the addon loads, and the portable engine otherwise. */
+/** `auto` selects the native engine if the addon loads and can lock the folder, and the portable engine otherwise. */
 export type EngineChoice = 'auto' | 'native' | 'portable';
 
 /** Options of `openLog`. */
@@ -20,7 +21,8 @@ export interface OpenLogOptions extends LogOptions {
  */
 export async function openLog(options: OpenLogOptions): Promise<LogEngine> {
   const { engine, ...rest } = options;
-  const native = engine === 'native' || (engine === 'auto' && nativeAvailable().available);
+  const native =
+    engine === 'native' || (engine === 'auto' && nativeAvailable().available && !needsLinkToLock(rest.folder));
   return native ? openNative(rest) : openPortable(rest);
 }
 

@@ -13,7 +13,7 @@ const LABEL = /^\w(?:[\w-]{0,61}\w)?$/;
 /** A last label that the system resolver would read as part of an IPv4 address, as in `10.1` or `0x7f000001`. */
 const NUMERIC_LABEL = /^(?:\d+|0x[\da-f]*)$/i;
 
-/** Whether a host is the path of a Unix socket. */
+/** Whether a host is the path of a Unix socket, or of a named pipe on Windows. */
 export function isSocketPath(host: string): boolean {
   return host.startsWith('/');
 }

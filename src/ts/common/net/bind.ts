@@ -4,6 +4,7 @@ import { connect, isIP, type Server } from 'node:net';
 import { errorMessage, PhxError } from '../../errors.js';
 import { Backoff, pause } from '../backoff.js';
 import type { Logger } from '../logger.js';
+import { IS_WINDOWS } from '../platform.js';
 import { formatAddress, isSocketPath, SOCKET_PATH_BYTES_MAX, socketOptions } from './address.js';
 
 /** How long a server waits for its own host name to resolve to an address of this machine. */
@@ -70,7 +71,8 @@ async function bindPath(server: Server, path: string): Promise<void> {
   }
   if (await isAbandoned(path)) await unlink(path);
   await once(server.listen({ path }), 'listening');
-  await chmod(path, 0o600);
+  // A named pipe has no mode. By default, only its owner and administrators may write to it.
+  if (!IS_WINDOWS) await chmod(path, 0o600);
 }
 
 /** Whether the path is a socket file that a killed server has left behind. */

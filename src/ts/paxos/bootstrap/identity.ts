@@ -4,9 +4,10 @@
  */
 import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { mkdir, open, readFile, rename } from 'node:fs/promises';
+import { mkdir, open, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { syncFolder, syncFolderAndAncestors } from '../../common/disk.js';
+import { renamePath } from '../../common/platform.js';
 import { PhxError } from '../../errors.js';
 
 /** The owner of a data folder. */
@@ -123,6 +124,6 @@ export async function writeIdentity(folder: string, identity: Identity): Promise
   } finally {
     await file.close();
   }
-  await rename(temporary, path);
+  await renamePath(temporary, path);
   await syncFolder(folder);
 }

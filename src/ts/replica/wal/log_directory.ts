@@ -8,6 +8,7 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { fileProblem, syncFolder, systemCode } from '../../common/disk.js';
 import type { Logger } from '../../common/logger.js';
+import { IS_WINDOWS } from '../../common/platform.js';
 import { configError } from '../../config/report.js';
 import type { ReplicaConf } from '../../config/server/server_conf.js';
 import { errorMessage, isCorruption, PhxError } from '../../errors.js';
@@ -194,12 +195,18 @@ export class LogDirectory {
     const folder = join(data_dir, LOG_FOLDER);
     // The lock keeps other processes from opening the log during the swap.
     const lock = await this.#files.lockFolder(folder);
+    let is_locked = true;
     try {
       const names = await this.#files.list(data_dir);
       const earlier = names.find((name) => QUARANTINED_NAME.test(name));
       if (earlier !== undefined) throw alreadyQuarantined(damage, join(data_dir, earlier));
       await this.#prepareNewLog(names.includes(NEW_LOG_FOLDER));
       const quarantined = join(data_dir, `log.damaged-${timestamp(new Date())}`);
+      if (IS_WINDOWS) {
+        // Windows renames no folder with an open file. So the rename also fails if another process takes the lock now.
+        is_locked = false;
+        await lock.release();
+      }
       await this.#files.rename(folder, quarantined);
       await this.#files.syncFolder(data_dir);
       await this.#activateNewLog();
@@ -209,7 +216,7 @@ export class LogDirectory {
           'until it has caught up. Do not stop another replica meanwhile, and check the disk',
       );
     } finally {
-      await lock.release();
+      if (is_locked) await lock.release();
     }
   }
 
