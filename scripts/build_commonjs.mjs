@@ -1,16 +1,19 @@
 // Builds the package's entry points for loaders that cannot require an ES module, such as Jest's. Node.js and bundlers
 // get the ES modules. All entry points share one bundle, so that they share their classes.
 import { readFileSync, writeFileSync } from 'node:fs';
-import { join, relative } from 'node:path';
+import { join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
+
+/** A relative path with forward slashes, so that a package that is built on Windows works everywhere. */
+const portablePath = (from, to) => relative(from, to).replaceAll(sep, '/');
 
 /** Gives each module the URL of its own file, from which it finds child programs and the addon. */
 const moduleUrls = (output) => ({
   name: 'module-urls',
   setup({ onLoad }) {
     onLoad({ filter: /\.js$/ }, ({ path }) => {
-      const file = `require('node:path').join(__dirname, ${JSON.stringify(relative(output, path))})`;
+      const file = `require('node:path').join(__dirname, ${JSON.stringify(portablePath(output, path))})`;
       const url = `require('node:url').pathToFileURL(${file}).href`;
       return { contents: readFileSync(path, 'utf8').replaceAll('import.meta.url', url) };
     });
@@ -44,6 +47,6 @@ export async function buildCommonJs(root = fileURLToPath(new URL('..', import.me
   });
   for (const [name, files] of entries) {
     writeFileSync(join(root, files.require), `module.exports = require('./bundle.cjs')['${name}']();\n`);
-    writeFileSync(join(root, files.types.require), declarations(relative(output, join(root, files.default))));
+    writeFileSync(join(root, files.types.require), declarations(portablePath(output, join(root, files.default))));
   }
 }

@@ -31,6 +31,7 @@ export function buildNative({ required = false, log = console.error } = {}) {
 
 /** Returns the reason that the Rust toolchain is unusable, or null. */
 export function missingToolchain() {
+  if (process.platform === 'win32') return 'the native engine does not support Windows';
   for (const tool of ['cargo', 'rustc']) {
     const { status, stdout } = run(tool, ['--version']);
     if (status !== 0) return `${tool} is not installed (Rust ${RUST_MINIMUM.join('.')} or newer builds it)`;

@@ -11,6 +11,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
+import { npmCommand } from './npm.mjs';
 
 const OLDEST_NODE = [20, 19];
 /** The development packages that building src/ts needs. The others serve the tests, and take most of the time. */
@@ -66,7 +67,7 @@ function npmCi(folder) {
   // The `prepare` script would build what the caller builds next. NODE_ENV=production would omit the compiler.
   const args = ['ci', '--ignore-scripts', '--include=dev', '--no-audit', '--no-fund', '--loglevel=error'];
   // `npm pack --dry-run` and `npm install --global` pass these settings on to their scripts.
-  const { status } = spawnSync('npm', [...args, '--dry-run=false', '--global=false'], {
+  const { status } = spawnSync(...npmCommand([...args, '--dry-run=false', '--global=false']), {
     cwd: folder,
     stdio: ['ignore', process.stderr, process.stderr],
   });

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
+import { npmCommand } from './npm.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 
@@ -53,5 +54,11 @@ export function pack(folder, destination) {
   if (resolve(folder) !== resolve(root)) removePrepareScript(folder);
   mkdirSync(destination, { recursive: true });
   const args = ['pack', '--ignore-scripts', '--loglevel=error', '--pack-destination', destination];
-  return join(destination, output('npm', args, { cwd: folder }).trim().split('\n').at(-1));
+  return join(
+    destination,
+    output(...npmCommand(args), { cwd: folder })
+      .trim()
+      .split('\n')
+      .at(-1),
+  );
 }

@@ -32,7 +32,8 @@ const targets = (entry: unknown): string[] =>
 
 test('the package has every file that its manifest names', (t) => {
   const named = targets([manifest.bin, manifest.main, manifest.types, manifest.exports, manifest.imports['#proto']]);
-  t.true(named.includes('bin/phxqueue'));
+  t.true(named.includes('bin/phxqueue.mjs'));
+  t.true(packed.has('bin/phxqueue'));
   t.deepEqual(
     named.filter((path) => !packed.has(path)),
     [],
