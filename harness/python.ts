@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 const VENV = fileURLToPath(new URL('../../.venv', import.meta.url));
 
 /** The path of the interpreter. */
-export const PYTHON = `${VENV}/bin/python`;
+export const PYTHON = `${VENV}/${process.platform === 'win32' ? 'Scripts/python.exe' : 'bin/python'}`;
 
 /** Whether the virtual environment is complete. `npm test` creates it if the machine has Python. */
 export const HAS_PYTHON = existsSync(`${VENV}/installed`);

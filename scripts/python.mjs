@@ -5,20 +5,21 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
+const is_windows = process.platform === 'win32';
 const venv = join(root, '.venv');
 const requirements = join(root, 'clients', 'python', 'requirements-dev.txt');
 /** It is written last, so it exists only after a complete installation. harness/python.ts looks for it. */
 const stamp = join(venv, 'installed');
 
 /** The interpreter of the virtual environment. */
-export const PYTHON = join(venv, 'bin', 'python');
+export const PYTHON = join(venv, is_windows ? 'Scripts/python.exe' : 'bin/python');
 
 /**
  * Installs the packages unless they are current. Returns null, or the reason why this machine cannot run Python tests.
  * Exits with a message if the installation fails. PHXQUEUE_PYTHON chooses the interpreter.
  */
 export function installPython() {
-  const base = process.env.PHXQUEUE_PYTHON ?? 'python3';
+  const base = process.env.PHXQUEUE_PYTHON ?? (is_windows ? 'python' : 'python3');
   const probe = 'import sys, venv, ensurepip; assert sys.version_info >= (3, 10); print(sys.version, sys.executable)';
   const found = spawnSync(base, ['-c', probe], { encoding: 'utf8' });
   if (found.status !== 0) return `${base} is missing, is older than 3.10, or has no venv module (Debian: python3-venv)`;

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { installPython } from './python.mjs';
 import { readArguments } from './test/arguments.mjs';
 import { compiledPath, PARTS, partOf, ROOT, testNames, testNamesIn } from './test/parts.mjs';
+import { runnable } from './test/platforms.mjs';
 import { runFiles } from './test/pool.mjs';
 import { cargo, lint, mypy, pytest } from './test/programs.mjs';
 import { environmentsOf, installAndBuild } from './test/setup.mjs';
@@ -39,7 +40,7 @@ for (const part of parts) await runPart(part);
 printSummary();
 
 async function runPart(part) {
-  const files = names.filter((name) => partOf(name) === part).map(compiledPath);
+  const files = runnable(names.filter((name) => partOf(name) === part)).map(compiledPath);
   if (files.length === 0) return;
   // The linters go first, because some tests write files into the checkout.
   if (is_whole && part === 'quick') results.push(...(await lint(python_missing === null)));

@@ -1,6 +1,6 @@
 // Says when a test runs. The folder of its file decides, in test/ and in the Python client's tests/.
 import { readdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 /** The root of the checkout. */
@@ -13,7 +13,9 @@ export const CI_PARTS = ['quick', 'system'];
 export const PARTS = [...CI_PARTS, 'long'];
 
 /** Returns one of `PARTS`, or `soak`, for a path within a folder of tests. */
-export function partOf(path) {
+export function partOf(path, platform = process.platform) {
+  // On other systems, this file stands in for the tests with real processes.
+  if (platform !== 'linux' && path === 'system/package/long/laptop') return 'quick';
   const folders = path.split('/').slice(0, -1);
   if (folders.includes('soak')) return 'soak';
   if (folders.includes('long')) return 'long';
@@ -21,9 +23,14 @@ export function partOf(path) {
   return ['system', 'compat'].includes(folders[0]) ? 'system' : 'quick';
 }
 
+/** Lists the paths below a folder, with forward slashes on every system. */
+export function pathsIn(folder) {
+  return readdirSync(folder, { recursive: true }).map((path) => path.replaceAll(sep, '/'));
+}
+
 /** Lists the TypeScript test files by their paths in test/, without `.test.ts`. */
 export function testNames() {
-  const paths = readdirSync(join(ROOT, 'test'), { recursive: true });
+  const paths = pathsIn(join(ROOT, 'test'));
   return paths.flatMap((path) => /^(.+)\.test\.ts$/.exec(path)?.[1] ?? []).sort();
 }
 
@@ -31,7 +38,7 @@ export function testNames() {
 export function testNamesIn(paths) {
   const all = testNames();
   const found = paths.flatMap((path) => {
-    const prefix = path.replace(/^(?:\.\/)?(?:dist\/)?test\/|\.test\.[jt]s$|\/$/g, '');
+    const prefix = path.replaceAll(sep, '/').replace(/^(?:\.\/)?(?:dist\/)?test\/|\.test\.[jt]s$|\/$/g, '');
     const names = all.filter((name) => name === prefix || name.startsWith(`${prefix}/`));
     if (names.length > 0) return names;
     console.error(`${path} is neither a test file nor a folder with one. An example is test/common.`);

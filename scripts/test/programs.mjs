@@ -1,10 +1,10 @@
 // The checks that other programs make: the linters, mypy, pytest and cargo. Each resolves to a list of results.
 import { spawn } from 'node:child_process';
-import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { missingToolchain } from '../build_native.mjs';
 import { PYTHON } from '../python.mjs';
-import { partOf, ROOT } from './parts.mjs';
+import { partOf, pathsIn, ROOT } from './parts.mjs';
+import { runnable } from './platforms.mjs';
 
 const PYTHON_CLIENT = join(ROOT, 'clients', 'python');
 /** The crash exploration of all workloads but `recover`, and the test that plants bugs for it in the file layer. */
@@ -24,14 +24,16 @@ export async function lint(has_python) {
 
 /** Checks the types of the Python client. */
 export async function mypy(env) {
-  const outcome = await run('mypy', PYTHON, ['-m', 'mypy'], env, PYTHON_CLIENT);
+  const outcome = await run('mypy', PYTHON, ['-m', 'mypy', '--platform=linux'], env, PYTHON_CLIENT);
   return [resultOf(outcome, Number(outcome.status === 0))];
 }
 
 /** Runs the Python client's tests of one part. */
 export async function pytest(part, env) {
-  const files = readdirSync(join(PYTHON_CLIENT, 'tests'), { recursive: true })
-    .filter((path) => /\btest_\w+\.py$/.test(path) && partOf(path) === part)
+  const names = pathsIn(join(PYTHON_CLIENT, 'tests')).filter(
+    (path) => /\btest_\w+\.py$/.test(path) && partOf(path) === part,
+  );
+  const files = runnable(names)
     .map((path) => join('tests', path))
     .sort();
   if (files.length === 0) return [];

@@ -25,6 +25,10 @@ export async function environmentsOf(part) {
   const shipped_env = { ...process.env, PHXQUEUE_TEST_SOAK: part === 'soak' ? '1' : '0' };
   // Many container images set this variable. Each Python process would then compile its packages again.
   delete shipped_env.PYTHONDONTWRITEBYTECODE;
+  // The default folder of macOS is too long for the lock of the native engine.
+  if (process.platform === 'darwin') shipped_env.TMPDIR = '/private/tmp';
+  // Python on Windows would read the guides in a legacy encoding.
+  if (process.platform === 'win32') shipped_env.PYTHONUTF8 = '1';
   if (!CI_PARTS.includes(part)) shipped_env.PHXQUEUE_TEST_REAL_LOG = '1';
   if (part === 'soak') return { env: shipped_env, shipped_env };
   const { buildBundles } = await import('./bundles.mjs');

@@ -2,6 +2,7 @@ import { pathToFileURL } from 'node:url';
 import test from 'ava';
 
 const { partOf, testNamesIn } = await import(pathToFileURL('scripts/test/parts.mjs').href);
+const { unmetNeed } = await import(pathToFileURL('scripts/test/platforms.mjs').href);
 
 for (const [part, paths] of Object.entries({
   quick: ['tidy', 'store/long', 'store/system/a', 'cli/compat/a', 'system/smoke/failover'],
@@ -18,4 +19,12 @@ test('a path selects its file or its folder, and no other that starts with the s
   t.deepEqual(testNamesIn(['test/tidy.test.ts', 'dist/test/tidy.test.js', 'tidy']), ['tidy']);
   const folders = testNamesIn(['./test/lock/']).map((name: string) => name.split('/')[0]);
   t.deepEqual([...new Set(folders)], ['lock']);
+});
+
+test('Linux skips no file, and other systems skip those that they cannot run', (t) => {
+  const needs = (name: string) => ['linux', 'darwin', 'win32'].map((platform) => unmetNeed(name, platform));
+  t.deepEqual(needs('system/package/long/laptop'), [undefined, undefined, undefined]);
+  t.deepEqual(needs('common/net/listener'), [undefined, undefined, 'Unix sockets']);
+  t.deepEqual(needs('wal/portable/descriptors'), [undefined, '/proc', '/proc']);
+  t.deepEqual(needs('system/serve/stores'), [undefined, 'Linux', 'Linux']);
 });
