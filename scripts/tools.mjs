@@ -31,6 +31,7 @@ const TOOLS = {
   node22: conda('nodejs=22'),
   node24: conda('nodejs=24'),
   node26: conda('nodejs=26'),
+  node_windows: conda('--platform=win-64', 'nodejs=22'),
   bun: npm('@oven/bun-linux-x64@1.5.0'),
   deno: npm('@deno/linux-x64-glibc@2.9.6'),
   linters: npm('publint@0.3.25', '@arethetypeswrong/cli@0.18.5'),
