@@ -5,7 +5,7 @@
  * other sockets afterwards, so of two simultaneous contenders at least one sees the other. The native engine uses the
  * same scheme (crates/wal/src/lock.rs).
  *
- * On Windows, the holder keeps a file open that nobody else can open.
+ * On Windows, the holder keeps a file open that no other process can open.
  */
 import { randomBytes } from 'node:crypto';
 import { closeSync, constants, openSync } from 'node:fs';
