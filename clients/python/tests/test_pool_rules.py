@@ -84,13 +84,13 @@ def test_a_choice_of_handlers_that_cannot_work_is_refused(names, flags, text):
 
 
 def test_a_wait_for_batches_needs_their_size(capsys, monkeypatch):
-    monkeypatch.setattr(parent, "Pool", None)
+    monkeypatch.setattr("phxqueue._command.Pool", None)
     assert run_pool(dataclasses.asdict(options_of("--batch-wait-ms=1")), []) == 2
     assert "--batch-wait-ms needs --batch-size" in capsys.readouterr().err
 
 
 def test_a_prefetch_is_refused_beside_a_batch_size_and_outside_its_range(capsys, monkeypatch):
-    monkeypatch.setattr(parent, "Pool", None)
+    monkeypatch.setattr("phxqueue._command.Pool", None)
     assert run_pool(dataclasses.asdict(options_of("--prefetch=1", "--batch-size=2")), []) == 2
     assert "--prefetch does not apply to batches" in capsys.readouterr().err
     with pytest.raises(SystemExit):
@@ -179,7 +179,7 @@ async def silent_child():
         yield child, table
     finally:
         os.kill(child.pid, signal.SIGKILL)
-        child.note_exit(child._process.wait())
+        child.note_exit(child.process.wait())
         child._table.read = list
         await child.run(Mock())
 

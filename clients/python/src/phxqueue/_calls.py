@@ -9,10 +9,11 @@ import inspect
 import threading
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, cast, overload
 
 from ._io import is_io_work, mailbox_of, wake
+from ._platform import WAIT_SLICE_S
 
 Params = ParamSpec("Params")
 Result = TypeVar("Result")
@@ -101,7 +102,8 @@ class LightFuture(Generic[Result]):
             (unfinished := threading.Lock()).acquire()
             self._unfinished = unfinished
             if not self._is_done:
-                unfinished.acquire()
+                while not unfinished.acquire(True, WAIT_SLICE_S or -1):
+                    pass
                 if self._wakeups is not None:
                     self._wakeups.wake_next()
         if self._error is None:
@@ -127,6 +129,8 @@ def block_on(future: AnyFuture[Result]) -> Result:
     try:
         if not future.done() and is_io_work():
             raise RuntimeError("a blocking call cannot run on the client's own thread, as it may in a finalizer")
+        while WAIT_SLICE_S and isinstance(future, Future) and not future.done():
+            wait([future], WAIT_SLICE_S)
         result = future.result()
     except BaseException as error:
         future.cancel()

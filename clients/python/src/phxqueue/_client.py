@@ -32,7 +32,7 @@ class ConnectOptions(TypedDict, total=False):
     api_key: str | None
     """The API key, if the server requires one."""
     tls: ssl.SSLContext | None
-    """The TLS settings for `https:` URLs. The default trusts the system's certificate authorities."""
+    """The TLS settings for `https:` URLs. Python's default ones do not read the Keychain of macOS."""
     timeout_ms: float | None
     """How long a call keeps retrying. The default is 30 s, and None means no limit."""
     failover_ms: float | None

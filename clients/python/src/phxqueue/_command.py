@@ -4,7 +4,6 @@ import argparse
 import asyncio
 import dataclasses
 import logging
-import os
 import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
@@ -13,7 +12,9 @@ from typing import Any
 from . import _limits as limits
 from ._errors import PhxQueueError, logger
 from ._pool.files import read_variable, with_certificate
+from ._pool.parent import Pool
 from ._pool.protocol import LOG_FORMAT, PoolOptions
+from ._pool.reloader import run_reloading
 
 _PROCESSES_MAX = 1_024
 _KILL_AFTER_MS = 30_000
@@ -100,7 +101,7 @@ def run_pool(options: Mapping[str, Any], handlers: Sequence[str], setup: str | N
     queue = values["queue"]
     values |= {"handlers": list(handlers), "setup": setup, "queue": [queue] if isinstance(queue, str) else queue}
     checked = PoolOptions(**values)  # type: ignore[arg-type]
-    problem = "the pool needs a POSIX system, such as Linux or macOS" if os.name != "posix" else None
+    problem = None
     if checked.batch_wait_ms is not None and checked.batch_size is None:
         problem = "--batch-wait-ms needs --batch-size"
     if checked.prefetch and checked.batch_size is not None:
@@ -113,9 +114,6 @@ def run_pool(options: Mapping[str, Any], handlers: Sequence[str], setup: str | N
     if problem is not None:
         print(f"phxqueue: {problem}", file=sys.stderr)
         return 2
-    # They do not load on other systems.
-    from ._pool.parent import Pool
-    from ._pool.reloader import run_reloading
 
     async def run() -> int:
         return await (run_reloading(checked) if checked.reload else Pool(checked).run())

@@ -21,6 +21,7 @@ from typing import Any, Generic, TypeVar
 
 from ._errors import closed_error
 from ._greenlets import confine_to_greenlet
+from ._platform import new_selector
 
 Result = TypeVar("Result")
 Item = TypeVar("Item")
@@ -118,11 +119,6 @@ mailbox_of = functools.lru_cache(maxsize=16)(Mailbox)
 _is_creating_loop = contextvars.ContextVar("phxqueue_is_creating_loop", default=False)
 
 
-def _new_selector() -> selectors.BaseSelector:
-    # A forked process would share an epoll object with its parent, and could remove the parent's sockets from it.
-    return getattr(selectors, "PollSelector", selectors.SelectSelector)()
-
-
 class _Loop(asyncio.SelectorEventLoop):
     _selector: selectors.BaseSelector
 
@@ -131,13 +127,13 @@ class _Loop(asyncio.SelectorEventLoop):
         # asyncio logs here, and a logging handler that uses the client would create another loop.
         token = _is_creating_loop.set(True)
         try:
-            super().__init__(_new_selector())
+            super().__init__(new_selector())
         finally:
             _is_creating_loop.reset(token)
 
     def serve(self) -> None:
         # The poll object of gevent works just in the real thread that has created it.
-        first, self._selector = self._selector, _new_selector()
+        first, self._selector = self._selector, new_selector()
         for key in first.get_map().values():
             self._selector.register(key.fileobj, key.events, key.data)
         first.close()

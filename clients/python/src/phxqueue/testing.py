@@ -84,7 +84,7 @@ def start_server(*, port: int = 0) -> Server:
         raise RuntimeError("the test server needs Node.js, but `node` is not on the PATH")
     files = [os.path.realpath(file) for file in ("package.json", shutil.which("phxqueue"), __file__) if file]
     command, pipe = [node, "--input-type=commonjs", "--eval", _PROGRAM, str(port), *files], subprocess.PIPE
-    process = subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True)
+    process = subprocess.Popen(command, stdin=pipe, stdout=pipe, encoding="utf-8")
     assert process.stdout is not None
     server = Server(process.stdout.readline().strip(), process)
     if not server.url.startswith("http://"):

@@ -5,7 +5,6 @@ import contextlib
 import json
 import math
 import os
-import signal
 import socket
 import subprocess
 from collections.abc import Callable
@@ -13,6 +12,7 @@ from collections.abc import Callable
 from .._errors import PhxQueueError, logger
 from .._io import now, spawn, wake
 from .._json import Json
+from .._platform import kill_group, kill_process, spawn_options, to_handle
 from .._session import POLL_MS
 from .protocol import HEARTBEAT_S, START_VARIABLE, PoolOptions, encode
 from .rescue import Rescue
@@ -67,17 +67,16 @@ class Child:
             lifeline, self._lifeline = os.pipe()
             undo.callback(os.close, self._lifeline)
             with other, open(lifeline, "rb"):
-                descriptors = {"socket": other.fileno(), "table": self._table.descriptor, "lifeline": lifeline}
-                # In a process group of its own, a Ctrl-C reaches neither the process nor those that it starts.
-                self._process = subprocess.Popen(
+                table = to_handle(self._table.descriptor)
+                handles = {"socket": other.fileno(), "table": table, "lifeline": to_handle(lifeline)}
+                self.process: subprocess.Popen[bytes] = subprocess.Popen(
                     command,
                     stdin=subprocess.DEVNULL,
-                    env={**os.environ, START_VARIABLE: json.dumps({**start, **descriptors})},
-                    pass_fds=list(descriptors.values()),
-                    preexec_fn=os.setpgrp,
+                    env={**os.environ, START_VARIABLE: json.dumps({**start, **handles})},
+                    **spawn_options(list(handles.values())),
                 )
             undo.pop_all()
-        self.pid = self._process.pid
+        self.pid = self.process.pid
 
     @property
     def is_healthy(self) -> bool:
@@ -110,18 +109,17 @@ class Child:
         """Kills the process, and those that its handlers have started."""
         if not self.exited.done():
             self._is_killed = True
-            os.kill(self.pid, signal.SIGKILL)
+            kill_process(self.process)
 
     def note_exit(self, status: int) -> None:
-        """Call this once `waitpid` has reported the end of the process."""
-        self._process.returncode = status
-        with contextlib.suppress(ProcessLookupError, PermissionError):
-            os.killpg(self.pid, signal.SIGKILL)
+        """Call this once `reap` has reported the end of the process."""
+        self.process.returncode = status
+        kill_group(self.pid)
         self.exited.set_result(status)
 
     async def run(self, on_suspects: Callable[[list[str]], object]) -> list[Json]:
         """Returns once the process has ended and its messages are back. The result has the new dead letters."""
-        reader, self._writer = await asyncio.open_unix_connection(sock=self._socket, limit=_REPORT_BYTES_MAX)
+        reader, self._writer = await asyncio.open_connection(sock=self._socket, limit=_REPORT_BYTES_MAX)
         reading = spawn(self._read_reports(reader))
         try:
             await self._watch()

@@ -8,7 +8,6 @@ import asyncio
 import contextlib
 import dataclasses
 import math
-import os
 import signal
 import subprocess
 import sys
@@ -17,12 +16,13 @@ from collections.abc import Callable, Generator
 from .._errors import logger
 from .._io import backoff, now, spawn, wake
 from .._json import Json
+from .._platform import EXIT_SIGNALS, STOP_SIGNALS, reap
 from .._repeats import CLOSE_GRACE_S
 from .child import Child
 from .files import pass_flags_on
 from .health import serve_health
 from .loading import references_of
-from .protocol import START_VARIABLE, STOP_SIGNALS, PoolOptions
+from .protocol import START_VARIABLE, PoolOptions
 
 # The pauses before a process that has failed is replaced. They start again after one that has lived for the longest.
 _PAUSE_S_MIN = 0.1
@@ -92,8 +92,9 @@ class Pool:
                 except OSError as error:
                     logger.error("cannot listen on the address of --health-listen: %s", error)
                     return 1
-            _handle(signal.SIGCHLD, self._reap)
-            stack.callback(signal.signal, signal.SIGCHLD, signal.SIG_DFL)
+            for number in EXIT_SIGNALS:
+                _handle(number, self._reap)
+                stack.callback(signal.signal, number, signal.SIG_DFL)
             places = asyncio.gather(*(self._fill_place() for _ in range(self._options.processes)))
             while not (await asyncio.wait([places], timeout=_REAP_S))[0]:
                 self._reap()
@@ -254,12 +255,10 @@ class Pool:
             child.kill()
 
     def _reap(self) -> None:
-        """As the first process of a container, the pool also inherits the processes that handlers have left behind."""
-        with contextlib.suppress(ChildProcessError):
-            while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-                for child in self._children:
-                    if child.pid == ended[0] and not child.exited.done():
-                        child.note_exit(os.waitstatus_to_exitcode(ended[1]))
+        for pid, status in reap(child.process for child in self._children):
+            for child in self._children:
+                if child.pid == pid and not child.exited.done():
+                    child.note_exit(status)
 
 
 @contextlib.contextmanager

@@ -15,7 +15,6 @@ import threading
 import traceback
 from collections.abc import Callable
 from concurrent.futures import Future
-from multiprocessing import resource_tracker
 from typing import Any, NoReturn
 
 from .._calls import block_on
@@ -25,6 +24,7 @@ from .._io import Channel, complete, io_thread
 from .._json import Json
 from .._limits import check_group
 from .._message import AsyncMessage, Message
+from .._platform import STOP_SIGNALS, from_handle, kill_group, restore_signals_in_forks, start_group
 from .._queue import BaseQueue
 from .._runners import NEEDS_LOOP, Abandoned, LoopRunner, ThreadRunner, resolve_without_loop
 from .._session import Session
@@ -32,25 +32,22 @@ from .._worker import current_worker
 from .hooks import Hooks
 from .loading import Served, default_client, find_collections, find_handlers, import_application
 from .main_loop import MainLoop
-from .protocol import LOG_FORMAT, STOP_SIGNALS, PoolOptions, encode
+from .protocol import LOG_FORMAT, PoolOptions, encode
 from .rescue import describe_server
 from .supervision import Supervision, WorkerSupervisor
 from .table import Table
 
 # How long a process may take to exit, if a handler that has timed out or a failed start may have left a thread running.
 _EXIT_S = 3
-# How long a process has to release its messages and end, once its parent has died.
-_ORPHAN_S = 10
 
 
 class _Link:
     """Reads the parent's orders in a thread, which works even if a handler blocks the event loop."""
 
-    def __init__(self, descriptor: int) -> None:
+    def __init__(self, channel: socket.socket) -> None:
         self.supervision: Supervision | None = None
         self.start_order: Channel[Json] = Channel()
-        self._socket = socket.socket(fileno=descriptor)
-        self._socket.set_inheritable(False)
+        self._socket = channel
         self._is_orphan = False
         threading.Thread(target=self._listen, name="phxqueue-pool", daemon=True).start()
 
@@ -62,7 +59,7 @@ class _Link:
     def end_if_orphan(self) -> None:
         """Without the parent, nobody else would end the processes that handlers have started."""
         if self._is_orphan:
-            os.killpg(os.getpid(), signal.SIGKILL)
+            kill_group(os.getpid())
 
     def _listen(self) -> None:
         # A last line without its end is that of a parent that has died.
@@ -236,54 +233,9 @@ def _exit_now(status: int) -> NoReturn:
     os._exit(status)
 
 
-def _start_session() -> None:
-    """Starts the session whose process group the pool kills in the end, and leaves Python's resource tracker outside.
-
-    The tracker must outlive that kill, because it then removes the shared memory and semaphores of the handlers.
-    """
-    with contextlib.suppress(OSError):
-        os.setpgid(0, os.getpgid(os.getppid()))
-        resource_tracker.ensure_running()
-    try:
-        os.setsid()
-    except PermissionError:
-        # The first group of this process still exists, because a module has started a process in it.
-        os.setpgrp()
-
-
-def _start_watchdog(lifeline: int) -> None:
-    """Kills this process group soon after the parent's death. No thread can do that while a handler holds the GIL."""
-    os.set_inheritable(lifeline, False)
-    script = f"trap '' INT TERM; read -r line; command -p sleep {_ORPHAN_S} && kill -s KILL 0"
-    files = [(os.POSIX_SPAWN_DUP2, lifeline, 0), (os.POSIX_SPAWN_CLOSE, 1), (os.POSIX_SPAWN_CLOSE, 2)]
-    # The image of a container may have no shell.
-    with contextlib.suppress(OSError):
-        os.posix_spawn("/bin/sh", ["sh", "-c", script], {}, file_actions=files)
-    os.close(lifeline)
-
-
 def _has_gevent_patched_ssl() -> bool:
     monkey = sys.modules.get("gevent.monkey")
     return monkey is not None and bool(monkey.is_module_patched("ssl"))
-
-
-def _restore_signals_in_forks() -> None:
-    """`multiprocessing` ends its processes with SIGTERM, and would wait forever for one that ignores it."""
-    saved = threading.local()
-
-    def block() -> None:
-        # A signal that arrived before the child has reset its handlers would be lost.
-        saved.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
-
-    def unblock() -> None:
-        signal.pthread_sigmask(signal.SIG_SETMASK, saved.mask)
-
-    def reset() -> None:
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        signal.signal(signal.SIGINT, signal.default_int_handler)
-        unblock()
-
-    os.register_at_fork(before=block, after_in_parent=unblock, after_in_child=reset)
 
 
 def _check(session: Session) -> None:
@@ -323,7 +275,7 @@ def _serve(options: PoolOptions, setup: Setup, served: list[Served], link: _Link
     # A service manager may signal every process of the pool.
     for number in STOP_SIGNALS:
         signal.signal(number, lambda *_: supervision.io.post(supervision.stop))
-    _restore_signals_in_forks()
+    restore_signals_in_forks()
     workers = [
         {
             "server": clients.index(each.client),
@@ -343,10 +295,11 @@ def _serve(options: PoolOptions, setup: Setup, served: list[Served], link: _Link
 
 def run_process(start: Json) -> int:
     """Runs one process of the pool, and returns the exit status."""
-    _start_session()
-    link, was_patched, options = _Link(start["socket"]), _has_gevent_patched_ssl(), PoolOptions(**start["options"])
-    os.set_inheritable(start["table"], False)
-    _start_watchdog(start["lifeline"])
+    channel, table = socket.socket(fileno=start["socket"]), from_handle(start["table"])
+    channel.set_inheritable(False)
+    os.set_inheritable(table, False)
+    start_group(from_handle(start["lifeline"]))
+    link, was_patched, options = _Link(channel), _has_gevent_patched_ssl(), PoolOptions(**start["options"])
     try:
         try:
             setup = import_application(options)
@@ -359,7 +312,7 @@ def run_process(start: Json) -> int:
         logging.basicConfig(format=LOG_FORMAT)
         served = find_handlers(options, setup)
         with setup.running(default_client(options, setup)) if setup.running else contextlib.nullcontext():
-            status = _serve(options, setup, served, link, Table(start["table"]))
+            status = _serve(options, setup, served, link, Table(table))
     except PhxQueueError as error:
         print(f"phxqueue: {error}", file=sys.stderr)
         return 1

@@ -19,14 +19,12 @@ The parent orders:
 - `release`: give all messages back, and exit.
 """
 
-import signal
 from dataclasses import dataclass
 
 from .._json import Json, to_json
 
 START_VARIABLE = "PHXQUEUE_POOL"
 """The environment variable in which each process gets its options and its descriptors."""
-STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 LOG_FORMAT = "%(asctime)s %(levelname)s %(name)s[%(process)d] %(message)s"
 HEARTBEAT_S = 0.1
 """How often a process shows that it runs, and how often the parent looks."""

@@ -1,10 +1,7 @@
 """The state that the workers of one process share, and their reports to the parent."""
 
 import asyncio
-import contextlib
 import math
-import resource
-import sys
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
@@ -14,6 +11,7 @@ from .._io import Changes, any_done, complete, io_thread, now, spawn
 from .._json import Json
 from .._lease import Lease
 from .._message import to_reason
+from .._platform import resident_bytes
 from .._session import Session
 from .._starts import CallTimer
 from .._worker import WorkerLoop
@@ -94,7 +92,7 @@ class Supervision:
     def check_memory(self) -> None:
         """Any thread may call this. A limit that is too low still lets each process handle a message."""
         limit = self._options.max_memory
-        if limit is not None and self._admitted and not self._is_retiring and (used := _resident_bytes()) > limit:
+        if limit is not None and self._admitted and not self._is_retiring and (used := resident_bytes()) > limit:
             self.retire(f"it uses {used >> 20} MiB of memory")
 
     def retire(self, why: str | None) -> None:
@@ -281,10 +279,3 @@ class WorkerSupervisor:
 
     def time_out_hook(self, name: str) -> None:
         self._supervision.retire(f"{name} has exceeded its time limit")
-
-
-def _resident_bytes() -> int:
-    """Without /proc, this is the most that the process has ever used."""
-    with contextlib.suppress(OSError), open("/proc/self/statm", "rb") as file:
-        return int(file.read().split()[1]) * resource.getpagesize()
-    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)

@@ -12,6 +12,8 @@ import tempfile
 import threading
 from typing import NamedTuple
 
+from .._platform import prepare_mapping
+
 _TIME = struct.Struct("d")
 # The header has three times. The process writes the first, and the parent the others.
 _HEARTBEAT, _FENCED_AT, _KEPT_AT, _HEADER_BYTES = 0, 8, 16, 24
@@ -118,7 +120,7 @@ class Table:
             if not self._free:
                 old = len(self._memory)
                 new = old + max(old - _HEADER_BYTES, _FIRST_ENTRIES * _ENTRY.size)
-                os.ftruncate(self._descriptor, new)
+                prepare_mapping(self._descriptor, new)
                 # Another thread may still write through the old mapping, which shows the same file.
                 self._memory = mmap.mmap(self._descriptor, new)
                 self._free += reversed(range(old, new, _ENTRY.size))
@@ -134,24 +136,32 @@ class TableReader:
         else:
             with tempfile.TemporaryFile() as file:
                 self.descriptor = os.dup(file.fileno())
-        os.ftruncate(self.descriptor, _HEADER_BYTES)
+        try:
+            prepare_mapping(self.descriptor, _HEADER_BYTES)
+            self._memory = mmap.mmap(self.descriptor, _HEADER_BYTES)
+        except OSError:
+            os.close(self.descriptor)
+            raise
 
     @property
     def heartbeat(self) -> bytes:
         """A value that changes while the process runs."""
-        return os.pread(self.descriptor, _TIME.size, _HEARTBEAT)
+        return self._memory[_HEARTBEAT : _HEARTBEAT + _TIME.size]
 
     def fence(self, time: float) -> None:
         """Makes the process give back the messages of its receives in progress. Call `read` afterwards."""
-        os.pwrite(self.descriptor, _TIME.pack(time), _FENCED_AT)
+        self._write(_FENCED_AT, time)
 
     def note_extension(self, time: float) -> None:
         """Tells the process that all its leases were extended at this time."""
-        os.pwrite(self.descriptor, _TIME.pack(time), _KEPT_AT)
+        self._write(_KEPT_AT, time)
 
     def read(self) -> list[Entry]:
         """Returns the entries. While the process runs, an entry that it is writing may be missing or incomplete."""
-        data = os.pread(self.descriptor, os.fstat(self.descriptor).st_size - _HEADER_BYTES, _HEADER_BYTES)
+        if (size := self._memory.size()) > len(self._memory):
+            self._memory.close()
+            self._memory = mmap.mmap(self.descriptor, size)
+        data = self._memory[_HEADER_BYTES:]
         rows = (row for row in _ENTRY.iter_unpack(data) if row[-1])
         return [
             Entry._make(each.rstrip(b"\0").decode() if type(each) is bytes else each for each in row) for row in rows
@@ -159,4 +169,9 @@ class TableReader:
 
     def close(self) -> None:
         """Frees the memory."""
+        self._memory.close()
         os.close(self.descriptor)
+
+    def _write(self, at: int, time: float) -> None:
+        """`pack_into` would clear the bytes first, and the process could read that zero."""
+        self._memory[at : at + _TIME.size] = _TIME.pack(time)

@@ -199,6 +199,8 @@ def test_time_limits_pass_while_a_test_has_frozen_the_clock(start):
 
 def is_waiting(program):
     """Whether the main thread has slept for a while, so that it waits for the client and not for the GIL."""
+    if sys.platform != "linux":
+        pytest.skip("needs the /proc of Linux")
 
     def switches():
         with open(f"/proc/{program.pid}/status") as file:

@@ -8,6 +8,7 @@ import threading
 from django.core.management.base import BaseCommand, CommandError
 
 from ...._errors import PhxQueueError
+from ...._platform import WAIT_SLICE_S
 from ...._pool.protocol import LOG_FORMAT
 from ..._relay import running_relay
 from ..._settings import get_client, get_settings
@@ -29,4 +30,5 @@ class Command(BaseCommand):
             except PhxQueueError as error:
                 raise CommandError(error) from error
             with running_relay(get_client()):
-                threading.Event().wait()
+                while True:
+                    threading.Event().wait(WAIT_SLICE_S)
