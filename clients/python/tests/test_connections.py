@@ -30,7 +30,7 @@ def begin(scheme, listener, is_probe=False):
     """Returns a task that waits for the reply to one attempt."""
     transport, attempt = transport_to(scheme, listener), _Attempt("POST", "/", {})
     if is_probe:
-        return asyncio.create_task(transport._probe(transport._servers[0], math.inf))
+        return asyncio.create_task(transport._probe(transport._servers[0]))
     return asyncio.create_task(transport._send(transport._servers[0], attempt, TIMEOUT_S, False))
 
 

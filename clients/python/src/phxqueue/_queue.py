@@ -510,10 +510,9 @@ class BaseQueue(QueueRef[Body]):
 
     async def _await_outcome(self, transport: Transport, target: str, group: str, until: float) -> Json:
         while True:
-            began, wait_s = now(), POLL_MS / 1000
+            began = now()
             try:
-                query = f"group={group}&wait_ms={POLL_MS}"
-                found = await transport.request("GET", target + query, wait_s=wait_s, until=until + wait_s)
+                found = await transport.poll(f"{target}group={group}", POLL_MS, until)
             except PhxQueueError as error:
                 if error.code == "queue_not_found":
                     raise PhxQueueError("message_not_found", error.detail, status=error.status) from error

@@ -226,12 +226,22 @@ class Session:
 
     async def receive(self, path: str, fields: Json) -> list[Lease]:
         """Leases messages for a caller that settles them itself."""
-        leases = await self.lease(path, {**fields, "worker": self.name})
+        fields = {**fields, "worker": self.name}
+        leases = await (self._await_leases(path, fields) if fields["wait_ms"] else self.lease(path, fields))
         if len(self._received) >= self._received_max:
             self._received = self._open_leases()
             self._received_max = 2 * len(self._received)
         self._received += leases
         return leases
+
+    async def _await_leases(self, path: str, fields: Json) -> list[Lease]:
+        until = now() + fields["wait_ms"] / 1000
+        while True:
+            async with self.transport.slots.poll(until) as may_wait:
+                wait_ms = max(0, round((until - now()) * 1000)) if may_wait else 0
+                leases = await self.lease(path, {**fields, "wait_ms": wait_ms})
+            if leases or may_wait or now() >= until:
+                return leases
 
     def _open_leases(self) -> list[Lease]:
         # A lease may have started up to a minute after its receive did.

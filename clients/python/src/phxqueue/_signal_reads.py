@@ -26,11 +26,10 @@ async def await_read(transport: Transport, queue_path: str, reply: Json, limit_s
 
 
 async def _poll(transport: Transport, queue_path: str, reply: Json, until: float) -> None:
-    wait_s, earliest = POLL_MS / 1000, now()
+    earliest = now()
     while not reply.get("read"):
         if "ticket" not in reply:
             raise PhxQueueError("bad_reply", "the reply lacks the ticket of the signal")
         await asyncio.sleep(earliest - now())
-        earliest, query = now() + POLL_S_MIN, urlencode({"ticket": reply["ticket"], "wait_ms": POLL_MS})
-        path = f"{queue_path}/signal-reads?{query}"
-        reply = await transport.request("GET", path, wait_s=wait_s, until=until + wait_s)
+        earliest, query = now() + POLL_S_MIN, urlencode({"ticket": reply["ticket"]})
+        reply = await transport.poll(f"{queue_path}/signal-reads?{query}", POLL_MS, until)

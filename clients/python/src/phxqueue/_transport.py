@@ -19,6 +19,7 @@ from ._errors import PhxQueueError, argument_error, closed_error, from_problem, 
 from ._http import REPLY_BYTES_MAX, Connection, Reply, Url, look_up, open_connection, open_socket, to_target
 from ._io import any_done, backoff, now, outlast_stall, spawn, wake
 from ._json import Json
+from ._slots import RequestSlots
 
 # The statuses with which a proxy reports that the server behind it is busy or away. 52x are Cloudflare's.
 _PROXY_STATUSES = frozenset({408, 429, 502, 503, 504, 520, 521, 522, 523, 524})
@@ -226,6 +227,7 @@ class Transport:
     def __init__(self, settings: Settings, loop: asyncio.AbstractEventLoop) -> None:
         self.timeout_s = settings.timeout_s
         self.fails_fast = False
+        self.slots = RequestSlots()
         # When this client has last aborted, cancelled or purged messages.
         self.ended_at = -math.inf
         self._settings = settings
@@ -236,6 +238,7 @@ class Transport:
         self._is_hurried = math.isfinite(settings.timeout_s) and settings.timeout_s <= 2 * settings.failover_s
         self._loop = loop
         self._attempts: set[_Attempt] = set()
+        self._probes: dict[tuple[_Server, str | None], asyncio.Task[bool]] = {}
         self._closed: asyncio.Future[None] = loop.create_future()
 
     @property
@@ -282,18 +285,28 @@ class Transport:
             request.failures,
         )
         patience_s, pauses = self._settings.failover_s if request.repeatable else math.inf, backoff()
+        # A long poll belongs to a worker, or has got its slot from `RequestSlots.poll`.
+        slots = None if wait_s > 0 else self.slots.of(method, path)
         while not self._closed.done():
-            server = self._servers[index := self._current]
-            limit_s = max(0.001, min(wait_s + patience_s, until - now(), _ATTEMPT_S_MAX))
-            share_s = self._share_of(request) if self._is_hurried else math.inf
-            # Two attempts of a receive could lease different messages, and two long polls would each wait in full.
-            if share_s < limit_s and (wait_s > 0 or path.endswith("/receive")):
-                limit_s, share_s = share_s if self._has_untried(request) else limit_s, math.inf
-            attempt, rest = self._new_attempt(request, server, limit_s), None
-            if share_s < limit_s:
-                outcome, rest = await self._send_with_overlap(request, index, attempt, limit_s, share_s)
-            else:
-                outcome = await self._send(server, attempt, limit_s, probes=wait_s > 0)
+            if slots is not None and not await slots.take(until - now()):
+                raise with_outcome(self._without_slot(request), request.is_unknown)
+            try:
+                if self._closed.done():
+                    break
+                server = self._servers[index := self._current]
+                limit_s = max(0.001, min(wait_s + patience_s, until - now(), _ATTEMPT_S_MAX))
+                share_s = self._share_of(request) if self._is_hurried else math.inf
+                # Two attempts of a receive could lease different messages, and two long polls would wait twice.
+                if share_s < limit_s and (wait_s > 0 or path.endswith("/receive")):
+                    limit_s, share_s = share_s if self._has_untried(request) else limit_s, math.inf
+                attempt, rest = self._new_attempt(request, server, limit_s), None
+                if share_s < limit_s:
+                    outcome, rest = await self._send_with_overlap(request, index, attempt, limit_s, share_s)
+                else:
+                    outcome = await self._send(server, attempt, limit_s, probes=wait_s > 0)
+            finally:
+                if slots is not None:
+                    slots.release()
             if method == "DELETE" or path.endswith(("/abort", "/purge")):
                 self.ended_at = now()
             if rest is not None:
@@ -336,6 +349,13 @@ class Transport:
                 patience_s *= 2
             await self.pause(pause_s)
         raise closed_error(request.is_unknown)
+
+    def _without_slot(self, request: _Request) -> PhxQueueError:
+        """The error of a request whose time has passed while it waited for a slot."""
+        failures = list(request.failures.values())
+        answers = [failure for failure in failures if failure.status is not None]
+        busy = PhxQueueError("timeout", f"{self.url} (all connections await earlier replies)")
+        return answers[-1] if answers else _unreachable(failures or [busy])
 
     def _new_attempt(self, request: _Request, server: _Server, limit_s: float) -> _Attempt:
         headers, body, earlier = self._settings.headers, request.body, request.earlier
@@ -414,6 +434,13 @@ class Transport:
             return results
         raise PhxQueueError("bad_reply", f"the reply lacks the results of {count} messages", outcome_unknown=True)
 
+    async def poll(self, path: str, wait_ms: int, until: float) -> Json:
+        """Makes one GET request of a call that waits until a time. It adds `wait_ms` to the query of `path`."""
+        async with self.slots.poll(until) as may_wait:
+            # With 0, a server would not check that the group exists.
+            target, wait_s = f"{path}&wait_ms={wait_ms if may_wait else 1}", wait_ms / 1000
+            return await self.request("GET", target, wait_s=wait_s if may_wait else 0, until=until + wait_s)
+
     async def pause(self, pause_s: float) -> None:
         """Sleeps, but not beyond `close`."""
         await asyncio.wait([self._closed], timeout=pause_s)
@@ -421,6 +448,8 @@ class Transport:
     async def close(self) -> None:
         """Closes all connections. Requests in progress and later ones fail with the code `closed`."""
         wake(self._closed)
+        for probe in self._probes.values():
+            probe.cancel()
         for attempt in self._attempts:
             attempt.give_up(closed_error(attempt.may_have_applied))
         for server in self._servers:
@@ -455,25 +484,33 @@ class Transport:
         await outlast_stall(began + first_s, first_s)
         while now() < due:
             quiet_s = now() - server.addresses.answered_at.get(attempt.address, -math.inf)
-            if quiet_s >= probe_s and self._address_count > 1 and not await self._probe(server, due, attempt.address):
+            if quiet_s >= probe_s and self._address_count > 1 and await self._is_silent(server, due, attempt.address):
                 return attempt.give_up(server.silence(attempt, "timeout", "no reply to a probe"))
             await any_done(min(probe_s, due - now()))
         attempt.give_up(server.silence(attempt, "timeout", f"no reply within {round(limit_s * 1000)} ms"))
 
-    async def _probe(self, server: _Server, due: float, address: str | None = None) -> bool:
+    async def _is_silent(self, server: _Server, due: float, address: str | None) -> bool:
+        """The long polls at one address share a probe, or each would need a second connection."""
+        if (probe := self._probes.get(key := (server, address))) is None:
+            probe = self._probes[key] = spawn(self._probe(server, address))
+            probe.add_done_callback(lambda _: self._probes.pop(key))
+        return not (await any_done(due - now(), probe) and probe.result())
+
+    async def _probe(self, server: _Server, address: str | None = None) -> bool:
         """A frozen server looks like one that has no messages, so only another request can tell them apart."""
         attempt = _Attempt("GET", "/healthz", self._settings.headers)
         attempt.address = address
         probe = spawn(server.send(attempt))
         try:
-            return await any_done(min(self._settings.failover_s, due - now()), probe)
+            return await any_done(self._settings.failover_s, probe)
         finally:
             probe.cancel()
 
 
 def headers_for(api_key: str | None) -> dict[str, str]:
     """Returns the headers of every request."""
-    headers = {"content-type": "application/json"}
+    # Firewalls refuse a request without a User-Agent. Without Accept-Encoding, a proxy may choose any coding.
+    headers = {"content-type": "application/json", "user-agent": "phxqueue-python", "accept-encoding": "identity"}
     if not api_key:
         return headers
     if not isinstance(api_key, str) or not re.fullmatch(r"[!-~]+", api_key):
