@@ -178,8 +178,13 @@ export class Client {
    * are not settled, waits for the calls in progress, and closes the connections. Calls that are still in
    * progress 3 s after `timeoutMs` fail with `closed`. If a handler awaits this, it starts closing and does not wait.
    */
-  async close(options?: CloseOptions): Promise<void> {
-    return this.#session.close(options);
+  close(options?: CloseOptions): Promise<void> {
+    // An async function would look like a caller that awaits the promise.
+    try {
+      return this.#session.close(options);
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 }
 shareClass(Client, 'Client');

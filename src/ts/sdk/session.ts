@@ -9,6 +9,7 @@ import { QueueLink, type ReceiveRequest, releaseAll } from './link.js';
 import type { CallName } from './transport/calls.js';
 import { MissingUrlTransport, missingUrlError } from './transport/missing_url.js';
 import type { RequestOptions } from './transport/request.js';
+import { PollSlots } from './transport/slots.js';
 import type { Transport } from './transport/transport.js';
 import { ConditionVariable, onAbort } from './waiting.js';
 import { Isolation } from './working/isolation.js';
@@ -18,6 +19,9 @@ import { type CloseOptions, closeTimeoutOf } from './working/worker_options.js';
 
 /** The number of links from which the idle ones are forgotten. */
 const LINKS_CLEANUP_MIN = 256;
+
+/** The duration of a long poll. It is below the idle timeouts of common proxies. */
+const POLL_MS = 10_000;
 
 /** Keeps a worker's name within the limit of the API. */
 const HOST_LENGTH_MAX = 64;
@@ -60,6 +64,7 @@ export class Session {
   /** The leases that `receive` has returned, which `close` releases unless they have ended. */
   #received: Received[] = [];
   #received_cleanup_at = 0;
+  readonly #poll_slots = new PollSlots();
   #requests = 0;
   #closing: Promise<void> | undefined;
   #is_closed = false;
@@ -163,6 +168,37 @@ export class Session {
     }
   }
 
+  /** Like `poll`, for one request of a call that waits until a time, by `now()`. It adds `wait_ms` to the query. */
+  longPoll<Reply>(
+    queue: string,
+    path: string,
+    options: RequestOptions,
+    controller: AbortController,
+    until_ms: number,
+  ): Promise<Reply> {
+    return this.#poll_slots.run(until_ms, controller.signal, (may_wait) => {
+      // With 0, a server would not check that the group exists.
+      const query = { ...options.query, wait_ms: may_wait ? POLL_MS : 1 };
+      // A burst of requests reaches the server late. Giving up on them early would only add their repetitions to it.
+      const request = { ...options, query, waitMs: may_wait ? 2 * POLL_MS : 0 };
+      return this.poll<Reply>(queue, path, request, controller);
+    });
+  }
+
+  async #awaitLeases(link: QueueLink, request: ReceiveRequest, signal: AbortSignal): Promise<Lease[]> {
+    // The receives on a stream share its connection.
+    if (!request.wait_ms || this.#transport.has_stream) return link.receive(request, signal);
+    const until_ms = now() + request.wait_ms;
+    for (;;) {
+      const leases = await this.#poll_slots.run(until_ms, signal, async (may_wait) => {
+        const wait_ms = may_wait ? Math.max(0, Math.round(until_ms - now())) : 0;
+        const found = await link.receive({ ...request, wait_ms }, signal);
+        return found.length > 0 || may_wait || now() >= until_ms ? found : undefined;
+      });
+      if (leases !== undefined) return leases;
+    }
+  }
+
   /** Leases messages for a caller that settles them itself. */
   async receive(queue: string, request: Omit<ReceiveRequest, 'worker'>, signal?: AbortSignal): Promise<Lease[]> {
     if (signal?.aborted) throw abortError(signal);
@@ -171,7 +207,7 @@ export class Session {
     const forgetSignal = signal && onAbort(signal, () => poll.abort(signal.reason));
     this.#receives.set(poll, queue);
     try {
-      const leases = await link.receive({ worker: this.#name, ...request }, poll.signal);
+      const leases = await this.#awaitLeases(link, { worker: this.#name, ...request }, poll.signal);
       if (leases.length > 0) this.#remember({ queue, leases });
       return leases;
     } catch (error) {
@@ -192,6 +228,7 @@ export class Session {
     return untilClosed(
       this.#closing,
       [...this.workers].flatMap(({ own_calls }) => own_calls ?? []),
+      timeoutMs,
     );
   }
 

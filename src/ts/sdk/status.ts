@@ -1,5 +1,4 @@
 /** What has happened to a message: its status in each group, and the wait for its result. */
-import { RECEIVE_WAIT_MS_MAX } from '../common/api_limits.js';
 import { describeValue } from '../common/describe.js';
 import { withoutStack } from '../common/error_text.js';
 import { OUTBOX_ID } from '../common/message_fields.js';
@@ -17,10 +16,6 @@ import type { StoredMessage } from './working/message.js';
 
 /** The default of `ResultOptions.timeoutMs`. */
 const RESULT_TIMEOUT_MS = 30_000;
-/** The duration of a long poll while few callers wait. It is below the idle timeouts of common proxies. */
-export const POLL_MS = 10_000;
-/** With more callers, a poll lasts this long for each of them, so that their renewals do not load the servers. */
-const POLL_MS_PER_WAIT = 50;
 /** The least time between two long polls, in case a server or proxy ends them at once. */
 export const POLL_MS_MIN = 50;
 
@@ -220,8 +215,6 @@ const RESULT_OPTIONS = new OptionReader<ResultOptions>('result', {
 const SELECTOR_CHECK = new NameCheck('message selector', MESSAGE_NAMES);
 /** Checks the selector of a call that applies `groupOfSelector`. */
 export const GROUP_SELECTOR_CHECK = new NameCheck('message selector', { group: true, ...MESSAGE_NAMES });
-/** The number of calls of `result` in progress. */
-const waits_of = new WeakMap<Session, number>();
 /** How often `result` asks the database whether the relay has sent a row. */
 const OUTBOX_POLL_MS = 200;
 
@@ -322,12 +315,6 @@ export function toResult<Result>(
   };
 }
 
-/** The duration of a long poll of a client at which this many callers wait. The jitter spreads their renewals. */
-function pollMs(waits: number): number {
-  const longest_ms = Math.min(RECEIVE_WAIT_MS_MAX, waits * POLL_MS_PER_WAIT);
-  return Math.max(POLL_MS, Math.round(longest_ms * (1 - Math.random() / 3)));
-}
-
 /** See `Queue.result`. */
 export async function awaitResult<Result>(
   session: Session,
@@ -343,8 +330,7 @@ export async function awaitResult<Result>(
   const poll = new AbortController();
   const cancelLimit = startTimeLimit(() => poll.abort(), timeout_ms);
   const forgetSignal = signal && onAbort(signal, () => poll.abort());
-  const count = (change: number): void => void waits_of.set(session, (waits_of.get(session) ?? 0) + change);
-  count(1);
+  const until_ms = now() + timeout_ms;
   try {
     while (typeof which === 'string' && OUTBOX_ID.test(which)) {
       const id = await translateId(session, which);
@@ -361,10 +347,8 @@ export async function awaitResult<Result>(
     }
     for (;;) {
       const earliest_next_ms = now() + POLL_MS_MIN;
-      const wait_ms = pollMs(waits_of.get(session) ?? 0);
-      // A burst of requests reaches the server late. Giving up on them early would only add their repetitions to it.
-      const request = { query: { group, wait_ms, ...query }, waitMs: 2 * wait_ms, timeoutMs: timeout_ms };
-      const { id, groups } = await session.poll<FoundJson>(queue, path, request, poll);
+      const request = { query: { group, ...query }, timeoutMs: timeout_ms };
+      const { id, groups } = await session.longPoll<FoundJson>(queue, path, request, poll, until_ms);
       const status = groups?.find((each) => each.group === group);
       if (status === undefined) throw new PhxQueueError('bad_reply', `the reply lacks the status of group "${group}"`);
       if (status.outcome !== undefined && status.replaced_by === undefined) return resultOf(toGroupStatus(status));
@@ -380,7 +364,6 @@ export async function awaitResult<Result>(
     if (error.code !== 'queue_not_found') throw error;
     throw new PhxQueueError('message_not_found', error.message, { status: error.status, cause: error });
   } finally {
-    count(-1);
     cancelLimit();
     forgetSignal?.();
   }

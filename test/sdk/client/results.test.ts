@@ -7,7 +7,6 @@ import { Message } from '../../../src/ts/sdk/working/message.js';
 import { like } from '../../support/like.js';
 import { nodeInProcess } from '../../support/node.js';
 import { assertEventually, until } from '../../support/waiting.js';
-import { fakeServer } from './fake_server.js';
 import { all, gate, newName, open, range, SETTINGS } from './fixture.js';
 
 const url = await nodeInProcess();
@@ -138,19 +137,6 @@ test('a wait ends at its time limit, at its signal, with its queue, and with its
     await t.throwsAsync(jobs.get(misuse as never), { code: 'invalid_argument' });
   await client.close();
   await closed;
-});
-
-test('a client at which many callers wait renews their requests less often, and returns to short ones', async (t) => {
-  const body = { queues: [], groups: [{ group: 'default', outcome: 'acknowledged' }] };
-  const server = await fakeServer(t, () => ({ body }));
-  const jobs = (await open(t, server.url)).queue('jobs');
-  const waitOf = (id: string): number =>
-    Number(/wait_ms=(\d+)/.exec(server.seen.find(({ path }) => path.includes(`/${id}?`))?.path ?? '')?.[1]);
-  const waits = range(320).map((at) => jobs.result(`id-${at}`, NO_LIMIT));
-  await Promise.all(waits);
-  await jobs.result('alone', NO_LIMIT);
-  t.deepEqual(['id-0', 'id-199', 'alone'].map(waitOf), [10_000, 10_000, 10_000]);
-  t.true(waitOf('id-319') > 10_000 && waitOf('id-319') <= 16_000);
 });
 
 test('abort ends a message that is ready, delayed or waiting for a retry', async (t) => {

@@ -84,12 +84,23 @@ async function passLargeBody(client: Sdk.Client): Promise<void> {
   await assert.rejects(waiting, { code: 'aborted' });
 }
 
+async function closeInHandler(client: Sdk.Client): Promise<void> {
+  const queue = await client.createQueue(`closing-${transport}`, settings);
+  const { id } = await queue.send(1);
+  const worker: Sdk.Worker = queue.work(async () => {
+    await worker.close();
+    return 'closed';
+  });
+  assert.equal(await queue.result(id, { timeoutMs: PATIENCE_MS }), 'closed');
+}
+
 await assert.rejects(connect(dead_url, options), { code: 'unreachable', message: /connection refused/ });
 await assert.rejects(connect(tls_url, options), { code: 'unreachable', message: /tls\.ca/ });
 const secure = await connect(tls_url, { tls: { ca }, ...options });
 await assert.rejects(secure.queue('missing').send(1), { code: 'queue_not_found' });
 await sendAndWork(secure, 'secure', async () => undefined);
 await passLargeBody(secure);
+await closeInHandler(secure);
 
 let url_in_use: string | undefined;
 queue_events.send.subscribe(({ url }) => {

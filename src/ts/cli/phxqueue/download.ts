@@ -8,6 +8,7 @@ import { systemCode } from '../../common/disk.js';
 import { errorMessage, PhxError } from '../../errors.js';
 import { fromProblem } from '../../sdk/errors.js';
 import { Addresses } from '../../sdk/transport/addresses.js';
+import { headersFor } from '../../sdk/transport/headers.js';
 import { connectOptions, explain, hasSeveralAddresses } from './api.js';
 import type { ClientOptions } from './command.js';
 
@@ -50,7 +51,8 @@ async function findReady(
     const addresses = new Addresses();
     for (let tried = 0; tried < addresses.count && !signal.aborted; tried += 1) {
       const { lookup } = addresses;
-      const probe = send(url.replace(/\/*$/, '/readyz'), { agent: false, lookup, signal, ...tls });
+      const headers = headersFor(undefined);
+      const probe = send(url.replace(/\/*$/, '/readyz'), { headers, agent: false, lookup, signal, ...tls });
       const timer = setTimeout(() => probe.destroy(new Error('no reply')), PROBE_MS_MAX);
       probe.on('error', () => undefined).end();
       const [response]: IncomingMessage[] = await once(probe, 'response').catch(() => []);
@@ -78,7 +80,7 @@ async function* downloadFrom(
 ): AsyncGenerator<Buffer, string | null> {
   const send = senderOf(url);
   const { apiKey: key, tls } = await connectOptions(options);
-  const headers = { 'content-type': 'application/json', ...(key && { authorization: `Bearer ${key}` }) };
+  const headers = { 'content-type': 'application/json', ...headersFor(key) };
   const request = send(url.replace(/\/*$/, path), { method: 'POST', headers, agent: false, lookup, signal, ...tls });
   request.setTimeout(SILENCE_MS_MAX, () => request.destroy(new Error(`no data for ${SILENCE_MS_MAX} ms`)));
   // Once the response has begun, its stream reports the failure too.

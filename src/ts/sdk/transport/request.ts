@@ -244,7 +244,7 @@ export class Request {
     // biome-ignore format: the fields share lines.
     const attempt: Attempt = {
       target: this.#target, headers: servers.headers, body: this.#body, request: this, timeout_ms, signal, receiving,
-      since_ms, probe_ms: probes ? servers.failover_ms : undefined,
+      since_ms, probe_ms: probes ? servers.failover_ms : undefined, is_exempt: this.#wait_ms > 0,
     };
     return endpoint.send(attempt);
   }

@@ -4,6 +4,7 @@ import { cleanValue } from '../../common/typed_values.js';
 import { argumentError, type PhxQueueError } from '../errors.js';
 import type { TlsOptions } from './connector.js';
 import { Endpoint } from './endpoint.js';
+import { headersFor } from './headers.js';
 import { Leaders } from './leaders.js';
 import type { TransportName } from './stream_opener.js';
 
@@ -63,7 +64,7 @@ export class Servers {
     const apiKey = cleanValue(String(options.apiKey || ''));
     if (apiKey && !/^[!-~]+$/.test(apiKey)) throw argumentError('the API key has a space or a special character');
     this.current = first;
-    this.headers = apiKey ? { authorization: `Bearer ${apiKey}` } : {};
+    this.headers = headersFor(apiKey);
     this.leaders = new Leaders(this.#endpoints, this.headers);
     this.#logger = logger;
     this.#tls = tls;

@@ -6,7 +6,7 @@ import { KEY_BYTES_MAX, SIGNAL_VALUE_BYTES_MAX } from '../limits.js';
 import { OptionReader, readSignal, readTimeout } from '../options.js';
 import { requireId } from '../outbox_ids.js';
 import type { Session } from '../session.js';
-import { type DedupSelector, locateMessage, POLL_MS, POLL_MS_MIN } from '../status.js';
+import { type DedupSelector, locateMessage, POLL_MS_MIN } from '../status.js';
 import { onAbort, pause } from '../waiting.js';
 import { pathOf } from '../wire.js';
 import { namingUpgrade } from './errors.js';
@@ -106,6 +106,7 @@ async function awaitRead(
   signal: AbortSignal | undefined,
 ): Promise<void> {
   const poll = new AbortController();
+  const until_ms = now() + timeout_ms;
   const cancelLimit = startTimeLimit(() => poll.abort(), timeout_ms);
   const forgetSignal = signal && onAbort(signal, () => poll.abort());
   try {
@@ -114,8 +115,8 @@ async function awaitRead(
       if (ticket === undefined) throw new PhxQueueError('bad_reply', 'the reply lacks the ticket of the signal');
       if (signal?.aborted) throw abortError(signal);
       const earliest_next_ms = now() + POLL_MS_MIN;
-      const request = { query: { ticket, wait_ms: POLL_MS }, waitMs: 2 * POLL_MS, timeoutMs: timeout_ms };
-      reply = await session.poll<ReadJson>(queue, pathOf(queue, 'signal-reads'), request, poll);
+      const request = { query: { ticket }, timeoutMs: timeout_ms };
+      reply = await session.longPoll<ReadJson>(queue, pathOf(queue, 'signal-reads'), request, poll, until_ms);
       if (reply.read !== true) await pause(earliest_next_ms - now(), poll.signal);
     }
   } catch (caught) {

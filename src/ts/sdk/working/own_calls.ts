@@ -2,15 +2,19 @@
  * Finds out whether a handler awaits the `close` that waits for it. An AsyncLocalStorage would slow down every promise of
  * the process, and could not tell that handler from one that only starts the `close`. V8's async stack traces cost
  * nothing until one is taken, and list the functions that await the present one.
+ *
+ * Each worker tests whether stack traces do that. If not, as in Bun, it uses the estimate of call_contexts.ts.
  */
 
 import { shared } from '../../common/copies.js';
 import { pause } from '../waiting.js';
+import { type Call, callInContext, runningCall, untilClosedInCall } from './call_contexts.js';
 
 /** A handler may start a `close` and await it later, so the check is repeated this often. */
 const CHECK_MS = 100;
 const FRAMES_MAX = 1_000;
 
+const ignore = (): void => undefined;
 const workers = shared('workers', { count: 0 });
 
 /** The calls of an application's functions that one worker waits for. */
@@ -19,16 +23,38 @@ export class OwnCalls {
   readonly mark: (call: unknown) => Promise<unknown>;
   readonly #name = `phxqueueWorker${++workers.count}Call`;
   readonly #takeUnmarked: () => Iterable<Promise<unknown>>;
+  #has_traces = false;
 
   /** `takeUnmarked` returns each running call once for which a mark at its start would have been too expensive. */
   constructor(takeUnmarked: () => Iterable<Promise<unknown>>) {
     this.mark = Object.defineProperty(async (call: unknown) => await call, 'name', { value: this.#name });
     this.#takeUnmarked = takeUnmarked;
+    void this.mark(this.#testTraces().then(ignore, ignore));
+  }
+
+  /** Wraps a function of the application, so that `enclosing_call` can find its calls. */
+  follow<Args extends unknown[]>(run: (...args: Args) => unknown): (...args: Args) => unknown {
+    return (...args) => (this.#has_traces ? run(...args) : callInContext(this, () => run(...args)));
+  }
+
+  /** Without stack traces: the call that has started the running function, if that call has not ended. */
+  get enclosing_call(): Call | undefined {
+    return runningCall(this);
   }
 
   /** Whether one of these calls awaits the running function. */
   awaitsCaller(): boolean {
+    if (!this.#has_traces) return false;
     for (const call of this.#takeUnmarked()) void this.mark(call);
+    return this.#isInTrace();
+  }
+
+  async #testTraces(): Promise<void> {
+    await Promise.resolve();
+    this.#has_traces = this.#isInTrace();
+  }
+
+  #isInTrace(): boolean {
     const limit = Error.stackTraceLimit;
     Reflect.set(Error, 'stackTraceLimit', FRAMES_MAX);
     const trace = new Error();
@@ -38,7 +64,12 @@ export class OwnCalls {
 }
 
 /** Waits for `closed`, unless one of the calls that hold it up awaits this function. */
-export async function untilClosed(closed: Promise<void>, calls: readonly OwnCalls[]): Promise<void> {
+export function untilClosed(closed: Promise<void>, calls: readonly OwnCalls[], timeout_ms: number): Promise<void> {
+  const [call] = calls.flatMap(({ enclosing_call }) => enclosing_call ?? []);
+  return call === undefined ? untilClosedOrTraced(closed, calls) : untilClosedInCall(closed, call, timeout_ms);
+}
+
+async function untilClosedOrTraced(closed: Promise<void>, calls: readonly OwnCalls[]): Promise<void> {
   const ended = new AbortController();
   const end = (): void => ended.abort();
   closed.then(end, end);

@@ -124,7 +124,7 @@ export class QueueCalls {
       ? process.getBuiltinModule('node:https')
       : process.getBuiltinModule('node:http');
     server.agent ??= new http.Agent({ keepAlive: true, timeout: IDLE_MS_MAX, ...addressTimeout() });
-    const headers = { 'content-type': 'application/json', 'accept-encoding': 'identity', ...servers.headers };
+    const headers = { 'content-type': 'application/json', ...servers.headers };
     const url = `${server.url}/v1/queues/${encodeURIComponent(queue)}/${route}`;
     const { agent, addresses } = server;
     const options = { ...servers.tls, method: 'POST', agent, lookup: addresses.lookup, headers, timeout };

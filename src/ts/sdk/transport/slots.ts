@@ -1,0 +1,92 @@
+/** Limits the HTTP requests that a client has in progress, because each needs a connection. */
+import { now } from '../clock.js';
+import { pause } from '../waiting.js';
+
+/** The most requests of one kind that a client has in progress at a server, without long polls. */
+export const REQUESTS_MAX = 128;
+/** The most long polls of a client's waiting calls. */
+export const POLLS_MAX = 256;
+/** The pause before a check: the shortest, and its growth with each waiting caller, which limits the servers' load. */
+const CHECK_MS_MIN = 50;
+const CHECK_MS_PER_CALLER = 5;
+const SETTLEMENT = /\/(ack|nack|extend|release)$/;
+
+/** A semaphore that serves its callers in order. A caller is the function that gets the slot. */
+export class Slots {
+  readonly #count: number;
+  readonly #holders = new Set<() => void>();
+  readonly #waiters = new Set<() => void>();
+
+  constructor(count: number) {
+    this.#count = count;
+  }
+
+  /** The number of callers without a slot. */
+  get waiting(): number {
+    return this.#waiters.size;
+  }
+
+  /** Calls `start` once it has a slot, which may be at once. */
+  enter(start: () => void): void {
+    if (this.#holders.size < this.#count) {
+      this.#holders.add(start);
+      start();
+    } else this.#waiters.add(start);
+  }
+
+  /** Frees the slot of a caller, or ends its wait. A second call does nothing. */
+  leave(start: () => void): void {
+    if (this.#waiters.delete(start) || !this.#holders.delete(start)) return;
+    const [next] = this.#waiters;
+    if (next === undefined) return;
+    this.#waiters.delete(next);
+    this.#holders.add(next);
+    // Callers that fail at once would otherwise overflow the stack.
+    void Promise.resolve().then(() => this.#holders.has(next) && next());
+  }
+}
+
+/** Each kind of request has its own slots, so that no other kind can hold it up. */
+export class RequestSlots {
+  readonly #sends = new Slots(REQUESTS_MAX);
+  readonly #settlements = new Slots(REQUESTS_MAX);
+  readonly #others = new Slots(REQUESTS_MAX);
+
+  /** The slots of a request that is not a long poll. */
+  of(method: string, path: string): Slots {
+    if (method !== 'POST') return this.#others;
+    if (path.endsWith('/messages')) return this.#sends;
+    return SETTLEMENT.test(path) ? this.#settlements : this.#others;
+  }
+}
+
+/** The slots of the calls that wait, such as `result`. */
+export class PollSlots {
+  readonly #slots = new Slots(POLLS_MAX);
+
+  /**
+   * Makes one request of a call that waits until a time, by `now()`. Unless `may_wait` is set, it must be a check, which
+   * the server answers at once. A caller cannot just wait for a slot, because its outcome may come long before those of
+   * the callers that have one.
+   */
+  async run<Reply>(until_ms: number, signal: AbortSignal, ask: (may_wait: boolean) => Promise<Reply>): Promise<Reply> {
+    let has_slot = false;
+    let waiting: AbortController | undefined;
+    const start = (): void => {
+      has_slot = true;
+      waiting?.abort();
+    };
+    this.#slots.enter(start);
+    try {
+      if (!has_slot) {
+        waiting = new AbortController();
+        const pause_ms = Math.min(this.#slots.waiting * CHECK_MS_PER_CALLER, (until_ms - now()) / 2);
+        await pause(Math.max(CHECK_MS_MIN, pause_ms), waiting.signal, signal);
+        if (!has_slot) this.#slots.leave(start);
+      }
+      return await ask(has_slot);
+    } finally {
+      this.#slots.leave(start);
+    }
+  }
+}
