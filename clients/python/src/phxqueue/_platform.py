@@ -8,12 +8,12 @@ import os
 import select
 import selectors
 import signal
+import socket
 import subprocess
 import sys
 import threading
 import time
 from collections.abc import Iterable, Iterator
-from typing import Any
 
 WAIT_SLICE_S = 0.1 if sys.platform == "win32" else None
 """How long a caller may wait for a lock at a time, where Ctrl-C does not interrupt that wait."""
@@ -58,6 +58,7 @@ if sys.platform == "win32":
     STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGBREAK)
     EXIT_SIGNALS = ()
 
+    _SHARE_BYTES_MAX = 4096
     _THIS_PROCESS = ctypes.c_void_p(-1)
     _EXTENDED_LIMIT_INFORMATION = 9
     _BREAKAWAY_OK, _KILL_ON_JOB_CLOSE = 0x800, 0x2000
@@ -95,11 +96,27 @@ if sys.platform == "win32":
     def prepare_mapping(descriptor: int, size: int) -> None:
         """Windows extends a file when it maps it."""
 
-    def spawn_options(handles: list[int]) -> dict[str, Any]:
+    def start_process(
+        command: list[str], env: dict[str, str], handles: list[int], channel: socket.socket, lifeline: int
+    ) -> "subprocess.Popen[bytes]":
         for handle in handles:
             os.set_handle_inheritable(handle, True)
-        startup = subprocess.STARTUPINFO(lpAttributeList={"handle_list": handles})
-        return {"startupinfo": startup, "creationflags": subprocess.CREATE_NEW_PROCESS_GROUP}
+        # The python.exe of a virtual environment would start another process. `multiprocessing` avoids it in this way.
+        if (base := getattr(sys, "_base_executable", sys.executable)) != sys.executable:
+            command, env = [base, *command[1:]], {**env, "__PYVENV_LAUNCHER__": sys.executable}
+        process = subprocess.Popen(
+            command,
+            stdin=subprocess.DEVNULL,
+            env=env,
+            startupinfo=subprocess.STARTUPINFO(lpAttributeList={"handle_list": handles}),
+            creationflags=subprocess.CREATE_NEW_PROCESS_GROUP,
+        )
+        # A socket cannot be inherited reliably, so the pipe carries its description.
+        os.write(lifeline, channel.share(process.pid))
+        return process
+
+    def take_channel(number: int, lifeline: int) -> socket.socket:
+        return socket.fromshare(os.read(lifeline, _SHARE_BYTES_MAX))
 
     def reap(processes: "Iterable[subprocess.Popen[bytes]]") -> Iterator[tuple[int, int]]:
         return ((each.pid, each.returncode) for each in processes if each.poll() is not None)
@@ -137,7 +154,7 @@ else:
     """The signals that report the end of a child."""
 
     def to_handle(descriptor: int) -> int:
-        """Returns the number under which a child inherits a file. A socket's number needs no conversion."""
+        """Returns the number under which a child inherits a file."""
         return descriptor
 
     def from_handle(handle: int) -> int:
@@ -148,9 +165,19 @@ else:
         """Lets `mmap` map more bytes than a file has so far."""
         os.ftruncate(descriptor, size)
 
-    def spawn_options(handles: list[int]) -> dict[str, Any]:
-        """Returns the options of `Popen` for a child that inherits these handles, and that Ctrl-C does not reach."""
-        return {"pass_fds": handles, "preexec_fn": os.setpgrp}
+    def start_process(
+        command: list[str], env: dict[str, str], handles: list[int], channel: socket.socket, lifeline: int
+    ) -> "subprocess.Popen[bytes]":
+        """Starts a child that Ctrl-C does not reach. It gets the handles and the socket.
+
+        `lifeline` is the writing end of a pipe whose other end is among the handles.
+        """
+        passed = [*handles, channel.fileno()]
+        return subprocess.Popen(command, stdin=subprocess.DEVNULL, env=env, pass_fds=passed, preexec_fn=os.setpgrp)
+
+    def take_channel(number: int, lifeline: int) -> socket.socket:
+        """In that child, returns the socket that has this number in the parent."""
+        return socket.socket(fileno=number)
 
     def reap(processes: "Iterable[subprocess.Popen[bytes]]") -> Iterator[tuple[int, int]]:
         """Yields the id and status of each child that has ended. A container's first process also inherits orphans."""

@@ -6,13 +6,12 @@ import json
 import math
 import os
 import socket
-import subprocess
 from collections.abc import Callable
 
 from .._errors import PhxQueueError, logger
 from .._io import now, spawn, wake
 from .._json import Json
-from .._platform import kill_group, kill_process, spawn_options, to_handle
+from .._platform import kill_group, kill_process, start_process, to_handle
 from .._session import POLL_MS
 from .protocol import HEARTBEAT_S, START_VARIABLE, PoolOptions, encode
 from .rescue import Rescue
@@ -63,18 +62,13 @@ class Child:
             self._table = undo.enter_context(contextlib.closing(TableReader()))
             self._socket, other = socket.socketpair()
             undo.enter_context(self._socket)
-            # Nothing is written to this pipe. Its end shows that the parent has died.
+            # The end of this pipe shows that the parent has died.
             lifeline, self._lifeline = os.pipe()
             undo.callback(os.close, self._lifeline)
             with other, open(lifeline, "rb"):
-                table = to_handle(self._table.descriptor)
-                handles = {"socket": other.fileno(), "table": table, "lifeline": to_handle(lifeline)}
-                self.process: subprocess.Popen[bytes] = subprocess.Popen(
-                    command,
-                    stdin=subprocess.DEVNULL,
-                    env={**os.environ, START_VARIABLE: json.dumps({**start, **handles})},
-                    **spawn_options(list(handles.values())),
-                )
+                handles = {"table": to_handle(self._table.descriptor), "lifeline": to_handle(lifeline)}
+                env = {**os.environ, START_VARIABLE: json.dumps({**start, **handles, "socket": other.fileno()})}
+                self.process = start_process(command, env, list(handles.values()), other, self._lifeline)
             undo.pop_all()
         self.pid = self.process.pid
 

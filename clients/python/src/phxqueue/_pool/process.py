@@ -24,7 +24,7 @@ from .._io import Channel, complete, io_thread
 from .._json import Json
 from .._limits import check_group
 from .._message import AsyncMessage, Message
-from .._platform import STOP_SIGNALS, from_handle, kill_group, restore_signals_in_forks, start_group
+from .._platform import STOP_SIGNALS, from_handle, kill_group, restore_signals_in_forks, start_group, take_channel
 from .._queue import BaseQueue
 from .._runners import NEEDS_LOOP, Abandoned, LoopRunner, ThreadRunner, resolve_without_loop
 from .._session import Session
@@ -295,10 +295,11 @@ def _serve(options: PoolOptions, setup: Setup, served: list[Served], link: _Link
 
 def run_process(start: Json) -> int:
     """Runs one process of the pool, and returns the exit status."""
-    channel, table = socket.socket(fileno=start["socket"]), from_handle(start["table"])
+    table, lifeline = from_handle(start["table"]), from_handle(start["lifeline"])
+    channel = take_channel(start["socket"], lifeline)
     channel.set_inheritable(False)
     os.set_inheritable(table, False)
-    start_group(from_handle(start["lifeline"]))
+    start_group(lifeline)
     link, was_patched, options = _Link(channel), _has_gevent_patched_ssl(), PoolOptions(**start["options"])
     try:
         try:
