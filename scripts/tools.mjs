@@ -27,6 +27,11 @@ const TOOLS = {
   zig: pip('ziglang==0.15.2', 'cargo-zigbuild==0.24.0'),
   // The tests add this folder behind .venv, which has SQLAlchemy.
   python_databases: pip('alembic==1.20.1', 'asyncpg==0.32.0', 'psycopg2-binary==2.9.13', 'SQLAlchemy==2.0.59'),
+  python_windows: conda('--platform=win-64', 'python=3.12'),
+  django_windows: pip(
+    ...['--platform=win_amd64', '--python-version=3.12'],
+    ...['Django==5.2.20', 'h11==0.16.0', 'psycopg[binary]==3.3.11', 'tzdata==2025.2'],
+  ),
   fastapi: pip('fastapi==0.170.9', 'uvicorn==0.58.0', 'sqlalchemy[asyncio]==2.0.59', 'psycopg[binary]==3.3.11'),
   node22: conda('nodejs=22'),
   node24: conda('nodejs=24'),
