@@ -25,6 +25,9 @@ const TOOLS = {
   // conda-forge has no standard library for musl, so cargo compiles one from rust-src.
   rust: conda(`rust=${RUST}`, `rust-src=${RUST}`, `rust-std-aarch64-unknown-linux-gnu=${RUST}`),
   zig: pip('ziglang==0.15.2', 'cargo-zigbuild==0.24.0'),
+  helm: conda('kubernetes-helm=4.2.0'),
+  uv: pip('uv==0.13.8'),
+  actionlint: conda('actionlint=1.7.12', 'shellcheck=0.11.0'),
   // The tests add this folder behind .venv, which has SQLAlchemy.
   python_databases: pip('alembic==1.20.1', 'asyncpg==0.32.0', 'psycopg2-binary==2.9.13', 'SQLAlchemy==2.0.59'),
   python_windows: conda('--platform=win-64', 'python=3.12'),
