@@ -1,4 +1,4 @@
-/** Installs the tarball of `npm run pack:prebuilt`, and runs a server on one of its addons. */
+/** Packs a release, installs its server, and runs that on one of its addons. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -6,6 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { ServeCluster } from '../../../harness/serve_cluster.js';
 import { connect } from '../../../src/ts/client.js';
+import { RELEASE } from '../../../src/ts/common/copies.js';
 import { assertEventually, TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { newFolder, npm, packInto, runReadmeProgram } from './project.js';
 
@@ -16,11 +17,14 @@ const project = mkdtempSync(join(tmpdir(), 'phxqueue-prebuilt-'));
 test.after.always(() => rmSync(project, { recursive: true }));
 /** The folder of the package, once `install` has resolved. */
 export const installed = join(project, 'node_modules', 'phxqueue');
+/** The folder of the release's files, once `install` has resolved. */
+export const artefacts = join(project, 'artefacts');
 let installing: Promise<void> | undefined;
 
-/** Packs and installs the tarball on the first call. */
+/** Packs the release and installs its server on the first call. */
 export function install(): Promise<void> {
-  installing ??= packInto(project, 'prebuilt').then(async (tarball) => {
+  installing ??= packInto(artefacts, 'release').then(async () => {
+    const tarball = join(artefacts, `phxqueue-${RELEASE}.tgz`);
     writeFileSync(join(project, 'package.json'), '{ "private": true }');
     await npm(project, 'install', '--no-audit', '--ignore-scripts', tarball);
   });

@@ -40,8 +40,8 @@ export function newProject(t: ExecutionContext, name: string): string {
   return folder;
 }
 
-/** Packs the checkout as it is built, and returns the path of the tarball in `folder`. */
-export async function packInto(folder: string, kind: 'client' | 'prebuilt'): Promise<string> {
+/** Packs the checkout as it is built, and returns the path of the tarball in `folder`, or for a release the folder. */
+export async function packInto(folder: string, kind: 'client' | 'release'): Promise<string> {
   const args = [`scripts/pack_${kind}.mjs`, '--pack-destination', folder];
   return (await new Run(process.execPath, args, { env: BUILD_ENV }).succeeded()).stdout.trim();
 }
@@ -65,15 +65,21 @@ export function testWith(programs: string[], title: string, body: (t: ExecutionC
   else test.serial.skip(`${title} (needs ${missing.join(' and ')})`, body);
 }
 
-/** Runs the README's first program in a project, with `connect` from the package `name`, until it has a message. */
+/**
+ * Runs the README's first program in a project, until it has a message. Its `connect` comes from the package `name`,
+ * and also gets `options`.
+ */
 export async function runReadmeProgram(
   t: ExecutionContext,
   cwd: string,
   url: string,
   name = 'phxqueue',
+  options?: object,
 ): Promise<void> {
   const { code = '' } = snippetsOf('README.md').find(({ language }) => language === 'js') ?? {};
-  writeFileSync(join(cwd, 'hello.mjs'), code.replace("'phxqueue'", `'${name}'`).replace('http://127.0.0.1:7400', url));
+  const args = options === undefined ? `'${url}'` : `'${url}', ${JSON.stringify(options)}`;
+  const source = code.replace("'phxqueue'", `'${name}'`).replace("'http://127.0.0.1:7400'", args);
+  writeFileSync(join(cwd, 'hello.mjs'), source);
   const program = new Run(process.execPath, ['hello.mjs'], { cwd });
   t.teardown(() => void program.child.kill('SIGKILL'));
   await program.prints('\n');
