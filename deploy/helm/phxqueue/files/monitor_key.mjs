@@ -35,6 +35,7 @@ if (!(await call('/v1/whoami', secret)).ok) {
   const { ok, text } = await call('/v1/keys', process.env.PHXQUEUE_API_KEY.trim(), { name, grants, secret });
   if (!ok) {
     console.error(`Cannot create the key for monitoring: ${text}`);
+    console.error('If that key was revoked, delete its Secret and upgrade again.');
     process.exit(1);
   }
 }

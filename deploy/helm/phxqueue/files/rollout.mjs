@@ -38,6 +38,9 @@ async function listPods() {
       uid: metadata.uid,
       revision: metadata.labels['controller-revision-hash'],
       is_ready: status.conditions?.some((each) => each.type === 'Ready' && each.status === 'True') ?? false,
+      has_crashed: [status.initContainerStatuses, status.containerStatuses]
+        .flat()
+        .some((each) => each?.restartCount > 1),
     }));
 }
 
@@ -65,9 +68,12 @@ async function step() {
   const available = Math.min(status.availableReplicas ?? 0, pods.length - unready.length);
   const is_counted = (status.updatedReplicas ?? 0) + outdated.length === spec.replicas;
   if (is_counted && outdated.length === 0 && available === spec.replicas) return null;
+  const is_bad_revision = unready.some(
+    ({ revision, has_crashed }) => has_crashed && revision === status.updateRevision,
+  );
   const next = outdated.find(({ uid, is_ready }) => {
     // No node is ready without a majority, so broken pods cannot wait for each other.
-    if (!is_ready && broken.has(uid)) return true;
+    if (!is_ready && broken.has(uid)) return !is_bad_revision;
     return is_counted && available - (is_ready ? 1 : 0) === spec.replicas - 1;
   });
   if (next === undefined) {

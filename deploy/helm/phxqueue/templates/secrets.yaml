@@ -8,6 +8,10 @@
   {{- $secret := include "phxqueue.adminSecret" . }}
   {{- $data := (lookup "v1" "Secret" .Release.Namespace $secret).data }}
   {{- if and $is_running (not $data) }}{{ fail (printf $missing $name $secret "adminKey") }}{{ end }}
+  {{- $volume := printf "data-%s-0" $name }}
+  {{- if and (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $volume) (not $data) }}
+    {{- fail (printf $missing $volume $secret "adminKey") }}
+  {{- end }}
   {{- $_ := set $secrets $secret ($data | default (dict "key" (randAlphaNum 64 | b64enc))) }}
 {{- end }}
 

@@ -192,7 +192,9 @@ kubernetesTest('an upgrade replaces one pod at a time, and none while another is
   await output(`helm install phxqueue ${CHART} --wait --set minReadySeconds=3600`);
   const before = await kubelet.pods(3);
   for (const pod of PODS) await kubelet.report(pod, 'available');
-  const upgrade = run(`helm upgrade phxqueue ${CHART} --wait --timeout 10m --reuse-values --set image.tag=next`);
+  const upgrade = run(
+    `helm upgrade phxqueue ${CHART} --wait --timeout 10m --reset-then-reuse-values --set image.tag=next`,
+  );
   const hook = await kubelet.startJob('phxqueue-rollout');
   let read = 0;
   /** Waits until the hook has seen a state and decided to wait, and checks how many pods it has replaced. */
@@ -232,6 +234,24 @@ kubernetesTest('an upgrade replaces one pod at a time, and none while another is
   await rollback.succeeded();
 });
 
+kubernetesTest('a repeated upgrade moves no further pod to a revision that keeps crashing', async (t, namespace) => {
+  const { kubelet, run, output } = namespace;
+  await output(`helm install phxqueue ${CHART}`);
+  const before = await kubelet.pods(3);
+  await output(`helm upgrade phxqueue ${CHART} --no-hooks --set image.tag=bad`);
+  await output('kubectl wait statefulset/phxqueue --for jsonpath={.status.observedGeneration}=2 --timeout 2m');
+  await output('kubectl delete pod phxqueue-0');
+  await assertEventually(t, () => replacedSince(kubelet, before), ['phxqueue-0']);
+  const status = {
+    containerStatuses: [{ name: 'phxqueue', restartCount: 3, ready: false, image: 'bad', imageID: '' }],
+  };
+  await output(`kubectl patch pod phxqueue-0 --subresource status -p ${JSON.stringify({ status })}`);
+  const upgrade = run(`helm upgrade phxqueue ${CHART} --wait --set image.tag=bad`);
+  t.teardown(() => void upgrade.child.kill('SIGKILL'));
+  await (await kubelet.startJob('phxqueue-rollout')).run.prints('Waiting with 0 of 3 pods available');
+  t.deepEqual(await replacedSince(kubelet, before), ['phxqueue-0']);
+});
+
 kubernetesTest(
   'the Secrets and the count of nodes outlive upgrades and the release',
   async (t, { kubelet, output }) => {
@@ -250,6 +270,9 @@ kubernetesTest(
     t.deepEqual(await secrets(), generated);
     await output('kubectl delete secret phxqueue-ca-key');
     await t.throwsAsync(apply(3), { message: /restore that Secret/ });
+    await output('helm uninstall phxqueue');
+    await output('kubectl delete secret phxqueue-admin');
+    await t.throwsAsync(apply(3), { message: /data-phxqueue-0 exists/ });
   },
 );
 
