@@ -15,7 +15,8 @@ export function checkStrictOrder(change: Change, observer: Observer): void {
     const is = after.get(name);
     if (is?.group.settings.strict_order && is.content.key !== '' && is.dead_letters > was.dead_letters)
       facts.add('failed_at', name, was.status?.ref.position);
-    else if (facts.last('failed_at', name) && givesWay(change, was, is, observer)) facts.add('failed_at', name, false);
+    else if (facts.last('failed_at', name) && endsTheWait(change, was, is, observer))
+      facts.add('failed_at', name, false);
   }
   for (const job of leased.filter(({ group }) => group.settings.strict_order)) {
     for (const other of after.values()) {
@@ -44,7 +45,7 @@ export function checkBlockedKeys({ command, after, partition }: Change, observer
 }
 
 /** Whether a command acknowledges a message, removes it on purpose, or turns the setting off. */
-function givesWay(change: Change, was: Job, is: Job | undefined, observer: Observer): boolean {
+function endsTheWait(change: Change, was: Job, is: Job | undefined, observer: Observer): boolean {
   if (!is?.group.settings.strict_order || is.is_aborted) return true;
   if (!isFor(change, was)) return false;
   const { purge, purge_matching: filter, dead_letters } = change.command;
