@@ -52,7 +52,7 @@ def test_a_check_learns_that_a_signal_was_read(url, queue, monkeypatch):
     run_async(url, queue, use)
 
 
-def test_requests_beyond_the_limit_wait_and_hold_up_no_send_or_settlement(monkeypatch):
+def test_requests_beyond_the_limit_wait_and_hold_up_no_send_settlement_or_step(monkeypatch):
     async def main():
         seen, answers = [], asyncio.Event()
 
@@ -67,13 +67,40 @@ def test_requests_beyond_the_limit_wait_and_hold_up_no_send_or_settlement(monkey
         settings = _transport.Settings(urls, {}, tls, TIMEOUT_S, TIMEOUT_S)
         transport = _transport.Transport(settings, asyncio.get_running_loop())
         reads = asyncio.gather(*(transport.request("GET", "/") for _ in range(100)))
-        await asyncio.gather(*(transport.request("POST", f"/{route}") for route in ("messages", "ack", "extend")))
+        await asyncio.gather(
+            *(transport.request("POST", f"/{route}") for route in ("messages", "ack", "extend", "steps"))
+        )
         assert seen.count("GET") == _slots._OTHERS_MAX
         with pytest.raises(PhxQueueError, match="all connections") as caught:
             await transport.request("DELETE", "/", until=0)
         assert not caught.value.outcome_unknown
         answers.set()
         await reads
+
+    asyncio.run(main())
+
+
+def test_an_overdue_request_reaches_the_next_server_although_all_slots_are_taken(monkeypatch):
+    monkeypatch.setattr(_slots, "_OTHERS_MAX", 1)
+    monkeypatch.setattr(_transport.Transport, "_share_of", lambda *_: 0.001)
+
+    async def main():
+        ended, failures = asyncio.Event(), []
+
+        async def send(server, attempt):
+            if server.url.endswith(":2"):
+                return {}
+            attempt.interrupt = ended.set
+            await ended.wait()
+            failures.append(attempt.failure.detail)
+            return attempt.failure
+
+        monkeypatch.setattr(_transport._Server, "send", send)
+        urls = _transport.parse_urls("http://127.0.0.1:1,http://127.0.0.1:2")
+        settings = _transport.Settings(urls, {}, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), 10, 10)
+        transport = _transport.Transport(settings, asyncio.get_running_loop())
+        assert await asyncio.gather(*(transport.request("GET", "/") for _ in range(3))) == [{}] * 3
+        assert failures == ["http://127.0.0.1:1 (no reply within 1 ms)"]
 
     asyncio.run(main())
 

@@ -7,6 +7,7 @@ import { RELEASE } from '../../../src/ts/common/copies.js';
 import { FrameKind } from '../../../src/ts/common/stream_frames.js';
 import { POLLS_MAX, REQUESTS_MAX } from '../../../src/ts/sdk/transport/slots.js';
 import { Transport } from '../../../src/ts/sdk/transport/transport.js';
+import { like } from '../../support/like.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { fakeServer, type Seen } from './fake_server.js';
 import { gate, open, range } from './fixture.js';
@@ -32,20 +33,43 @@ test.serial('calls beyond the limit of long polls get their outcomes, and end wi
 });
 
 for (const ending of ['replies', 'a close'] as const) {
-  test.serial(`requests beyond the limit hold up no send or settlement, and end with ${ending}`, async (t) => {
+  test.serial(`requests beyond the limit hold up no send, settlement or step, and end with ${ending}`, async (t) => {
     const answers = gate();
     const server = await fakeServer(t, ({ method }) => (method === 'GET' ? answers.opened.then(() => ({})) : {}));
     const transport = new Transport(server.url, PATIENT);
     t.teardown(() => transport.close());
     const reads = range(REQUESTS_MAX + 5).map(() => transport.request('GET', '/').catch((error) => error.code));
     await until('the reads have arrived', () => server.seen.length >= REQUESTS_MAX);
-    for (const route of ['messages', 'ack', 'extend']) await transport.request('POST', `/v1/queues/q/${route}`);
-    t.is(server.seen.length, REQUESTS_MAX + 3);
+    for (const route of ['messages', 'ack', 'extend', 'steps'])
+      await transport.request('POST', `/v1/queues/q/${route}`);
+    t.is(server.seen.length, REQUESTS_MAX + 4);
     if (ending === 'replies') answers.open();
     else transport.close();
     t.deepEqual([...new Set(await Promise.all(reads))], [ending === 'replies' ? undefined : 'closed']);
   });
 }
+
+for (const [kind, limits] of Object.entries({ 'failover time': { failoverMs: 20 }, overlap: {} })) {
+  test.serial(`the wait for a slot starts no ${kind}, and ends at the deadline with a known outcome`, async (t) => {
+    const [busy, other] = [await fakeServer(t, () => 'hang'), await fakeServer(t, () => ({}))];
+    const transport = new Transport([busy.url, other.url], { ...PATIENT, ...limits });
+    t.teardown(() => transport.close());
+    void Promise.allSettled(range(REQUESTS_MAX).map(() => transport.request('POST', '/')));
+    const error = await t.throwsAsync(transport.request('PUT', '/', { timeoutMs: 500 }), {
+      message: /all connections/,
+    });
+    like(t, error, { code: 'unreachable', outcomeUnknown: false });
+    t.is(other.seen.length, 0);
+  });
+}
+
+test.serial('requests that wait for a slot follow a failover', async (t) => {
+  const [broken, other] = [await fakeServer(t, () => 'reset'), await fakeServer(t, () => ({}))];
+  const transport = new Transport([broken.url, other.url], PATIENT);
+  t.teardown(() => transport.close());
+  await Promise.all(range(3 * REQUESTS_MAX).map(() => transport.request('GET', '/')));
+  t.is(broken.seen.length, REQUESTS_MAX);
+});
 
 test('a request, the upgrade of the stream and the lease thread have the usual headers', async (t) => {
   const server = createServer();

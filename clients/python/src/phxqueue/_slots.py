@@ -7,14 +7,16 @@ from collections.abc import AsyncGenerator
 
 from ._io import any_done, now, wake
 
-# Together they stay below the 256 open files that macOS allows by default.
+# Together they stay below the 256 open files that macOS allows by default, unless attempts overlap.
 _SENDS_MAX = 32
 _SETTLEMENTS_MAX = 32
+_STEPS_MAX = 32
 _OTHERS_MAX = 64
 _POLLS_MAX = 64
 # The pause before a check: the shortest, and its growth with each waiting caller, which limits the servers' load.
 _CHECK_S_MIN = 0.05
 _CHECK_S_PER_CALLER = 0.005
+_STEP_ROUTES = ("steps", "step-failures", "running-steps", "spawn", "suspend", "continue")
 
 
 class Slots:
@@ -54,7 +56,8 @@ class RequestSlots:
     def __init__(self) -> None:
         self._others, self._polls = Slots(_OTHERS_MAX), Slots(_POLLS_MAX)
         settlements = dict.fromkeys(("ack", "nack", "extend", "release"), Slots(_SETTLEMENTS_MAX))
-        self._by_route = {"messages": Slots(_SENDS_MAX), **settlements}
+        steps = dict.fromkeys(_STEP_ROUTES, Slots(_STEPS_MAX))
+        self._by_route = {"messages": Slots(_SENDS_MAX), **settlements, **steps}
 
     def of(self, method: str, path: str) -> Slots:
         """Returns the slots of a request that is not a long poll."""

@@ -275,8 +275,8 @@ class Transport:
         request = _Request(method, path, body, began, until, wait_s, repeatable, fail_fast, is_first, earlier)
         return await self._repeat(request)
 
-    async def _repeat(self, request: _Request) -> Json:
-        """Makes the remaining attempts of a request."""
+    async def _repeat(self, request: _Request, has_slot: bool = False) -> Json:
+        """Makes the remaining attempts of a request. Those that overlap an overdue one share its slot."""
         method, path, until, wait_s, failures = (
             request.method,
             request.path,
@@ -286,7 +286,7 @@ class Transport:
         )
         patience_s, pauses = self._settings.failover_s if request.repeatable else math.inf, backoff()
         # A long poll belongs to a worker, or has got its slot from `RequestSlots.poll`.
-        slots = None if wait_s > 0 else self.slots.of(method, path)
+        slots = None if has_slot or wait_s > 0 else self.slots.of(method, path)
         while not self._closed.done():
             if slots is not None and not await slots.take(until - now()):
                 raise with_outcome(self._without_slot(request), request.is_unknown)
@@ -304,13 +304,13 @@ class Transport:
                     outcome, rest = await self._send_with_overlap(request, index, attempt, limit_s, share_s)
                 else:
                     outcome = await self._send(server, attempt, limit_s, probes=wait_s > 0)
+                if method == "DELETE" or path.endswith(("/abort", "/purge")):
+                    self.ended_at = now()
+                if rest is not None:
+                    return await rest
             finally:
                 if slots is not None:
                     slots.release()
-            if method == "DELETE" or path.endswith(("/abort", "/purge")):
-                self.ended_at = now()
-            if rest is not None:
-                return await rest
             if not isinstance(outcome, PhxQueueError):
                 server.is_down = False
                 return outcome
@@ -403,7 +403,7 @@ class Transport:
             request.failures[server] = overdue
             request.attempts += 1
             self._leave(index, attempt)
-            rest = spawn(self._repeat(request))
+            rest = spawn(self._repeat(request, has_slot=True))
             rest.add_done_callback(end_attempt)
 
         def end_attempt(ended: "asyncio.Task[Json]") -> None:

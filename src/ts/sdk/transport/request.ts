@@ -9,6 +9,7 @@ import { onAbort, pause } from '../waiting.js';
 import { diagnose, isTlsFailure } from './connector.js';
 import type { Attempt, Endpoint, Receiving, Target } from './endpoint.js';
 import type { Servers } from './servers.js';
+import { type Slot, Slots } from './slots.js';
 
 /** The pauses between retries, once every server has been tried. */
 export const RETRY_BACKOFF: BackoffLimits = { first_ms: 50, longest_ms: 1_000 };
@@ -54,6 +55,7 @@ interface Sent {
   readonly timeout_ms: number;
   /** If set, the request also asks the next server after this long. */
   readonly overdue_ms: number | undefined;
+  readonly slot: Slot | undefined;
 }
 
 /** One request. It prepares nothing for retries until its first attempt has failed. */
@@ -127,14 +129,20 @@ export class Request {
   async #retry(first: Sent, first_error: unknown): Promise<unknown> {
     const { receiving, onRepeat } = this.#options;
     for (let [sent, error] = [first, first_error]; !this.#is_decided; ) {
-      await pause(this.#pauseAfter(sent, error), this.#signal, this.#servers.closing.signal);
+      const signals = [this.#signal, this.#servers.closing.signal];
+      let slot: Slot | undefined;
+      // The wait for a slot is no attempt. The server and the time limit are chosen after it.
+      if (error instanceof Slots) slot = await error.take(this.#until_ms - now(), ...signals);
+      else await pause(this.#pauseAfter(sent, error), ...signals);
+      const is_late = error instanceof Slots && (slot === undefined || now() >= this.#until_ms);
+      const refusal = this.#refusal() ?? (is_late ? this.#withoutSlot(sent.endpoint) : undefined);
+      if (this.#is_decided || refusal !== undefined) slot?.free();
       if (this.#is_decided) break;
-      const refusal = this.#refusal();
       if (refusal !== undefined) throw refusal;
       if (this.#is_unknown || receiving?.subscription !== undefined) {
         this.#body = onRepeat?.(Math.max(0, Math.round(this.#began_ms + this.#wait_ms - now()))) ?? this.#body;
       }
-      sent = this.#chooseServer();
+      sent = this.#chooseServer(slot);
       if (sent.overdue_ms !== undefined) return this.#sendWithOverlap(sent, sent.overdue_ms);
       try {
         const reply = await this.#send(sent);
@@ -208,7 +216,13 @@ export class Request {
     return this.#servers.closing.signal.aborted ? closedError(this.#is_unknown) : undefined;
   }
 
-  #chooseServer(): Sent {
+  /** The error of a request whose time has passed while it waited for a slot. */
+  #withoutSlot({ url }: Endpoint): PhxQueueError {
+    const busy = new PhxQueueError('timeout', `${url} (all connections await earlier replies)`);
+    return summarize([...(this.#failures?.values() ?? []), busy], this.#is_unknown);
+  }
+
+  #chooseServer(slot?: Slot): Sent {
     const [{ leaders, current, failover_ms }, target] = [this.#servers, this.#target];
     const may_move = this.#is_repeatable && this.#failures === undefined && 'queue' in target;
     const endpoint = (may_move ? leaders.endpointFor(target.queue) : undefined) ?? current;
@@ -223,7 +237,7 @@ export class Request {
     if (is_moved) left_ms = Math.min(left_ms, this.#wait_ms + LEADER_PATIENCE_MS);
     const timeout_ms = Math.max(1, Math.min(this.#wait_ms + this.#patience_ms, left_ms, TIMER_MS_MAX));
     const overdue_ms = may_overlap && share_ms < timeout_ms ? share_ms : undefined;
-    return { endpoint, address_changes: endpoint.address_changes, is_moved, timeout_ms, overdue_ms };
+    return { endpoint, address_changes: endpoint.address_changes, is_moved, timeout_ms, overdue_ms, slot };
   }
 
   /** The part of `left_ms` after which the next server must be asked, so that a silent one cannot use up all of it. */
@@ -235,7 +249,7 @@ export class Request {
     return (left_ms + wait_ms) / 2;
   }
 
-  #send({ endpoint, timeout_ms }: Sent): Promise<unknown> {
+  #send({ endpoint, timeout_ms, slot }: Sent): Promise<unknown> {
     const { receiving, earlierMs } = this.#options;
     const [servers, signal] = [this.#servers, this.#signal];
     const since_ms = earlierMs ?? (this.#is_unknown ? this.#began_ms : undefined);
@@ -244,9 +258,11 @@ export class Request {
     // biome-ignore format: the fields share lines.
     const attempt: Attempt = {
       target: this.#target, headers: servers.headers, body: this.#body, request: this, timeout_ms, signal, receiving,
-      since_ms, probe_ms: probes ? servers.failover_ms : undefined, is_exempt: this.#wait_ms > 0,
+      since_ms, probe_ms: probes ? servers.failover_ms : undefined, is_exempt: this.#wait_ms > 0, slot,
     };
-    return endpoint.send(attempt);
+    const reply = endpoint.send(attempt);
+    if (slot !== undefined) reply.then(slot.free, slot.free);
+    return reply;
   }
 
   /** Returns the pause before the next attempt. Throws if there should be none. */

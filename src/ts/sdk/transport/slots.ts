@@ -10,6 +10,13 @@ export const POLLS_MAX = 256;
 const CHECK_MS_MIN = 50;
 const CHECK_MS_PER_CALLER = 5;
 const SETTLEMENT = /\/(ack|nack|extend|release)$/;
+const STEP = /\/(steps|step-failures|running-steps|spawn|suspend|continue)$/;
+
+/** A slot that a caller has got. */
+export interface Slot {
+  readonly slots: Slots;
+  readonly free: () => void;
+}
 
 /** A semaphore that serves its callers in order. A caller is the function that gets the slot. */
 export class Slots {
@@ -26,9 +33,25 @@ export class Slots {
     return this.#waiters.size;
   }
 
+  /** Whether a further caller would have to wait. */
+  get is_full(): boolean {
+    return this.#holders.size >= this.#count;
+  }
+
+  /** Waits for a slot. Resolves to undefined if the time passes or a signal aborts first. */
+  async take(limit_ms: number, ...signals: (AbortSignal | undefined)[]): Promise<Slot | undefined> {
+    const turn = new AbortController();
+    const start = (): void => turn.abort();
+    this.enter(start);
+    await pause(limit_ms, turn.signal, ...signals);
+    if (turn.signal.aborted) return { slots: this, free: () => this.leave(start) };
+    this.leave(start);
+    return undefined;
+  }
+
   /** Calls `start` once it has a slot, which may be at once. */
   enter(start: () => void): void {
-    if (this.#holders.size < this.#count) {
+    if (!this.is_full) {
       this.#holders.add(start);
       start();
     } else this.#waiters.add(start);
@@ -50,12 +73,14 @@ export class Slots {
 export class RequestSlots {
   readonly #sends = new Slots(REQUESTS_MAX);
   readonly #settlements = new Slots(REQUESTS_MAX);
+  readonly #steps = new Slots(REQUESTS_MAX);
   readonly #others = new Slots(REQUESTS_MAX);
 
   /** The slots of a request that is not a long poll. */
   of(method: string, path: string): Slots {
     if (method !== 'POST') return this.#others;
     if (path.endsWith('/messages')) return this.#sends;
+    if (STEP.test(path)) return this.#steps;
     return SETTLEMENT.test(path) ? this.#settlements : this.#others;
   }
 }
