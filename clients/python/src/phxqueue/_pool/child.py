@@ -6,6 +6,7 @@ import json
 import math
 import os
 import socket
+import subprocess
 from collections.abc import Callable
 
 from .._errors import PhxQueueError, logger
@@ -68,9 +69,14 @@ class Child:
             with other, open(lifeline, "rb"):
                 handles = {"table": to_handle(self._table.descriptor), "lifeline": to_handle(lifeline)}
                 env = {**os.environ, START_VARIABLE: json.dumps({**start, **handles, "socket": other.fileno()})}
-                self.process = start_process(command, env, list(handles.values()), other, self._lifeline)
+                self._process = start_process(command, env, list(handles.values()), other, self._lifeline)
             undo.pop_all()
-        self.pid = self.process.pid
+        self.pid = self._process.pid
+
+    @property
+    def process(self) -> "subprocess.Popen[bytes]":
+        """The handle with which the parent reaps the process."""
+        return self._process
 
     @property
     def is_healthy(self) -> bool:
@@ -103,11 +109,11 @@ class Child:
         """Kills the process, and those that its handlers have started."""
         if not self.exited.done():
             self._is_killed = True
-            kill_process(self.process)
+            kill_process(self._process)
 
     def note_exit(self, status: int) -> None:
         """Call this once `reap` has reported the end of the process."""
-        self.process.returncode = status
+        self._process.returncode = status
         kill_group(self.pid)
         self.exited.set_result(status)
 
