@@ -50,6 +50,8 @@ export const INBOX: Suite = {
   private_names: {},
 };
 
+const WORKFLOW_FAILURES = 'clients/python/tests/test_workflow_failures.py';
+
 /** The tests of the Python client and its Django app. */
 export const PYTHON_CLIENT: Suite = {
   folders: ['clients/python/tests'],
@@ -65,7 +67,7 @@ export const PYTHON_CLIENT: Suite = {
       'a reversal arrived as a payout',
     'clients/python/tests/test_sending.py: test_a_time_too_far_ahead_fails_a_batch_before_anything_is_sent':
       'it refused the valid messages of a batch, which 0.4.0 stored',
-    'clients/python/tests/test_workflow_failures.py: test_a_refused_invoke_makes_a_dead_letter_at_once_and_a_refused_spawn_is_retried[invoke-1]':
+    [`${WORKFLOW_FAILURES}: test_a_refused_invoke_makes_a_dead_letter_at_once_and_a_refused_spawn_is_retried[invoke-1]`]:
       'a queue that a deployment had yet to create cost all attempts at once',
   },
   private_names: {
@@ -73,11 +75,11 @@ export const PYTHON_CLIENT: Suite = {
       'Converter.to_jsonable',
     'clients/python/tests/test_schemas.py: test_an_iterator_with_an_invalid_element_is_refused_in_a_body_and_recorded_whole_by_a_step':
       'Converter.to_jsonable',
-    'clients/python/tests/test_workflow_failures.py: test_a_default_that_would_be_read_back_as_another_value_is_not_recorded[SecretStr-default0]':
+    [`${WORKFLOW_FAILURES}: test_a_default_that_would_be_read_back_as_another_value_is_not_recorded[SecretStr-default0]`]:
       'Converter.to_jsonable',
-    'clients/python/tests/test_workflow_failures.py: test_a_default_that_would_be_read_back_as_another_value_is_not_recorded[int-none]':
+    [`${WORKFLOW_FAILURES}: test_a_default_that_would_be_read_back_as_another_value_is_not_recorded[int-none]`]:
       'Converter.to_jsonable',
-    'clients/python/tests/test_workflow_failures.py: test_a_default_that_would_be_read_back_as_another_value_is_not_recorded[Annotated--1]':
+    [`${WORKFLOW_FAILURES}: test_a_default_that_would_be_read_back_as_another_value_is_not_recorded[Annotated--1]`]:
       'Converter.to_jsonable',
     'clients/python/tests/django_app/test_django_relay.py: test_a_row_that_has_no_form_in_utf_8_is_set_aside':
       'the file outbox.sql in the package',
