@@ -1,4 +1,4 @@
-// The connections of the lease thread. This file replaces every HTTP connection of its process.
+// The connections of the lease thread. This file needs a process of its own, because it replaces all HTTP connections.
 import { Agent } from 'node:http';
 import type { TcpNetConnectOpts } from 'node:net';
 import test from 'ava';
