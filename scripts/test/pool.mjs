@@ -27,7 +27,7 @@ const NEEDS_V8_DEFAULTS = /\bprocess\.memoryUsage\b|\b(?:setFlagsFromString|getH
 const NEEDS_OWN_PROCESS = new RegExp(
   [
     NEEDS_V8_DEFAULTS,
-    /\.prototype\.\w+ =[^=]/,
+    /\.prototype\.\w+ =[^=]|\bReflect\.set\(\w+\.prototype,|\bError\.prepareStackTrace =[^=]/,
     /\b(?:performance|Date)\.now =[^=]|\bReflect\.set\(dns,/,
     /\bprocess\.env\[[^\]]+\] =[^=]/,
     /\bprocess\.(?:chdir|umask|getActiveResourcesInfo)\b/,
