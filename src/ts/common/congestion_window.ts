@@ -4,7 +4,7 @@ export interface Flight {
   readonly began_ms: number;
   /** The window's total of confirmed bytes when the request began. */
   readonly confirmed_before: number;
-  /** How long the requests that were still in flight then may already have been at the receiver. */
+  /** The estimated age of the other requests in flight when this one began. */
   readonly overlap_ms: number;
 }
 

@@ -206,19 +206,19 @@ test.serial('a workflow that has compensated for a missing queue sends no child 
 test.serial('a workflow that compensates for its first spawn and throws again sends no children', async (t) => {
   const { client, idle } = await connect(t);
   const orders = await client.createQueue<number>(newName(), { maxAttempts: 3, backoffMinMs: 0, backoffMaxMs: 0 });
-  const parcels = client.queue(newName());
+  const shipments = client.queue(newName());
   orders.work(async ({ step }) => {
     try {
-      await step.spawn('ship', parcels, [{ body: 1 }]);
+      await step.spawn('ship', shipments, [{ body: 1 }]);
     } catch (error) {
       await step.run('refund', () => 1);
-      await client.createQueue(parcels.name);
+      await client.createQueue(shipments.name);
       throw error;
     }
   });
   const { id } = await orders.send(1);
-  await idle(parcels);
-  t.deepEqual([(await statusOf(orders, id))?.state, (await all(parcels.peek())).length], ['dead', 0]);
+  await idle(shipments);
+  t.deepEqual([(await statusOf(orders, id))?.state, (await all(shipments.peek())).length], ['dead', 0]);
 });
 
 test.serial('a forced abort skips the clean-up, and a clean-up that fails makes a dead letter', async (t) => {

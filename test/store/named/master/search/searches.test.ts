@@ -138,7 +138,7 @@ test('the finished messages of one partition are not searched again with each pa
 test('below feature level 6, a store refuses a search, and a client sends none', async (t) => {
   const master = await startMaster(t, {}, 5);
   await assertRefused(t, page(master), 'upgrade_required', /contains needs feature level 6/);
-  // A store of an earlier release would ignore the field.
+  // A store of release 0.5.0 would ignore the field.
   Object.assign(master.store.queues.handlers, { ListMessages: () => ({}) });
   for (const state of ['ready', 'dead', 'settled'] as const) {
     const listing = master.run(master.client.admin.listMessages('jobs', { state, contains: 'wanted' }));

@@ -30,7 +30,7 @@ const CLIENTS = [
 
 const url = await sharedServer();
 
-/** Starts a node of an earlier release, and resolves to its URL. */
+/** Starts a node of a released version, and resolves to its URL. */
 async function startRelease(t: ExecutionContext, version: '0.4.0' | '0.5.0'): Promise<string> {
   const testing = join(await releaseBuild(version), 'dist', 'src', 'ts', 'testing.js');
   const { startServer }: typeof Testing = await import(pathToFileURL(testing).href);

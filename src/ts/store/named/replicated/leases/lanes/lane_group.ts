@@ -394,7 +394,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.outcomes.clearBulk(ref.position);
   }
 
-  /** A dead letter that blocks its key is redriven in its old place, and otherwise frees the key. */
+  /** If the dead letter blocks its key, a redrive returns it to its old place, and a drop frees the key. */
   override removeDeadLetter(dead: MessageRef, redrive: boolean, wall_ms: number): void {
     const placeholder = this.placeholderOf(dead);
     if (placeholder === undefined || !redrive) {
@@ -549,7 +549,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     ];
   }
 
-  /** Takes back the end of a message that is redriven. `enter` makes the message wait again. */
+  /** Marks a redriven message as unfinished again. `enter` adds it to the waiting messages. */
   #reopen(ref: MessageRef, enter: () => void): void {
     this.#clearBulkOfOriginal(ref);
     // The journal has the error of a caught abort, so the handler will run its clean-up again.
