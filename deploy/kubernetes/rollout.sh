@@ -13,7 +13,14 @@ fields='{.metadata.namespace},{.metadata.generation},{.status.observedGeneration
 fields="$fields,{.spec.replicas},{.status.updatedReplicas},{.status.availableReplicas}"
 # One word for each pod, such as phxqueue-0=True if it is ready.
 pod_fields='{range .items[*]}{.metadata.name}={.status.conditions[?(@.type=="Ready")].status} {end}'
+# One line for each pod, such as "False 0 3" if it is unready and a container has restarted three times.
+restart_fields='{range .items[*]}{.status.conditions[?(@.type=="Ready")].status} {.status..restartCount}{"\n"}{end}'
 unset at_start
+
+# Whether a pod with the latest revision is unready and has restarted more than once.
+revision_crashes() {
+  echo "$restarts" | grep -v '^True' | grep -Eq '[2-9]|[0-9]{2}'
+}
 
 # Whether the pod that such a word describes may be replaced now.
 may_go() {
@@ -22,7 +29,7 @@ may_go() {
     others=$((others - 1))
   else
     # No node is ready without a majority, so pods that were broken from the start cannot wait for each other.
-    case $at_start in *"${1%=*}=True"*) ;; *) return 0 ;; esac
+    case $at_start in *"${1%=*}=True"*) ;; *) revision_crashes || return 0 ;; esac
   fi
   # If the sum differs, the status lags behind the pods.
   [ $((${updated:-0} + $(echo "$outdated" | wc -w))) -eq "$replicas" ] && [ "$others" -eq $((replicas - 1)) ]
@@ -36,8 +43,9 @@ $state
 EOF
   # The status describes an older revision until the controller has seen the change.
   if [ "$generation" = "$observed" ]; then
-    selector="app.kubernetes.io/name=$name,statefulset.kubernetes.io/pod-name,controller-revision-hash!=$revision"
-    outdated=$(kubectl "$@" get pods -l "$selector" -o "jsonpath=$pod_fields")
+    selector="app.kubernetes.io/name=$name,statefulset.kubernetes.io/pod-name"
+    outdated=$(kubectl "$@" get pods -l "$selector,controller-revision-hash!=$revision" -o "jsonpath=$pod_fields")
+    restarts=$(kubectl "$@" get pods -l "$selector,controller-revision-hash=$revision" -o "jsonpath=$restart_fields")
     at_start=${at_start-$outdated}
     if [ -z "$outdated" ] && [ "$updated" = "$replicas" ] && [ "$available" = "$replicas" ]; then
       echo "All $replicas pods run $revision."

@@ -50,10 +50,11 @@ test('Kubernetes replaces no pod by itself, and a stopping pod outlasts its endp
   t.true(terminationGracePeriodSeconds > Number(seconds) + STOP_MS_MAX / 1_000);
 });
 
-/** Stands in for kubectl. The file `outdated` lists pods. The file `unready` names those that are not available. */
+/** Stands in for kubectl. The files `outdated` and `unready` list pods, and `restarts` describes the updated ones. */
 const FAKE_KUBECTL = `#!/bin/sh
 case "$*" in
   *'get statefulset'*) echo "payments,2,2,new,3,$((3 - $(wc -l < outdated))),$((3 - $(wc -l < unready)))" ;;
+  *'controller-revision-hash=new'*) cat restarts ;;
   *'get pods'*) for pod in $(cat outdated); do grep -q "$pod" unready && echo "$pod=False" || echo "$pod=True"; done ;;
   '-n payments create --raw /api/v1/namespaces/payments/pods/'*'/eviction -f -')
     pod=$(grep -o 'phxqueue-[0-9]')
@@ -65,8 +66,9 @@ esac`;
 test('rollout.sh replaces an unready pod first, and stops while a new pod stays unready', async (t) => {
   const cwd = scratchFolder(t);
   writeFileSync(join(cwd, 'kubectl'), FAKE_KUBECTL, { mode: 0o755 });
-  const rollOut = async (unready_after: string) => {
-    const files = { outdated: 'phxqueue-0\nphxqueue-1\nphxqueue-2\n', unready: 'phxqueue-1\n', unready_after };
+  const rollOut = async (unready_after: string, start = {}) => {
+    const outdated = 'phxqueue-0\nphxqueue-1\nphxqueue-2\n';
+    const files = { outdated, unready: 'phxqueue-1\n', restarts: '', unready_after, ...start };
     for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text);
     const env = { PATH: `${cwd}:${process.env['PATH']}`, ROLLOUT_ROUNDS: '5', ROLLOUT_PAUSE_S: '0' };
     const args = [resolve('deploy/kubernetes/rollout.sh'), '-n', 'payments'];
@@ -77,6 +79,10 @@ test('rollout.sh replaces an unready pod first, and stops while a new pod stays 
   t.deepEqual(await rollOut('phxqueue-1\n'), { status: 1, replaced: '1' });
   // A pod that fails meanwhile must not get the suspect revision too.
   t.deepEqual(await rollOut('phxqueue-1\nphxqueue-2\n'), { status: 1, replaced: '1' });
+  // Nor must a second run give a crashing revision to a pod that is only unready.
+  const second_run = { outdated: 'phxqueue-0\nphxqueue-2\n', unready: 'phxqueue-1\nphxqueue-2\n' };
+  t.deepEqual(await rollOut('', { ...second_run, restarts: 'False 0 12\n' }), { status: 1, replaced: undefined });
+  t.deepEqual(await rollOut('', { ...second_run, restarts: 'False 0 1\n' }), { status: 0, replaced: '2,0' });
 });
 
 testWith(
