@@ -51,6 +51,8 @@ export interface ListenerOptions extends BindOptions {
  * Listens on a TCP port or a Unix socket, and hands each connection to the handler of its protocol. The handler then
  * reads the socket itself, so sharing a port costs nothing after the first read. With TLS, a handler never sees a
  * connection without a valid certificate, and the Paxos handler sees only those of nodes.
+ *
+ * With one port, operators open only one for peers, and a cluster can move to TLS without changing its addresses.
  */
 export class Listener {
   readonly #options: ListenerOptions;

@@ -11,7 +11,10 @@ const SEARCH_MS = 60_000;
 /** A leader that has failed gets no calls for this long, although other nodes may still reach it. */
 const AVOID_MS = 5_000;
 
-/** Each node gives its name when a stream opens, and a relayed reply names the leader. This class matches the two. */
+/**
+ * Each node gives its name when a stream opens, and a relayed reply names the leader. This class matches the two.
+ * A reply cannot give a URL instead, because a node does not know how the client reaches the other nodes.
+ */
 export class Leaders {
   readonly #endpoints: readonly Endpoint[];
   readonly #headers: Readonly<Record<string, string>>;

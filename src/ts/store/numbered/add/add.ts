@@ -1,6 +1,10 @@
 /**
  * The write path. An Add is validated, its bytes are replicated unchanged, and the reply carries the cursor of its
  * first item.
+ *
+ * The addon sees the bytes twice: to validate the request, and to write the Paxos value. One call cannot do both,
+ * because a malformed Add must be refused before it shares an instance with others. The items are indexed only when the
+ * value is applied, because their cursors are unknown until then.
  */
 import { assert, PhxError } from '../../../errors.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';

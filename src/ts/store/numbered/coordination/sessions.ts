@@ -6,6 +6,7 @@
  * that died with items in flight. The process that is served is the holder of the session, and any other process is a
  * standby. A new master rebuilds the sessions from the `session_state` of each Get, which says whether its sender was
  * the holder or a standby before.
+ * It counts crashes from zero, so after a failover it takes longer to identify an item that crashes its consumer.
  */
 import { type Crash, type GetRequest, SessionState } from '../../../protocol/messages.js';
 import type { RpcCaller } from '../../../rpc/server/connection.js';
