@@ -13,7 +13,7 @@ const EXAMPLE_PORT = 8003;
 export const LEASE_MS = 4_000;
 const PAGES = [
   'docs/from-files/README.md',
-  ...['producing', 'consuming', 'retries-and-dead-letters', 'locks', 'events'].map(
+  ...['producing', 'consuming', 'retries-and-dead-letters', 'locks-and-schedulers', 'errors'].map(
     (name) => `docs/from-files/${name}.md`,
   ),
 ];

@@ -1,4 +1,4 @@
-/** Runs the example of docs/from-files/locks.md against a real lock server. */
+/** Runs the example of docs/from-files/locks-and-schedulers.md against a real lock server. */
 import { execFile } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -9,7 +9,7 @@ import { LockCluster } from '../../lock/lock_fixture.js';
 
 test('the lock example prints the expected token and compare-and-swap results', async (t) => {
   const cluster = await LockCluster.start(t, { replicas: 1, topic: { lock_paxos_master_lease: 5_000 } });
-  const guide = readFileSync('docs/from-files/locks.md', 'utf8');
+  const guide = readFileSync('docs/from-files/locks-and-schedulers.md', 'utf8');
   const [, example] = /^```ts\n(.*?)```/ms.exec(guide) ?? [];
   const library = pathToFileURL(resolve('dist/src/ts/index.js')).href;
   const program = (example ?? '')

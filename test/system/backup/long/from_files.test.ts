@@ -90,7 +90,7 @@ test.serial(
     await clients.locks.set('settings', 'blue');
 
     const operator = new Operator();
-    const [create, ...restores] = runbook('Backups', 'docs/from-files/recovery.md');
+    const [create, ...restores] = runbook('Backups', 'docs/from-files/maintenance.md');
     t.regex((await operator.run(create?.command ?? '', { cwd: old.folder })).stdout, / of lock 1, store 1, store 2 /);
     rmSync(join(old.folder, 'monday.backup'));
 

@@ -138,7 +138,7 @@ test.serial('a store from files is recovered from its last folder, and grows bac
   await load.run(200);
   for (const store of cluster.stores) await store.kill();
   for (const store of [0, 1]) rmSync(cluster.storeFolder(store), { recursive: true });
-  await followInFolder(cluster, commandsUnder('Stores from files', 'docs/from-files/recovery.md'));
+  await followInFolder(cluster, commandsUnder('Stores from files', 'docs/from-files/maintenance.md'));
   await load.run(100);
   cluster.consumers[0]?.start();
   await assertReconciled(t, { cluster, ledger }, 400);
@@ -168,7 +168,7 @@ test.serial('a store from files is recovered from copies that were taken while i
   copies.push(await copyFolder(cluster.storeFolder(2), `${cluster.storeFolder(2)}.copy`));
   await cluster.stop();
   for (const store of [0, 1, 2]) rmSync(cluster.storeFolder(store), { recursive: true });
-  const commands = commandsUnder('Stores from files', 'docs/from-files/recovery.md').slice(1);
+  const commands = commandsUnder('Stores from files', 'docs/from-files/maintenance.md').slice(1);
   await followInFolder(
     cluster,
     commands.map((line) => line.replace('data/store.2.old', copies.join(' '))),
@@ -188,7 +188,7 @@ test.serial('lock servers are recovered with their keys, and continue far above 
   const old_version = await client.set('colour', 'blue');
   for (const lock of cluster.locks) await lock.kill();
   for (const lock of [0, 1]) rmSync(join(cluster.folder, 'data', `lock.${lock}`), { recursive: true });
-  await followInFolder(cluster, commandsUnder('Lock servers', 'docs/from-files/recovery.md'));
+  await followInFolder(cluster, commandsUnder('Lock servers', 'docs/from-files/maintenance.md'));
   await cluster.locks[0]?.kill();
   const found = await client.get('colour');
   t.deepEqual([Buffer.from(found?.value ?? []).toString(), found?.version], ['blue', old_version]);
