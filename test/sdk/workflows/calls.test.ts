@@ -340,7 +340,8 @@ test.serial('the conversation answers each question once and in order, with a bo
 test('the handlers on the page of recipes are those of the examples', (t) => {
   const flatten = (code: string): string => code.replace(/^ +/gm, '');
   const files = ['trip', 'subscription', 'approval', 'conversation'].map((name) => `examples/workflows/${name}.ts`);
-  const excerpts = snippetsOf('docs/guide/workflow-recipes.md');
+  // The first block is a whole program, which test/system/guide/programs.test.ts runs.
+  const excerpts = snippetsOf('docs/guide/workflow-recipes.md').slice(1);
   t.is(excerpts.length, files.length);
   for (const [at, { code }] of excerpts.entries()) {
     t.true(flatten(readFileSync(files[at] ?? '', 'utf8')).includes(flatten(code)), code);

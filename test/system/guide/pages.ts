@@ -38,7 +38,10 @@ export const OWN_TESTS: Readonly<Record<string, OwnTests>> = {
   },
   'docs/guide/sqs.md': { blocks: 'sh python js python sh', tests: ['test/system/gateway/sqs/long/python.test.ts'] },
   'docs/guide/tracing.md': { blocks: 'ts text', tests: ['test/system/guide/long/frameworks.test.ts'] },
-  'docs/guide/workflow-recipes.md': { blocks: 'ts ts ts ts', tests: ['test/sdk/workflows/calls.test.ts'] },
+  'docs/guide/workflow-recipes.md': {
+    blocks: 'ts text ts ts ts ts',
+    tests: ['test/system/guide/programs.test.ts', 'test/sdk/workflows/calls.test.ts'],
+  },
 };
 
 /** Lists all other guides. programs.test.ts runs their examples, and types.test.ts compiles them. */
