@@ -1,15 +1,15 @@
 /**
  * `npm run bench -- report`: regenerates the figures of the README and of the manual. It runs the benchmarks in
- * sequence, and needs an otherwise idle machine.
+ * sequence, and needs an otherwise idle machine. It saves its measurements in results/, for `--from`.
  */
-import { readFile, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { errorMessage } from '../src/ts/errors.js';
 import { type Report, readOptions, report } from './common/report.js';
 import type { Row } from './common/row.js';
 import { runSubprocess } from './common/subprocess.js';
 import { appliesTo, bareFor, GOALS } from './common/targets.js';
 import { chartOf } from './report/chart.js';
-import { resultsOf, summaryOf, withGenerated } from './report/tables.js';
+import { pagesOf, withGenerated } from './report/tables.js';
 
 /** The command line of each run. */
 const RUNS: readonly string[] = [
@@ -39,21 +39,26 @@ if (options !== null) {
   const from = options.text('from');
   const measured: Report =
     from === null
-      ? await report(options, () => runAll(RUNS.filter((run) => options.runs(subjectOf(run)))))
+      ? await save(await report(options, () => runAll(RUNS.filter((run) => options.runs(subjectOf(run))))))
       : JSON.parse(await readFile(from, 'utf8'));
-  const hasRows = (of_peers: boolean) => measured.rows.some(({ subject }) => (subject === 'peers') === of_peers);
-  if (hasRows(true)) await writeFile(new URL('docs/performance.svg', ROOT), chartOf(measured.rows));
-  // A page keeps its figures if none of its benchmarks has run.
-  const pages = Object.entries({ 'README.md': summaryOf(measured), ...resultsOf(measured) }).filter(([path]) =>
-    hasRows(!path.includes('from-files')),
-  );
-  for (const [path, parts] of pages) await rewrite(path, parts);
-  console.log(`\nwritten: ${pages.map(([path]) => path).join(', ')}`);
+  if (measured.rows.some(({ subject }) => subject === 'peers')) {
+    await writeFile(new URL('docs/performance.svg', ROOT), chartOf(measured.rows));
+  }
+  for (const [path, sections] of Object.entries(pagesOf(measured))) {
+    const before = await readFile(new URL(path, ROOT), 'utf8');
+    const after = withGenerated(before, sections);
+    await writeFile(new URL(path, ROOT), after);
+    console.log(`${after === before ? 'unchanged' : 'written'}: ${path}`);
+  }
 }
 
-async function rewrite(path: string, parts: readonly string[]): Promise<void> {
-  const page = new URL(path, ROOT);
-  await writeFile(page, withGenerated(await readFile(page, 'utf8'), parts));
+/** Each run gets its own file, so that a run with `--only` does not replace the measurements of a whole one. */
+async function save(measured: Report): Promise<Report> {
+  const path = `results/report-${new Date().toISOString().replace(/:|\.\d+/g, '')}.json`;
+  await mkdir(new URL('results', ROOT), { recursive: true });
+  await writeFile(new URL(path, ROOT), `${JSON.stringify(measured, null, 2)}\n`);
+  console.log(`\nTo write the pages again without measuring: npm run bench -- report --from ${path}`);
+  return measured;
 }
 
 /** A failed run is reported and contributes no rows. */

@@ -4,84 +4,162 @@ import { fixed, whole } from '../common/output.js';
 import type { Report } from '../common/report.js';
 import { metricOf, type Row } from '../common/row.js';
 import { bareFor, GOALS, type Goal, type GoalResult, goalResults } from '../common/targets.js';
+import { IDLE_CASE } from '../peers/idle.js';
 import { type Comparison, comparisonsOf, leaderOf } from './comparisons.js';
 
-const BEGIN = '<!-- written by npm run bench -- report: -->';
+/** The paragraphs of a page's generated sections, by the name in each section's first marker. */
+type Sections = Readonly<Record<string, readonly string[]>>;
+
 const END = '<!-- end of what it writes -->';
+/** The comparisons that the README always shows. */
+const HEADLINES = [
+  'whole cycle',
+  'one send at a time',
+  'send to handler at 500/s, p99',
+  'memory of the largest node, whole cycle',
+];
+const APPLICATION = 'whole cycle, application';
+/** The labels of the table of conditions, by the case of `peers`. */
+const CONDITIONS = {
+  [APPLICATION]: "an application's cycle",
+  'whole cycle, one node down': 'whole cycle, one node killed',
+  'whole cycle, one node frozen': 'whole cycle, one node frozen',
+  'one send at a time, new master': 'one send at a time, in the first seconds of a cluster',
+};
+/** The labels of the table of CPU time, by the case of `peers`. */
+const CPU_LOADS = {
+  'whole cycle': 'whole cycle',
+  'whole cycle, 1,000 keys': 'whole cycle, 1,000 keys',
+  'whole cycle, 1 KiB': 'whole cycle, 1 KiB',
+  [APPLICATION]: CONDITIONS[APPLICATION],
+  'send to handler at 500/s': '500 messages a second, each sent by itself',
+};
 
-/** Returns `page` with `parts` as the paragraphs between its markers. */
-export function withGenerated(page: string, parts: readonly string[]): string {
-  const [from, to] = [page.indexOf(BEGIN), page.indexOf(END)];
-  assert(from !== -1 && from < to, 'the page contains both markers');
-  return page.slice(0, from) + [BEGIN, ...parts.filter((part) => part !== ''), ''].join('\n\n') + page.slice(to);
+/** Returns `page` with each section between its markers. A section without any text keeps what the page has. */
+export function withGenerated(page: string, sections: Sections): string {
+  let text = page;
+  for (const [name, parts] of Object.entries(sections)) {
+    const begin = `<!-- written by npm run bench -- report: ${name} -->`;
+    const from = text.indexOf(begin);
+    const to = text.indexOf(END, from);
+    assert(from !== -1 && to !== -1, `the page contains both markers of the section ${name}`);
+    const paragraphs = parts.filter((part) => part !== '');
+    if (paragraphs.length > 0) text = text.slice(0, from) + [begin, ...paragraphs, text.slice(to)].join('\n\n');
+  }
+  return text;
 }
 
-/** Returns the paragraphs of the README: the comparison with the other queues. */
-export function summaryOf({ machine, rows }: Report): string[] {
-  const about = `All replicas and the client shared ${machine.processors} cores (${machine.processor}) and one disk.`;
-  return [peersTable(comparisonsOf(rows)), about];
+/** Returns the sections of each page, by the page's path. A section has no text if its benchmarks have not run. */
+export function pagesOf(report: Report): Record<string, Sections> {
+  const { rows } = report;
+  return {
+    'README.md': { headlines: headlinesOf(report) },
+    'docs/performance.md': {
+      peers: peersOf(report),
+      conditions: [caseTable(['Workload', 'Rate'], CONDITIONS, rows, (row) => [relativeRate(row)])],
+      cpu: [caseTable(['Workload', 'Three nodes together', 'Client'], CPU_LOADS, rows, cpuCells), idleCost(rows)],
+    },
+    'docs/from-files/capacity.md': storeSections(rows),
+  };
 }
 
-/** Returns the paragraphs of each page of the manual that has figures of the report, by the page's path. */
-export function resultsOf({ machine, raw, rows }: Report): Record<string, string[]> {
-  // Recompute `report.targets`, because an older report that `--from` loads may name its goals differently.
-  const targets = goalResults(rows);
+/** The table includes the first comparison that another queue wins, even if it is not among `HEADLINES`. */
+function headlinesOf({ machine, rows }: Report): string[] {
   const comparisons = comparisonsOf(rows);
-  const measured = GOALS.filter(({ name }) => targets.some((each) => each.name === name));
+  if (comparisons.length === 0) return [];
+  const lost = comparisons.find((each) => leaderOf(each) !== each.values[0]);
+  const lines = comparisons.filter((each) => HEADLINES.includes(each.name) || each === lost).map(comparisonCells);
+  const systems = systemsOf(comparisons);
+  const application = ownRow(rows, APPLICATION);
+  if (application !== undefined) {
+    lines.splice(1, 0, [CONDITIONS[APPLICATION], relativeRate(application), ...systems.slice(1).map(() => 'not run')]);
+  }
+  const about = `All nodes and the client shared ${machine.processors} cores (${machine.processor}) and one disk.`;
+  return [table(['Workload', ...systems], lines), about];
+}
+
+function peersOf({ machine, raw, rows }: Report): string[] {
+  const comparisons = comparisonsOf(rows);
+  if (comparisons.length === 0) return [];
   const about = [
     `Measured on ${machine.processors} × ${machine.processor}, Node ${machine.node}. Hardware baselines of the same run:`,
     `${whole(raw.syncs_per_s)} synced writes per second (${fixed(raw.sync_p50_ms, 2)} ms each) and ` +
       `${whole(raw.round_trips_per_s)} loopback round trips per second (${fixed(raw.round_trip_p50_ms, 3)} ms each).`,
   ].join('\n');
-  const engineTable = (goals: readonly Goal[]): string =>
-    table(
-      ['Workload', 'Bare processes', 'native', 'portable'],
-      goals.flatMap((goal) => figureRows(goal, targets, bareFor(goal, rows))),
-    );
-  const peer_goals = targets.filter(({ name }) => GOALS.some((goal) => goal.name === name && goal.subject === 'peers'));
+  return [
+    about,
+    '![The workloads of the table below, as bars](performance.svg)',
+    table(['Workload', ...systemsOf(comparisons)], comparisons.map(comparisonCells)),
+    verdictOf(comparisons),
+  ];
+}
+
+function storeSections(rows: readonly Row[]): Sections {
+  // Recompute `report.targets`, because an older report that `--from` loads may name its goals differently.
+  const targets = goalResults(rows);
+  const measured = GOALS.filter(({ name }) => targets.some((each) => each.name === name));
+  const engines = measured
+    .filter(({ subject }) => subject !== 'peers' && subject !== 'footprint')
+    .flatMap((goal) => figureRows(goal, targets, bareFor(goal, rows)));
+  const memory = goalResults(rows.filter(({ subject }) => subject === 'footprint'));
+  const memory_lines = memory.map(({ name, engine, key, value }) => [name, engine, figure(key, value)]);
+  const recovery = rows.filter(({ subject }) => subject === 'recovery').map(rowCells);
   return {
-    'docs/performance.md': [
-      about,
-      '![The workloads of the table below, as bars](performance.svg)',
-      peersTable(comparisons),
-      verdictOf(comparisons),
-    ],
-    'docs/internals/benchmarks.md': [table(['Workload', 'Goal', 'PhxQueue'], peer_goals.map(goalCells))],
-    'docs/from-files/performance.md': [
-      '## Producer and Consumer, by engine',
-      engineTable(measured.filter(({ subject }) => subject !== 'peers' && subject !== 'footprint')),
-      '## Failover and recovery',
-      table(
-        ['Case', 'Engine', 'Items/s', 'p50 ms', 'p99 ms'],
-        rows.filter(({ subject }) => subject === 'recovery').map(rowCells),
-      ),
-      '## Memory of a store',
-      engineTable(measured.filter(({ subject }) => subject === 'footprint')),
-    ],
+    engines: [table(['Workload', 'Bare processes', 'native', 'portable'], engines)],
+    recovery: [table(['Case', 'Engine', 'Items/s', 'p50 ms', 'p99 ms'], recovery)],
+    memory: [table(['Case', 'Engine', 'Largest replica'], memory_lines)],
   };
 }
 
-function peersTable(comparisons: readonly Comparison[]): string {
-  const systems = comparisons[0]?.values.map(({ system }) => system) ?? [];
-  const lines = comparisons.map((comparison) => {
-    const { name, values, format } = comparison;
-    return [name, ...values.map((each) => boldIf(each === leaderOf(comparison), format(each.value)))];
+/** Returns PhxQueue's row of a case of `peers`, which precedes those of the other queues. */
+function ownRow(rows: readonly Row[], name: string): Row | undefined {
+  return rows.find((row) => row.subject === 'peers' && row.case === name);
+}
+
+/** Returns a table with a line for each case in `labels` that was measured. */
+function caseTable(
+  head: readonly string[],
+  labels: Readonly<Record<string, string>>,
+  rows: readonly Row[],
+  cellsOf: (row: Row) => string[],
+): string {
+  const lines = Object.entries(labels).flatMap(([name, label]) => {
+    const row = ownRow(rows, name);
+    return row === undefined ? [] : [[label, ...cellsOf(row)]];
   });
-  return table(['Workload', ...systems], lines);
+  return table(head, lines);
 }
 
-/** Names the comparisons in which another system comes first. */
+function relativeRate({ items_per_s, details = {} }: Row): string {
+  const ratio = fixed(details['of_plain'] ?? details['of_warm'], 2);
+  return `${whole(items_per_s ?? Number.NaN)}/s, ${ratio} × a plain cluster`;
+}
+
+/** Seconds per million messages equal microseconds per message. */
+function cpuCells(row: Row): string[] {
+  return [row.store_cpu_s_per_million, row.client_cpu_s_per_million].map((us) => `${whole(us ?? Number.NaN)} µs`);
+}
+
+function idleCost(rows: readonly Row[]): string {
+  const row = ownRow(rows, IDLE_CASE);
+  if (row === undefined) return '';
+  const [cpu, mib] = [fixed(row.details?.['cpu_percent'], 1), whole(row.store_rss_mib ?? Number.NaN)];
+  return `With ${IDLE_CASE}, a node took at most ${cpu} % of a core and ${mib} MiB.`;
+}
+
+function systemsOf(comparisons: readonly Comparison[]): string[] {
+  return comparisons[0]?.values.map(({ system }) => system) ?? [];
+}
+
+function comparisonCells(comparison: Comparison): string[] {
+  const { name, values, format } = comparison;
+  return [name, ...values.map((each) => boldIf(each === leaderOf(comparison), format(each.value)))];
+}
+
 function verdictOf(comparisons: readonly Comparison[]): string {
-  if ((comparisons[0]?.values.length ?? 0) < 2) return 'No other queue was installed for this run.';
+  if (systemsOf(comparisons).length < 2) return 'No other queue was installed for this run.';
   const lost = comparisons.filter((comparison) => leaderOf(comparison) !== comparison.values[0]);
-  if (lost.length === 0) return 'PhxQueue has the best figure in every row.';
-  const lines = lost.map((comparison) => `- ${comparison.name}: ${leaderOf(comparison)?.system}`);
-  return ['Another queue wins these rows:', '', ...lines].join('\n');
-}
-
-function goalCells({ name, key, goal, value, met }: GoalResult): string[] {
-  const is_minimum = GOALS.some((each) => each.name === name && each.at_least?.[key] !== undefined);
-  return [name, `${is_minimum ? '≥' : '≤'} ${figure(key, goal)}`, boldIf(met, figure(key, value))];
+  return `The best figure of each row is bold. Another queue wins ${lost.length} of the ${comparisons.length} rows.`;
 }
 
 function boldIf(is_bold: boolean, text: string): string {
@@ -108,21 +186,13 @@ function figureRows(
 /** Formats a value with the unit that its key ends in. */
 function figure(key: string, value: number): string {
   if (key === 'items_per_s') return `${whole(value)}/s`;
-  if (key.endsWith('_percent')) return `${fixed(value, 1)} % ${words(key, '_percent')}`;
   if (key.endsWith('_mib')) return `${fixed(value, 0)} MiB`;
   if (key.endsWith('_ms')) return `${fixed(value, 2)} ms ${words(key, '_ms')}`;
-  return key.includes('of_') ? `${fixed(value, 2)} × ${ratioWords(key)}` : fixed(value, 2);
-}
-
-/** Turns `p50_of_best_peer` into "best peer (p50)". */
-function ratioWords(key: string): string {
-  const [metric = '', base = ''] = key.split(/_?of_/);
-  const name = base.replace('rabbitmq', 'RabbitMQ').replace('queue_client', '`QueueClient`');
-  return name.replaceAll('_', ' ') + (metric === '' ? '' : ` (${metric})`);
+  return key.startsWith('of_') ? `${fixed(value, 2)} × ${words(key, 'of_')}` : fixed(value, 2);
 }
 
 function words(key: string, unit: string): string {
-  return key.slice(0, -unit.length).replaceAll('_', ' ');
+  return key.replace(unit, '').replaceAll('_', ' ');
 }
 
 function rowCells(row: Row): string[] {

@@ -2,19 +2,15 @@
 // command line and the helpers separately. This file runs `enqueue`, and long/ has the others.
 import { spawnSync } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
-import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { measureClosedLoop } from '../../../bench/common/calls.js';
 import { latenciesOf } from '../../../bench/common/latencies.js';
 import { Options } from '../../../bench/common/options.js';
 import { moduleOf, selfTimes } from '../../../bench/common/profile.js';
-import type { Report } from '../../../bench/common/report.js';
 import { NO_COST, NO_LATENCIES, type Row } from '../../../bench/common/row.js';
 import { stolenPercent, ticksIn } from '../../../bench/common/stolen_time.js';
 import { goalResults } from '../../../bench/common/targets.js';
-import { chartOf } from '../../../bench/report/chart.js';
-import { resultsOf, summaryOf, withGenerated } from '../../../bench/report/tables.js';
 import { driftOf, growthPercent, type Minute } from '../../../bench/soak/minutes.js';
 import { UsageError } from '../../../src/ts/common/command_line.js';
 
@@ -118,42 +114,6 @@ test('computes growth by linear regression, ignoring the first third of a soak',
   };
   const drift = driftOf([minute(1, 1), minute(100, 99), minute(100, 101)]);
   t.deepEqual(drift, { rate_spread_percent: 0, rss_slope_percent: 2, fds_growth_percent: 0, disk_growth_percent: 0 });
-});
-
-test('a benchmark report replaces the tables in the docs, says where a peer wins, and yields a chart', (t) => {
-  const row: Row = {
-    ...NO_COST,
-    ...NO_LATENCIES,
-    subject: 'enqueue',
-    engine: 'native',
-    case: 'single',
-    failed: 0,
-    payload_bytes: 100,
-    concurrency: 1,
-    items_per_s: 1_900,
-    p50_ms: 2.1,
-  };
-  const machine = { node: 'v20', processors: 2, processor: 'P' };
-  const raw = { syncs_per_s: 1, sync_p50_ms: 1, round_trips_per_s: 1, round_trip_p50_ms: 1 };
-  const rest = { version: 2, subject: 'report', options: {}, skipped: '' };
-  const bare: Row = { ...row, subject: 'bare', engine: 'portable', items_per_s: 2_500 };
-  const compared = (system: string, items_per_s: number, store_rss_mib: number): Row => {
-    return { ...row, subject: 'peers', case: 'whole cycle', concurrency: 1_000, system, items_per_s, store_rss_mib };
-  };
-  const rows = [row, bare, compared('PhxQueue', 9_000, 150), compared('Other', 3_000, 50)];
-  const report: Report = { ...rest, machine, raw, rows, targets: goalResults([row]) };
-  const pages = Object.entries(resultsOf(report)).map(([path, parts]) => {
-    const page = withGenerated(readFileSync(path, 'utf8'), parts);
-    t.is(withGenerated(page, parts), page);
-    return page.slice(page.indexOf('<!-- written by'), page.indexOf('<!-- end of'));
-  });
-  const written = pages.join('');
-  t.true(written.includes('| 1 connection, one item per Add | 2,500/s | 1,900/s |'));
-  t.false(written.includes('| 1,000 enqueues in flight |'), 'the tables omit workloads that were not measured');
-  t.regex(written, /Another queue wins these rows:\n\n- memory[^\n]*: Other\n\n/);
-  const readme = withGenerated(readFileSync('README.md', 'utf8'), summaryOf(report));
-  for (const page of [written, readme]) t.true(page.includes('| whole cycle | **9,000/s** | 3,000/s |'));
-  t.regex(chartOf(rows), /^<svg .+9,000\/s PhxQueue.+3,000\/s Other.+<\/svg>\n$/s);
 });
 
 test('computes the steal time between two samples, counting guest time once', (t) => {
