@@ -1,4 +1,4 @@
-/** Checks that the pages for `phxqueue serve` use no term of the deployment from files. */
+/** Checks that the pages for `phxqueue serve` describe only that deployment, and only the present release. */
 import { readdirSync, readFileSync } from 'node:fs';
 import test from 'ava';
 import { proseOf } from './markdown.js';
@@ -13,13 +13,34 @@ const WORDS = new RegExp(`\\b(?:${TERMS.join('|')})\\b`, 'gi');
 const NAMES =
   /\b\w+_main\b|\b(?:Producer|LockClient)\b|\betc\/\w+\.conf|\[(?:Api|Admin|TLS)\](?!\()|`store_(?!full)\w+/g;
 
+const LEVELS = /\bfeature\s+levels?\b|\blevels?\s+\d+\b/gi;
+/** Matches "0.4.0" and "release 0.4", but neither a decimal number nor a part of an IP address. */
+const RELEASES = /(?<![\d.])0\.\d+\.\d+\b(?!\.\d)|(?<=\breleases?\s+)0\.\d+\b/gi;
+const PAGES_ABOUT_UPGRADES = ['docs/operations/upgrades.md', 'docs/reference/compatibility.md'];
+
+function wordsOf(markdown: string): string {
+  return proseOf(markdown).replace(/\]\([^)]*\)/g, '');
+}
+
 function foreignTerms(markdown: string): string[] {
-  return [
-    ...(proseOf(markdown)
-      .replace(/\]\([^)]*\)/g, ']')
-      .match(WORDS) ?? []),
-    ...(markdown.match(NAMES) ?? []),
-  ];
+  return [...(wordsOf(markdown).match(WORDS) ?? []), ...(markdown.match(NAMES) ?? [])];
+}
+
+function levelsAndOtherReleases(markdown: string, version: string): string[] {
+  const words = wordsOf(markdown);
+  return [...(words.match(LEVELS) ?? []), ...(words.match(RELEASES) ?? []).filter((release) => release !== version)];
+}
+
+/** Leaves out the generated references, because they cover both deployments and all levels. */
+function userPages(): string[] {
+  return readdirSync('docs', { recursive: true, encoding: 'utf8' })
+    .filter((page) => page.endsWith('.md') && !/^(?:from-files|internals)\b/.test(page))
+    .map((page) => `docs/${page}`)
+    .filter((page) => !/Generated .*`npm run docs`/.test(readFileSync(page, 'utf8')));
+}
+
+function findIn(pages: string[], find: (markdown: string) => string[]): string[] {
+  return pages.flatMap((page) => find(readFileSync(page, 'utf8')).map((term) => `${page}: ${term}`));
 }
 
 test('finds foreign words in prose, and foreign programs anywhere', (t) => {
@@ -28,14 +49,25 @@ test('finds foreign words in prose, and foreign programs anywhere', (t) => {
 });
 
 test('the pages for serve use no term of the deployment from files', (t) => {
-  const pages = readdirSync('docs', { recursive: true, encoding: 'utf8' })
-    .filter((page) => page.endsWith('.md') && !/^(?:from-files|internals|on-disk-format|optimisations)\b/.test(page))
-    .map((page) => ({ page, text: readFileSync(`docs/${page}`, 'utf8') }))
-    // The generated references cover both deployments.
-    .filter(({ text }) => !/Generated .*`npm run docs`/.test(text));
+  const pages = userPages();
   t.true(pages.length > 20);
-  t.deepEqual(
-    pages.flatMap(({ page, text }) => foreignTerms(text).map((term) => `${page}: ${term}`)),
-    [],
-  );
+  t.deepEqual(findIn(pages, foreignTerms), []);
+});
+
+test('finds levels and other releases in prose', (t) => {
+  const page = 'It needs [feature\nlevel](a.md) 4. Below [level](a.md) 5, release 0.3 differs from 0.4.0.';
+  t.deepEqual(levelsAndOtherReleases(page, '0.6.0'), ['feature\nlevel', 'level 5', '0.3', '0.4.0']);
+});
+
+test('allows the present release, addresses, numbers and code', (t) => {
+  const page = 'Release 0.6.0 on 127.0.0.1 or 0.0.0.0 takes 0.3 s on Node.js 20.19.0, at any log level: `0.4.0`.';
+  t.deepEqual(levelsAndOtherReleases(page, '0.6.0'), []);
+});
+
+test('only the pages about upgrades name a feature level or an old release', (t) => {
+  const { version } = JSON.parse(readFileSync('package.json', 'utf8'));
+  const pages = ['README.md', 'clients/python/README.md', ...userPages()];
+  const others = pages.filter((page) => !PAGES_ABOUT_UPGRADES.includes(page));
+  const found = findIn(others, (markdown) => levelsAndOtherReleases(markdown, version));
+  t.deepEqual(found, []);
 });
