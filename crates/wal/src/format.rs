@@ -1,4 +1,4 @@
-//! The bytes of the log, as tabled in docs/on-disk-format.md. All numbers are little-endian.
+//! The bytes of the log, as tabled in docs/internals/on-disk-format.md. All numbers are little-endian.
 
 use crate::error::{ErrorCode, LogError, Result};
 use crc32c::{crc32c, crc32c_append};

@@ -21,7 +21,7 @@ const COPY_BYTES_MAX: u64 = 1024 * 1024;
 const REST_FACTOR: u32 = 4;
 const REST_MAX: Duration = Duration::from_millis(50);
 /// Where a segment is full after so many batches, blocks of a spare are only reserved. Zeros written in advance make each sync a
-/// little faster, but all bytes go to the disk twice, and syncs wait behind them (docs/optimisations.md, "Reserved segments").
+/// little faster, but all bytes go to the disk twice, and syncs wait behind them (docs/internals/optimisations.md, "Reserved segments").
 const FEW_BATCHES: u64 = 8192;
 
 pub(crate) struct Keeper {

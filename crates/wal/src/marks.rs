@@ -1,6 +1,6 @@
 //! The high-water marks: which segments there must be, and up to where the log is durable. They tell a torn tail from
 //! damage within the last batch, and notice a segment file that is gone. Two copies, written in turn
-//! (docs/on-disk-format.md).
+//! (docs/internals/on-disk-format.md).
 
 use crate::error::{LogError, Result};
 use crate::files::{Folder, LogFile, LogFiles};

@@ -1,5 +1,5 @@
 /**
- * The format of a backup file (docs/on-disk-format.md). Integers are little-endian.
+ * The format of a backup file (docs/internals/on-disk-format.md). Integers are little-endian.
  *
  *   file   "PHXQBAK\n" | version u32 | MANIFEST | for each Paxos group: STATE frames, VALUES frames | END
  *   frame  kind u8 | length u32 | payload | CRC-32 of the file up to here, without the earlier checksums, u32

@@ -30,7 +30,7 @@ export const COMMAND = defineCommand({
     code and the response as JSON.
 
     \`Upgrade\` raises the feature level after every lock server runs the new release. This cannot be undone. See
-    docs/from-files/upgrades.md.`,
+    docs/from-files/maintenance.md.`,
   options: {
     conf: {
       type: 'string',

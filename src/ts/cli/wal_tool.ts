@@ -1,7 +1,7 @@
 /**
  * `wal_tool`: reads, checks and repairs the write-ahead log (WAL) of a store, directly from its files. The folder
- * wal_tool/ has one file for each subcommand, and the log reader that they share. docs/on-disk-format.md describes the
- * files.
+ * wal_tool/ has one file for each subcommand, and the log reader that they share. docs/internals/on-disk-format.md
+ * describes the files.
  */
 import type { Writable } from 'node:stream';
 import { type Command, defineCommand, findSubcommand, printHelp, reportFailure } from '../common/command_line.js';

@@ -3,7 +3,7 @@
  * compares levels itself. A released feature keeps its level for ever, because replicas replay old commands with it.
  */
 
-/** The highest feature level that this release supports. docs/operations/upgrades.md lists what each level adds. */
+/** The highest feature level that this release supports. docs/reference/compatibility.md lists the levels. */
 export const FEATURE_LEVEL_MAX = 6;
 
 /** Each feature's level, and the subject of the error message that refuses it below that level. */

@@ -143,7 +143,7 @@ const EDITABLE = {
     kind: 'boolean', default: false, scope: 'queue', feature: 'results',
     flag: '--keep-results', label: 'Keep results',
     description: "Whether the SDK stores a handler's return value as the result of its message.",
-    details: 'The [status](status.md) shows the result.',
+    details: 'The [status](#status-of-a-message) shows the result.',
   },
 } as const satisfies Record<string, EditableSetting>;
 

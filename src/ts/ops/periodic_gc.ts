@@ -22,7 +22,7 @@ export interface PeriodicGcOptions {
 /**
  * Keeps a store's memory steady by starting full garbage collections. For throughput at full load, V8 may let the heap
  * triple between collections. At lower loads the heap needs minutes to triple, during which dead objects and their
- * buffers grow to a third of the process's memory. See docs/optimisations.md.
+ * buffers grow to a third of the process's memory. See docs/internals/optimisations.md.
  */
 export class PeriodicGc {
   readonly #options: PeriodicGcOptions;

@@ -1,6 +1,7 @@
 /**
  * The write-ahead log. This file defines the contract that two engines implement: `native.ts` (the Rust addon) and
- * `portable.ts` (TypeScript). Both write the same bytes (docs/on-disk-format.md), so either opens the other's files.
+ * `portable.ts` (TypeScript). Both write the same bytes (docs/internals/on-disk-format.md), so either opens the other's
+ * files.
  *
  * One log holds the records of many Paxos groups. A record's key is (kind, group, instance), and the later of two
  * records with the same key wins. `entry` records are large and stay on disk. `state` records are small (a Paxos

@@ -11,7 +11,7 @@ export interface Outcome {
   readonly fails?: Json;
 }
 
-/** One driver process, which serves many cases at once. docs/internals/client-conformance.md has its protocol. */
+/** One driver process, which serves many cases at once. docs/internals/testing.md#drivers has its protocol. */
 export class Driver {
   /** What the process has written to standard error. */
   stderr = '';

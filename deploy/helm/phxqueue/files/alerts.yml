@@ -82,21 +82,21 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from the time of its store."
-          runbook: docs/operations/clocks.md#a-clock-differs
+          runbook: docs/operations/recovery.md#a-clock-differs
       - alert: PhxQueueNoAgreedTime
         expr: max by (job, store_id) (phxqueue_clock_agreed) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "No majority of a store's clocks agrees."
-          runbook: docs/operations/clocks.md#no-majority-agrees
+          runbook: docs/operations/recovery.md#no-majority-agrees
       - alert: PhxQueueTimeAhead
         expr: max by (job, store_id) (phxqueue_time_ahead_seconds) > 60
         for: 2m
         labels: { severity: critical }
         annotations:
           summary: "The time of a store is ahead of its clocks."
-          runbook: docs/operations/clocks.md#the-time-is-ahead
+          runbook: docs/operations/recovery.md#the-time-is-ahead
       - alert: PhxQueueApiErrors
         expr: |
           sum by (job) (rate(phxqueue_api_requests_total{status=~"5..", route!="getReadiness"}[5m]))

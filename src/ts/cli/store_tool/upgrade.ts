@@ -15,7 +15,7 @@ export const UPGRADE_COMMAND = defineSubcommand(
       releases can no longer join the store or open its data.
 
       The command is refused while a member is too old or unreachable. Repeat it if it was interrupted. See
-      docs/from-files/upgrades.md.`,
+      docs/from-files/maintenance.md.`,
     // An upgrade cannot be undone, so a stray word such as "status" must not be ignored.
     arguments_max: 0,
     options: { ...UPGRADE_OPTIONS, json: { type: 'boolean', description: 'Print the result as a JSON object.' } },

@@ -195,7 +195,7 @@ export class Delivery {
 
   /**
    * Starts one attempt at the items. An attempt that need not wait and succeeds uses only callbacks, because async
-   * functions would cost more than the rest of its dispatch (docs/optimisations.md).
+   * functions would cost more than the rest of its dispatch (docs/internals/optimisations.md).
    */
   #attempt(job: Job, items: readonly QItem[]): void {
     const { admit, isolation } = this.#options;

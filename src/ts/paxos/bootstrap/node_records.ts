@@ -1,6 +1,7 @@
 /**
  * Reads and writes the two node records: the bootstrap state of this replica, and the newest state that each peer has
- * reported. Each is a versioned JSON object in a state record of the write-ahead log. See docs/on-disk-format.md.
+ * reported. Each is a versioned JSON object in a state record of the write-ahead log. See
+ * docs/internals/on-disk-format.md.
  */
 import { PhxError } from '../../errors.js';
 import { type LogEngine, type LogRecord, RecordKind } from '../../wal/engine.js';

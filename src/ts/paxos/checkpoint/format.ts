@@ -1,7 +1,7 @@
 /**
- * The on-disk format of a checkpoint (docs/on-disk-format.md). Its payload restores the state machine to the state
- * after `instance`. The payload is stored in chunks, as log entries of a separate "shadow" group. A state record of the
- * group itself points to the chunks, and writing that record commits the checkpoint.
+ * The on-disk format of a checkpoint (docs/internals/on-disk-format.md). Its payload restores the state machine to the
+ * state after `instance`. The payload is stored in chunks, as log entries of a separate "shadow" group. A state record
+ * of the group itself points to the chunks, and writing that record commits the checkpoint.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { assert, PhxError } from '../../errors.js';

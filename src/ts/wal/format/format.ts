@@ -1,6 +1,6 @@
 /**
- * This folder encodes, decodes and scans the files of the log (docs/on-disk-format.md). This file covers segment
- * headers, record headers and file names. All numbers are little-endian.
+ * This folder encodes, decodes and scans the files of the log (docs/internals/on-disk-format.md). This file covers
+ * segment headers, record headers and file names. All numbers are little-endian.
  */
 import { assert, PhxError } from '../../errors.js';
 import { RecordKind } from '../engine.js';

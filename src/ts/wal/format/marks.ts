@@ -2,7 +2,7 @@
  * The marks file ("high-water marks" in the docs) records which segments must exist and how far the log is durable on
  * this disk. It has nothing to do with replication. Recovery uses it to distinguish a torn tail (a last write that a
  * crash left unfinished) from damage to durable data, and to detect missing segment files. The file holds two copies,
- * which are written alternately (docs/on-disk-format.md).
+ * which are written alternately (docs/internals/on-disk-format.md).
  */
 import { join } from 'node:path';
 import { assert } from '../../errors.js';

@@ -1,7 +1,7 @@
 /**
  * This folder detects and repairs damage in the segment files of either log engine, native or portable
- * (docs/on-disk-format.md). Repairs are made in place. Every write either restores the original bytes or covers bytes
- * that are not needed, so a crash leaves the damage either repaired or unchanged.
+ * (docs/internals/on-disk-format.md). Repairs are made in place. Every write either restores the original bytes or
+ * covers bytes that are not needed, so a crash leaves the damage either repaired or unchanged.
  */
 
 import { join } from 'node:path';

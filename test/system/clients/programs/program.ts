@@ -1,4 +1,7 @@
-/** Generates the handlers that the workers of this folder interpret. docs/internals/client-conformance.md has the format. */
+/**
+ * Generates the handlers that the workers of this folder interpret. docs/internals/testing.md#generated-workflows has
+ * the format.
+ */
 import type { Random } from '../../../support/random.js';
 
 /** How an action ends: `always` and `sometimes` throw a plain error, and `finally` a `NonRetryableError`. */

@@ -1,6 +1,6 @@
 /**
- * This folder moves partitions between stores (docs/internals/moves.md). This file has the RPC methods. The catalog's
- * master runs driver.ts, and the master of a move's source runs upload.ts.
+ * This folder moves partitions between stores (docs/internals/stores.md#moving-partitions). This file has the RPC
+ * methods. The catalog's master runs driver.ts, and the master of a move's source runs upload.ts.
  */
 
 import { PARTITION_FORMATS } from '../../../../common/feature_levels.js';

@@ -1,6 +1,7 @@
 /**
- * This folder holds the replicated state of moves in their sources and targets (docs/internals/moves.md). This file
- * applies the steps. Each names an epoch, so that a late or repeated step cannot affect a later attempt.
+ * This folder holds the replicated state of moves in their sources and targets
+ * (docs/internals/stores.md#moving-partitions). This file applies the steps. Each names an epoch, so that a late or
+ * repeated step cannot affect a later attempt.
  */
 
 import { hasFeature } from '../../../../common/feature_levels.js';
