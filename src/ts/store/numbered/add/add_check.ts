@@ -1,6 +1,6 @@
 /**
  * Validates the envelope and every item of an Add before it is proposed. The native and the TypeScript checker return
- * the same results; the native one takes about a tenth of the time (docs/from-files/capacity.md).
+ * the same results; the native one takes about a tenth of the time.
  */
 import { PhxError } from '../../../errors.js';
 import { ItemScan, scanAddRequest } from '../../../protocol/add_request.js';
