@@ -153,7 +153,7 @@ def test_work_batch_refuses_bad_arguments(queue):
             queue.work_batch(print, **options)
 
 
-@pytest.mark.parametrize("way", ["abort", "wrapped", "step", "extend", "ack", "unrelated"])
+@pytest.mark.parametrize("way", ["abort", "wrapped", "step", "extend", "ack", "overtaken", "unrelated"])
 def test_the_end_of_one_message_costs_the_rest_of_its_batch_no_attempt(queue, way):
     ended, other = queue.send_batch({"body": body, "retry": {"max_attempts": 1}} for body in (1, 2))
     blamed = []
@@ -161,11 +161,18 @@ def test_the_end_of_one_message_costs_the_rest_of_its_batch_no_attempt(queue, wa
     def handle(messages):
         if (first := messages[0]).id != ended.id:
             return
-        (queue.cancel if way in ("step", "extend", "ack") else queue.abort)(first.id)
+        (queue.cancel if way in ("step", "extend", "ack", "overtaken") else queue.abort)(first.id)
         if way == "step":
             first.step.run("a", int)
         with contextlib.suppress(PhxQueueError):
             first.extend()
+        if way == "overtaken":
+            try:
+                first.ack()
+            finally:
+                # The worker's own extension may be refused at this point too.
+                with contextlib.suppress(PhxQueueError):
+                    first.extend()
         first.ack() if way == "ack" else first.extend()
         if way == "abort":
             raise first.abort_reason

@@ -222,7 +222,7 @@ def _release_bystanders(call: list[Held], errors: list[BaseException]) -> list[H
     owners = {
         id(reason): held
         for held in call
-        for reason in (held.lease.abort_request, held.lease.abort_reason, held.lease.loss)
+        for reason in (held.lease.abort_request, held.lease.abort_reason, *held.lease.losses)
         if reason is not None
     }
     stopped = {owners.get(id(error)) or owners.get(id(error.__cause__)) for error in errors}

@@ -52,7 +52,7 @@ class _Settlement:
 
         They outlast a cancel, so their acks are sent. After an expiry, the server refuses those.
         """
-        return self.lease.action == "ack" and self.lease.loss is not None
+        return self.lease.action == "ack" and bool(self.lease.losses)
 
 
 class Handling:

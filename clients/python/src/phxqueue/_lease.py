@@ -24,6 +24,8 @@ _CONFIRMED_S = 0.1
 # That time grows with each message that the worker holds, or a busy worker would spend its time on asking.
 _CONFIRMED_S_PER_MESSAGE = 0.001
 _CONFIRMED_MESSAGES_MAX = 900
+# While a handler raises the error of a lost lease, the worker's own extensions may get further ones.
+_LOSSES_MAX = 16
 
 Repeat = Callable[[Callable[[], Outcome]], Coroutine[Any, Any, PhxQueueError | None]]
 """Sends a settlement through its argument as often as it sees fit, and returns the last outcome."""
@@ -85,8 +87,8 @@ class Lease:
         self.abort_request: PhxQueueError | None = None
         # These functions tell the handler of either.
         self.on_signal: list[Callable[[], object]] = []
-        # The error of the latest extension or settlement that the server has refused because the lease is gone.
-        self.loss: PhxQueueError | None = None
+        # The errors of the latest extensions and settlements that the server has refused because the lease is gone.
+        self.losses: tuple[PhxQueueError, ...] = ()
         # Whether the reply to a nack has said that the message has ended as aborted.
         self.has_ended_aborted = False
         self.is_in_batch = False
@@ -217,7 +219,7 @@ class Lease:
             self._is_settled = True
             return
         if error.code == "lease_lost":
-            self.loss = error
+            self.losses = (*self.losses, error)[-_LOSSES_MAX:]
         if self._settling is settling:
             self._settling = None
             # If only the sends of an ack are at fault, the attempt can still be failed.
@@ -346,7 +348,7 @@ class Lease:
                     notify()
             return int(result.get("deadline", 0))
         if error.code in ("lease_lost", "queue_not_found", "group_not_found"):
-            self.loss = error
+            self.losses = (*self.losses, error)[-_LOSSES_MAX:]
             # An extension that crosses the message's own ack or suspension also fails, which must not stop the handler.
             if self.choice is None and not self.is_suspending:
                 self.abort(error if error.code == "lease_lost" else PhxQueueError("lease_lost", error.detail))

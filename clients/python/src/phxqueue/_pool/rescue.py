@@ -61,7 +61,7 @@ class Rescue:
         """Returns whether each lease has been extended or is lost."""
         leases = [self._to_lease(entry) for entry in entries]
         await renew_all(leases)
-        return all(lease.until > now() or lease.loss is not None for lease in leases)
+        return all(lease.until > now() or lease.losses for lease in leases)
 
     async def release(self, entries: Iterable[Entry]) -> None:
         """Gives messages back, which costs them no attempt."""
