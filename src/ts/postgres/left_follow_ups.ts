@@ -6,6 +6,8 @@ import { selectRows } from './database.js';
 import { FollowUps, isQueueRefusal } from './follow_ups.js';
 import type { RelayContext } from './queue_relay.js';
 
+/** The time between two sweeps. */
+const SWEEP_MS = 10_000;
 /** How often a lasting problem is logged. */
 const REPORT_MS = 30_000;
 
@@ -33,19 +35,19 @@ interface Route {
 export class LeftFollowUps {
   readonly #context: RelayContext;
   readonly #by_cluster = new Map<string, FollowUps>();
-  #is_sweeping = false;
+  #sweep_at_ms = 0;
   #report_at_ms = 0;
 
   constructor(context: RelayContext) {
     this.#context = context;
   }
 
-  /** Does nothing while an earlier sweep runs. It never rejects. */
+  /** Does nothing while an earlier sweep runs, or soon after it. It never rejects. */
   async sweep(): Promise<void> {
-    if (this.#is_sweeping) return;
-    this.#is_sweeping = true;
+    if (now() < this.#sweep_at_ms) return;
+    this.#sweep_at_ms = Number.POSITIVE_INFINITY;
     await this.#sweep().catch(this.#report);
-    this.#is_sweeping = false;
+    this.#sweep_at_ms = now() + SWEEP_MS;
   }
 
   async #sweep(): Promise<void> {

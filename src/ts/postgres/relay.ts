@@ -171,6 +171,8 @@ export class OutboxRelay implements Relay {
         const [row] = await selectRows<{ is_held: boolean }>(this.#connection, select, [this.#context.id]);
         this.#setActive(row?.is_held === true && !signal.aborted);
         if (this.active && now() >= this.#check_at_ms) await this.#checkQueues();
+        // The active relay may be Django's or an older one, which sends no follow-ups.
+        if (!signal.aborted) void this.#follow_ups.sweep();
       } catch (error) {
         this.#setActive(false);
         this.#reportOutage(error, undefined);
@@ -201,7 +203,6 @@ export class OutboxRelay implements Relay {
     }
     for (const name of names) this.#wake(name).needs_check = true;
     this.#startSteps();
-    void this.#follow_ups.sweep();
   }
 
   #onNotification(name: string): void {
