@@ -11,10 +11,10 @@ import { handled_messages } from '../sdk/outbox_ids.js';
 import type { Lease } from '../sdk/working/lease.js';
 import { Message } from '../sdk/working/message.js';
 import { INBOX_KEEP_MS, PARTLY_COMMITTED } from './claim_functions.js';
-import { checkCommit } from './commit_check.js';
+import { watchTransaction } from './commit_check.js';
 import { KEEP_MS_MAX } from './database.js';
 import { claimKeyOf } from './inbox_rows.js';
-import { adapt, driverOf, fieldOf, type Transaction } from './transactions.js';
+import { adapt, fieldOf, type Transaction } from './transactions.js';
 
 /** Only texts go in and out, because each library converts other types in its own way. */
 const CLAIM = `select phxqueue.claim($1::text, $2::text, $3::text, $4::text, $5::text::bigint,
@@ -63,7 +63,8 @@ export async function claimMessage<Body>(
   const claimed = await database.query(CLAIM, values).catch(explainPartlyCommitted);
   // To take a missing row for false would skip the work for good.
   if (claimed !== 'true' && claimed !== 'false') throw argumentError('inbox.claim needs the rows of its query from tx');
-  checkCommit(await driverOf(tx));
+  const isOpen = await watchTransaction(tx);
+  action?.transactions.push(isOpen);
   return claimed === 'true';
 }
 
@@ -97,16 +98,20 @@ class ClaimedMessage {
 }
 
 const CLAIMED = shared('claimed messages', new Set<ClaimedMessage>());
+/** With more than one, ended entries go faster than new ones come. */
+const CHECKS_PER_CLAIM = 4;
 
 function noteClaim(queue: string, lease: Lease): void {
   if (lease.has_claim) return;
   lease.has_claim = true;
   if (!(OUTBOX_ID_HEADER in lease.json.headers)) return;
-  // No event marks the end of a lease from `receive`, so each claim removes the entries that have ended.
+  // No event marks the end of a lease from `receive`, so each claim looks at the next few entries in turn.
+  let checks = Math.min(CHECKS_PER_CLAIM, CLAIMED.size);
   for (const entry of CLAIMED) {
-    if (!entry.has_ended) continue;
+    if (checks-- === 0) break;
     CLAIMED.delete(entry);
-    handled_messages.delete(entry);
+    if (entry.has_ended) handled_messages.delete(entry);
+    else CLAIMED.add(entry);
   }
   const entry = new ClaimedMessage(queue, lease);
   CLAIMED.add(entry);

@@ -1,10 +1,13 @@
 /**
+ * Watches how the transaction of a claim ends.
+ *
  * After a failed query, PostgreSQL turns a COMMIT into a ROLLBACK, which `pg` reports as a success. A handler that has
  * caught the query's error would return, and its message would be acknowledged without its writes.
  */
 import type { EventEmitter } from 'node:events';
 import { PhxQueueError } from '../sdk/errors.js';
 import { IDLE } from './connections.js';
+import { adapt, driverOf, fieldOf, type Transaction } from './transactions.js';
 
 const PROBLEM = 'the transaction of a claim was rolled back, because a query in it failed: rethrow, or use a savepoint';
 
@@ -16,30 +19,106 @@ interface RunningQuery {
 /** The internals of a client of `pg`. Older versions name the running query without the underscore. */
 interface PgClient {
   readonly connection?: EventEmitter;
+  readonly _ending?: boolean;
   readonly _activeQuery?: RunningQuery | null;
   readonly activeQuery?: RunningQuery | null;
 }
 
-/** A batch makes many claims in one transaction. */
-const WATCHED = new WeakSet<EventEmitter>();
+/** The internal object through which Prisma 7 starts, commits and rolls back transactions and savepoints. */
+interface PrismaEngine {
+  transaction?(action: string, headers: unknown, info: unknown): Promise<unknown>;
+}
 
-/** Makes the COMMIT of the open transaction fail if it rolls back. Does nothing unless `driver` is a client of `pg`. */
-export function checkCommit(driver: unknown): void {
-  const client: PgClient = Object(driver);
+/** Tells whether a transaction is certain to be still open. */
+type IsOpen = () => boolean | Promise<boolean>;
+
+const PRISMA_SCOPE = Symbol.for('prisma.client.transaction.scope_context');
+/** With another executor, a query of Kysely's finished transaction would run on a connection that is back in the pool. */
+const KYSELY_EXECUTOR = 'NotCommittedOrRolledBackAssertingExecutor';
+
+/** A batch makes many claims in one transaction. */
+const WATCHED = new WeakMap<EventEmitter, IsOpen>();
+/** The open transactions with claims of each engine, by their ids. `depth` counts the transaction and its savepoints. */
+const WATCHED_ENGINES = new WeakMap<PrismaEngine, Map<unknown, { tx: Transaction; depth(): number }>>();
+
+/** Makes the commit of a transaction fail if it rolls back, where the library needs and allows that. */
+export async function watchTransaction(tx: Transaction): Promise<IsOpen> {
+  const scope: unknown = Reflect.get(tx, PRISMA_SCOPE);
+  if (scope !== undefined) return watchPrisma(tx, scope);
+  const getExecutor = fieldOf(tx, 'getExecutor');
+  if (typeof getExecutor === 'function' && getExecutor.call(tx)?.constructor.name === KYSELY_EXECUTOR) {
+    return () => probe(tx).then(Boolean, () => false);
+  }
+  // Prisma 8 has this field.
+  return watchPg(Object(await driverOf(tx))) ?? (() => fieldOf(tx, 'invalidated') === false);
+}
+
+function probe(tx: Transaction): Promise<unknown> {
+  return adapt('inbox.claim', tx).query("select 'open'::text as result", []);
+}
+
+function watchPg(client: PgClient): IsOpen | undefined {
   const { connection } = client;
-  if (typeof connection?.prependListener !== 'function' || WATCHED.has(connection)) return;
+  if (typeof connection?.prependListener !== 'function') return undefined;
+  if (WATCHED.has(connection)) return WATCHED.get(connection);
+  let is_open = true;
   const onComplete = ({ text }: { text: string }): void => {
+    if (text === 'COMMIT') stop();
     if (text !== 'ROLLBACK') return;
     const query = client._activeQuery ?? client.activeQuery;
     if (query?.callback === undefined || !/^\s*commit\b/i.test(query.text ?? '')) return;
     const { callback } = query;
     query.callback = () => callback(new PhxQueueError('rolled_back', PROBLEM));
   };
-  const onReady = ({ status }: { status: string }): void => {
-    if (status !== IDLE) return;
-    WATCHED.delete(connection);
-    connection.off('commandComplete', onComplete).off('readyForQuery', onReady);
+  // A query rejects before PostgreSQL says whether its error has ended the transaction.
+  const onError = (): void => {
+    is_open = false;
   };
-  WATCHED.add(connection);
-  connection.prependListener('commandComplete', onComplete).prependListener('readyForQuery', onReady);
+  const onReady = ({ status }: { status: string }): void => {
+    if (status === IDLE) stop();
+    else is_open = true;
+  };
+  const listeners = Object.entries({
+    commandComplete: onComplete,
+    errorMessage: onError,
+    end: onError,
+    readyForQuery: onReady,
+  });
+  const stop = (): void => {
+    is_open = false;
+    WATCHED.delete(connection);
+    for (const [event, listener] of listeners) connection.off(event, listener);
+  };
+  for (const [event, listener] of listeners) connection.prependListener(event, listener);
+  const isOpen = (): boolean => is_open && client._ending !== true;
+  WATCHED.set(connection, isOpen);
+  return isOpen;
+}
+
+/** Prisma hides its connection, so a query before the commit finds out whether the transaction has failed. */
+function watchPrisma(tx: Transaction, scope: unknown): IsOpen {
+  const depth = (): number => Number(fieldOf(fieldOf(fieldOf(scope, 'scopeState'), 'stack'), 'length'));
+  const engine: PrismaEngine = Object(fieldOf(tx, '_engine'));
+  const original = engine.transaction?.bind(engine);
+  if (original !== undefined && !WATCHED_ENGINES.has(engine)) {
+    WATCHED_ENGINES.set(engine, new Map());
+    engine.transaction = async (action, headers, info) => {
+      const [open, id] = [WATCHED_ENGINES.get(engine), fieldOf(info, 'id')];
+      try {
+        const watched = open?.get(id);
+        // Prisma rolls back after this error.
+        if (action === 'commit' && watched?.depth() === 1) await probe(watched.tx).catch(explainAborted);
+        return await original(action, headers, info);
+      } finally {
+        if ((open?.get(id)?.depth() ?? 0) <= 1) open?.delete(id);
+      }
+    };
+  }
+  if (depth() > 0) WATCHED_ENGINES.get(engine)?.set(fieldOf(scope, 'txId'), { tx, depth });
+  return () => depth() > 0;
+}
+
+/** `25P02` is PostgreSQL's code for a query in a failed transaction. */
+function explainAborted(cause: unknown): never {
+  throw String(cause).includes('25P02') ? new PhxQueueError('rolled_back', PROBLEM, { cause }) : cause;
 }

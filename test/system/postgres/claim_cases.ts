@@ -118,6 +118,50 @@ export function claimCases(url: string): void {
     });
   }
 
+  postgresTest('the claims of parallel steps neither wait for each other nor conflict', async (t) => {
+    const [pool, { message }] = [await installedPool(t, undefined, SERIALIZABLE), await setUp(t)];
+    const transactions = [await begin(t, pool), await begin(t, pool)];
+    for (const [step, tx] of transactions.entries()) {
+      const select = "select from phxqueue.claim('a', 'b', $1, step => $2) where claim";
+      t.is((await tx.query(select, [message.inboxId, step])).rowCount, 1);
+    }
+    for (const tx of transactions) await tx.query('commit');
+    t.is(await countRows(pool, 'phxqueue.inbox'), 2);
+  });
+
+  postgresTest('a step is not recorded while the transaction of its claim is open', async (t) => {
+    const [pool, { queue, message }] = [await installedPool(t), await setUp(t)];
+    const tx = await begin(t, pool);
+    await t.throwsAsync(async () => await message.step.run('book', () => inbox.claim(tx, message)), {
+      message: /transaction inside the step/,
+    });
+    await tx.query('rollback');
+    await message.release();
+    const again = await receiveOne(queue);
+    await again.step.run('book', async () => {
+      const dropped = await pool.connect();
+      await dropped.query('begin');
+      await inbox.claim(dropped, again).finally(() => dropped.release(true));
+      await claim(pool, again);
+    });
+    t.is(await countRows(pool, 'phxqueue.inbox'), 1);
+  });
+
+  postgresTest('a relay that stands by, as beside that of Django, sends the follow-ups of once', async (t) => {
+    const [database, { client, message }, target] = [await newDatabase(), await setUp(t), newName()];
+    const [pool, old] = [openPool(t, database), openPool(t, database)];
+    await outbox.install(pool);
+    await t.throwsAsync(inbox.once<number, void>(old, () => message.sendOnAck(client.queue(target), 7))(message));
+    await old.end();
+    await pool.query(
+      'create or replace function phxqueue.hold_lease(relay_id uuid) returns boolean language sql as $$ select false $$',
+    );
+    const shipments = await client.createQueue<number>(target, SETTINGS);
+    const { relay } = startRelay(t, pool, client);
+    await assertEventually(t, () => readyBodies(shipments), [7]);
+    t.false(relay.active);
+  });
+
   postgresTest('the commit of a claim fails if a caught error turns it into a rollback', async (t) => {
     const [pool, { message }] = [await installedPool(t), await setUp(t)];
     const tx = await begin(t, pool);

@@ -18,7 +18,7 @@ from ._runners import NOT_BLOCKING, NOT_CALLED, ThreadRunner, await_call, block_
 from ._step_calls import Scope, StepCall, StepContext
 from ._step_errors import from_record, to_record, without_details
 from ._step_sends import to_note
-from ._step_transactions import watch_writes
+from ._step_transactions import check_claims_ended, watch_writes
 from ._workflow import Workflow
 
 _JITTER_FACTOR = 1.5
@@ -59,6 +59,7 @@ class Action:
         """Makes one attempt."""
         try:
             value = await self._attempt(call)
+            check_claims_ended(call)
         except Exception as caught:
             error = self.workflow.original_of(caught)
             is_stopped = error is self.workflow.message._lease.abort_request

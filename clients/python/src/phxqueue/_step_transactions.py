@@ -1,4 +1,4 @@
-"""Finds a step inside a transaction of Django, whose rollback would undo its writes but not its record."""
+"""Finds a step inside a transaction, whose rollback would undo its writes but not its record."""
 
 import importlib
 import re
@@ -9,6 +9,7 @@ from typing import Any
 
 from ._errors import PhxQueueError, argument_error, mistake, warn_once
 from ._lease import Lease
+from ._step_calls import StepCall
 
 # A statement that changes rows or tables, also behind a comment or in a WITH, or that calls the outbox.
 _WRITE = re.compile(
@@ -25,6 +26,13 @@ def check_no_transaction(step: str) -> None:
     if any(app.startswith("phxqueue.django") for app in sys.modules["django.conf"].settings.INSTALLED_APPS):
         raise mistake(argument_error(f'step "{step}" {problem}'))
     warn_once(f"a step {problem}")
+
+
+def check_claims_ended(call: StepCall) -> None:
+    """Refuses to record a step while the transaction of one of its claims is open."""
+    if call.action is not None and any(is_open() for is_open in call.action.transactions):
+        remedy = "open and commit the transaction inside the step"
+        raise mistake(argument_error(f"{call.label} has not committed its claim: {remedy}"))
 
 
 def watch_writes(lease: Lease, step: str, action: Callable[[], object]) -> object:

@@ -251,9 +251,11 @@ class Workflow:
             return []
         return [fields for name, fields in self._final_attempts.copy().items() if name not in self.journal.finished]
 
-    def note_claim(self) -> None:
+    def note_claim(self) -> Scope:
         """Refuses further steps inside the caller's step, which has claimed the message in a database."""
-        self._find_scope().has_claim = True
+        scope = self._find_scope()
+        scope.has_claim = True
+        return scope
 
     def _find_scope(self) -> Scope:
         for workflow, scope in reversed(_actions.get()):

@@ -7,6 +7,7 @@ import { handled_messages } from '../outbox_ids.js';
 import { onAbort } from '../waiting.js';
 import type { Lease } from '../working/lease.js';
 import type { Call } from './call.js';
+import { mistake } from './errors.js';
 import { RunningSteps } from './running_steps.js';
 import type { StepSource } from './source.js';
 
@@ -22,6 +23,8 @@ export class Action {
   timeout: PhxQueueError | undefined;
   /** Set once this action's own code has called `inbox.claim`. */
   has_claim = false;
+  /** For each of those claims: a function that tells whether its transaction is still open. */
+  readonly transactions: (() => boolean | Promise<boolean>)[] = [];
   readonly #lease: Lease;
   readonly #timeout_listeners: ((error: PhxQueueError) => void)[] = [];
   readonly #cleanups: (() => void)[] = [];
@@ -124,7 +127,13 @@ export class Actions {
     if (OUTBOX_ID_HEADER in handled.headers) handled_messages.add(handled);
     return current_action.run(key, async (): Promise<Awaited<Value>> => {
       try {
-        return await work();
+        const value = await work();
+        // The step would stay recorded after a rollback or a crash.
+        for (const isOpen of action.transactions.splice(0)) {
+          if (!(await isOpen())) continue;
+          throw mistake(`step "${name}" has not committed its claim: open and commit the transaction inside the step`);
+        }
+        return value;
       } finally {
         stopTimer(timer);
         endReports();

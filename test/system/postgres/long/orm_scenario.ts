@@ -96,18 +96,44 @@ const CASES: Record<string, (book: Example['book'], level: string) => Promise<vo
   },
 };
 
+/** Runs `work` in a transaction of an ORM, or in a savepoint if `db` is a transaction. */
+async function transact(db: Transaction, work: (tx: Transaction) => Promise<unknown>): Promise<unknown> {
+  const transaction = fieldOf(db, '$transaction') ?? fieldOf(db, 'transaction');
+  assert.ok(typeof transaction === 'function');
+  return file.endsWith('kysely.js') ? transaction.call(db).execute(work) : transaction.call(db, work);
+}
+
 /** Asserts that an ORM's transaction fails if its callback has caught the error of a query after a claim. */
 async function catchQueryError(db: Transaction, message: Message<string>): Promise<void> {
-  const transaction = fieldOf(db, 'transaction');
-  if (typeof transaction !== 'function') return;
+  const fail = (tx: Transaction): Promise<unknown> => adapt('test', tx).query('select (1 / 0)::text as result', []);
+  const has_savepoints = !file.endsWith('kysely.js');
   let has_caught = false;
   const work = async (tx: Transaction): Promise<void> => {
     assert.ok(await inbox.claim(tx, message));
-    await assert.rejects(adapt('test', tx).query('select (1 / 0)::text as result', []));
+    if (has_savepoints) await transact(tx, (inner) => inbox.claim(inner, message, 'inner'));
+    await assert.rejects(fail(tx));
     has_caught = true;
   };
-  await assert.rejects(file.endsWith('kysely.js') ? transaction.call(db).execute(work) : transaction.call(db, work));
+  await assert.rejects(transact(db, work), file.endsWith('prisma7.js') ? /was rolled back/ : Error);
   assert.ok(has_caught);
+  if (!has_savepoints) return;
+  await transact(db, async (tx) => {
+    assert.ok(await transact(tx, (inner) => inbox.claim(inner, message)));
+    await assert.rejects(transact(tx, fail));
+  });
+}
+
+/** Asserts that a step may claim in a transaction of its own, but not in one around it. */
+async function claimInSteps(db: Transaction): Promise<void> {
+  await orders.send('steps');
+  const message = await receive(orders);
+  assert.ok(await message.step.run('inside', () => transact(db, (tx) => inbox.claim(tx, message))));
+  // Postgres.js does not show whether a transaction has ended.
+  if (!file.endsWith('postgres_js.js')) {
+    const work = async (tx: Transaction) => await message.step.run('around', () => inbox.claim(tx, message));
+    await assert.rejects(transact(db, work), /transaction inside the step/);
+  }
+  await orders.cancel(message.id);
 }
 
 await pool.query(TABLES);
@@ -118,8 +144,11 @@ await assert.rejects(installer.book(refused), file.endsWith('sql.js') ? /does no
 await installer.migrate();
 await installer.migrate();
 await assert.rejects(inbox.claim(installer.db, refused), /needs an open transaction/);
-// Prisma neither reports such a rollback nor shows its connection.
-if (!/prisma\d\.js$/.test(file)) await catchQueryError(installer.db, refused);
+if (!/\b(pg|sql)\.js$/.test(file)) {
+  // Prisma 8 neither reports such a rollback nor shows its connection or its commit.
+  if (!file.endsWith('prisma8.js')) await catchQueryError(installer.db, refused);
+  await claimInSteps(installer.db);
+}
 await Promise.all([refused.ack(), installer.close()]);
 
 outbox.relay({ pool, client });

@@ -37,22 +37,54 @@ def claim(message: BaseMessage[Any], name: str | None = None, *, keep_ms: int | 
         cursor.execute(statement.text, statement.values)
         is_new = cursor.fetchone() is not None
     if is_new and connection.in_atomic_block and connection.commit_on_exit:
-        _report_silent_rollback(connection)
+        watch = getattr(connection.commit, "__self__", None)
+        (watch if isinstance(watch, _Watch) else _Watch(connection)).note_claim()
     return is_new
 
 
-def _report_silent_rollback(connection: Any) -> None:
-    """Makes the outermost `atomic` block raise if it ends without an exception after a failed query.
+class _Watch:
+    """Makes an `atomic` block around a claim raise if it ends without an exception after a failed query.
 
-    Django has no hook for that, so this overrides two methods of the connection until the transaction ends.
+    Django has no hook for that, so this overrides three methods of the connection until the transaction ends.
     """
 
-    def end(*, commits: bool) -> None:
-        del connection.commit, connection.rollback
-        if (commits or sys.exc_info()[1] is None) and connection.connection and is_aborted(connection.connection):
-            connection.rollback()
-            raise aborted_error()
-        (connection.commit if commits else connection.rollback)()
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+        self._savepoints: set[str | None] = set()
+        self._outer_error: BaseException | None = None
+        connection.commit, connection.rollback = self._commit, self._rollback
+        connection.savepoint_rollback = self._savepoint_rollback
 
-    connection.commit = lambda: end(commits=True)
-    connection.rollback = lambda: end(commits=False)
+    def note_claim(self) -> None:
+        self._savepoints.update(self._connection.savepoint_ids)
+        # The whole block may run in an `except` clause.
+        self._outer_error = sys.exc_info()[1]
+
+    def _commit(self) -> None:
+        self._stop()
+        if self._is_aborted():
+            self._connection.rollback()
+            raise aborted_error()
+        self._connection.commit()
+
+    def _rollback(self) -> None:
+        self._stop()
+        is_silent = self._is_silent()
+        self._connection.rollback()
+        if is_silent:
+            raise aborted_error()
+
+    def _savepoint_rollback(self, sid: str) -> None:
+        is_silent = sid in self._savepoints and self._is_silent()
+        type(self._connection).savepoint_rollback(self._connection, sid)
+        if is_silent:
+            raise aborted_error()
+
+    def _is_silent(self) -> bool:
+        return sys.exc_info()[1] in (None, self._outer_error) and self._is_aborted()
+
+    def _is_aborted(self) -> bool:
+        return self._connection.connection is not None and is_aborted(self._connection.connection)
+
+    def _stop(self) -> None:
+        del self._connection.commit, self._connection.rollback, self._connection.savepoint_rollback

@@ -31,9 +31,8 @@ def begin_claim(message: BaseMessage[Any], name: str | None, keep_ms: object) ->
     if message._workflow is None or not message._workflow.is_in_action:
         message._lease.has_claim = True
         last_claimed.set(message)
-    else:
-        message._workflow.note_claim()
-    return Statement(_CLAIM, values, needs_transaction=True)
+        return Statement(_CLAIM, values, needs_transaction=True)
+    return Statement(_CLAIM, values, needs_transaction=True, transactions=message._workflow.note_claim().transactions)
 
 
 def _find_step(message: BaseMessage[Any], name: str | None) -> str | None:

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Generator
 from typing import Any, Protocol
 
 from .._errors import PhxQueueError, argument_error
-from ._aborted import aborted_error, is_aborted
+from ._commits import watch_psycopg, watch_session, watch_sqlalchemy
 from ._statements import MISSING_CODES, Statement, sqlstate_of
 
 
@@ -42,7 +42,7 @@ def execute(tx: Any, statement: Statement) -> bool:
     tx = _find_owner(tx)
     with _explaining_missing_schema(statement):
         if _is(tx, "sqlalchemy.Session", "sqlalchemy.scoped_session"):
-            tx = tx.connection()
+            return _execute_in_session(tx() if callable(tx) else tx, statement)
         if _is(tx, "sqlalchemy.Connection"):
             return _execute_in_sqlalchemy(tx, statement)
         if not _is(tx, "psycopg.Connection", "psycopg2.connection"):
@@ -50,6 +50,8 @@ def execute(tx: Any, statement: Statement) -> bool:
         _check_transaction(tx, statement)
         with tx.cursor(row_factory=_tuples) if _is(tx, "psycopg.Connection") else tx.cursor() as cursor:
             cursor.execute(statement.text, statement.values)
+            if statement.needs_transaction:
+                statement.transactions.append(watch_psycopg(tx))
             return statement.is_select and cursor.fetchone() is not None
 
 
@@ -58,7 +60,8 @@ async def aexecute(tx: Any, statement: Statement) -> bool:
     tx = _find_owner(tx)
     with _explaining_missing_schema(statement):
         if _is(tx, "sqlalchemy.AsyncSession", "sqlalchemy.async_scoped_session"):
-            tx = await tx.connection()
+            session: Any = tx() if callable(tx) else tx
+            return bool(await session.run_sync(_execute_in_session, statement))
         if _is(tx, "sqlalchemy.AsyncConnection"):
             return bool(await tx.run_sync(_execute_in_sqlalchemy, statement))
         if not _is(tx, "psycopg.AsyncConnection"):
@@ -66,7 +69,16 @@ async def aexecute(tx: Any, statement: Statement) -> bool:
         _check_transaction(tx, statement)
         async with tx.cursor(row_factory=_tuples) as cursor:
             await cursor.execute(statement.text, statement.values)
+            if statement.needs_transaction:
+                statement.transactions.append(watch_psycopg(tx))
             return statement.is_select and await cursor.fetchone() is not None
+
+
+def _execute_in_session(session: Any, statement: Statement) -> bool:
+    has_row = _execute_in_sqlalchemy(session.connection(), statement)
+    if statement.needs_transaction:
+        watch_session(session)
+    return has_row
 
 
 def _execute_in_sqlalchemy(connection: Any, statement: Statement) -> bool:
@@ -75,21 +87,14 @@ def _execute_in_sqlalchemy(connection: Any, statement: Statement) -> bool:
     # In the mode AUTOCOMMIT, SQLAlchemy's `begin` opens no transaction, which only the driver shows.
     _check_transaction(connection.connection.dbapi_connection, statement)
     sqlalchemy = importlib.import_module("sqlalchemy")
-    if statement.needs_transaction:
-        sqlalchemy.event.listen(connection, "commit", _check_commit)
     if statement.values is None:
         result = connection.exec_driver_sql(statement.text, execution_options={"no_parameters": True})
     else:
         text = statement.text % {name: f":{name}" for name in statement.values}
         result = connection.execute(sqlalchemy.text(text), statement.values)
+    if statement.needs_transaction:
+        statement.transactions.append(watch_sqlalchemy(connection))
     return statement.is_select and result.first() is not None
-
-
-def _check_commit(connection: Any) -> None:
-    if is_aborted(driver := connection.connection.dbapi_connection):
-        # SQLAlchemy assumes that a failed commit has ended the transaction.
-        driver.rollback()
-        raise aborted_error()
 
 
 def _find_owner(tx: Any) -> Any:

@@ -1,6 +1,7 @@
 """What the statements on the schema `phxqueue` share, whichever library runs them."""
 
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, field
 from importlib import resources
 
 INSTALL_SQL: str = resources.files("phxqueue").joinpath("postgres/schema.sql").read_text("utf-8")
@@ -20,6 +21,8 @@ class Statement:
     text: str
     values: dict[str, object] | None = None
     needs_transaction: bool = False
+    # If the statement needs a transaction, this list gets a function that tells whether that is still open.
+    transactions: list[Callable[[], bool]] = field(default_factory=list)
 
     @property
     def is_select(self) -> bool:

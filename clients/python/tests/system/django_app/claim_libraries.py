@@ -6,6 +6,7 @@ import os
 import signal
 import sys
 from collections import namedtuple
+from contextlib import AsyncExitStack, closing
 
 import psycopg
 from flows import _finish, done
@@ -28,13 +29,15 @@ def _awaiting(tx, insert):
 
 
 def _psycopg(work, level):
-    with psycopg.connect(autocommit=level == "AUTOCOMMIT", row_factory=dict_row) as tx:
+    # psycopg's own block leaves the connection open after a failed commit.
+    with closing(psycopg.connect(autocommit=level == "AUTOCOMMIT", row_factory=dict_row)) as tx, tx:
         tx.isolation_level = getattr(psycopg.IsolationLevel, level.replace(" ", "_"), None)
         return _finish(work(_blocking(tx, lambda text: tx.execute(INSERT, [text]))))
 
 
 async def _async_psycopg(work, level):
-    async with await psycopg.AsyncConnection.connect(autocommit=level == "AUTOCOMMIT") as tx:
+    async with AsyncExitStack() as stack, await psycopg.AsyncConnection.connect(autocommit=level == "AUTOCOMMIT") as tx:
+        stack.push_async_callback(tx.close)
         await tx.set_isolation_level(getattr(psycopg.IsolationLevel, level.replace(" ", "_"), None))
         return await work(_awaiting(tx, lambda text: tx.execute(INSERT, [text])))
 

@@ -2,12 +2,13 @@
 
 from contextlib import nullcontext, suppress
 
+import psycopg
 import pytest
 from django.db import DataError, IntegrityError, connection, transaction
 from project.models import Entry
 from support import TIMEOUT_MS
 
-from phxqueue import PhxQueueError
+from phxqueue import PhxQueueError, postgres
 from phxqueue.django import claim, manage_connections
 from phxqueue.django.testing import run_handler
 
@@ -57,3 +58,43 @@ def test_a_handler_may_roll_back_on_purpose(admin, give_up):
         return Entry.objects.create(text="declined").text
 
     assert run_handler(decline, 1).result == "declined"
+
+
+@pytest.mark.parametrize("around_claim", [nullcontext, transaction.atomic])
+def test_a_caught_error_fails_an_inner_block_that_would_undo_the_claim(admin, around_claim):
+    @transaction.atomic
+    def book(message):
+        with around_claim():
+            claim(message)
+        with suppress(IntegrityError):
+            Entry.objects.create(text=None)
+
+    with pytest.raises(PhxQueueError, match="rolled_back"):
+        run_handler(transaction.atomic(book), 1)
+
+
+def test_a_caught_error_fails_a_block_that_runs_while_another_error_is_handled(admin):
+    def book(message):
+        try:
+            divide_by_zero()
+        except DataError:
+            with transaction.atomic(), suppress(IntegrityError):
+                claim(message)
+                Entry.objects.create(text=None)
+
+    with pytest.raises(PhxQueueError, match="rolled_back"):
+        run_handler(book, 1)
+
+
+def test_a_block_of_psycopg_fails_only_if_a_caught_error_undoes_its_claim(admin):
+    def book(message):
+        with admin.transaction():
+            assert postgres.claim(admin, message) and postgres.claim(admin, message, "second")
+            with suppress(psycopg.DataError), admin.transaction() if message.body else nullcontext():
+                admin.execute("select 1 / 0")
+
+    with pytest.raises(PhxQueueError, match="rolled_back"):
+        run_handler(book, False)
+    assert run_handler(book, True).action == "ack"
+    with admin.transaction(), suppress(psycopg.DataError):
+        admin.execute("select 1 / 0")

@@ -83,6 +83,11 @@ def test_a_step_cannot_follow_a_claim_of_the_step_around_it(admin, message):
         message.step.run("book", book)
 
 
+def test_a_step_is_not_recorded_before_its_claim_commits(admin, message):
+    with pytest.raises(PhxQueueError, match="transaction inside the step"), admin.transaction():
+        message.step.run("book", lambda: claim(admin, message))
+
+
 def test_a_follow_up_may_come_after_the_claim_of_a_step(admin, queue, message):
     assert message.step.run("book", admin.transaction()(lambda: claim(admin, message)))
     message.send_on_ack(queue, 1)

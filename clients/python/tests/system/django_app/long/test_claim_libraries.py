@@ -8,6 +8,7 @@ import sys
 import threading
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack
 from datetime import datetime, timezone
 from pathlib import Path
 
@@ -247,7 +248,6 @@ def test_an_alembic_migration_installs_the_schema(further_packages, admin, queue
         assert tx.execute(sources).fetchall() == admin.execute(sources).fetchall()
 
 
-@pytest.mark.parametrize("library", [each for each in LIBRARIES if not each.startswith("psycopg")], indirect=True)
 def test_a_commit_after_a_caught_error_fails(library, queue, check_booked):
     message = deliver(queue)
 
@@ -259,4 +259,49 @@ def test_a_commit_after_a_caught_error_fails(library, queue, check_booked):
     with pytest.raises(phxqueue.PhxQueueError, match="rolled_back"):
         transact(library, work)
     assert book(library, message)
+    check_booked()
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("block", ["begin", "begin_nested"])
+def test_a_session_s_block_fails_after_a_caught_error_of_a_flush(further_packages, admin, queue, block, is_async):
+    from sqlalchemy import Column, Integer, NullPool, create_engine, exc, orm
+    from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+
+    class WithoutText(orm.declarative_base()):
+        __tablename__ = "project_entry"
+        id = Column(Integer, primary_key=True)
+
+    async def attempt(on_error):
+        engine = (create_async_engine if is_async else create_engine)("postgresql+psycopg://", poolclass=NullPool)
+        async with AsyncExitStack() as stack:
+            enter = stack.enter_async_context if is_async else stack.enter_context
+            session = await done(enter((AsyncSession if is_async else orm.Session)(engine)))
+            await done(enter(getattr(session, block)()))
+            assert await done((aclaim if is_async else claim)(session, message))
+            session.add(WithoutText())
+            try:
+                await done(session.flush())
+            except exc.IntegrityError as error:
+                await done(on_error(session, error))
+
+    message = deliver(queue)
+    with pytest.raises(exc.PendingRollbackError):
+        asyncio.run(attempt(lambda *_: None))
+    with pytest.raises(exc.IntegrityError):
+        asyncio.run(attempt(lambda _, error: fail(error)))
+    asyncio.run(attempt(lambda session, _: session.rollback()))
+
+
+@pytest.mark.parametrize("library", [each for each in LIBRARIES if "async" not in each], indirect=True)
+def test_a_transaction_around_a_step_that_claims_is_refused(library, queue, check_booked):
+    async def work(tx):
+        message.step.run("book", lambda: tx.claim(message))
+
+    message = deliver(queue)
+    with pytest.raises(phxqueue.PhxQueueError, match="transaction inside the step"):
+        transact(library, work)
+    message.release()
+    message = take(queue)
+    message.step.run("book", lambda: book(library, message))
     check_booked()

@@ -1,0 +1,56 @@
+"""Makes the end of a claim's transaction raise if a caught error has undone it.
+
+A library's private method is overridden only on the object of that transaction, and only if it exists.
+"""
+
+import functools
+import importlib
+from collections.abc import Callable, Generator
+from typing import Any
+
+from ._aborted import aborted_error, is_aborted
+
+# libpq's states of a connection in a transaction, without and with an error.
+_IN_TRANSACTION = (2, 3)
+
+
+def watch_psycopg(connection: Any) -> Callable[[], bool]:
+    """Watches the open transaction of a connection. Returns a function that tells whether it is still open."""
+    if not hasattr(connection, "_exec_command"):
+        return lambda: False
+    # `commit` and the blocks of `transaction`, blocking or not, share only this method.
+    watch = vars(connection).setdefault("_exec_command", functools.partial(_exec_command, connection))
+    return lambda: connection._exec_command is watch and connection.info.transaction_status in _IN_TRANSACTION
+
+
+def _exec_command(connection: Any, command: object, *args: object, **keywords: object) -> Generator[Any, Any, Any]:
+    is_lost = command == b"COMMIT" and is_aborted(connection)
+    # A BEGIN follows a transaction that the application has ended with SQL of its own.
+    if isinstance(command, bytes) and (command in (b"COMMIT", b"ROLLBACK") or command.startswith(b"BEGIN")):
+        del connection._exec_command
+    result = yield from type(connection)._exec_command(connection, command, *args, **keywords)
+    if is_lost:
+        raise aborted_error()
+    return result
+
+
+def watch_sqlalchemy(connection: Any) -> Callable[[], bool]:
+    """Like `watch_psycopg`, for a connection of SQLAlchemy."""
+    importlib.import_module("sqlalchemy").event.listen(connection, "commit", _check_commit)
+    transaction = connection.get_transaction()
+    return lambda: bool(transaction.is_active)
+
+
+def _check_commit(connection: Any) -> None:
+    if is_aborted(driver := connection.connection.dbapi_connection):
+        # SQLAlchemy assumes that a failed commit has ended the transaction.
+        driver.rollback()
+        raise aborted_error()
+
+
+def watch_session(session: Any) -> None:
+    """Makes the open blocks of a session try to commit after a failed flush, which raises. They would just close."""
+    transaction = session.get_nested_transaction() or session.get_transaction()
+    while hasattr(transaction, "_transaction_is_closed"):
+        transaction._transaction_is_active = lambda each=transaction: not each._transaction_is_closed()
+        transaction = transaction.parent
