@@ -8,6 +8,9 @@ import { scripted } from './scripted_worker.js';
 
 type Close = () => Promise<void>;
 
+/** Without stack traces, an awaited `close` resolves only shortly before a time limit. */
+const limit = () => (new Error().stack?.includes('\n') ? {} : { timeoutMs: 3_000 });
+
 async function nested(close: Close, depth: number): Promise<void> {
   await (depth === 0 ? close() : nested(close, depth - 1));
 }
@@ -29,7 +32,7 @@ for (const [name, handle] of Object.entries(HANDLERS)) {
     test(`a handler that ${name} the close of its ${owner} ends, and its message is acknowledged`, async (t) => {
       const { client, offer, actions, sees } = await scripted(t);
       const close = () => ({ worker, client })[owner].close();
-      const worker: Worker = client.queue('q').work(() => handle(close));
+      const worker: Worker = client.queue('q').work(() => handle(close), limit());
       offer('q', { id: 'a' });
       await sees('ack a');
       await close();
@@ -40,7 +43,7 @@ for (const [name, handle] of Object.entries(HANDLERS)) {
 
 test('a handler of batches can await the close of its worker', async (t) => {
   const { client, offer, sees } = await scripted(t);
-  const worker: Worker = client.queue('q').workBatch(() => worker.close());
+  const worker: Worker = client.queue('q').workBatch(() => worker.close(), limit());
   offer('q', { id: 'a' }, { id: 'b' });
   await t.notThrowsAsync(sees('ack b'));
 });
@@ -53,7 +56,7 @@ test('the hook for dead letters can await the close of its client', async (t) =>
     await client.close();
     closed.open();
   };
-  client.queue('q').work(fail, { onDeadLetter });
+  client.queue('q').work(fail, { onDeadLetter, ...limit() });
   offer('q', { id: 'a' });
   await t.notThrowsAsync(closed.opened);
 });
@@ -61,7 +64,7 @@ test('the hook for dead letters can await the close of its client', async (t) =>
 test.serial('a traced handler can await the close of its worker', async (t) => {
   t.teardown(queue_events.handle.subscribe(() => undefined));
   const { client, offer, sees } = await scripted(t);
-  const worker: Worker = client.queue('q').work(() => worker.close());
+  const worker: Worker = client.queue('q').work(() => worker.close(limit()));
   offer('q', { id: 'a' });
   await t.notThrowsAsync(sees('ack a'));
 });

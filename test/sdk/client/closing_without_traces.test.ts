@@ -18,14 +18,17 @@ test('a close with callbacks waits for a slow handler that has started it', asyn
   t.deepEqual(await closed.opened, ['ack a']);
 });
 
-test('a close that another function awaits waits for a handler that has returned', async (t) => {
+test('a close that another function awaits waits for a slow handler that has started that function', async (t) => {
   const { client, offer, actions } = await scripted(t);
   const closed = gate<string[]>();
   const shutDown = async (): Promise<void> => {
     await client.close();
     closed.open([...actions]);
   };
-  client.queue('q').work(() => void shutDown());
+  client.queue('q').work(async () => {
+    void shutDown();
+    await delay(1_200);
+  });
   offer('q', { id: 'a' });
   t.deepEqual(await closed.opened, ['ack a']);
 });

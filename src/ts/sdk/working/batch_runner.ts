@@ -55,7 +55,9 @@ export async function runBatch<Body>(
       held.lease.step_clock = step_clock;
       runner.keeper.start(held, now_ms);
     }
-    await untilInterrupted(batch, () => scope.runInAsyncScope(call, undefined, handler, batch, runner.url));
+    const { own_calls } = runner.keeper;
+    const marked: BatchHandler<Body> = (all) => own_calls.mark(own_calls.call(handler, all, batch[0]?.held.lease));
+    await untilInterrupted(batch, () => scope.runInAsyncScope(call, undefined, marked, batch, runner.url));
     await endSteps(batch, (execution) => execution.afterReturn());
   } catch (error) {
     await endSteps(batch, (execution) => execution.afterError(error))?.catch(() => undefined);

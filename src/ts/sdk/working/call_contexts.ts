@@ -1,24 +1,34 @@
 /**
  * Estimates without a stack trace whether a handler awaits a `close`. It counts as doing so if it has started the
- * `close`, something awaits that, and the handler does not end.
+ * `close`, something awaits that, and the handler is about to lose its message to a time limit. Until then, the one
+ * that awaits may be a function that the handler has only started, and that will exit the process.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { startTimer, stopTimer } from '../clock.js';
+import { now, startTimer, stopTimer } from '../clock.js';
 
-/** How long a handler has to end. A function that it has only started may be the one that awaits the `close`. */
-const PATIENCE_MS = 1_000;
+/** A handler gets this share of a time limit in which to end after its `close` has resolved, up to a maximum. */
+const MARGIN_SHARE = 0.1;
+const MARGIN_MS_MAX = 1_000;
+
+/** The time limit of a call. */
+export interface CallLimit {
+  readonly timeout_ms: number;
+  /** When the time began, by `now()`. The steps of a workflow restart it. */
+  readonly startedMs: () => number;
+}
 
 /** One call of a handler or a hook. */
 export interface Call {
   readonly owner: object;
+  readonly limit: CallLimit;
   is_running: boolean;
 }
 
 const current_call = new AsyncLocalStorage<Call>();
 
 /** Calls `run` so that `runningCall` finds the call, and returns a promise of its outcome. */
-export function callInContext(owner: object, run: () => unknown): Promise<unknown> {
-  const call: Call = { owner, is_running: true };
+export function callInContext(owner: object, limit: CallLimit, run: () => unknown): Promise<unknown> {
+  const call: Call = { owner, limit, is_running: true };
   const end = (): void => {
     call.is_running = false;
   };
@@ -39,19 +49,30 @@ export function runningCall(owner: object): Call | undefined {
   return call?.owner === owner && call.is_running ? call : undefined;
 }
 
-/** Waits for `closed`, unless `call` seems to await the result. After `timeout_ms`, the call would lose its message. */
+/** Waits for `closed`, unless `call` seems to await the result. `timeout_ms` is the time limit of the `close`. */
 export function untilClosedInCall(closed: Promise<void>, call: Call, timeout_ms: number): Promise<void> {
-  const patience_ms = Math.min(PATIENCE_MS, timeout_ms / 2);
+  const close_due_ms = now() + withoutMargin(timeout_ms);
+  const leftMs = (): number =>
+    Math.min(close_due_ms, call.limit.startedMs() + withoutMargin(call.limit.timeout_ms)) - now();
   let onAwait = (): void => undefined;
   const ended = new Promise<void>((resolve, reject) => {
     closed.then(resolve, reject);
     onAwait = () => {
-      const timer = startTimer(() => call.is_running && resolve(), patience_ms);
+      const check = (): void => {
+        if (!call.is_running) return;
+        if (leftMs() > 0) timer = startTimer(check, leftMs());
+        else resolve();
+      };
+      let timer = startTimer(check, leftMs());
       const stop = (): void => stopTimer(timer);
       closed.then(stop, stop);
     };
   });
   return observe(ended, onAwait);
+}
+
+function withoutMargin(timeout_ms: number): number {
+  return timeout_ms - Math.min(MARGIN_MS_MAX, timeout_ms * MARGIN_SHARE);
 }
 
 /** Returns a promise that reports an `await` of itself or of a promise derived from it, but no plain callback. */

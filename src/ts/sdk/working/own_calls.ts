@@ -7,8 +7,10 @@
  */
 
 import { shared } from '../../common/copies.js';
+import { now } from '../clock.js';
 import { pause } from '../waiting.js';
 import { type Call, callInContext, runningCall, untilClosedInCall } from './call_contexts.js';
+import type { Lease } from './lease.js';
 
 /** A handler may start a `close` and await it later, so the check is repeated this often. */
 const CHECK_MS = 100;
@@ -23,18 +25,26 @@ export class OwnCalls {
   readonly mark: (call: unknown) => Promise<unknown>;
   readonly #name = `phxqueueWorker${++workers.count}Call`;
   readonly #takeUnmarked: () => Iterable<Promise<unknown>>;
+  readonly #timeout_ms: number;
   #has_traces = false;
 
   /** `takeUnmarked` returns each running call once for which a mark at its start would have been too expensive. */
-  constructor(takeUnmarked: () => Iterable<Promise<unknown>>) {
+  constructor(timeout_ms: number, takeUnmarked: () => Iterable<Promise<unknown>>) {
     this.mark = Object.defineProperty(async (call: unknown) => await call, 'name', { value: this.#name });
+    this.#timeout_ms = timeout_ms;
     this.#takeUnmarked = takeUnmarked;
     void this.mark(this.#testTraces().then(ignore, ignore));
   }
 
-  /** Wraps a function of the application, so that `enclosing_call` can find its calls. */
-  follow<Args extends unknown[]>(run: (...args: Args) => unknown): (...args: Args) => unknown {
-    return (...args) => (this.#has_traces ? run(...args) : callInContext(this, () => run(...args)));
+  /** Calls a function of the application, so that `enclosing_call` can find the call. The steps of `lease` restart its time. */
+  call<Argument>(run: (argument: Argument) => unknown, argument: Argument, lease?: Lease): unknown {
+    return this.#has_traces ? run(argument) : this.#callInContext(run.bind(undefined, argument), lease);
+  }
+
+  #callInContext(run: () => unknown, lease: Lease | undefined): Promise<unknown> {
+    const called_ms = now();
+    const startedMs = (): number => Math.max(called_ms, lease?.step_clock?.restartedMs(true) ?? 0);
+    return callInContext(this, { timeout_ms: this.#timeout_ms, startedMs }, run);
   }
 
   /** Without stack traces: the call that has started the running function, if that call has not ended. */
