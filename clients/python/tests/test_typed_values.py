@@ -1,6 +1,7 @@
 """A typed value keeps its unset fields and its defaults on every way, and never arrives with a masked secret."""
 
 import dataclasses
+import hashlib
 import json
 import uuid
 from typing import Annotated, Any
@@ -15,6 +16,7 @@ from phxqueue import BYTES, JSON, PhxQueueError
 from phxqueue._bodies import choose_codec, decode_body, encode_message
 from phxqueue._journal import encode_value
 from phxqueue._schemas import Converter
+from phxqueue._transport import Transport
 
 
 class Patch(BaseModel, frozen=True):
@@ -178,8 +180,18 @@ def test_steps_children_signals_and_results_keep_unset_fields(flow, form):
 
 
 @both_forms
-def test_a_spawn_stores_no_default_because_the_inbox_compares_the_bodies_of_its_children(flow, form):
-    stored = []
+@pytest.mark.parametrize("is_old", [False, True])
+def test_a_spawn_stores_defaults_if_the_server_takes_the_digests_of_the_given_bodies(flow, form, is_old, monkeypatch):
+    stored, digests, request = [], [], Transport.request
+
+    async def watch(self, method, path, body=None, **options):
+        if path.endswith("spawn") and (sent := json.loads(body).get("body_digests")):
+            digests.extend(sent)
+            if is_old:
+                raise PhxQueueError("upgrade_required", "body_digests needs feature level 6")
+        return await request(self, method, path, body, **options)
+
+    monkeypatch.setattr(Transport, "request", watch)
     flow.client.create_queue("teams").work(lambda message: stored.append(list(message.body)))
 
     async def handler(message):
@@ -189,4 +201,5 @@ def test_a_spawn_stores_no_default_because_the_inbox_compares_the_bodies_of_its_
         await done(message.step.invoke("one", teams, {}))
 
     flow.run(handler, form)
-    assert sorted(stored) == [[], [], ["requestId"]]
+    assert sorted(stored) == [[] if is_old else ["requestId"]] * 2 + [["requestId"]]
+    assert set(digests) == {hashlib.sha256(b"{}").hexdigest()}

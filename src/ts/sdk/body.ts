@@ -62,7 +62,12 @@ interface BodyJson {
 export interface EncodedBody extends BodyJson {
   readonly body_base64?: BinaryBody | undefined;
   readonly bytes: number;
+  /** The body before `encodeChild` added defaults, if it added any. */
+  readonly given?: EncodedBody;
 }
+
+/** Whether an encoding has the defaults that vary. With `both`, it also has the body without them. */
+type Defaults = 'with' | 'without' | 'both';
 
 /** A received body, or why there is none. With `is_unchecked` the schema has given no verdict, so a retry may help. */
 export type DecodedBody<Body> =
@@ -81,18 +86,20 @@ export class BodyFormat<Input, Body> {
 
   /** Throws or rejects with `invalid_body`. */
   encode(body: Input): EncodedBody | Promise<EncodedBody> {
-    return this.#encode(body, true);
+    return this.#encode(body, 'with');
   }
 
-  /**
-   * Like `encode`, but adds no defaults. The runs of a schedule must not share an id, and the inbox recognises the child
-   * of a replayed spawn by its body.
-   */
+  /** Like `encode`, but also keeps the given body, by which the inbox recognises the child of a replayed spawn. */
+  encodeChild(body: Input): EncodedBody | Promise<EncodedBody> {
+    return this.#encode(body, 'both');
+  }
+
+  /** Like `encode`, but adds no defaults, because the runs of a schedule must not share an id. */
   encodeAsGiven(body: Input): EncodedBody | Promise<EncodedBody> {
-    return this.#encode(body, false);
+    return this.#encode(body, 'without');
   }
 
-  #encode(body: Input, adds_defaults: boolean): EncodedBody | Promise<EncodedBody> {
+  #encode(body: Input, defaults: Defaults): EncodedBody | Promise<EncodedBody> {
     let encoded: EncodedBody;
     try {
       encoded = encodeWith(this.#codec, body);
@@ -102,7 +109,7 @@ export class BodyFormat<Input, Body> {
     if (this.#schema === undefined) return encoded;
     return whenChecked(this.#validate(body), (checked) => {
       if (checked.error !== undefined) throw checked.error;
-      return this.#checkAsReceived(body, checked.body, encoded, adds_defaults);
+      return this.#checkAsReceived(body, checked.body, encoded, defaults);
     });
   }
 
@@ -130,7 +137,7 @@ export class BodyFormat<Input, Body> {
     body: Input,
     output: Body,
     encoded: EncodedBody,
-    adds_defaults: boolean,
+    defaults: Defaults,
   ): EncodedBody | Promise<EncodedBody> {
     // A process that only sends needs no `decode`.
     if (this.#codec && typeof this.#codec.decode !== 'function') return encoded;
@@ -142,7 +149,8 @@ export class BodyFormat<Input, Body> {
       warnOnce('decode', bodyError('is sent, but this codec cannot decode it again', cause).message);
       return encoded;
     }
-    const finish = (read: Body) => (adds_defaults ? this.#addDefaults(encoded, received, read) : encoded);
+    const finish = (read: Body) =>
+      defaults === 'without' ? encoded : this.#addDefaults(encoded, received, read, defaults);
     if (isDeepStrictEqual(received, body)) return finish(output);
     return whenChecked(this.#validate(received), (checked) => {
       if (checked.error === undefined) return finish(checked.body);
@@ -153,7 +161,12 @@ export class BodyFormat<Input, Body> {
     });
   }
 
-  #addDefaults(encoded: EncodedBody, received: unknown, output: Body): EncodedBody | Promise<EncodedBody> {
+  #addDefaults(
+    encoded: EncodedBody,
+    received: unknown,
+    output: Body,
+    defaults: Defaults,
+  ): EncodedBody | Promise<EncodedBody> {
     return addVaryingDefaults(encoded, received, output, {
       validate: (each) => this.#validate(this.#parse(each)),
       edit: (change) => {
@@ -161,7 +174,8 @@ export class BodyFormat<Input, Body> {
         // Parsing rounds a large number that `JSON.rawJSON` has written.
         if (this.#codec === undefined && JSON.stringify(copy) !== encoded.body) return encoded;
         change(copy);
-        return encodeWith(this.#codec, copy as Input);
+        const filled = encodeWith(this.#codec, copy as Input);
+        return defaults === 'both' ? { given: encoded, ...filled } : filled;
       },
     });
   }

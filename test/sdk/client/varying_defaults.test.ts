@@ -6,6 +6,8 @@ import { z } from 'zod';
 import { BodyFormat, type BodySchema, bytesOf } from '../../../src/ts/sdk/body.js';
 import { nodeInProcess } from '../../support/node.js';
 import { assertEventually } from '../../support/waiting.js';
+import { handle } from '../workflows/scripted.js';
+import { problem } from './fake_server.js';
 import { gate, newName, open, readyBodies, SETTINGS } from './fixture.js';
 
 const url = await nodeInProcess();
@@ -74,19 +76,38 @@ test('every message gets a default of its own, and a schedule gets none', async 
   t.is((await typed.schedule('daily', { everyMs: 86_400_000, body: {} })).message?.body, '{}');
 });
 
-test('a spawned child keeps its identity in the inbox when its parent is replayed', async (t) => {
+test('a spawned child has its default stored, and keeps its identity in the inbox when its parent is replayed', async (t) => {
   const client = await open(t, url);
   const parents = await client.createQueue(newName(), { ...SETTINGS, historyMs: 86_400_000 });
   const children = await client.createQueue(newName(), { ...SETTINGS, schema: z.object({ id }) });
   const identities: (string | undefined)[] = [];
   const repeated = gate();
-  children.work(({ inboxId }) => {
+  const names: string[] = [];
+  client.queue<object>(children.name).work(({ inboxId, body }) => {
+    names.push(...Object.keys(body));
     if (identities.push(inboxId.split(' ')[1]) === 2) repeated.open();
   });
-  parents.work(({ step }) => step.spawn('children', children, [{ body: {} }]));
+  // The first run sends the body as release 0.5.0 does.
+  let is_replay = false;
+  parents.work(({ step }) =>
+    is_replay
+      ? step.spawn('children', children, [{ body: {} }])
+      : step.spawn('children', client.queue(children.name), [{ body: {} }]),
+  );
   await parents.result((await parents.send(1)).id);
+  is_replay = true;
   await parents.group('default').replay(0);
   await repeated.opened;
+  t.deepEqual(names, ['id']);
   t.truthy(identities[0]);
   t.is(identities[1], identities[0]);
+});
+
+test('a server below feature level 6 gets the children of a spawn as they were given', async (t) => {
+  const { calls, bodies } = await handle(
+    t,
+    ({ step }, _, client) => step.spawn('all', client.queue('q', { schema: z.object({ id }) }), [{ body: {} }]),
+    { answer: (_, { body }) => (body?.body_digests ? problem(409, 'upgrade_required') : undefined) },
+  );
+  t.deepEqual([calls, bodies('spawn')[1].messages], [['spawn all', 'ack'], [{ body: '{}' }]]);
 });

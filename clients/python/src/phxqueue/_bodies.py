@@ -69,10 +69,7 @@ def choose_codec(codec: Codec[Any], schema: Any) -> Codec[Any]:
 
 
 def without_defaults(codec: Codec[Any]) -> Codec[Any]:
-    """Returns a codec whose schema adds no defaults.
-
-    The runs of a schedule must not share an id, and the inbox recognises the child of a replayed spawn by its body.
-    """
+    """Returns a codec whose schema adds no defaults, because the runs of a schedule must not share an id."""
     return Codec(codec.encode_as_given, codec.decode) if isinstance(codec, _SchemaCodec) else codec
 
 
@@ -127,7 +124,7 @@ _OUTBOX_ID = re.compile(r"[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{1
 
 def encode_message(codec: Codec[Body], body: Body, options: Mapping[str, Any]) -> Json:
     """Checks a message before it joins a request, where an invalid one would fail the messages of other callers."""
-    message, data = _encode_body(codec, body)
+    message, data = encode_body(codec, body)
     for name, value in options.items():
         if name not in MessageOptions.__optional_keys__:
             raise TypeError(f"{name!r} is not an option of a message: use {', '.join(MessageOptions.__annotations__)}")
@@ -261,7 +258,8 @@ def encode_bytes(codec: Codec[Body], body: Body) -> bytes:
     return data if isinstance(data, bytes) else memoryview(data).tobytes()
 
 
-def _encode_body(codec: Codec[Body], body: Body) -> tuple[Json, bytes]:
+def encode_body(codec: Codec[Body], body: Body) -> tuple[Json, bytes]:
+    """Returns a body as the HTTP API carries it, and its bytes. Raises if it is invalid or too large."""
     try:
         data = encode_bytes(codec, body)
     except Exception as cause:

@@ -28,6 +28,8 @@ class Marked(bytes):
     """The JSON of a typed value. It passes through a `Codec` like any other bytes."""
 
     marks = ""
+    given: bytes | None = None
+    """The value before defaults were added, if any were."""
 
 
 def to_marked_json(value: object) -> bytes:

@@ -76,7 +76,9 @@ class Converter:
                 return mark(data, value)
             again = self.validate_json(filled := to_json(complete))
             if self._write(self._dump_by_adapter, again) == dumped and not loses_secret(read, filled, again):
-                return mark(filled, value, read)
+                marked = mark(filled, value, read)
+                marked.given = mark(data, value)
+                return marked
         problem = f"the defaults in a value of type {type(read).__qualname__} cannot be stored"
         warn_once(f"{problem}: set each field that has a default_factory")
         return mark(data, value)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import copy
 import functools
+import hashlib
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator, Sequence
 from concurrent.futures import Future
 from dataclasses import InitVar, dataclass
@@ -12,14 +13,16 @@ from typing import Any
 from urllib.parse import urlencode
 
 from . import _limits as limits
-from ._bodies import BYTES, BatchMessage, decode_result, encode_bytes, encode_forwarded, split_message
+from ._bodies import BYTES, BatchMessage, decode_result, encode_body, encode_bytes, encode_forwarded, split_message
 from ._calls import block_on, wait_on
 from ._delivery import Delivery, QueueRef
-from ._errors import PhxQueueError, argument_error, checking_arguments
+from ._errors import PhxQueueError, argument_error, checking_arguments, is_too_old
 from ._journal import decode_value
 from ._json import Json, to_json
+from ._marks import Marked
 from ._step_calls import StepCall
 from ._step_errors import from_record, to_record
+from ._step_writer import Undecided
 from ._tracing import SendSpans
 from ._workflow import Workflow
 
@@ -36,6 +39,16 @@ class _Encoded:
     """A body that has passed the codec of its queue."""
 
     data: bytes
+
+
+@dataclass(frozen=True)
+class _Outgoing:
+    """A child as the HTTP API takes it, with and without the defaults of its schema."""
+
+    message: Json
+    as_given: Json
+    # The digest of the given body, if defaults were added.
+    digest: str = ""
 
 
 @dataclass(frozen=True)
@@ -140,23 +153,23 @@ async def spawn_children(workflow: Workflow, queue: QueueRef[Any], group: str, m
 
     following, index, count = await take(), 0, 0
     # The encoded form of `following`, if the previous part had no space for it.
-    child: Json | None = None
+    child: _Outgoing | None = None
     while True:
-        part: list[Json] = []
+        part: list[_Outgoing] = []
         size = 0
         with SendSpans(queue.name, workflow.message._session.transport.url) as spans:
             while following is not _END and len(part) < limits.BATCH_MESSAGES_MAX:
                 # An earlier attempt may have recorded more than this one has sent.
                 if index >= count:
                     child = child or _encode_child(queue, following, spans)
-                    size += len(to_json(child))
+                    size += len(to_json(child.message))
                     if part and size > _PART_BYTES:
                         break
                     part.append(child)
                 following, index, child = await take(), index + 1, None
             is_done = following is _END
-            fields = {"queue": queue.name, "group": group, "first_index": count, "messages": part, "done": is_done}
-            reply = await workflow.write(call, "spawn", fields, functools.partial(finish, is_done, index))
+            fields = {"queue": queue.name, "group": group, "first_index": count, "done": is_done}
+            reply = await _write_part(workflow, call, part, fields, functools.partial(finish, is_done, index))
         spans.end(None)
         if (count := reply.get("count", -1)) < index:
             raise PhxQueueError("bad_reply", f'the server has not recorded all children of step "{call.name}"')
@@ -167,7 +180,12 @@ async def spawn_children(workflow: Workflow, queue: QueueRef[Any], group: str, m
 async def invoke_child(workflow: Workflow, queue: QueueRef[Any], fields: Json, child: Any, call: StepCall) -> None:
     """Sends the child of an invoke. The server stores nothing if an earlier run has sent it."""
     with SendSpans(queue.name, workflow.message._session.transport.url) as spans:
-        request = {"queue": queue.name, "messages": [_encode_child(queue, child, spans)], "invoke": True, **fields}
+        request = {
+            "queue": queue.name,
+            "messages": [_encode_child(queue, child, spans).message],
+            "invoke": True,
+            **fields,
+        }
         try:
             await workflow.write(call, "spawn", request, lambda _: workflow.scheduler.wait(call))
         except PhxQueueError as error:
@@ -192,14 +210,31 @@ def read_invoke(name: str, read: Callable[[str | None], Any] | None, text: str |
     raise from_record(name, {"name": "ChildFailedError", "message": message, "code": code})
 
 
-def _encode_child(queue: QueueRef[Any], message: BatchMessage, spans: SendSpans) -> Json:
+async def _write_part(
+    workflow: Workflow, call: StepCall, part: list[_Outgoing], fields: Json, on_reply: Callable[[Json], None]
+) -> Json:
+    """An older server gets the given bodies, because a child's identity in the inbox must not depend on a default."""
+    if any(digests := [each.digest for each in part]):
+        request = {**fields, "messages": [each.message for each in part], "body_digests": digests}
+        try:
+            return await workflow.write(call, "spawn", request, on_reply)
+        except Undecided as stop:
+            if not is_too_old(stop.error):
+                raise
+    return await workflow.write(call, "spawn", {**fields, "messages": [each.as_given for each in part]}, on_reply)
+
+
+def _encode_child(queue: QueueRef[Any], message: BatchMessage, spans: SendSpans) -> _Outgoing:
     with checking_arguments():
         body, options = split_message(message)
         if options.get("dedup_id") is not None:
             raise argument_error("a child cannot have a dedup_id, because spawn already stores it exactly once")
-        if isinstance(body, _Encoded):
-            return encode_forwarded(BYTES, body.data, spans.start(options))
-        return encode_forwarded(queue._codec, body, spans.start(options))
+        options = spans.start(options)
+        data = body.data if isinstance(body, _Encoded) else encode_body(queue._codec, body)[1]
+        encoded = encode_forwarded(BYTES, data, options)
+        if not isinstance(data, Marked) or data.given is None:
+            return _Outgoing(encoded, encoded)
+        return _Outgoing(encoded, encode_forwarded(BYTES, data.given, options), hashlib.sha256(data.given).hexdigest())
 
 
 def _to_child(child: Json) -> Child:

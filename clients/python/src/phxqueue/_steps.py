@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, NoReturn, TypedDict, TypeVar, overload
 
 from . import _limits as limits
-from ._bodies import BatchMessage, ChildOptions, RetryOptions, Schema, encode_retry, without_defaults
+from ._bodies import BatchMessage, ChildOptions, RetryOptions, Schema, encode_retry
 from ._delivery import QueueRef
 from ._errors import PhxQueueError, argument_error, checking_arguments, mistake
 from ._journal import decode_value, encode_value
@@ -128,7 +128,6 @@ class BaseStep:
         workflow = self._workflow
         with checking_arguments():
             queue, group = workflow.message._target(given, "spawn"), limits.check_group(group)
-            queue = QueueRef(queue._client, queue.name, without_defaults(queue._codec))
             if isinstance(messages, list | tuple):
                 messages = freeze(workflow, name, queue, messages)
             perform = functools.partial(spawn_children, workflow, queue, group, messages)

@@ -283,6 +283,12 @@ const spawn = route({
         default: 0,
         description: 'The number of messages in the earlier parts of this spawn.',
       }),
+      body_digests: Type.Array(Type.String(), {
+        maxItems: BATCH_MESSAGES_MAX,
+        description:
+          'For each child: the SHA-256 in hex of its body before the client added defaults, or an empty text. ' +
+          "It replaces the body in the child's `stable_id`. It needs feature level 6.",
+      }),
       done: Type.Boolean({ default: true, description: 'Whether this is the last part.' }),
       invoke: Type.Boolean({
         description:

@@ -45,7 +45,7 @@ export function toForwarded<Input>(
   removeHandledId(headers, queue);
   if (queue_events.send.active) queue_events.send.publish({ queue, url, key, headers, outcome: OUTCOME });
   const sent = Object.keys(headers).length > 0 ? options : { ...options, headers: undefined };
-  const finish = (encoded: EncodedBody): Outgoing => toOutgoing(encoded, sent);
+  const finish = (encoded: EncodedBody): Outgoing => ({ given: encoded.given, ...toOutgoing(encoded, sent) });
   const encoded = encode(body);
   return encoded instanceof Promise ? encoded.then(finish) : finish(encoded);
 }

@@ -99,6 +99,8 @@ export interface Outgoing {
   /** The message as the HTTP API takes it. */
   readonly json: CheckedMessage;
   readonly bytes: number;
+  /** For the child of a spawn: its body before defaults were added, if any were. */
+  readonly given?: EncodedBody | undefined;
 }
 
 /** Reads and checks the options of every kind of send. Throws `invalid_argument` or `message_too_large`. */

@@ -1,6 +1,8 @@
 /** Spawns the children of a workflow, and lists their outcomes. */
+import { hash } from 'node:crypto';
 import { describeValue } from '../../common/describe.js';
 import { NameCheck } from '../../common/option_check.js';
+import { bytesOf } from '../body.js';
 import { BATCH_MESSAGES_MAX } from '../limits.js';
 import type { Queue } from '../queue.js';
 import { toForwarded } from '../sending/ack_send.js';
@@ -79,13 +81,13 @@ export function spawnChildren<Input, Body>(
   // The spawn may have to wait for its turn, and the handler may change its objects meanwhile.
   const copy: BatchMessage<Input>[] | undefined = Array.isArray(children) ? [...children] : undefined;
   const early = encodeFirst(destination, copy ?? []);
-  let messages: object[] = [];
+  let messages: Outgoing[] = [];
   let [seen, stored, bytes] = [0, 0, 0];
   const store = async ({ timeout }: Action, done: boolean): Promise<WriteReply> => {
     if (timeout !== undefined) throw timeout;
-    const part = { name: call.name, queue: queue.name, first_index: stored, messages, done, ...fields };
+    const part = { name: call.name, queue: queue.name, first_index: stored, done, ...fields };
     const start_index = stored === 0 ? execution.startIndexOf(call) : undefined;
-    const reply = await execution.write('spawn', { start_index, ...part });
+    const reply = await writePart(execution, messages, { start_index, ...part });
     [stored, messages, bytes] = [reply.count ?? 0, [], 0];
     return reply;
   };
@@ -98,11 +100,25 @@ export function spawnChildren<Input, Body>(
       if (is_full) await store(action, false);
       // The reply may show that an earlier attempt has stored this child too.
       if (seen <= stored) continue;
-      messages.push(outgoing.json);
+      messages.push(outgoing);
       bytes += outgoing.bytes;
     }
     return store(action, true);
   });
+}
+
+/**
+ * A child's identity in the inbox must not depend on a random default. A server that cannot take the digests of the given
+ * bodies therefore gets those bodies.
+ */
+function writePart(execution: Execution, children: readonly Outgoing[], fields: object): Promise<WriteReply> {
+  const part = { messages: children.map(({ json }) => json), ...fields };
+  if (children.every(({ given }) => given === undefined)) return execution.write('spawn', part);
+  const body_digests = children.map(({ given }) => (given ? hash('sha256', bytesOf(given)) : ''));
+  const messages = children.map(({ json, given }) =>
+    given ? { ...json, body: given.body, body_base64: given.body_base64 } : json,
+  );
+  return execution.writeEither('spawn', { body_digests, ...part }, { messages, ...fields });
 }
 
 function encodeFirst<Input>(

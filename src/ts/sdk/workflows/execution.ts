@@ -221,6 +221,14 @@ export class Execution {
     });
   }
 
+  /** Like `write`, but sends the `older` fields instead to a server that is too old for `fields`. */
+  writeEither(route: Route, fields: object, older: object): Promise<WriteReply> {
+    return this.#writer.write(route, fields).catch((error: unknown) => {
+      if (error instanceof PhxQueueError && isTooOld(error)) return this.write(route, older);
+      throw this.#stopUnlessRefused(route, error);
+    });
+  }
+
   /** The field `start_index` of a request that may be the first record of a call. */
   startIndexOf(call: Call): number | undefined {
     return this.#starts.indexOf(call, this.#open.size > 1);

@@ -81,6 +81,8 @@ export interface SpawnPart extends StepName {
   readonly queue: string;
   readonly group?: string;
   readonly messages: readonly OutgoingMessage[];
+  /** Stand for the bodies in the identities of the children. */
+  readonly body_digests?: string[];
   /** @default 0 */
   readonly first_index?: number;
   /** @default true */
@@ -207,9 +209,11 @@ export class WorkflowClient {
       });
     }
     await this.#connection.levels.check('workflows', options, target.partitions);
+    const { body_digests = [] } = part;
+    if (body_digests.length > 0) await this.#checkLevel(lease.partition, 'body_digests', options);
     const seed = BigInt(this.#connection.environment.random());
     const sends = messages.map((each, at) => toForwarded(target, partitionOf(target, each, seed, at), each));
-    return store({ first_index, child_group_id, shares_details, sends });
+    return store({ first_index, child_group_id, shares_details, sends, body_digests });
   }
 
   /** Stores a signal for a message. A `late` one will not be read. */

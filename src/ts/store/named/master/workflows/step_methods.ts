@@ -45,6 +45,7 @@ import { hashOf, hashOfStep, optionalHash } from './names.js';
 
 /** A child carries this many of the keys, and of the queues, of its nearest ancestors. */
 const ANCESTORS_MAX = 64;
+const BODY_DIGEST = /^(?:[0-9a-f]{64})?$/;
 const NO_RECORD = new Uint8Array(0);
 
 /** The time and the feature level that a command would have now. */
@@ -65,6 +66,7 @@ export async function recordStep(
   const partition = context.partition(target);
   const paxos_group = context.paxosGroupOf(target);
   context.checkFeature(paxos_group, needsControl(request) ? 'workflow_control' : 'workflows');
+  if (request.body_digests.length > 0) context.checkFeature(paxos_group, 'body_digests');
   command.outer_hash = optionalHash(context, target, 'outer', request.outer);
   command.start_rank = startRankOf(context, target, request.start_rank);
   if (value !== '' && !context.hasFeature(paxos_group, 'workflow_control'))
@@ -183,6 +185,9 @@ function commandOf(request: StepRequest): StepCommand {
   if (kind === StepKind.invoke) checkArgument(sends.length === 1 && first_index === 0, 'an invoke has one message');
   else checkArgument(sends.length === 0 || kind === StepKind.spawn, 'a step with messages must be a spawn');
   checkBatch(sends.length);
+  const { body_digests } = request;
+  const are_digests = body_digests.length <= sends.length && body_digests.every((each) => BODY_DIGEST.test(each));
+  checkArgument(are_digests, 'body_digests may have one SHA-256 in lower-case hex for each child', 'body_digests');
   const is_any = kind === StepKind.any_signal;
   const awaited_max = is_any ? AWAITED_SIGNALS_MAX : Number(kind === StepKind.join);
   checkInteger('the number of awaited names', awaited.length, Number(is_any), awaited_max);
@@ -220,7 +225,7 @@ async function withParent(
   context: QueueContext,
   reader: RecordReader,
   target: QueueTarget,
-  { name, kind, first_index, sends, child_group_id, shares_details }: StepRequest,
+  { name, kind, first_index, sends, child_group_id, shares_details, body_digests }: StepRequest,
   ref: MessageRef,
 ): Promise<Pick<StepCommand, 'sends' | 'is_recursive'>> {
   const partition = context.partition(target);
@@ -258,7 +263,10 @@ async function withParent(
       throw new QueueError('invalid_argument', `${problem}: use another key or queue`, false, `messages[${at}].key`);
     }
     const spawn_index = kind === StepKind.spawn ? first_index + at : undefined;
-    child.parent = { ...parent, stable_id: has_stable_ids ? stableId(step, send.queue, child, spawn_index) : '' };
+    child.parent = {
+      ...parent,
+      stable_id: has_stable_ids ? stableId(step, send.queue, child, spawn_index, body_digests[at]) : '',
+    };
     return { ...send, record: encode('QueueMessage', child) };
   });
   return { sends: children, is_recursive: sends.every(({ queue_uid }) => ancestor_queues.includes(queue_uid)) };
@@ -275,9 +283,16 @@ function outboxIdentity(queue: string, message: QueueMessage): string[] | undefi
 }
 
 /** Identifies a child across replays of its parent. The queue counts because the child's own children inherit the id. */
-function stableId(step: readonly unknown[], queue: string, child: QueueMessage, spawn_index?: number): string {
+function stableId(
+  step: readonly unknown[],
+  queue: string,
+  child: QueueMessage,
+  spawn_index?: number,
+  digest?: string,
+): string {
   // A replayed spawn may list other children, so their indexes alone would confuse them.
-  const content = spawn_index === undefined ? [] : [spawn_index, child.tenant, child.key, hash('sha256', child.body)];
+  const content =
+    spawn_index === undefined ? [] : [spawn_index, child.tenant, child.key, digest || hash('sha256', child.body)];
   return hash('sha256', JSON.stringify([...step, queue, ...content])).slice(0, 32);
 }
 
