@@ -7,7 +7,7 @@ import { queuePath, request, withQuery } from '../api.js';
 import type { ChildPage, MessageStatus } from '../api_types.js';
 import { FormDialog } from '../components/dialog.js';
 import { Badge, Loaded } from '../components/feedback.js';
-import { Field, type FieldReader, TextArea } from '../components/fields.js';
+import { Choice, Field, type FieldReader, TextArea } from '../components/fields.js';
 import { Card } from '../components/layout.js';
 import { MessageLink } from '../components/message_cells.js';
 import { OUTCOMES } from '../components/status.js';
@@ -111,10 +111,12 @@ export function SendSignal(props: { queue: string; id: string; groups: readonly 
   const submit = async (field: FieldReader): Promise<string> => {
     if (/^\.\.?$/.test(field('name'))) throw new Error('This name cannot be part of a URL, so no signal can have it.');
     const path = queuePath(props.queue, 'messages', props.id, 'signals', field('name'));
-    const body = { value: field('value').trim() || undefined, id: field('id') || undefined };
+    const until_read = field('until') === 'read' || undefined;
+    const body = { until_read, value: field('value').trim() || undefined, id: field('id') || undefined };
     const reply = await request<SignalReply>('POST', path, body);
+    if (reply.read === false) throw new Error('The signal is stored, but not read yet. Send it again to wait longer.');
     const text = describeSignalReply(reply, body.id !== undefined);
-    if (reply.duplicate || reply.late) throw new Error(text);
+    if (!reply.read && (reply.duplicate || reply.late)) throw new Error(text);
     return text;
   };
   return (
@@ -127,6 +129,11 @@ export function SendSignal(props: { queue: string; id: string; groups: readonly 
         name="id"
         placeholder="None"
         hint="Each new ID adds a value. Without one, the first value wins."
+      />
+      <Choice
+        label="Wait until"
+        name="until"
+        choices={{ stored: 'The signal is stored', read: 'The workflow has read it' }}
       />
     </FormDialog>
   );

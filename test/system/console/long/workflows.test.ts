@@ -47,7 +47,9 @@ browserTest('a workflow shows its steps and children, takes a signal, and is abo
   await tab.press('Send a signal');
   await tab.submit('Send', { Value: 'yes' });
   await tab.page.getByRole('dialog').getByRole('alert').getByText('JSON').waitFor();
+  await tab.page.getByRole('dialog').getByLabel('Wait until').selectOption('read');
   await tab.submit('Send', { Value: '{"by":"finance"}' });
+  await tab.sees('The workflow has read the signal');
   await tab.seesStatus('Waits for children');
   await tab.sees('21 of 23 acknowledged, 1 failed, 1 unfinished');
   t.deepEqual(await tab.page.locator('.timeline strong').allInnerTexts(), [

@@ -38,6 +38,8 @@ interface Selection extends ClientOptions, ConfirmOptions {
 }
 
 interface ListOptions extends ClientOptions, PagingOptions, Pick<Selection, 'group' | 'reason'> {
+  readonly key?: string;
+  readonly tenant?: string;
   readonly contains?: string;
 }
 
@@ -62,6 +64,8 @@ export function register(program: Command): void {
   })
     .option('--group <group>', 'List only this group instead of all groups.')
     .option('--reason <text>', REASON_HELP)
+    .option('--key <key>', 'List only the dead letters with this key. Without --tenant, among those that have none.')
+    .option('--tenant <tenant>', 'List only the dead letters of this tenant.')
     .addOption(containsOption());
   addPaging(list).action((queue: string, options: ListOptions) =>
     withApi(options, (api) => listDeadLetters(api, queue, options)),
@@ -110,12 +114,8 @@ export function register(program: Command): void {
 }
 
 async function listDeadLetters(api: Api, queue: string, options: ListOptions): Promise<void> {
-  const page = await listMessages(
-    api,
-    queuePath(queue, 'dead-letters'),
-    { group: options.group, reason: options.reason, contains: options.contains },
-    options,
-  );
+  const filters = { reason: options.reason, key: options.key, tenant: options.tenant, contains: options.contains };
+  const page = await listMessages(api, queuePath(queue, 'dead-letters'), { group: options.group, ...filters }, options);
   printResult(options, page, () => {
     const rows = page.messages.map((message) => {
       const { id, group, key, attempts, reason } = message;
@@ -124,7 +124,7 @@ async function listDeadLetters(api: Api, queue: string, options: ListOptions): P
     });
     const header = ['ID', 'GROUP', 'KEY', 'ATTEMPTS', 'REASON', 'BODY'];
     if (rows.length === 0)
-      printError(`There are no ${(options.reason ?? options.contains) === undefined ? '' : 'such '}dead letters.`);
+      printError(`There are no ${Object.values(filters).some(Boolean) ? 'such ' : ''}dead letters.`);
     else printTable(...withLanes(page.messages, ...withSteps(page.messages, header, rows)));
     noteBlockedKeys(queue, page);
     noteNextPage(page);

@@ -39,7 +39,7 @@ export function register(program: Command): void {
   })
     .argument('<queue>', 'The queue.')
     .argument('<text>', 'A literal text. The case of ASCII letters is ignored.', parseSearchText)
-    .option('--group <group>', 'Search this group instead of `default`.');
+    .option('--group <group>', 'Search this group instead of `default`, or of the first one if that is missing.');
   addLimit(command).action((queue: string, contains: string, options: SearchOptions) => {
     const interruption = new AbortController();
     // A second Ctrl-C ends the process, even while a reader blocks the output.
@@ -54,12 +54,25 @@ export function register(program: Command): void {
 }
 
 async function runSearch(api: Api, search: Search, options: ClientOptions): Promise<void> {
-  const found = await printMatches(api, search, options);
+  const found = await printMatches(api, search, options).catch(async (error: unknown) => {
+    const lacks_default = search.group === undefined && Object(error).code === 'group_not_found';
+    const [group, ...others] = lacks_default ? await leaseGroupsOf(api, search) : [];
+    if (group === undefined) throw error;
+    if (others.length > 0) printError(`Searching the group ${group}. --group selects another: ${others.join(', ')}.`);
+    return printMatches(api, { ...search, group }, options);
+  });
   if (found === null) return;
   const advice = found === search.limit ? ' There may be more. Raise --limit.' : '';
   printError(`Found ${formatCount(found, 'message')}.${advice}`);
   const target = await deadLetterQueueOf(api, search.queue, search.signal);
   if (target) printError(`This queue moves its dead letters to ${target}: search that queue too.`);
+}
+
+async function leaseGroupsOf(api: Api, { queue, signal }: Search): Promise<string[]> {
+  const { groups } = await api.request<{ groups: { name: string; consumes_by: string }[] }>('GET', queuePath(queue), {
+    signal,
+  });
+  return groups.filter(({ consumes_by }) => consumes_by === 'lease').map(({ name }) => name);
 }
 
 /** Resolves to the number of matches, or to null if the output has closed, as it does after `head` has enough. */

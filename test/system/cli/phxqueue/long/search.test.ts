@@ -35,3 +35,20 @@ test.serial('a search says that it has reached its limit, and where the dead let
   like(t, run, { status: 0, json: [{ id }] });
   t.regex(run.stderr, new RegExp(`Raise --limit.\n.*dead letters to ${dead_letter_queue}:`));
 });
+
+test.serial('a search takes the first group of a queue without a default one, and names the others', async (t) => {
+  const queue = await api.newQueue({ groups: ['billing', 'mail'] });
+  const id = await send(queue);
+  const run = await cli(`search ${queue} a --json`);
+  like(t, run, { status: 0, json: [{ id }] });
+  t.regex(run.stderr, /the group billing.*: mail/);
+});
+
+test.serial('--key filters the list of dead letters', async (t) => {
+  const queue = await api.newQueue();
+  await send(queue, { key: 'ab' });
+  await failNextMessage(api.url, queue, 'default');
+  const id = await send(queue, { key: 'a' });
+  await failNextMessage(api.url, queue, 'default');
+  like(t, (await cli(`dead-letters list ${queue} --key a --json`)).json, [{ messages: [{ id }] }]);
+});
