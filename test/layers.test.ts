@@ -202,6 +202,7 @@ test('the modules that the console shares with the server import nothing but eac
     'common/duration.ts',
     'common/error_text.ts',
     'common/queue_settings.ts',
+    'common/rights.ts',
     'common/search_scan.ts',
   ]);
   const used = CODE_IMPORTS.filter(({ from, to }) => from.startsWith('console/') && shared.has(to));

@@ -1,15 +1,11 @@
 /** The API key of this browser tab, and what it may do. The server enforces the rights; the console only hides actions. */
 
+import { includesRight, type Right } from '../common/rights.js';
 import type { Grant, Identity, Queue } from './api_types.js';
 import { noteClusterTime } from './change_stamp.js';
 import { SharedState } from './shared_state.js';
 
 const STORAGE_NAME = 'phxqueue.api_key';
-/** The rights that include a right, apart from `admin`, which includes all. */
-const INCLUDED_IN: Partial<Record<Grant['right'], readonly Grant['right'][]>> = {
-  read: ['receive', 'control'],
-  send: ['control'],
-};
 
 /** `signed_out` has the reason if the server has refused the key. */
 export type Session =
@@ -50,12 +46,11 @@ export function grants(): readonly Grant[] {
  * Whether the key has a right on a queue, on all queues of a pattern, or by default on all queues. Without `group`, the
  * right must cover all groups.
  */
-export function may(right: Grant['right'], queue = '*', group?: string): boolean {
+export function may(right: Right, queue = '*', group?: string): boolean {
   const covers = (pattern: string): boolean =>
     pattern.endsWith('*') ? queue.startsWith(pattern.slice(0, -1)) : queue === pattern;
-  const implying = [right, 'admin', ...(INCLUDED_IN[right] ?? [])];
   return grants().some(
-    (grant) => implying.includes(grant.right) && covers(grant.queues) && (grant.group ?? group) === group,
+    (grant) => includesRight(grant.right, right) && covers(grant.queues) && (grant.group ?? group) === group,
   );
 }
 
@@ -70,6 +65,6 @@ export function readableGroups({ name, groups }: Queue): Queue['groups'] {
 }
 
 /** Whether the key has a right on at least one queue. */
-export function maySomewhere(right: Grant['right']): boolean {
+export function maySomewhere(right: Right): boolean {
   return grants().some(({ queues }) => may(right, queues));
 }

@@ -1,11 +1,11 @@
 /** The files that a node keeps beside its store's log. */
-import { chmod, mkdir, mkdtemp, open, readdir, readFile, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { chmod, mkdir, open, readdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { decodeChecked, encodeChecked } from '../common/checked_json.js';
 import { fileProblem, isDiskFull, systemCode } from '../common/disk.js';
 import { type Logger, SILENT_LOGGER } from '../common/logger.js';
 import { SOCKET_PATH_BYTES_MAX } from '../common/net/address.js';
+import { createSocketFolder } from '../common/net/socket_folder.js';
 import { IS_WINDOWS, newPipePath } from '../common/platform.js';
 import { writePrivateFile } from '../common/private_file.js';
 import { errorMessage, PhxError } from '../errors.js';
@@ -137,10 +137,9 @@ export class DataFolder {
   /** Returns a path for the RPC socket: in this folder, or in a private temporary one if that path is too long. */
   async socketPath(): Promise<string> {
     if (IS_WINDOWS) return newPipePath();
-    const fits = (path: string): boolean => Buffer.byteLength(path) <= SOCKET_PATH_BYTES_MAX;
-    if (fits(join(this.path, SOCKET))) return join(this.path, SOCKET);
-    const parent = fits(join(tmpdir(), 'phxqueue-XXXXXX', SOCKET)) ? tmpdir() : '/tmp';
-    this.#socket_folder ??= await mkdtemp(join(parent, 'phxqueue-'));
+    const own = join(this.path, SOCKET);
+    if (Buffer.byteLength(own) <= SOCKET_PATH_BYTES_MAX) return own;
+    this.#socket_folder ??= await createSocketFolder(SOCKET);
     return join(this.#socket_folder, SOCKET);
   }
 

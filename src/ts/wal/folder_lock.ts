@@ -9,11 +9,11 @@
  */
 import { randomBytes } from 'node:crypto';
 import { closeSync, constants, openSync } from 'node:fs';
-import { chmod, mkdtemp, open, readdir, rm, stat, symlink, unlink } from 'node:fs/promises';
+import { chmod, open, readdir, rm, stat, symlink, unlink } from 'node:fs/promises';
 import { connect, createServer, type Server } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join, resolve as resolvePath } from 'node:path';
 import { systemCode } from '../common/disk.js';
+import { createSocketFolder } from '../common/net/socket_folder.js';
 import { HAS_DESCRIPTOR_PATHS, IS_WINDOWS, openUnshared } from '../common/platform.js';
 import { PhxError } from '../errors.js';
 import type { FolderLock } from './files.js';
@@ -121,8 +121,7 @@ async function withSocketPath<T>(
 ): Promise<T> {
   if (fitsSocket(join(folder, file))) return use(join(folder, file));
   if (HAS_DESCRIPTOR_PATHS) return use(`/proc/self/fd/${folderDescriptor}/${file}`);
-  const parent = fitsSocket(join(tmpdir(), 'phxqueue-XXXXXX', 'link', file)) ? tmpdir() : '/tmp';
-  const temporary = await mkdtemp(join(parent, 'phxqueue-'));
+  const temporary = await createSocketFolder(join('link', file));
   try {
     await symlink(resolvePath(folder), join(temporary, 'link'));
     return await use(join(temporary, 'link', file));

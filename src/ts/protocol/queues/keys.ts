@@ -1,22 +1,12 @@
 /** The secrets, rights and limits of API keys (docs/operations/security.md). Stores and gateways share them. */
 import { createHash, randomBytes } from 'node:crypto';
 import type { LeveledFeature } from '../../common/feature_levels.js';
+import { includesRight, RIGHTS, type Right } from '../../common/rights.js';
 import type { Grant, KeyEntry } from '../messages.js';
 import { checkArgument, checkInteger } from './errors.js';
 import { isValidName } from './settings.js';
 
-/** The rights that a key can have on queues. */
-export const RIGHTS = ['send', 'receive', 'read', 'monitor', 'control', 'admin'] as const;
-
-/** One of {@link RIGHTS}. */
-export type Right = (typeof RIGHTS)[number];
-
-/** The other rights that a right includes. */
-const INCLUDED = new Map<string, readonly Right[]>([
-  ['receive', ['read']],
-  ['control', ['read', 'send']],
-  ['admin', RIGHTS],
-]);
+export { RIGHTS, type Right };
 
 /** A grant as the HTTP API shows it. Without `group`, it covers all groups. */
 export interface GrantTerms extends Grant {
@@ -104,7 +94,7 @@ export function featureOfGrants(grants: readonly Grant[]): LeveledFeature | unde
  */
 export function allows(grants: readonly Grant[], right: Right | 'any', queue?: string, group?: string): boolean {
   return grants.some((grant) => {
-    if (right !== 'any' && grant.right !== right && !INCLUDED.get(grant.right)?.includes(right)) return false;
+    if (right !== 'any' && !includesRight(grant.right, right)) return false;
     const { queues: pattern, group: only } = grantTerms(grant);
     if (only !== undefined && right !== 'any' && group !== only && group !== SOME_GROUP) return false;
     if (queue === undefined) return pattern === '*';

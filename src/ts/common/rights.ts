@@ -1,0 +1,19 @@
+/** The rights of API keys. The servers and the console share them. */
+
+/** The rights that a key can have on queues. */
+export const RIGHTS = ['send', 'receive', 'read', 'monitor', 'control', 'admin'] as const;
+
+/** One of {@link RIGHTS}. */
+export type Right = (typeof RIGHTS)[number];
+
+/** The other rights that a right includes. */
+const INCLUDED = new Map<string, readonly Right[]>([
+  ['receive', ['read']],
+  ['control', ['read', 'send']],
+  ['admin', RIGHTS],
+]);
+
+/** Whether a grant of the right `granted` gives the right `needed`. */
+export function includesRight(granted: string, needed: Right): boolean {
+  return granted === needed || INCLUDED.get(granted)?.includes(needed) === true;
+}
