@@ -120,25 +120,19 @@ def test_a_node_of_release_0_5_0_gets_the_failure_without_its_details(flow, monk
     assert entries(flow.run(handler, "blocking", attempts=1)) == ["failure look-up", "run invite"]
 
 
-@pytest.mark.parametrize(
-    ("body", "read"),
-    [
-        ({"code": "funds"}, lambda error: getattr(error, "body", None)),
-        ({"status": 402, "code": "funds"}, lambda error: error.body.get("code")),
-        (types.SimpleNamespace(status=402, code="funds"), lambda error: hasattr(error.body, "code")),
-    ],
-)
-def test_another_branch_after_reading_an_omitted_value_makes_a_dead_letter(flow, monkeypatch, body, read):
-    monkeypatch.setattr(_step_scheduler, "PATIENCE_S", 0.01)
-    error = ValueError()
-    error.body = body
+def test_a_deployment_may_add_a_step_to_a_clause_that_logs_a_value_which_the_record_lacks(flow):
+    error, steps, logged = ValueError(), ["invite"], []
+    error.response = types.SimpleNamespace(status=402, text="funds")
 
     def handler(message):
         try:
             message.step.run("charge", lambda: fail(error))
         except ValueError as caught:
-            message.step.run("new-card" if read(caught) else "cancel", int)
+            logged.append(getattr(caught.response, "text", None))
+            for name in steps:
+                message.step.run(name, int)
         message.step.sleep("nap", DAY_MS)
 
     flow.run(handler, "blocking", attempts=1)
-    assert 'called "new-card", but this one would start "cancel"' in flow.skip()["reason"]
+    steps.insert(0, "audit")
+    assert (flow.skip()["state"], logged) == ("settled", ["funds", None])

@@ -1,6 +1,5 @@
 // A caught failure looks the same in every run, or the run is stopped. The server is scripted.
 import { setTimeout as delay } from 'node:timers/promises';
-import { inspect } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { NonRetryableError } from '../../../src/ts/index.js';
 import { like } from '../../support/like.js';
@@ -169,28 +168,13 @@ test('a node of release 0.5.0 gets the failure without its details', async (t) =
   t.deepEqual(bodies('step-failures')[1].error, { name: 'NonRetryableError', message: 'no', type: 'Declined' });
 });
 
-const REPLY = { response: { status: 402, data: { code: 'funds' } } };
-
-for (const [path, fields] of Object.entries({
-  'response.data.code': REPLY,
-  'body.code': { body: { code: 'funds' } },
-  'cause.code': { cause: { code: 'funds' } },
-  'reasons.0': { reasons: ['funds'] },
-  page: { reason: 'x'.repeat(100), page: 'x'.repeat(4_050) },
-})) {
-  test(`another branch after reading the omitted ${path} makes a dead letter`, async (t) => {
-    const read = (error: unknown) => path.split('.').reduce<unknown>((each, name) => Object(each)[name], error);
-    const handler = catching(Object.assign(new Error('no'), fields), (error) => [read(error) ? 'invite' : 'block']);
-    t.regex((await replay(t, handler, await recordOf(t, handler))).calls.join(), DIVERGED);
-  });
-}
-
-test('a deployment may add a step to a catch that logs its error and reads only recorded values', async (t) => {
-  const cause = Object.assign(new Error('reset'), { code: 'ECONNRESET' });
-  const steps = await recordOf(t, catching(Object.assign(new HttpError('no', { cause }), REPLY, { list: [] })));
+test('a deployment may add a step to a catch that logs values which the record lacks', async (t) => {
+  const response = { status: 402, statusText: 'Payment Required', data: { code: 'funds' } };
+  const steps = await recordOf(t, catching(Object.assign(new Error('no'), { response })));
   const deployed = catching(null, (error) => {
-    t.regex(inspect(error) + JSON.stringify(error), /402/);
-    return [`audit-${Object(error).response.status}`, 'invite'];
+    const { status, statusText, data } = Object(error).response;
+    t.is(JSON.stringify({ status, statusText, data, code: data?.code }), '{"status":402}');
+    return ['audit', 'invite'];
   });
-  t.deepEqual((await replay(t, deployed, steps)).calls, ['steps audit-402', 'steps invite', 'ack']);
+  t.deepEqual((await replay(t, deployed, steps)).calls, ['steps audit', 'steps invite', 'ack']);
 });

@@ -1,4 +1,4 @@
-"""Keeps a run from taking another branch after a recorded failure whose class or data it could not restore."""
+"""Keeps a run from taking another branch after a recorded failure whose class it could not restore."""
 
 import hashlib
 from dataclasses import dataclass
@@ -7,7 +7,7 @@ from ._errors import PhxQueueError, mistake
 from ._journal import Journal, decode_value
 from ._json import Json
 from ._step_calls import StepCall
-from ._step_errors import is_uncertain
+from ._step_errors import has_lost_class
 from ._step_failures import Failure
 
 PATIENCE_S = 3
@@ -19,7 +19,6 @@ class Expectation:
     """A call that an earlier run has made after a failure."""
 
     failed: str
-    error: BaseException
     # The number of failures that the run had seen before this one.
     number: int
     next: str
@@ -30,8 +29,7 @@ class Expectation:
         """The error of a run that would start the action of `call` instead."""
         earlier = f'after the failure of step "{self.failed}", an earlier run called "{self.next}"'
         problem = f'{earlier}, but this one would start "{call.name}"'
-        remedy = "branch on a base class, the code or the recorded attributes of the error"
-        remedy += ", because this run lacks its class or a value that the handler has read"
+        remedy = "branch on a base class, the code or the attributes of the error, whose class this worker lacks"
         return mistake(PhxQueueError("workflow_diverged", f"{problem}: {remedy}. A redrive accepts the new path"))
 
     def list_marks(self, error: PhxQueueError) -> list[tuple[str, Json]]:
@@ -57,7 +55,7 @@ class BranchGuard:
     def note_failure(self, failure: Failure, number: int) -> None:
         """Notes that a caller gets an error."""
         failed, finished = failure.call.name, self._journal.finished
-        if self._kind_of(failed) != "failure":
+        if self._kind_of(failed) != "failure" or not has_lost_class(failure.error):
             return
         following = decode_value(finished[failed][1]["value"]).get("next")
         # The call may have been the reaction to another failure, whose record a crash has prevented.
@@ -65,15 +63,14 @@ class BranchGuard:
             return
         reported, unaccepted = _marks_of(failed)
         if reported not in finished or unaccepted in self._journal.unfinished:
-            self._expected.append(Expectation(failed, failure.error, number, following["step"]))
+            self._expected.append(Expectation(failed, number, following["step"]))
 
     def find_before(self, call: StepCall) -> Expectation | None:
         """Returns the expectation that keeps the action of a call from starting."""
         if not self._expected or call.perform is None or call.is_nested:
             return None
         self._expected = [each for each in self._expected if each.next not in self._called]
-        earlier = (each for each in self._expected if each.number < call.earlier_failures)
-        return next((each for each in earlier if is_uncertain(each.error)), None)
+        return next((each for each in self._expected if each.number < call.earlier_failures), None)
 
     def _kind_of(self, name: str) -> str | None:
         found = self._journal.finished.get(name)

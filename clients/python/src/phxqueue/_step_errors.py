@@ -4,13 +4,13 @@ import contextlib
 import functools
 import math
 import traceback
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 
 from ._errors import NonRetryableError, PhxQueueError, is_too_old, members_of, warn_once
 from ._json import Json, well_formed
 from ._limits import ERROR_BYTES_MAX, ERROR_FIELDS_BYTES_MAX
 from ._options import as_text
-from ._step_error_fields import encode_fields, get_attribute, has_missed_value, may_omit_values, restore_fields
+from ._step_error_fields import encode_fields, restore_fields
 
 _LABEL_LENGTH_MAX = 256
 _MEMBERS_MAX = 10
@@ -33,10 +33,6 @@ class RecordedError(Exception):
     code: str | float | None = None
     """The attribute `code` of the original error, if that was a string or a number."""
     _type: str | None = None
-
-    # A type checker would otherwise allow every attribute.
-    if not TYPE_CHECKING:
-        __getattribute__ = get_attribute
 
     def __init__(self, step: str, name: str, message: str, code: str | float | None = None) -> None:
         Exception.__init__(self, message)
@@ -134,14 +130,9 @@ def without_details(record: Json) -> Json:
     return kept
 
 
-def is_uncertain(error: BaseException) -> bool:
-    """Whether a recorded error, or one in this group, lacks its original's class or a value that code has asked for."""
-    return any(_find_lost_class(each) or has_missed_value(each) for each in (error, *members_of(error)))
-
-
-def may_lack_values(record: Json) -> bool:
-    """Whether a record may leave out some data of its error, or of one in that group."""
-    return any(may_omit_values(each.get("fields", "")) for each in (record, *record.get("members", ())))
+def has_lost_class(error: BaseException) -> bool:
+    """Whether this is a recorded error that lacks the class of its original, or a group with such an error."""
+    return any(_find_lost_class(each) for each in (error, *members_of(error)))
 
 
 def may_lose_class(error: BaseException) -> bool:

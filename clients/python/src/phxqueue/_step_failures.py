@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from ._errors import PhxQueueError, argument_error, is_mistake, logger, members_of
 from ._json import Json
 from ._step_calls import Scope, StepCall
-from ._step_errors import RecordedError, is_abort, may_lack_values, may_lose_class
+from ._step_errors import RecordedError, is_abort, may_lose_class
 
 
 @dataclass(eq=False)
@@ -51,10 +51,8 @@ class Failures:
         return next((failure for failure in self._unrecorded if failure.call.scope is scope), None)
 
     def note_next(self, failure: Failure, calls: Iterable[StepCall]) -> None:
-        """Adds the handler's next call to the record of a failure, if a later run may lack a part of its error."""
-        if failure.fields is None or failure.call.is_nested:
-            return
-        if not (may_lose_class(failure.error) or may_lack_values(failure.fields["error"])):
+        """Adds the handler's next call to the record of a failure, if a later run may lack the class of its error."""
+        if failure.fields is None or failure.call.is_nested or not may_lose_class(failure.error):
             return
         number = self._all.index(failure)
         call = next((each for each in calls if each.earlier_failures > number and not each.is_nested), None)

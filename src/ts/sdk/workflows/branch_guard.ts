@@ -1,9 +1,9 @@
-/** Keeps a run from taking another branch after a recorded failure whose class or data it could not restore. */
+/** Keeps a run from taking another branch after a recorded failure whose class it could not restore. */
 import { hash } from 'node:crypto';
 import { PhxQueueError } from '../errors.js';
 import { pause } from '../waiting.js';
 import type { Call } from './call.js';
-import { asMistake, isUncertain, type NextCall } from './errors.js';
+import { asMistake, hasUncertainClass, type NextCall } from './errors.js';
 import type { Journal } from './journal.js';
 import type { JournalWriter } from './journal_writer.js';
 import type { StepClock } from './source.js';
@@ -56,7 +56,7 @@ export class BranchGuard {
   /** Returns the expectation that keeps the action of a call from starting. */
   findBefore({ parent, earlier_failures }: Call): Expectation | undefined {
     if (parent !== undefined || this.#unmet.length === 0) return undefined;
-    return this.#unmet.find(({ number, error }) => number < earlier_failures && isUncertain(error));
+    return this.#unmet.find(({ number, error }) => number < earlier_failures && hasUncertainClass(error));
   }
 
   /** Resolves to whether the handler makes the expected call soon. The wait does not count against its time limit. */
@@ -85,8 +85,7 @@ export class BranchGuard {
 /** The error of a run that would start the action of `call` in place of the expected call. */
 export function divergenceError({ failed, next }: Expectation, call: Call): PhxQueueError {
   const problem = `after the failure of step "${failed}", an earlier run called "${next}", but this one would start "${call.name}"`;
-  const remedy =
-    "branch on the error's name, code or recorded fields, because this run lacks its class or a value that the handler has read";
+  const remedy = "branch on the error's name, code or fields, because this worker cannot be sure of its class";
   return asMistake(new PhxQueueError('workflow_diverged', `${problem}: ${remedy}. A redrive accepts the new path`));
 }
 

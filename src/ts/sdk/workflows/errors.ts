@@ -36,7 +36,7 @@ export interface NextCall {
 
 /** The record of each error that stands for another one. */
 const records = shared('error records', new WeakMap<object, ErrorSummary>());
-/** The recorded errors for which `instanceof` or a field may have given another answer than for their originals. */
+/** The recorded errors for which `instanceof` may have given another answer than for their originals. */
 const uncertain = new WeakSet<Error>();
 
 /**
@@ -56,7 +56,7 @@ export class StepFailedError extends NonRetryableError {
     this.name = name;
     this.step = step;
     this.code = code;
-    restoreFields(this, summary.fields, () => uncertain.add(this));
+    restoreFields(this, summary.fields);
     records.set(this, summary);
     matchOriginalClasses(this, summary);
   }
@@ -92,16 +92,12 @@ export function fromRecord(step: string, summary: ErrorSummary): Error {
   if (retryable !== true) return new StepFailedError(step, summary);
   const is_own = name === 'PhxQueueError' && typeof code === 'string';
   const error = is_own ? new RecordedClientError(step, code, message) : new RecordedError(step, summary);
-  restoreFields(error, summary.fields, () => uncertain.add(error));
+  restoreFields(error, summary.fields);
   records.set(error, summary);
   if (summary.class_id === undefined) return error;
   const prototype = findClass(summary.class_id);
   if (prototype === undefined) uncertain.add(error);
-  else {
-    restoreClass(error, prototype);
-    // That call has tried the getters, but only the handler's reads count.
-    uncertain.delete(error);
-  }
+  else restoreClass(error, prototype);
   return error;
 }
 
@@ -110,8 +106,8 @@ export function hasRecordedForm(error: unknown): boolean {
   return records.has(Object(error));
 }
 
-/** Whether a handler that has got this recorded error may have taken it for one of another class, or has read an omitted value. */
-export function isUncertain(error: Error): boolean {
+/** Whether a handler that has got this recorded error may have taken it for one of another class. */
+export function hasUncertainClass(error: Error): boolean {
   return uncertain.has(error);
 }
 

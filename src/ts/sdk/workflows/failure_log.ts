@@ -4,7 +4,6 @@ import { type Abort, isAbortError } from './abort.js';
 import type { Action } from './actions.js';
 import { type Call, outerOf } from './call.js';
 import { isBuiltIn } from './error_classes.js';
-import { mayOmitValues } from './error_fields.js';
 import {
   type ErrorSummary,
   hasRecordedForm,
@@ -167,14 +166,10 @@ export class FailureLog {
     }
   }
 
-  /** Describes the handler's next call, if a later run may lack the class or some data of the failure's error. */
-  #describeNext(
-    { call, number }: Failure,
-    { class_id, fields }: ErrorSummary,
-    next: Call | undefined,
-  ): NextCall | undefined {
+  /** Describes the handler's next call, if a later run may lack the class of the failure's error. */
+  #describeNext({ call, number }: Failure, { class_id }: ErrorSummary, next: Call | undefined): NextCall | undefined {
     if (next === undefined || next.kind === 'continue' || call.parent !== undefined) return undefined;
-    if ((class_id === undefined || isBuiltIn(class_id)) && !mayOmitValues(fields)) return undefined;
+    if (class_id === undefined || isBuiltIn(class_id)) return undefined;
     const between = this.#failures.slice(number + 1, next.earlier_failures);
     const last = between.findLast((each) => each.call.parent === undefined && !isMistake(each.error));
     return { step: next.name, after: last?.call.name };
