@@ -50,13 +50,16 @@ class _Watch:
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection
+        self._is_in_test = any(map(is_from_test, connection.atomic_blocks))
         self._savepoints: set[str | None] = set()
         self._outer_error: BaseException | None = None
         connection.commit, connection.rollback = self._commit, self._rollback
         connection.savepoint_rollback = self._savepoint_rollback
 
     def note_claim(self) -> None:
-        self._savepoints.update(self._connection.savepoint_ids)
+        # The outermost block has no savepoint, and those of a `TestCase` roll back on purpose.
+        blocks = zip(self._connection.atomic_blocks[1:], self._connection.savepoint_ids, strict=False)
+        self._savepoints.update(sid for block, sid in blocks if not is_from_test(block))
         # The whole block may run in an `except` clause.
         self._outer_error = sys.exc_info()[1]
 
@@ -69,7 +72,7 @@ class _Watch:
 
     def _rollback(self) -> None:
         self._stop()
-        is_silent = self._is_silent()
+        is_silent = not self._is_in_test and self._is_silent()
         self._connection.rollback()
         if is_silent:
             raise aborted_error()

@@ -1,10 +1,11 @@
 """Handlers that catch an error of the database after their claim."""
 
-from contextlib import nullcontext, suppress
+from contextlib import ExitStack, nullcontext, suppress
 
 import psycopg
 import pytest
 from django.db import DataError, IntegrityError, connection, transaction
+from django.test import TestCase
 from project.models import Entry
 from support import TIMEOUT_MS
 
@@ -98,3 +99,21 @@ def test_a_block_of_psycopg_fails_only_if_a_caught_error_undoes_its_claim(admin)
     assert run_handler(book, True).action == "ack"
     with admin.transaction(), suppress(psycopg.DataError):
         admin.execute("select 1 / 0")
+
+
+@pytest.mark.parametrize("depth", [1, 2])
+def test_only_a_handler_s_own_blocks_fail_in_a_test_case(admin, depth):
+    @transaction.atomic
+    def book(message):
+        claim(message)
+        with suppress(IntegrityError):
+            Entry.objects.create(text=message.body)
+
+    with ExitStack() as teardown:
+        for _ in range(depth):
+            teardown.callback(TestCase._rollback_atomics, TestCase._enter_atomics())
+        run_handler(book, "booked")
+        with pytest.raises(PhxQueueError, match="rolled_back"):
+            run_handler(book, None)
+        with pytest.raises(IntegrityError):
+            Entry.objects.create(text=None)
