@@ -47,6 +47,7 @@ const TOOLS = {
     ...['prisma', '@prisma/client', '@prisma/adapter-pg'].map((name) => `${name}@7.10.0`),
     ...['drizzle-orm@0.45.4', 'kysely@0.29.10', 'knex@3.3.0', 'typeorm@1.1.4', 'pg@8.23.1', 'postgres@3.4.7'],
   ),
+  prisma6: npm(...['prisma', '@prisma/client', '@prisma/adapter-pg'].map((name) => `${name}@6.19.0`)),
   prisma8: npm('@prisma/orm-postgres@8.0.1'),
   nextjs: npm(
     ...['next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1', 'drizzle-orm@0.45.4', 'pg@8.23.1', 'tsx@4.23.18'],

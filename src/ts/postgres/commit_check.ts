@@ -24,7 +24,7 @@ interface PgClient {
   readonly activeQuery?: RunningQuery | null;
 }
 
-/** The internal object through which Prisma 7 starts, commits and rolls back transactions and savepoints. */
+/** The internal object through which Prisma 6 and 7 start, commit and roll back transactions and savepoints. */
 interface PrismaEngine {
   transaction?(action: string, headers: unknown, info: unknown): Promise<unknown>;
 }
@@ -33,6 +33,8 @@ interface PrismaEngine {
 type IsOpen = () => boolean | Promise<boolean>;
 
 const PRISMA_SCOPE = Symbol.for('prisma.client.transaction.scope_context');
+/** Versions without savepoints have this in place of a scope. */
+const PRISMA_ID = Symbol.for('prisma.client.transaction.id');
 /** With another executor, a query of Kysely's finished transaction would run on a connection that is back in the pool. */
 const KYSELY_EXECUTOR = 'NotCommittedOrRolledBackAssertingExecutor';
 
@@ -44,7 +46,8 @@ const WATCHED_ENGINES = new WeakMap<PrismaEngine, Map<unknown, { tx: Transaction
 /** Makes the commit of a transaction fail if it rolls back, where the library needs and allows that. */
 export async function watchTransaction(tx: Transaction): Promise<IsOpen> {
   const scope: unknown = Reflect.get(tx, PRISMA_SCOPE);
-  if (scope !== undefined) return watchPrisma(tx, scope);
+  const prisma_id: unknown = fieldOf(scope, 'txId') ?? Reflect.get(tx, PRISMA_ID);
+  if (prisma_id !== undefined) return watchPrisma(tx, prisma_id, scope);
   const getExecutor = fieldOf(tx, 'getExecutor');
   if (typeof getExecutor === 'function' && getExecutor.call(tx)?.constructor.name === KYSELY_EXECUTOR) {
     return () => probe(tx).then(Boolean, () => false);
@@ -96,8 +99,9 @@ function watchPg(client: PgClient): IsOpen | undefined {
 }
 
 /** Prisma hides its connection, so a query before the commit finds out whether the transaction has failed. */
-function watchPrisma(tx: Transaction, scope: unknown): IsOpen {
-  const depth = (): number => Number(fieldOf(fieldOf(fieldOf(scope, 'scopeState'), 'stack'), 'length'));
+function watchPrisma(tx: Transaction, tx_id: unknown, scope: unknown): IsOpen {
+  const depth = (): number =>
+    scope === undefined ? 1 : Number(fieldOf(fieldOf(fieldOf(scope, 'scopeState'), 'stack'), 'length'));
   const engine: PrismaEngine = Object(fieldOf(tx, '_engine'));
   const original = engine.transaction?.bind(engine);
   if (original !== undefined && !WATCHED_ENGINES.has(engine)) {
@@ -114,8 +118,8 @@ function watchPrisma(tx: Transaction, scope: unknown): IsOpen {
       }
     };
   }
-  if (depth() > 0) WATCHED_ENGINES.get(engine)?.set(fieldOf(scope, 'txId'), { tx, depth });
-  return () => depth() > 0;
+  if (depth() > 0) WATCHED_ENGINES.get(engine)?.set(tx_id, { tx, depth });
+  return () => depth() > 0 && WATCHED_ENGINES.get(engine)?.has(tx_id) === true;
 }
 
 /** `25P02` is PostgreSQL's code for a query in a failed transaction. */

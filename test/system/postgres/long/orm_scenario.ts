@@ -106,7 +106,7 @@ async function transact(db: Transaction, work: (tx: Transaction) => Promise<unkn
 /** Asserts that an ORM's transaction fails if its callback has caught the error of a query after a claim. */
 async function catchQueryError(db: Transaction, message: Message<string>): Promise<void> {
   const fail = (tx: Transaction): Promise<unknown> => adapt('test', tx).query('select (1 / 0)::text as result', []);
-  const has_savepoints = !file.endsWith('kysely.js');
+  const has_savepoints = !/(kysely|prisma6)\.[jt]s$/.test(file);
   let has_caught = false;
   const work = async (tx: Transaction): Promise<void> => {
     assert.ok(await inbox.claim(tx, message));
@@ -114,7 +114,7 @@ async function catchQueryError(db: Transaction, message: Message<string>): Promi
     await assert.rejects(fail(tx));
     has_caught = true;
   };
-  await assert.rejects(transact(db, work), file.endsWith('prisma7.js') ? /was rolled back/ : Error);
+  await assert.rejects(transact(db, work), /prisma[67]\.[jt]s$/.test(file) ? /was rolled back/ : Error);
   assert.ok(has_caught);
   if (!has_savepoints) return;
   await transact(db, async (tx) => {
@@ -159,6 +159,8 @@ for (const level of ['read committed', 'repeatable read', 'serializable']) {
   );
   const example = await open(database);
   for (const [title, run] of Object.entries(CASES)) {
+    // Prisma 6 keeps the connection of a failed COMMIT, so `close` would wait for ever.
+    if (title === 'rollback' && file.endsWith('prisma6.ts')) continue;
     const note = `${title} at ${level} ${AWKWARD}`;
     console.log(note);
     // A message from the outbox has another kind of identity.

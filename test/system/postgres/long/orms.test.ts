@@ -1,5 +1,5 @@
 /** Compiles examples/orms with the real libraries, which it installs from the registry, and runs one scenario on each. */
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import test from 'ava';
@@ -18,11 +18,12 @@ const PACKAGES = {
 const env = { CHECKPOINT_DISABLE: '1', DO_NOT_TRACK: '1', PRISMA_SCHEMA_ENGINE_BINARY: onPath('true') };
 
 const url = await sharedServer();
-const cwd = mkdtempSync(join(tmpdir(), 'phxqueue-orms-'));
-test.after.always(() => rmSync(cwd, { recursive: true, force: true }));
+const root = mkdtempSync(join(tmpdir(), 'phxqueue-orms-'));
+const cwd = join(root, 'examples');
+test.after.always(() => rmSync(root, { recursive: true, force: true }));
 
-function link(name: string, target: string): void {
-  const path = join(cwd, 'node_modules', name);
+function link(name: string, target: string, project = cwd): void {
+  const path = join(project, 'node_modules', name);
   mkdirSync(dirname(path), { recursive: true });
   symlinkSync(resolve(target), path);
 }
@@ -45,6 +46,7 @@ async function compile(): Promise<string> {
   return node;
 }
 
+const missing = onPath('micromamba') === undefined ? 'micromamba' : undefined;
 let compiled: Promise<string> | undefined;
 for (const file of readdirSync(EXAMPLES).filter((name) => name.endsWith('.ts'))) {
   serialPostgresTest(
@@ -55,6 +57,29 @@ for (const file of readdirSync(EXAMPLES).filter((name) => name.endsWith('.ts')))
       const args = [SCENARIO, join(cwd, file.replace(/ts$/, 'js')), await newDatabase(), url];
       await t.notThrowsAsync(new Run(await compiled, args, { env }).succeeded());
     },
-    onPath('micromamba') === undefined ? 'micromamba' : undefined,
+    missing,
   );
 }
+
+serialPostgresTest(
+  'the example of Prisma 7 also works with Prisma 6',
+  async (t) => {
+    t.timeout(INSTALL_MS_MAX);
+    const [node, folder] = [join(await tool('node26'), 'bin/node'), await tool('prisma6')];
+    const project = join(root, 'prisma6');
+    link('phxqueue', '.', project);
+    for (const name of ['prisma', '@prisma']) link(name, join(folder, 'node_modules', name), project);
+    // The native engine is a download from outside the registry.
+    const schema = readFileSync(join(EXAMPLES, 'schema.prisma'), 'utf8')
+      .replace('"prisma-client"', '"prisma-client-js"\nengineType = "client"')
+      .replace('"postgresql"', '"postgresql"\nurl = env("DATABASE_URL")');
+    writeFileSync(join(project, 'schema.prisma'), schema);
+    writeFileSync(join(project, 'package.json'), '{ "private": true, "type": "module" }');
+    cpSync(join(EXAMPLES, 'prisma7.ts'), join(project, 'prisma6.ts'));
+    const options = { cwd: project, env: { ...env, PRISMA_QUERY_ENGINE_LIBRARY: onPath('true') } };
+    await new Run(node, ['node_modules/prisma/build/index.js', 'generate'], options).succeeded();
+    const args = [SCENARIO, join(project, 'prisma6.ts'), await newDatabase(), url];
+    await t.notThrowsAsync(new Run(node, args, { env }).succeeded());
+  },
+  missing,
+);
