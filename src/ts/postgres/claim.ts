@@ -64,7 +64,8 @@ export async function claimMessage<Body>(
   // To take a missing row for false would skip the work for good.
   if (claimed !== 'true' && claimed !== 'false') throw argumentError('inbox.claim needs the rows of its query from tx');
   const isOpen = await watchTransaction(tx);
-  action?.transactions.push(isOpen);
+  // After false, the step has no writes that a rollback could lose.
+  if (claimed === 'true') action?.transactions.push(isOpen);
   return claimed === 'true';
 }
 

@@ -2,16 +2,19 @@
 import type { ExecutionContext } from 'ava';
 import type pg from 'pg';
 import { type ClaimOptions, inbox, outbox } from '../../../src/ts/postgres.js';
+import { test_servers } from '../../../src/ts/sdk/test_servers.js';
 import { Message } from '../../../src/ts/sdk/working/message.js';
 import {
   begin,
   countRows,
+  countWarnings,
   installedPool,
   newDatabase,
   openPool,
   postgresTest,
   receiveOne,
   releasedSchema,
+  serialPostgresTest,
   startRelay,
   untilRelayed,
 } from '../../postgres/fixture.js';
@@ -129,7 +132,28 @@ export function claimCases(url: string): void {
     t.is(await countRows(pool, 'phxqueue.inbox'), 2);
   });
 
-  postgresTest('a step is not recorded while the transaction of its claim is open', async (t) => {
+  postgresTest("an application's test may wrap its steps in one transaction", async (t) => {
+    const [pool, { message }] = [await installedPool(t), await setUp(t)];
+    const [tx, warnings] = [await begin(t, pool), countWarnings(t, '"wrapped" has not committed its claim')];
+    t.true(await message.step.run('wrapped', () => inbox.claim(tx, message)));
+    t.is(warnings(), 1);
+  });
+
+  /** Hides that the server comes from `startServer`. Only a serial test may do that. */
+  function actAsProduction(t: ExecutionContext): void {
+    test_servers.delete(url);
+    t.teardown(() => void test_servers.add(url));
+  }
+
+  serialPostgresTest('a step may leave the transaction of a repeated claim open', async (t) => {
+    actAsProduction(t);
+    const [pool, { message }] = [await installedPool(t), await setUp(t)];
+    const book = async () => [await claim(pool, message), await inbox.claim(await begin(t, pool), message)];
+    t.deepEqual(await message.step.run('book', book), [true, false]);
+  });
+
+  serialPostgresTest('a step is not recorded while the transaction of its claim is open', async (t) => {
+    actAsProduction(t);
     const [pool, { queue, message }] = [await installedPool(t), await setUp(t)];
     const tx = await begin(t, pool);
     await t.throwsAsync(async () => await message.step.run('book', () => inbox.claim(tx, message)), {
@@ -151,7 +175,10 @@ export function claimCases(url: string): void {
     const [database, { client, message }, target] = [await newDatabase(), await setUp(t), newName()];
     const [pool, old] = [openPool(t, database), openPool(t, database)];
     await outbox.install(pool);
-    await t.throwsAsync(inbox.once<number, void>(old, () => message.sendOnAck(client.queue(target), 7))(message));
+    // The follow-up stays behind, because its queue is missing. The call rejects only if it learns that in time.
+    await Promise.allSettled([
+      inbox.once<number, void>(old, () => message.sendOnAck(client.queue(target), 7))(message),
+    ]);
     await old.end();
     await pool.query(
       'create or replace function phxqueue.hold_lease(relay_id uuid) returns boolean language sql as $$ select false $$',

@@ -2,8 +2,9 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { OUTBOX_ID_HEADER } from '../../common/message_fields.js';
 import { startTimer, stopTimer } from '../clock.js';
-import { PhxQueueError } from '../errors.js';
+import { PhxQueueError, warnOnce } from '../errors.js';
 import { handled_messages } from '../outbox_ids.js';
+import { isTestServer } from '../test_servers.js';
 import { onAbort } from '../waiting.js';
 import type { Lease } from '../working/lease.js';
 import type { Call } from './call.js';
@@ -23,7 +24,7 @@ export class Action {
   timeout: PhxQueueError | undefined;
   /** Set once this action's own code has called `inbox.claim`. */
   has_claim = false;
-  /** For each of those claims: a function that tells whether its transaction is still open. */
+  /** For each of those claims that was new: a function that tells whether its transaction is still open. */
   readonly transactions: (() => boolean | Promise<boolean>)[] = [];
   readonly #lease: Lease;
   readonly #timeout_listeners: ((error: PhxQueueError) => void)[] = [];
@@ -131,7 +132,10 @@ export class Actions {
         // The step would stay recorded after a rollback or a crash.
         for (const isOpen of action.transactions.splice(0)) {
           if (!(await isOpen())) continue;
-          throw mistake(`step "${name}" has not committed its claim: open and commit the transaction inside the step`);
+          const problem = `step "${name}" has not committed its claim`;
+          if (!isTestServer(session.url)) throw mistake(`${problem}: open and commit the transaction inside the step`);
+          // A test may wrap everything in one transaction, which looks the same.
+          warnOnce(problem, `${problem}, which is allowed only with a test server`);
         }
         return value;
       } finally {

@@ -5,6 +5,7 @@ A library's private method is overridden only on the object of that transaction,
 
 import functools
 import importlib
+import weakref
 from collections.abc import Callable, Generator
 from typing import Any
 
@@ -18,12 +19,22 @@ def watch_psycopg(connection: Any) -> Callable[[], bool]:
     """Watches the open transaction of a connection. Returns a function that tells whether it is still open."""
     if not hasattr(connection, "_exec_command"):
         return lambda: False
+    # A connection that the application drops must close at once, which frees the claim's lock.
+    reference = weakref.ref(connection)
     # `commit` and the blocks of `transaction`, blocking or not, share only this method.
-    watch = vars(connection).setdefault("_exec_command", functools.partial(_exec_command, connection))
-    return lambda: connection._exec_command is watch and connection.info.transaction_status in _IN_TRANSACTION
+    watch = vars(connection).setdefault("_exec_command", functools.partial(_exec_command, reference))
+
+    def is_open() -> bool:
+        alive = reference()
+        return alive is not None and alive._exec_command is watch and alive.info.transaction_status in _IN_TRANSACTION
+
+    return is_open
 
 
-def _exec_command(connection: Any, command: object, *args: object, **keywords: object) -> Generator[Any, Any, Any]:
+def _exec_command(
+    reference: Callable[[], Any], command: object, *args: object, **keywords: object
+) -> Generator[Any, Any, Any]:
+    connection = reference()
     is_lost = command == b"COMMIT" and is_aborted(connection)
     # A BEGIN follows a transaction that the application has ended with SQL of its own.
     if isinstance(command, bytes) and (command in (b"COMMIT", b"ROLLBACK") or command.startswith(b"BEGIN")):

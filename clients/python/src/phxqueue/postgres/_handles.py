@@ -2,7 +2,7 @@
 
 import contextlib
 import importlib
-from collections.abc import Awaitable, Generator
+from collections.abc import Awaitable, Callable, Generator
 from typing import Any, Protocol
 
 from .._errors import PhxQueueError, argument_error
@@ -50,9 +50,10 @@ def execute(tx: Any, statement: Statement) -> bool:
         _check_transaction(tx, statement)
         with tx.cursor(row_factory=_tuples) if _is(tx, "psycopg.Connection") else tx.cursor() as cursor:
             cursor.execute(statement.text, statement.values)
-            if statement.needs_transaction:
-                statement.transactions.append(watch_psycopg(tx))
-            return statement.is_select and cursor.fetchone() is not None
+            has_row = statement.is_select and cursor.fetchone() is not None
+        if statement.needs_transaction:
+            _note_claim(statement, has_row, watch_psycopg(tx))
+        return has_row
 
 
 async def aexecute(tx: Any, statement: Statement) -> bool:
@@ -69,9 +70,10 @@ async def aexecute(tx: Any, statement: Statement) -> bool:
         _check_transaction(tx, statement)
         async with tx.cursor(row_factory=_tuples) as cursor:
             await cursor.execute(statement.text, statement.values)
-            if statement.needs_transaction:
-                statement.transactions.append(watch_psycopg(tx))
-            return statement.is_select and await cursor.fetchone() is not None
+            has_row = statement.is_select and await cursor.fetchone() is not None
+        if statement.needs_transaction:
+            _note_claim(statement, has_row, watch_psycopg(tx))
+        return has_row
 
 
 def _execute_in_session(session: Any, statement: Statement) -> bool:
@@ -92,9 +94,16 @@ def _execute_in_sqlalchemy(connection: Any, statement: Statement) -> bool:
     else:
         text = statement.text % {name: f":{name}" for name in statement.values}
         result = connection.execute(sqlalchemy.text(text), statement.values)
+    has_row = statement.is_select and result.first() is not None
     if statement.needs_transaction:
-        statement.transactions.append(watch_sqlalchemy(connection))
-    return statement.is_select and result.first() is not None
+        _note_claim(statement, has_row, watch_sqlalchemy(connection))
+    return has_row
+
+
+def _note_claim(statement: Statement, is_new: bool, is_open: Callable[[], bool]) -> None:
+    # After a repeated claim, the step has no writes that a rollback could lose.
+    if is_new:
+        statement.transactions.append(is_open)
 
 
 def _find_owner(tx: Any) -> Any:

@@ -21,7 +21,7 @@ class Statement:
     text: str
     values: dict[str, object] | None = None
     needs_transaction: bool = False
-    # If the statement needs a transaction, this list gets a function that tells whether that is still open.
+    # If a claim is new, this list gets a function that tells whether its transaction is still open.
     transactions: list[Callable[[], bool]] = field(default_factory=list)
 
     @property

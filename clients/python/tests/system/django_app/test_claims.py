@@ -2,8 +2,10 @@
 
 import contextvars
 import uuid
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 
+import psycopg
 import pytest
 from django.core.exceptions import ImproperlyConfigured
 from django.db import transaction
@@ -83,9 +85,39 @@ def test_a_step_cannot_follow_a_claim_of_the_step_around_it(admin, message):
         message.step.run("book", book)
 
 
-def test_a_step_is_not_recorded_before_its_claim_commits(admin, message):
+def test_a_step_is_not_recorded_before_its_claim_commits(admin, message, production):
     with pytest.raises(PhxQueueError, match="transaction inside the step"), admin.transaction():
         message.step.run("book", lambda: claim(admin, message))
+
+
+def test_an_application_s_test_may_wrap_its_steps_in_one_transaction(admin, message, caplog):
+    with admin.transaction(force_rollback=True):
+        assert message.step.run("wrapped", admin.transaction()(lambda: claim(admin, message)))
+    assert "has not committed its claim" in caplog.text
+
+
+def test_a_step_may_leave_the_transaction_of_a_repeated_claim_open(admin, message, production):
+    def book():
+        with admin.transaction():
+            claim(admin, message)
+        return claim(tx, message)
+
+    with psycopg.connect() as tx:
+        assert message.step.run("book", book) is False
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+def test_a_dropped_connection_gives_up_its_claim(admin, message, production):
+    def book():
+        tx = psycopg.connect()
+        dropped = weakref.ref(tx)
+        claim(tx, message)
+        del tx
+        assert dropped() is None
+        with admin.transaction():
+            return claim(admin, message)
+
+    assert message.step.run("book", book)
 
 
 def test_a_follow_up_may_come_after_the_claim_of_a_step(admin, queue, message):

@@ -294,7 +294,7 @@ def test_a_session_s_block_fails_after_a_caught_error_of_a_flush(further_package
 
 
 @pytest.mark.parametrize("library", [each for each in LIBRARIES if "async" not in each], indirect=True)
-def test_a_transaction_around_a_step_that_claims_is_refused(library, queue, check_booked):
+def test_a_transaction_around_a_step_that_claims_is_refused(library, queue, check_booked, production):
     async def work(tx):
         message.step.run("book", lambda: tx.claim(message))
 
@@ -305,3 +305,16 @@ def test_a_transaction_around_a_step_that_claims_is_refused(library, queue, chec
     message = take(queue)
     message.step.run("book", lambda: book(library, message))
     check_booked()
+
+
+def test_a_session_may_join_the_transaction_of_an_application_s_test(further_packages, admin, queue):
+    from sqlalchemy import NullPool, create_engine, orm
+
+    def work():
+        with orm.Session(connection, join_transaction_mode="create_savepoint") as session, session.begin():
+            return claim(session, message)
+
+    message = deliver(queue)
+    with create_engine("postgresql+psycopg://", poolclass=NullPool).connect() as connection:
+        connection.begin()
+        assert message.step.run("book", work)
