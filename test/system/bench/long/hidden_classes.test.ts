@@ -14,6 +14,7 @@ for (const kind of ['numbered', 'named']) {
     const cwd = temporaryFolder(t);
     const logged = ['--log-maps', '--no-log-maps-details', `--logfile=${join(cwd, 'v8.log')}`];
     const { stdout } = await promisify(execFile)(process.execPath, [...logged, PROGRAM, kind], { cwd });
-    t.deepEqual(JSON.parse(stdout), [[], [], [], []], 'three servers and the clients');
+    // Three servers and the clients each have a log, and so does the SDK's lease thread.
+    t.deepEqual(JSON.parse(stdout), Array(kind === 'named' ? 5 : 4).fill([]));
   });
 }
