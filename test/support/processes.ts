@@ -73,9 +73,15 @@ export class Run {
   }
 }
 
+/** A failed test shows this much of each node's log. */
+const LOG_LINES = 30;
+
 /** Starts nodes that are killed after the test. With `nodes: 0`, the test starts them itself. */
 export async function startCluster(t: ExecutionContext, options: ServeClusterOptions = {}): Promise<ServeCluster> {
   const cluster = await ServeCluster.start(options);
-  t.teardown(() => cluster.close());
+  t.teardown(() => {
+    for (const { url, output } of t.passed ? [] : cluster.nodes) t.log([url, ...output.slice(-LOG_LINES)].join('\n'));
+    return cluster.close();
+  });
   return cluster;
 }
