@@ -10,9 +10,10 @@ import { PostgresServer } from '../../../harness/postgres.js';
 import type * as Sdk from '../../../src/ts/client.js';
 import type * as Postgres from '../../../src/ts/postgres.js';
 import { until } from '../../support/waiting.js';
-import { versionOf } from '../names/releases.js';
+import { levelOfRelease, versionOf } from '../names/releases.js';
 import { importEntry } from '../names/sdk.js';
 import { withReleasedNode } from '../serve/released_cluster.js';
+import { claimInEachWay } from './claims.js';
 import { PREFIX, postgresFiles, saveRows } from './recorded_rows.js';
 
 const [folder] = process.argv.slice(2);
@@ -22,14 +23,29 @@ const files = postgresFiles(versionOf(release));
 const { connect } = await importEntry<typeof Sdk>(release, 'phxqueue/client');
 const { inbox, outbox } = await importEntry<typeof Postgres>(release, 'phxqueue/postgres');
 
+async function relayAll(pool: pg.Pool, client: Sdk.Client): Promise<void> {
+  const relay = outbox.relay({ pool, client });
+  await until('all rows are relayed', async () => (await outbox.status(pool)).every(({ waiting }) => waiting === 0));
+  await relay.close();
+}
+
+/** Relays a message, and claims it. */
+async function writeClaims(pool: pg.Pool, client: Sdk.Client): Promise<void> {
+  const bookings = await client.createQueue<string>(`${PREFIX}-bookings`);
+  await outbox.send(pool, bookings, 'claimed');
+  await relayAll(pool, client);
+  const [message] = await bookings.receive({ waitMs: 30_000 });
+  assert.ok(message);
+  assert.deepEqual(await claimInEachWay(inbox, pool, message), [true, true, true]);
+  await message.ack();
+}
+
 /** Relays two messages, and handles them with the inbox: one with follow-ups that stay unsent, and one in a step. */
 async function writeInbox(pool: pg.Pool, client: Sdk.Client): Promise<void> {
   const payments = await client.createQueue<string>(`${PREFIX}-payments`, { keepResults: true });
   await outbox.send(pool, payments, 'plain');
   await outbox.send(pool, payments, 'workflow');
-  const relay = outbox.relay({ pool, client });
-  await until('both are relayed', async () => (await outbox.status(pool)).every(({ waiting }) => waiting === 0));
-  await relay.close();
+  await relayAll(pool, client);
   const [plain, workflow] = await payments.receive({ max: 2, waitMs: 30_000 });
   assert.ok(plain && workflow);
   await workflow.step.run('book', () => inbox.once(pool, () => 'booked in a step')(workflow));
@@ -65,7 +81,12 @@ try {
   await outbox.install(pool);
   await withReleasedNode(release, async (url) => {
     const client = await connect(url);
-    await writeInbox(pool, client).finally(() => client.close({ timeoutMs: 1 }));
+    try {
+      if (levelOfRelease(versionOf(release)) >= 6) await writeClaims(pool, client);
+      await writeInbox(pool, client);
+    } finally {
+      await client.close({ timeoutMs: 1 });
+    }
   });
   await writeOutbox(pool, `${PREFIX}-orders`);
   await writeFile(files.schema, outbox.installSql);

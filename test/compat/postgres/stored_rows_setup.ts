@@ -10,6 +10,7 @@ import { like } from '../../support/like.js';
 import { sharedServer } from '../../support/node.js';
 import { assertEventually, TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { Api } from '../serve/released_cluster.js';
+import { claimInEachWay } from './claims.js';
 import { loadRows, PREFIX, postgresFiles, type RecordedRows } from './recorded_rows.js';
 
 const url = await sharedServer();
@@ -99,4 +100,21 @@ export async function assertInbox(
   await assertEventually(t, () => readyBodies(shipments), [1, 8]);
   t.is(await resultOf('new'), 'booked now');
   await assertEventually(t, () => readyBodies(shipments), [1, 8, 15]);
+}
+
+/** Checks that the inbox of `release` knows the claims that `version` wrote. */
+export async function assertClaims(
+  t: ExecutionContext,
+  release: Package,
+  version: string,
+  is_migrated: boolean,
+): Promise<void> {
+  const [{ pool, prefix, recorded }, client] = [await load(t, version, is_migrated), await open(t, release)];
+  const bookings = await client.createQueue<string>(`${prefix}-bookings`, { keepResults: true, ...SETTINGS });
+  bookings.work((message) => claimInEachWay(release.inbox, pool, message));
+  const answersFor = async (headers = {}): Promise<unknown> =>
+    bookings.result((await bookings.send('claimed', { headers })).id, { timeoutMs: TEST_TIMEOUT_MS });
+  const relayed = recorded.tables['sent']?.find(({ queue }) => queue === bookings.name);
+  t.deepEqual(await answersFor(JSON.parse(relayed?.['message'] ?? '').headers), [false, false, false]);
+  t.deepEqual(await answersFor(), [true, true, true]);
 }
