@@ -276,31 +276,35 @@ kubernetesTest(
   },
 );
 
-kubernetesTest(
-  'the manifest applies over that of 0.5.0, and rollout.sh obeys minReadySeconds',
-  async (t, namespace) => {
-    const { kubelet, run, output } = namespace;
-    const ids = () => output('kubectl get statefulset,service,pdb,pvc -o jsonpath={..metadata.uid}');
-    const rollOut = (ROLLOUT_ROUNDS: string) =>
-      run('sh deploy/kubernetes/rollout.sh', { ROLLOUT_ROUNDS, ROLLOUT_PAUSE_S: '1' });
-    await output('kubectl apply -f test/fixtures/release_0_5_0/kubernetes.yaml');
-    const before = await kubelet.pods(3);
-    for (const pod of PODS) await kubelet.report(pod, 'available');
-    const old_ids = await ids();
-    await output(`kubectl apply -f ${MANIFEST}`);
-    await output('kubectl patch statefulset phxqueue -p {"spec":{"minReadySeconds":3600}}');
-    const rollout = rollOut('600');
-    await assertEventually(t, () => replacedSince(kubelet, before), ['phxqueue-0']);
-    await kubelet.report('phxqueue-0', 'ready');
-    await output('kubectl wait pdb/phxqueue --for jsonpath={.status.disruptionsAllowed}=1 --timeout 2m');
-    t.regex((await rollOut('1').ended()).stdout, /phxqueue-1 waits/);
-    for (const [at, pod] of PODS.entries()) {
-      await assertEventually(t, () => replacedSince(kubelet, before), PODS.slice(0, at + 1));
-      await kubelet.report(pod, 'available');
-    }
-    await rollout.succeeded();
-    t.is(await ids(), old_ids);
-    const volumesOf = (pods: Pod[]) => pods.map(({ spec }) => [spec.volumes, spec.containers[0].volumeMounts]);
-    t.deepEqual(volumesOf(await kubelet.pods(3)), volumesOf(before));
-  },
-);
+for (const version of ['0.5.0', '0.6.0']) {
+  kubernetesTest(
+    `the manifest applies over that of ${version}, and rollout.sh obeys minReadySeconds`,
+    async (t, namespace) => {
+      const { kubelet, run, output } = namespace;
+      const ids = () => output('kubectl get statefulset,service,pdb,pvc -o jsonpath={..metadata.uid}');
+      const rollOut = (ROLLOUT_ROUNDS: string) =>
+        run('sh deploy/kubernetes/rollout.sh', { ROLLOUT_ROUNDS, ROLLOUT_PAUSE_S: '1' });
+      await output(`kubectl apply -f test/fixtures/release_${version.replaceAll('.', '_')}/kubernetes.yaml`);
+      const before = await kubelet.pods(3);
+      for (const pod of PODS) await kubelet.report(pod, 'available');
+      const old_ids = await ids();
+      await output(`kubectl apply -f ${MANIFEST}`);
+      // The manifest may still equal the released one, which would leave no pod to replace.
+      await output('kubectl set env statefulset/phxqueue REVISION=new');
+      await output('kubectl patch statefulset phxqueue -p {"spec":{"minReadySeconds":3600}}');
+      const rollout = rollOut('600');
+      await assertEventually(t, () => replacedSince(kubelet, before), ['phxqueue-0']);
+      await kubelet.report('phxqueue-0', 'ready');
+      await output('kubectl wait pdb/phxqueue --for jsonpath={.status.disruptionsAllowed}=1 --timeout 2m');
+      t.regex((await rollOut('1').ended()).stdout, /phxqueue-1 waits/);
+      for (const [at, pod] of PODS.entries()) {
+        await assertEventually(t, () => replacedSince(kubelet, before), PODS.slice(0, at + 1));
+        await kubelet.report(pod, 'available');
+      }
+      await rollout.succeeded();
+      t.is(await ids(), old_ids);
+      const volumesOf = (pods: Pod[]) => pods.map(({ spec }) => [spec.volumes, spec.containers[0].volumeMounts]);
+      t.deepEqual(volumesOf(await kubelet.pods(3)), volumesOf(before));
+    },
+  );
+}
