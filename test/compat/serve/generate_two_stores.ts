@@ -12,6 +12,7 @@ import { fixtureFolder, levelOfRelease, versionOf } from '../names/releases.js';
 import { importEntry } from '../names/sdk.js';
 import { ids, writeLevel4 } from './level_4_states.js';
 import { writeLevel5 } from './level_5_states.js';
+import { tickets, writeLevel6 } from './level_6_states.js';
 import { type Api, type Contents, filesOf, OPENED_AT_MS, WRITTEN_AT_MS } from './released_cluster.js';
 import { PUSH_KEY, PUSH_PORT, STORES, TwoStores } from './two_stores.js';
 import { lease, receipts, SETTINGS, send, sends, writeAll, YEAR_MS } from './write_states.js';
@@ -83,6 +84,7 @@ async function writePlace({ fixture }: TwoStores, place: string): Promise<void> 
   await writeAll(api, place);
   if (level >= 4) await writeLevel4(api, place);
   if (level >= 5) await writeLevel5(fixture, sdk, place);
+  if (level >= 6) await writeLevel6(fixture, sdk, place);
   for (const store of STORES) {
     const prefix = `${place}-${store}`;
     await writeJobs(api, `${prefix}-jobs`, store);
@@ -140,5 +142,6 @@ const contents: Contents = {
   sends,
   receipts,
   ...(known_ids && { ids }),
+  ...(level >= 6 && { tickets }),
 };
 await writeFile(files.contents, `${JSON.stringify(contents)}\n`);

@@ -92,13 +92,18 @@ async function writeControl(api: Api, queue: string): Promise<void> {
   await sendNamed(api, queue, 'fragile', { retry: { max_attempts: 1 } });
 }
 
-async function writeMoved(api: Api, queue: string): Promise<void> {
-  await create(api, queue, 1);
-  await writeWaiting(api, queue);
+/** Moves a queue to the second store, and waits until the move has ended. */
+export async function moveToStore2(api: Api, queue: string): Promise<void> {
   await api.call('POST', `queues/${queue}/move`, { stores: [2] });
   const hasEnded = async (): Promise<boolean> =>
     (await api.call<{ moves: unknown[] }>('GET', 'cluster/moves')).moves.length === 0;
   await until('the move has ended', hasEnded);
+}
+
+async function writeMoved(api: Api, queue: string): Promise<void> {
+  await create(api, queue, 1);
+  await writeWaiting(api, queue);
+  await moveToStore2(api, queue);
 }
 
 /** Writes each kind of state of level 4, in queues whose names begin with `place`. */

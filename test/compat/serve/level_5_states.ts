@@ -42,7 +42,8 @@ export function sagas(
   };
 }
 
-async function untilStatus(api: Api, queue: string, name: string, pattern: RegExp): Promise<void> {
+/** Waits until the JSON of the status of a message of `sendNamed` matches a pattern. */
+export async function untilStatus(api: Api, queue: string, name: string, pattern: RegExp): Promise<void> {
   const path = `queues/${queue}/messages/${ids[`${queue} ${name}`]}`;
   await until(`"${name}" matches ${pattern}`, async () => pattern.test(JSON.stringify(await api.call('GET', path))));
 }

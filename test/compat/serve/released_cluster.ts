@@ -44,6 +44,8 @@ export interface Message {
   readonly id: string;
   readonly body?: string;
   readonly receipt: string;
+  readonly stable_id?: string;
+  readonly steps?: readonly { readonly name: string; readonly kind: string }[];
 }
 
 /** A send that a test repeats, and the ids that it got the first time. */
@@ -62,8 +64,10 @@ export interface Contents {
   readonly sends: RecordedSend[];
   /** The receipt of the message in flight, by queue. */
   readonly receipts: Record<string, string>;
-  /** From release 0.4.0 on: the ids of the messages with the states of levels 4 and 5, by queue and body. */
+  /** From release 0.4.0 on: the ids of the messages with the states of level 4 and above, by queue and body. */
   readonly ids?: Record<string, string>;
+  /** From release 0.6.0 on: the tickets of the signals whose senders wait, by queue and name. */
+  readonly tickets?: Record<string, string>;
 }
 
 /** The secret of the fixtures' API key with this name. */

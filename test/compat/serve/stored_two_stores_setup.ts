@@ -10,6 +10,7 @@ import { unpack } from '../archive.js';
 import { withoutAdditions } from '../shape.js';
 import { assertLevel4 } from './check_level_4.js';
 import { assertLevel5 } from './check_level_5.js';
+import { assertLevel6 } from './check_level_6.js';
 import { assertDelivers, assertLevel, assertRemembers, consume } from './check_states.js';
 import { type Api, type Contents, filesOf, type Message, OPENED_AT_MS, PLACES } from './released_cluster.js';
 import { PREFIXES, PUSH_KEY, TwoStores } from './two_stores.js';
@@ -19,6 +20,7 @@ export const RELEASES = [
   { version: '0.3.0', level: 3 },
   { version: '0.4.0', level: 4 },
   { version: '0.5.0', level: 5 },
+  { version: '0.6.0', level: 6 },
 ];
 
 /** Creates two stores that have not started, and closes them after the test. */
@@ -107,6 +109,7 @@ export async function assertEffects(
   await assertJobs(t, stores);
   if (level >= 4) await assertLevel4(t, stores.fixture, contents);
   if (level >= 5) await assertLevel5(t, stores.fixture, contents, is_restored);
+  if (level >= 6) await assertLevel6(t, stores.fixture, contents);
 }
 
 /** The stored files of a release, and a function that starts two stores on its folders. */

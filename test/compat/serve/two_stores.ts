@@ -80,7 +80,7 @@ export class TwoStores {
 
   /**
    * Extends `Api.everything` with stores, tenants, results, schedules, sources, waiting sends and push settings. With
-   * the `ids` of a `Contents`, it also reads the states of levels 4 and 5.
+   * the `ids` of a `Contents`, it also reads the states of level 4 and above.
    */
   async everything(ids?: Contents['ids']): Promise<unknown> {
     const { api } = this.fixture;
