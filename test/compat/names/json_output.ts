@@ -5,6 +5,7 @@ import { promisify } from 'node:util';
 import { ServeCluster } from '../../../harness/serve_cluster.js';
 import { ADMIN_SECRET, Api } from '../serve/released_cluster.js';
 import { keyPaths } from '../shape.js';
+import { levelOfRelease, versionOf } from './releases.js';
 
 /** These run in order. `ID` is the id of the last message sent, which at first is a dead letter. */
 const CALLS = [
@@ -50,6 +51,9 @@ const CALLS = [
   'certs issue billing --role client',
 ];
 
+/** The subcommands that release 0.6.0 added. They run first. */
+const CALLS_OF_0_6_0 = ['search jobs declined --limit 1'];
+
 async function writeDeadLetter(api: Api): Promise<string> {
   await api.call('PUT', 'queues/jobs', { keep_results: true });
   await api.call('POST', 'queues/jobs/messages', { messages: [{ body: 'declined', key: 'a' }] });
@@ -72,7 +76,7 @@ export async function jsonOutput(build: string): Promise<string[]> {
     const env = { NODE_OPTIONS, PHXQUEUE_URL: cluster.url, PHXQUEUE_API_KEY: ADMIN_SECRET };
     const options = { cwd: cluster.folder, env };
     const names: string[] = [];
-    for (const call of CALLS) {
+    for (const call of [...(levelOfRelease(versionOf(build)) >= 6 ? CALLS_OF_0_6_0 : []), ...CALLS]) {
       const args = [program, ...call.replace('ID', id).split(' '), '--json'];
       const output = JSON.parse((await promisify(execFile)(process.execPath, args, options)).stdout);
       if (call.startsWith('send ')) id = output.id;

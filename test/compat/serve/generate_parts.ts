@@ -11,7 +11,15 @@ import { levelOfRelease, versionOf } from '../names/releases.js';
 import { importModule } from '../names/sdk.js';
 import { loadProto } from '../wire.js';
 import { type ByteStream, openByteStream, QUEUE } from './recorded_frames.js';
-import { type Exchange, type Part, PartReader, PROTOCOLS, partsFile } from './recorded_parts.js';
+import {
+  createSuspectsQueue,
+  type Exchange,
+  type Part,
+  PartReader,
+  PROTOCOLS,
+  partsFile,
+  SUSPECTS_QUEUE,
+} from './recorded_parts.js';
 import { withReleasedNode } from './released_cluster.js';
 
 /** A subscription that has waited this long must confirm its delivery. */
@@ -147,12 +155,42 @@ async function converseInRecords({ part, exchange, call, receive }: Recorder): P
   await call('SUSPEND', { receipt, name: 'votes', for: 'any_signal', signals: ['vote'], pending: [{ name: 'ship' }] });
 }
 
+/** Makes calls with the fields that release 0.6.0 added: a send's time limit, suspects, and the start of a step. */
+async function converseWithSuspects({ part, exchange, call }: Recorder): Promise<void> {
+  const queue = SUSPECTS_QUEUE;
+  const first = await call('RECEIVE', { wait_ms: 0 }, queue);
+  const beside = part('RECEIVE_RECORDS', { wait_ms: 0, suspects_held: 1 }, queue);
+  const second = await exchange(1, { reads_partitions: true, ...beside });
+  for (const replies of [first, second]) assert.match(JSON.stringify(replies), /"may_share":true/);
+  const send = { messages: [{ body: 'timed' }], producer: { id: 'timed', first_sequence: 1 } };
+  await exchange(1, { timeout_ms: 60_000, ...part('SEND', send, queue) });
+  const repeated = part('SEND', { ...send, producer: { ...send.producer, repeated: true } }, queue);
+  await exchange(1, { timeout_ms: 60_000, age_ms: 1, sent_ms: Date.now(), ...repeated });
+  const receipt = receiptIn(first);
+  for (const name of ['charge', 'mail']) await call('STEP', { receipt, name, value: '1', start_index: 0 }, queue);
+  const spawn = { name: 'ship', queue, messages: [{ body: 'child' }], done: true };
+  await call('SPAWN', { receipt, start_index: 1, ...spawn }, queue);
+}
+
+/** Encodes a reply that names several partitions. Whether a server joins partitions depends on timing. */
+function sampleWithPartitions({ part }: Recorder): Exchange {
+  const call = { reads_partitions: true, ...part('RECEIVE_RECORDS', { max: 3 }) };
+  const reply = { id: call.id, status: 200, handle: 1, partitions: [0, 200, 0] };
+  const hexOf = (one: object): string => PARTS.encode({ parts: [one] }).toString('hex');
+  return { call: hexOf(call), replies: [hexOf(reply)], is_sample: true };
+}
+
 await withReleasedNode(release, async (url) => {
   const stream = await openByteStream(url, PROTOCOLS);
   const calls = recorder(stream);
   try {
     await converse(calls);
     if (levelOfRelease(version) >= 5) await converseInRecords(calls);
+    if (levelOfRelease(version) >= 6) {
+      await createSuspectsQueue(url);
+      await converseWithSuspects(calls);
+      exchanges.push(sampleWithPartitions(calls));
+    }
   } finally {
     stream.socket.terminate();
   }

@@ -1,8 +1,10 @@
 /** The format of the conversations in version 2 of the stream that releases recorded, and a codec for them. */
 import { join } from 'node:path';
+import { until } from '../../support/waiting.js';
 import { CURRENT } from '../deployment.js';
 import { fixtureFolder } from '../names/releases.js';
 import { loadProto } from '../wire.js';
+import { Api } from './released_cluster.js';
 
 /** The file with the `Exchange`s of one stream, in order. */
 export function partsFile(version: string): string {
@@ -12,10 +14,28 @@ export function partsFile(version: string): string {
 /** The subprotocols that the release's SDK offers. */
 export const PROTOCOLS = ['phxqueue.v1', 'phxqueue.v2'];
 
+/** The second queue of the conversations from release 0.6.0 on. */
+export const SUSPECTS_QUEUE = 'suspects';
+
+/** Creates `SUSPECTS_QUEUE` with two suspects of a crash, on a node without API keys. */
+export async function createSuspectsQueue(url: string): Promise<void> {
+  const [api, path] = [new Api([url]), `queues/${SUSPECTS_QUEUE}`];
+  await api.call('PUT', path, { lease_ms: 3_600_000, max_attempts: 9 });
+  await api.call('POST', `${path}/messages`, { messages: [{ body: 'first' }, { body: 'second' }] });
+  const haveExpired = async (): Promise<boolean> =>
+    (await api.call<{ ready: number }>('GET', `${path}/groups/default`)).ready === 2;
+  for (let expiries = 0; expiries < 2; expiries += 1) {
+    await api.call('POST', `${path}/receive`, { max: 2, wait_ms: 0, lease_ms: 1_000 });
+    await until('both leases have expired', haveExpired);
+  }
+}
+
 /** One WebSocket message of the client, and those that the server sent before the next one, in hexadecimal. */
 export interface Exchange {
   readonly call: string;
   readonly replies: readonly string[];
+  /** Whether the release's codec wrote this without a server, so that only its encoding can be tested. */
+  readonly is_sample?: boolean;
 }
 
 /** A `Part` of proto/stream.proto, with its payload decoded. */

@@ -6,9 +6,11 @@ import { decodeFrame, encodeFrame } from '../../../src/ts/common/stream_frames.j
 import { versionOf } from '../../../src/ts/common/stream_versions.js';
 import { like } from '../../support/like.js';
 import { startCluster } from '../../support/processes.js';
+import { levelOfRelease } from '../names/releases.js';
 import { withoutAdditions } from '../shape.js';
 import { FRAMES_FILE, openByteStream, type RecordedFrame } from './recorded_frames.js';
 import {
+  createSuspectsQueue,
   decodeRecord,
   type Exchange,
   encodeCalls,
@@ -95,14 +97,16 @@ function assertSameBytes(t: ExecutionContext, exchanges: readonly Exchange[], ki
   t.is(kinds.size, kind_count);
 }
 
-async function assertSameReplies(t: ExecutionContext, exchanges: readonly Exchange[]): Promise<void> {
-  const { socket, next } = await openByteStream((await startCluster(t)).url, PROTOCOLS);
+async function assertSameReplies(t: ExecutionContext, exchanges: readonly Exchange[], level: number): Promise<void> {
+  const { url } = await startCluster(t);
+  const { socket, next } = await openByteStream(url, PROTOCOLS);
   t.teardown(() => socket.terminate());
+  if (level >= 6) await createSuspectsQueue(url);
   const reader = new PartReader();
   // Calls need this node's receipts and confirmation ids. A call without any is sent as recorded.
   const receipts = new Map<unknown, string | undefined>();
   let confirm_id = 0;
-  for (const { call, replies } of exchanges) {
+  for (const { call, replies } of exchanges.filter(({ is_sample }) => !is_sample)) {
     const calls = reader.decode(Buffer.from(call, 'hex'));
     const text = JSON.stringify(
       calls.map((part) => (part.kind === 'CONFIRM' ? { ...part, id: confirm_id } : part)),
@@ -118,10 +122,10 @@ async function assertSameReplies(t: ExecutionContext, exchanges: readonly Exchan
   }
 }
 
-for (const [version, kind_count] of Object.entries({ '0.4.0': 15, '0.5.0': 19 })) {
+for (const [version, kind_count] of Object.entries({ '0.4.0': 15, '0.5.0': 19, '0.6.0': 19 })) {
   const exchanges: Exchange[] = JSON.parse(readFileSync(partsFile(version), 'utf8'));
   test(`each kind of part of release ${version} is decoded, and encoded to the same bytes`, (t) =>
     assertSameBytes(t, exchanges, kind_count));
   test(`a new node answers the calls of release ${version} as that release did`, (t) =>
-    assertSameReplies(t, exchanges));
+    assertSameReplies(t, exchanges, levelOfRelease(version)));
 }

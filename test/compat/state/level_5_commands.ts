@@ -5,7 +5,8 @@ import { hashOf } from '../../../src/ts/store/named/master/workflows/names.js';
 import type * as Fixture from '../../store/named/replicated/leases/fixture.js';
 import { valueOfCommands } from './recorded_logs.js';
 
-function entry(name: string): { name_hash: number; record: Uint8Array } {
+/** The fields of a command that name a step or a signal, and hold its value. */
+export function entry(name: string): { name_hash: number; record: Uint8Array } {
   return { name_hash: hashOf(name), record: encode('JournalEntry', { name, value: '{}' }) };
 }
 

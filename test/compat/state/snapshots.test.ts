@@ -41,6 +41,8 @@ for (const [version, kind] of [
   ['0.4.0', 'command'],
   ['0.5.0', 'command'],
   ['0.5.0', 'batch'],
+  ['0.6.0', 'command'],
+  ['0.6.0', 'batch'],
 ] as const) {
   const logs = readLogs(logsFile(version, kind));
 
@@ -74,8 +76,7 @@ function missingOperations(version: string, at_level: number, added: readonly st
 
 test('the recorded logs have the operations of jobs, workflows and moves at the level of their release', (t) => {
   t.deepEqual(missingOperations('0.4.0', 4), []);
-  t.deepEqual(
-    missingOperations('0.5.0', 5, ['release_journals', 'fail_step', 'continue_as_new', 'share', 'reset_time']),
-    [],
-  );
+  const added = ['release_journals', 'fail_step', 'continue_as_new', 'share', 'reset_time'];
+  t.deepEqual(missingOperations('0.5.0', 5, added), []);
+  t.deepEqual(missingOperations('0.6.0', 6, added), []);
 });
