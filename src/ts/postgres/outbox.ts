@@ -18,7 +18,7 @@ import { attach, messageId } from './message_ids.js';
 import { OutboxRelay, type Relay, type RelayOptions } from './relay.js';
 import { checkQueueName } from './schema.js';
 import { type FailedOptions, type FailedRow, failed, type OutboxStatus, retry, status } from './status.js';
-import { adapt, type Transaction } from './transactions.js';
+import { adaptForSend, type Transaction } from './transactions.js';
 
 const JSON_FORMAT = new BodyFormat<unknown, unknown>({});
 const SEND_NAMES = new NameCheck('outbox.send option', MESSAGE_NAMES);
@@ -87,7 +87,7 @@ async function send<Input, Body>(
   body: Input,
   options: MessageOptions = {},
 ): Promise<{ outboxId: string }> {
-  const database = adapt('outbox.send', tx);
+  const database = adaptForSend(tx);
   const is_object = target instanceof Queue;
   const queue = is_object ? target.name : target;
   if (typeof queue === 'object') {

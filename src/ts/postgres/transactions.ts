@@ -1,6 +1,6 @@
 /** Runs a statement in the transaction of `pg` or of an ORM. Each library is known by its shape, and none is loaded. */
 import { describeValue } from '../common/describe.js';
-import { argumentError } from '../sdk/errors.js';
+import { argumentError, warnOnce } from '../sdk/errors.js';
 import { IDLE } from './connections.js';
 import { type Queryable, rethrowWithRemedy } from './database.js';
 
@@ -74,6 +74,19 @@ export function adapt(call: string, tx: Transaction): Adapter {
   throw argumentError(`the first argument of ${call} must be ${expected}, not ${describeValue(tx)}`);
 }
 
+/** Like `adapt`, but catches an ORM's main object in place of its transaction. A pool of `pg` is the way to send without one. */
+export function adaptForSend(tx: Transaction): Adapter {
+  const adapter = adapt('outbox.send', tx);
+  if (!adapter.autocommits) return adapter;
+  const problem =
+    "outbox.send needs the ORM's transaction: with its main object, the message commits even if your writes roll back. " +
+    'To send without a transaction, pass a pool of pg';
+  if (runsPlans(tx) || !has(tx, 'query')) throw argumentError(problem);
+  // Release 0.5.0 accepts every object with a method `query`, which TypeORM's have.
+  if (managerOf(tx) !== undefined) warnOnce('outbox.send without a transaction', problem);
+  return adapter;
+}
+
 /** Resolves to the driver's client beneath a transaction of Knex, TypeORM or Drizzle, and otherwise to `tx` itself. */
 export async function driverOf(tx: Transaction): Promise<unknown> {
   const knex = fieldOf(tx, 'client');
@@ -115,14 +128,17 @@ function adapterOf(autocommits: boolean, run: Run): Adapter {
   };
 }
 
+/** The EntityManager of an object of TypeORM, such as a DataSource, a Repository or a QueryRunner. */
+function managerOf(tx: unknown): unknown {
+  const manager = fieldOf(tx, 'manager') ?? tx;
+  return fieldOf(manager, 'getRepository') === undefined ? undefined : manager;
+}
+
 /** Whether an object of `pg` or TypeORM shows that it has no transaction open. */
 function lacksTransaction(tx: Queryable): boolean {
   if ('totalCount' in tx) return true;
-  // TypeORM's DataSource, Repository and QueryRunner each have an EntityManager.
-  const manager = fieldOf(tx, 'manager') ?? tx;
-  if (fieldOf(manager, 'getRepository') !== undefined) {
-    return !fieldOf(fieldOf(manager, 'queryRunner'), 'isTransactionActive');
-  }
+  const manager = managerOf(tx);
+  if (manager !== undefined) return !fieldOf(fieldOf(manager, 'queryRunner'), 'isTransactionActive');
   // An older `pg` keeps no status, and a query that is still running may change it.
   const getStatus = fieldOf(tx, 'getTransactionStatus');
   return fieldOf(tx, 'readyForQuery') === true && typeof getStatus === 'function' && getStatus.call(tx) === IDLE;

@@ -50,6 +50,8 @@ export function outboxCases(url: string): void {
     const tx = await begin(t, pool);
     const refusals: [string, () => Promise<unknown>][] = [
       ['invalid_argument', () => outbox.send('orders' as never, 'orders', 1)],
+      // The shape of Knex's main object
+      ['invalid_argument', () => outbox.send({ raw: async () => ({ rows: [] }) }, 'orders', 1)],
       ['invalid_argument', () => outbox.send(tx, 'no spaces', 1)],
       ['invalid_argument', () => outbox.send(tx, 'q'.repeat(81), 1)],
       ['invalid_argument', () => outbox.send(tx, Promise.resolve() as never, 1)],

@@ -145,6 +145,14 @@ await installer.migrate();
 await installer.migrate();
 await assert.rejects(inbox.claim(installer.db, refused), /needs an open transaction/);
 if (!/\b(pg|sql)\.js$/.test(file)) {
+  const stray = (): Promise<unknown> => outbox.send(installer.db, 'stray', 1);
+  if (file.endsWith('typeorm.js')) {
+    const [warning] = await Promise.all([once(process, 'warning'), stray()]);
+    assert.match(String(warning), /needs the ORM's transaction/);
+    assert.deepEqual(await column('delete from phxqueue.outbox returning queue'), ['stray']);
+  } else {
+    await assert.rejects(stray(), /needs the ORM's transaction/);
+  }
   // Prisma 8 neither reports such a rollback nor shows its connection or its commit.
   if (!file.endsWith('prisma8.js')) await catchQueryError(installer.db, refused);
   await claimInSteps(installer.db);
