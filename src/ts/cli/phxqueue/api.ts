@@ -17,6 +17,7 @@ const REQUEST_MS_MAX = 30_000;
 const HINTS: Readonly<Record<string, string>> = {
   queue_not_found: 'See "phxqueue queue list", or create the queue with "phxqueue queue create NAME".',
   group_not_found: 'See the groups with "phxqueue queue show QUEUE", and choose one with --group.',
+  message_not_found: 'To find a message by an outbox id or another text, run "phxqueue search QUEUE TEXT".',
   schedule_not_found: 'See the schedules with "phxqueue schedule list QUEUE".',
   queue_exists: 'Change its settings with "phxqueue queue update".',
   unauthorized: 'Pass an API key with --api-key-file or PHXQUEUE_API_KEY.',

@@ -54,7 +54,12 @@ function Replay({ queue, group: { name } }: GroupProps): JSX.Element {
   return (
     <FormDialog title={`Replay the group ${name}`} verb="Replay" confirm_name={queue} submit={submit}>
       <p>The group's workers receive again every message since this time that is still in the queue's history.</p>
-      <p>A replayed workflow loses its signals and repeats all its steps, even if it is still waiting.</p>
+      <p>
+        A replayed workflow loses its signals and repeats all its steps, whether it has finished or is still waiting.
+      </p>
+      <p>
+        The PostgreSQL inbox skips claimed messages. To repeat their work, see "Redo claimed messages" in the manual.
+      </p>
       <TimeField label="Since" name="since" initial={clusterNow() - REPLAY_DEFAULT_MS} />
     </FormDialog>
   );

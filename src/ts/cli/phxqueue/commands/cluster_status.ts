@@ -13,7 +13,7 @@ import { formatBytes, formatCount } from '../../table.js';
 import { printUpgradeResult } from '../../upgrade.js';
 import { withApi } from '../api.js';
 import { addClientCommand, type ClientOptions, findCommand } from '../command.js';
-import { type Cell, print, printable, printError, printResult, printTable } from '../output.js';
+import { type Cell, print, printable, printError, printResult, printTable, printWarning } from '../output.js';
 import { findUnattendedGroups, unattendedWarnings } from '../unattended_groups.js';
 import { integerParser } from '../values.js';
 
@@ -151,6 +151,21 @@ async function upgrade({
     }
   });
   if (reply.stores.some(({ reasons }) => reasons.length > 0)) process.exitCode = 1;
+  else if (level === undefined && !options.json) await printOlderNodes(options);
+}
+
+/** Names the nodes that keep the level below what others support. The upgrade has succeeded even if this fails. */
+async function printOlderNodes(options: ClientOptions): Promise<void> {
+  const cluster = await withApi(options, (api) =>
+    api.request<ClusterJson>('GET', '/v1/cluster', { timeoutMs: STATUS_MS_MAX }),
+  ).catch(() => undefined);
+  const nodes = cluster?.nodes ?? [];
+  const highest = Math.max(...nodes.map((node) => node.feature_level_max ?? 0));
+  for (const { address, feature_level_max } of nodes) {
+    if (feature_level_max === null || feature_level_max === highest) continue;
+    const remedy = `to reach ${highest}, install the new release there and repeat this command`;
+    printWarning(`${address} supports only feature level ${feature_level_max}: ${remedy}`);
+  }
 }
 
 async function resetTime(options: ClientOptions): Promise<void> {

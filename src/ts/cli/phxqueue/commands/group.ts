@@ -14,6 +14,9 @@ import { addSettings, GROUP_CHANGES, GROUP_SETTINGS, givenSettings } from '../se
 import { integerParser, parseTime } from '../values.js';
 import { addPushCommands } from './push.js';
 
+const REPLAY_EFFECTS = `Workflows start again without their signals, even finished ones.
+The PostgreSQL inbox skips claimed messages: see "Redo claimed messages" in docs/reference/postgres.md.`;
+
 interface TenantJson {
   readonly name: string;
   readonly ready: number;
@@ -114,7 +117,7 @@ export function register(program: Command): void {
 
   add('replay', {
     summary: 'Deliver earlier messages to a group again.',
-    details: 'The replay reaches back as far as the queue has kept its history.',
+    details: `The replay reaches back as far as the queue has kept its history. ${REPLAY_EFFECTS}`,
     examples: [
       'phxqueue group replay orders billing --since 2h',
       'phxqueue group replay orders billing --since 2030-01-31T09:00:00Z',
@@ -128,6 +131,7 @@ export function register(program: Command): void {
       );
       const reply = await post(options, queuePath(queue, 'groups', group, 'replay'), { body: { since } });
       printResult(options, reply, () => print(`Replaying ${formatCount(reply.count, 'message')} to ${group}.`));
+      if (!options.json && reply.count > 0) printError(REPLAY_EFFECTS);
       if (Date.parse(history_since) > Date.parse(since))
         printError(`The history of ${queue} has no message from before ${history_since}.`);
     });

@@ -61,3 +61,21 @@ test.serial('key create asks for the right control', async (t) => {
   await new Run(PHXQUEUE, ['key', 'create', 'website', '--control', 'exports', '--url', url]).succeeded();
   t.deepEqual(seen[0]?.body.grants, [{ right: 'control', queues: 'exports' }]);
 });
+
+test.serial('cluster upgrade names the nodes that hold the level back, and succeeds', async (t) => {
+  const stores = [{ outcome: 'unchanged', level: 5, reasons: [] }];
+  const nodes = [6, 5, null].map((feature_level_max, at) => ({ address: `node-${at}`, feature_level_max }));
+  const run = await (await start(t, 'cluster upgrade', () => ({ body: { stores, nodes } }))).succeeded();
+  t.is(run.stdout, 'the feature level is already 5\n');
+  t.regex(run.stderr, /^warning: node-1 supports only feature level 5: to reach 6, .*\n$/);
+});
+
+test.serial('a replay says what happens to workflows and to claimed messages', async (t) => {
+  const run = await start(t, 'group replay q g --since 2020-01-01T00:00:00Z', () => ({ body: { count: 2 } }));
+  t.regex((await run.succeeded()).stderr, /without their signals.*\n.*skips claimed messages/);
+});
+
+test.serial('message show suggests a search for an unknown id', async (t) => {
+  const run = await start(t, 'message show q x', () => problem(404, 'message_not_found'));
+  t.regex((await run.ended()).stderr, /outbox id.*phxqueue search/);
+});
