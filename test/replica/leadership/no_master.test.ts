@@ -27,6 +27,15 @@ test('logs a lost majority as an error every time', (t) => {
   t.deepEqual(logged({}, 5), [line, line]);
 });
 
+test('while a majority is connected, a missing master is an error only if it lasts', (t) => {
+  const levels: string[] = [];
+  const log = new NoMasterLog(lineLogger((level) => levels.push(level)));
+  for (const second of [0, 5, 10, 40, 200]) log.report({ ...ALONE, connected_peers: 1 }, second * 1_000);
+  t.deepEqual(levels, ['info', 'info', 'error', 'error', 'info']);
+  t.regex(logged({ connected_peers: 2, not_ready_reason: 'it joins' }).join(), /^INFO/);
+  t.regex(logged({ connected_peers: 2, lost_majority: 'two folders are empty' }).join(), /^ERROR/);
+});
+
 test('a new replica logs once why it waits, then warns every minute', (t) => {
   const line = 'this replica is new and does not serve yet reason="it waits"';
   t.deepEqual(logged({ is_new: true, not_ready_reason: 'it waits' }, 125), [

@@ -6,6 +6,10 @@ import { groupList } from './master_watch.js';
 
 /** While a replica waits to serve or vote for the same reason, it logs that reason again at this interval. */
 const REMINDER_MS = 60_000;
+/** A replica that starts or joins needs a moment to find the masters, so this many reports in a row are no error yet. */
+const EARLY_REPORTS_MAX = 2;
+/** Reports count as in a row unless this time lies between them, so masters that come and go are an error too. */
+const QUIET_MS = 60_000;
 
 /** The facts that a replica logs when it cannot serve some Paxos groups. */
 export interface NoMaster {
@@ -47,6 +51,7 @@ export function mastersView(
 export class NoMasterLog {
   readonly #logger: Logger;
   #last = { line: '', at_ms: 0 };
+  #missing = { reports: 0, at_ms: 0 };
 
   constructor(logger: Logger) {
     this.#logger = logger;
@@ -58,9 +63,20 @@ export class NoMasterLog {
     if (is_new) {
       this.#logWait('this replica is new and does not serve yet', reason, now_ms);
     } else if (groups.length > 0) {
-      this.#logger.error(noMasterLine(state));
+      this.#logMissing(state, now_ms);
     } else if (reason !== '') {
       this.#logWait('this replica follows the masters but does not vote yet', reason, now_ms);
+    }
+  }
+
+  #logMissing(state: NoMaster, now_ms: number): void {
+    const reports = now_ms - this.#missing.at_ms < QUIET_MS ? this.#missing.reports + 1 : 1;
+    this.#missing = { reports, at_ms: now_ms };
+    const has_majority = state.connected_peers + 1 > state.voters / 2 && !state.lost_majority;
+    if (has_majority && reports <= EARLY_REPORTS_MAX) {
+      this.#logger.info({ groups: state.groups.length }, 'this replica knows no master for some Paxos groups yet');
+    } else {
+      this.#logger.error(noMasterLine(state));
     }
   }
 
