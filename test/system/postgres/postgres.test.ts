@@ -10,6 +10,7 @@ import { inboxCases } from './inbox_cases.js';
 import { optionCases } from './option_cases.js';
 import { outboxCases } from './outbox_cases.js';
 import { relayCases } from './relay_cases.js';
+import { repairCases } from './repair_cases.js';
 import { schemaCases } from './schema_cases.js';
 import { scopeCases } from './scope_cases.js';
 import { shopCases } from './shop_cases.js';
@@ -30,6 +31,7 @@ for (const declare of [
   statementProperties,
   scopeCases,
   followUpCases,
+  repairCases,
   clusterCases,
   disturbanceCases,
   timeLimitCases,
