@@ -254,9 +254,11 @@ class Lease:
         async with self._extending:
             try:
                 await self._set_deadline(self._renewal_ms(), progress=progress)
-            except PhxQueueError:
+            except PhxQueueError as error:
+                # An outage must not fail a job whose lease may outlast it. The worker's timer notices an expiry.
+                may_pass = self._is_live() and (error.retryable or is_unexplained(error))
                 # A report that crosses the message's own settlement is no longer needed.
-                if self.choice is None:
+                if self.choice is None and not may_pass:
                     raise
 
     def abort(self, reason: PhxQueueError) -> None:

@@ -191,7 +191,10 @@ class BaseMessage(Delivery, Generic[Body]):
 
     @eager_operation
     def progress(self, value: object) -> Future[None]:
-        """Reports how far the handler has got, as a value of up to 1 KiB of JSON, and extends the lease."""
+        """Reports how far the handler has got, as a value of up to 1 KiB of JSON, and extends the lease.
+
+        In a worker that still holds the message, an outage drops the report and raises nothing.
+        """
         text = to_json(value)
         if len(text) > limits.PROGRESS_BYTES_MAX:
             raise argument_error(f"the progress may have {limits.PROGRESS_BYTES_MAX} bytes, but has {len(text)}")

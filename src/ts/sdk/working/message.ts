@@ -277,7 +277,10 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     return this.#watch(this.#postpone(asNumber(delayMs) as number));
   }
 
-  /** Reports how far the handler has got, as a value of up to 1 KiB of JSON, and extends the lease. */
+  /**
+   * Reports how far the handler has got, as a value of up to 1 KiB of JSON, and extends the lease. In a worker that
+   * still holds the message, an outage drops the report, and the call resolves.
+   */
   progress(value: unknown): Promise<void> {
     return this.#watch(this.#progress(value));
   }
