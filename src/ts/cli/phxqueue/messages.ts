@@ -131,6 +131,12 @@ export function noteNextPage({ next }: MessagePage<unknown>): void {
   if (next !== null) printError(`There may be more. Raise --limit, or continue with --after ${printable(next)}`);
 }
 
+/** Explains why --key may have selected nothing. */
+export function noteMissingTenant({ key, tenant }: { readonly key?: string; readonly tenant?: string }): void {
+  if (key !== undefined && tenant === undefined)
+    printError('If the messages have a tenant, add --tenant: --key alone selects only those without one.');
+}
+
 /** Returns the table of a listing. It has columns for tenants and priorities only if some message needs them. */
 export function withLanes(
   messages: readonly Message[],

@@ -14,6 +14,7 @@ import {
   containsOption,
   listMessages,
   type MessagePage,
+  noteMissingTenant,
   noteNextPage,
   type PagingOptions,
   preview,
@@ -127,6 +128,7 @@ async function listDeadLetters(api: Api, queue: string, options: ListOptions): P
       printError(`There are no ${Object.values(filters).some(Boolean) ? 'such ' : ''}dead letters.`);
     else printTable(...withLanes(page.messages, ...withSteps(page.messages, header, rows)));
     noteBlockedKeys(queue, page);
+    if (rows.length === 0) noteMissingTenant(options);
     noteNextPage(page);
   });
   await noteDeadLetterQueue(api, queue, options);

@@ -9,6 +9,7 @@ import { queuePath, withApi } from '../api.js';
 import { clusterTime } from '../cluster_time.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
+import { noteMissingTenant } from '../messages.js';
 import { print, printable, printError, printResult, printTable, printWarning, withElapsedTime } from '../output.js';
 import { addSettings, GROUP_CHANGES, GROUP_SETTINGS, givenSettings } from '../settings.js';
 import { integerParser, parseTime } from '../values.js';
@@ -162,6 +163,7 @@ export function register(program: Command): void {
           which === '' ? {} : { body: { tenant, key } },
         );
         printResult(options, reply, () => print(`Discarded ${formatCount(reply.count, 'message')} of ${group}.`));
+        if (reply.count === 0 && !options.json) noteMissingTenant(options);
       },
     );
 

@@ -6,6 +6,7 @@ import { describeSignalReply, type SignalReply } from '../../../common/step_text
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
+import { unblockingCommands } from '../dead_letter_hints.js';
 import { type MessageWithStatus, type Progress, preview, printMessage } from '../messages.js';
 import { print, printError, printResult, printWarning, write } from '../output.js';
 import { parseDurationOption, parseTime } from '../values.js';
@@ -270,6 +271,11 @@ async function abort(queue: string, id: string | undefined, options: AbortOption
   });
   if (selected.length > 0 && selected.every(({ outcome }) => outcome !== undefined && outcome !== 'aborted'))
     printWarning('the message had already ended, so nothing was aborted');
+  for (const status of selected.filter(({ blocks_key }) => blocks_key)) {
+    printError('The dead letter still blocks its key.');
+    for (const [purpose, command] of unblockingCommands(queue, status.group, message.id))
+      printError(`  ${purpose}: ${command}`);
+  }
 }
 
 function describeAbort({ outcome, state, abort_requested }: Progress): string {

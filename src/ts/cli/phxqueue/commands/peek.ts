@@ -10,6 +10,7 @@ import {
   containsOption,
   listMessages,
   type Message,
+  noteMissingTenant,
   noteNextPage,
   type PagingOptions,
   type Progress,
@@ -108,6 +109,7 @@ async function peek(api: Api, queue: string, options: PeekOptions): Promise<void
     if (rows.length > 0) printTable(...withLanes(page.messages, ...withSteps(page.messages, header, rows)));
     else if (waiting_step !== undefined) printError('No such workflow waits at this step. --state delayed shows all.');
     else printError(`No such message is ${state.replace('_', ' ')}. ${advice}`);
+    if (rows.length === 0) noteMissingTenant(options);
     noteNextPage(page);
   });
 }

@@ -64,6 +64,10 @@ async function runSearch(api: Api, search: Search, options: ClientOptions): Prom
   if (found === null) return;
   const advice = found === search.limit ? ' There may be more. Raise --limit.' : '';
   printError(`Found ${formatCount(found, 'message')}.${advice}`);
+  if (found === 0) {
+    const lookup = `phxqueue message show ${search.queue} --dedup-id ID`;
+    printError(`A search skips dedup ids. For one, run "${lookup}", with the message's --key and --tenant.`);
+  }
   const target = await deadLetterQueueOf(api, search.queue, search.signal);
   if (target) printError(`This queue moves its dead letters to ${target}: search that queue too.`);
 }

@@ -199,6 +199,8 @@ export function idOfRequest(
     partition.control?.earlier.findLast(digest) ??
     ids[0];
   if (id !== undefined) return id;
-  const problem = `queue "${queue.name}" has stored no message with this dedup_id in the last ${settings.dedup_window_ms} ms`;
-  throw new QueueError('message_not_found', `${problem}: check the message's key and tenant, or use its id`);
+  const scope = request.tenant === '' ? 'without a tenant' : 'of this tenant';
+  const problem = `queue "${queue.name}" knows no message ${scope} that has this dedup_id`;
+  const expiry = settings.keep_results ? '' : `, or use its id if it is older than ${settings.dedup_window_ms} ms`;
+  throw new QueueError('message_not_found', `${problem}: give the key and tenant with which it was sent${expiry}`);
 }
