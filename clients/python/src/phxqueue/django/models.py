@@ -1,6 +1,6 @@
 """Makes `manage.py migrate` install the outbox. Django sends its signal only to an app with a module of this name.
 
-The schema migrates itself, and is shared with programs in other languages, so it needs none of Django's migrations.
+The signal comes before the project's own migrations, which may send, and also where tests turn migrations off.
 """
 
 from django.apps import AppConfig
