@@ -94,4 +94,13 @@ def _create_queue(queue: Queue[object], client: BaseClient, declared: Json) -> N
                 raise
             remedy = "run `manage.py phxqueue_create_queues` with a key that has it"
             raise PhxQueueError("forbidden", f"the API key lacks the right admin: {remedy}") from cause
-        logger.warning("the API key may not change the queue %s, so its settings are not checked", queue.name)
+        _warn_of_difference(queue, client, declared)
+
+
+def _warn_of_difference(queue: Queue[object], client: BaseClient, declared: Json) -> None:
+    try:
+        # The server compares the settings, and names the first that differs.
+        block_on(client._create(queue, "fail", declared))
+    except PhxQueueError as error:
+        remedy = "run `manage.py phxqueue_create_queues` with a key that has the right admin"
+        logger.warning("the API key may not change the queue %s (%s): %s", queue.name, error.detail, remedy)

@@ -96,6 +96,21 @@ def test_without_the_right_admin_the_command_fails_and_a_start_that_misses_a_que
         create_queues(get_client())
 
 
+def test_a_start_that_may_not_change_a_queue_names_the_setting_that_differs(configure, queue, monkeypatch, caplog):
+    async def refuse_changes(method, *rest, **options):
+        if method == "PATCH":
+            raise phxqueue.PhxQueueError("forbidden", "")
+        return await request(method, *rest, **options)
+
+    configure(QUEUES={queue.name: {"keep_results": True, "lease_ms": 7000}})
+    request = get_client()._session.transport.request
+    monkeypatch.setattr(get_client()._session.transport, "request", refuse_changes)
+    create_queues(get_client())
+    [warning] = [line for line in caplog.messages if queue.name in line]
+    assert "lease_ms" in warning
+    assert "phxqueue_create_queues" in warning
+
+
 def test_a_setting_that_the_server_refuses_fails_the_start(configure, queue):
     configure(QUEUES={queue.name: {"max_atempts": 7}})
     with pytest.raises(phxqueue.PhxQueueError, match=f"cannot create the queue {queue.name}: .*max_atempts"):
