@@ -18,8 +18,12 @@ export const OWN_TESTS: Readonly<Record<string, OwnTests>> = {
     tests: ['test/system/guide/long/fastapi.test.ts'],
   },
   'docs/guide/django.md': {
-    blocks: 'python python python python sh python sh python python',
-    tests: ['clients/python/tests/test_django_guide.py', 'test/system/guide/long/django.test.ts'],
+    blocks: 'python python python python python python sh python sh python python',
+    tests: [
+      'clients/python/tests/test_django_guide.py',
+      'clients/python/tests/system/django_app/test_django_cancel_recipe.py',
+      'test/system/guide/long/django.test.ts',
+    ],
   },
   'docs/guide/nextjs.md': { blocks: 'ts ts ts ts ts ts sh sh', tests: ['test/system/guide/long/nextjs.test.ts'] },
   'docs/guide/nestjs.md': { blocks: 'ts ts ts sh ts', tests: ['test/system/guide/long/frameworks.test.ts'] },
