@@ -11,12 +11,14 @@ import { startTimer } from '../../common/timers.js';
 import type { TopicConfig } from '../../config/topic.js';
 import type { QItem } from '../../protocol/messages.js';
 import { type AssignedQueue, queueKey } from '../assigned_queue.js';
+import { consumer_events } from '../events.js';
 import type { Outcome } from '../fetch/handling_counts.js';
 import { type ForwardFailed, RetryBuffer } from '../retry/retry_buffer.js';
 import type { DeliveredItem } from './consumed_item.js';
 import type { Isolation, Turn } from './isolation.js';
 import type { Handled } from './item_handling.js';
 import { type LaneKey, Lanes, type Task } from './lanes.js';
+import { matchesSkipRule } from './skip_rules.js';
 
 /**
  * How a failed item affects later items with the same key.
@@ -197,12 +199,26 @@ export class Delivery {
    * Starts one attempt at the items. An attempt that need not wait and succeeds uses only callbacks, because async
    * functions would cost more than the rest of its dispatch (docs/internals/optimisations.md).
    */
-  #attempt(job: Job, items: readonly QItem[]): void {
-    const { admit, isolation } = this.#options;
-    const admitted = !job.signal.aborted && admit(items, job.signal);
+  #attempt(job: Job, due: readonly QItem[]): void {
+    const { admit, isolation, topic } = this.#options;
+    const items = topic.skip_infos.length === 0 || job.signal.aborted ? due : this.#dropSkipped(due, job.onDone);
+    const admitted = items.length > 0 && !job.signal.aborted && admit(items, job.signal);
     if (admitted === false) this.#lanes.finish(job.task);
     else if (admitted === true && isolation.tryEnter(job.cursor_id)) this.#handle(job, items, 'shared');
     else void this.#awaitTurn(job, items, admitted);
+  }
+
+  /** Completes the items that match a skip rule which was added after their fetch. Returns the others. */
+  #dropSkipped(items: readonly QItem[], onDone: OnDone): QItem[] {
+    const { topic, logger } = this.#options;
+    return items.filter((item) => {
+      if (!matchesSkipRule(topic, this.#queue, item)) return true;
+      const fields = { queue: queueKey(this.#queue), cursor_id: item.cursor_id, uin: item.meta?.uin ?? 0n };
+      logger.warn(fields, 'discarded a fetched item that matches a new skip rule');
+      consumer_events.skip.publish({ items: 1, drop_all: false, ...this.#queue });
+      onDone(item, 'dropped');
+      return false;
+    });
   }
 
   /** Continues an attempt that must wait for the rate limits or for a suspect. */

@@ -34,6 +34,7 @@ import type { GetOutcome } from '../../store_client/store_client.js';
 import { type AssignedQueue, type QueueStatus, queueKey, type ServedQueue } from '../assigned_queue.js';
 import { atimeMs, type DeliveredItem } from '../dispatch/consumed_item.js';
 import type { Delivery } from '../dispatch/delivery.js';
+import { matchesSkipRule } from '../dispatch/skip_rules.js';
 import { consumer_events } from '../events.js';
 import { HandlingCounts } from './handling_counts.js';
 import type { Activity, PollOutcome } from './long_poll.js';
@@ -184,6 +185,12 @@ export class PullLoop implements ServedQueue {
     await Promise.all([drained, this.#done?.then(() => this.#heartbeatUntil(drained))]);
     clearTimeout(timer);
     if (this.#done !== undefined) await this.#acknowledgeLast();
+    const { first, finished_items } = this.#window;
+    if (finished_items === 0) return;
+    this.#options.logger.warn(
+      { queue: queueKey(this.queue), cursor_id: first, items: finished_items },
+      'finished items will be delivered again, because an earlier item is unfinished',
+    );
   }
 
   /** Sends heartbeats until the handlers have drained, because the store reassigns a queue that is not polled. */
@@ -426,13 +433,7 @@ export class PullLoop implements ServedQueue {
   /** Whether the item is addressed to other consumer groups or matches a skip rule. */
   #isSkipped(item: DeliveredItem): boolean {
     if ((item.consumer_group_ids & this.#group_bit) === 0n) return true;
-    return this.#options.topic.isSkipped({
-      uin: item.meta?.uin ?? 0n,
-      pub_id: item.pub_id,
-      consumer_group_id: this.queue.consumer_group_id,
-      queue_id: this.queue.queue_id,
-      handle_id: item.meta?.handle_id ?? 0,
-    });
+    return matchesSkipRule(this.#options.topic, this.queue, item);
   }
 
   /** Evicts the finished items at the front of the window, and advances the finished cursor. */

@@ -61,6 +61,11 @@ export class Window {
     return this.#items;
   }
 
+  /** How many of the items have finished, other than by being skipped. */
+  get finished_items(): number {
+    return this.#entries.flatMap(({ outcomes }) => outcomes).filter((outcome) => outcome !== 'dropped').length;
+  }
+
   /**
    * Returns how many more items may be fetched after the cursor `last`, or 0 if the window is full. Entries after
    * `last` exist only when the store has moved its fetch cursor back. They must be fetched again before they can be
