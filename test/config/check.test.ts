@@ -348,3 +348,16 @@ test('the name of a pub must be a valid queue name that no other pub has', (t) =
     'pubs[3].name',
   ]);
 });
+
+test('a missing handler module is an error, and an unlisted handle_id a warning', (t) => {
+  const base = temporaryFolder(t);
+  const own = { ip: '127.0.0.1', port: 8001, topic: 'test', phxqueue_global_config_path: 'etc/globalconfig.conf' };
+  const handlers = [
+    { handle_id: 1, module: 'missing.js' },
+    { handle_id: 99, module: import.meta.url },
+  ];
+  writeFiles(base, { 'c.conf': { consumer: { handlers, ...own } } });
+  const { errors, warnings } = checkConfig(join(base, 'c.conf'));
+  t.regex(errors.join('\n'), /^.*"missing.js" does not exist.*$/);
+  t.regex(warnings.join('\n'), /^.*handle_id 99 is not among.*$/);
+});

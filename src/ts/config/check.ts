@@ -1,4 +1,5 @@
 /** Checks a configuration file of any kind, together with the files that it names. */
+import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { PhxError } from '../errors.js';
 import { loadClientConf } from './client_conf.js';
@@ -142,9 +143,22 @@ function checkScheduler(path: string, options: CheckOptions): Findings {
 
 function checkConsumer(path: string, options: CheckOptions): Findings {
   const conf = loadConsumerConf(path, options);
+  const at = { file: path, key: 'consumer.handlers' };
+  for (const module of Object.values(conf.handler_modules)) {
+    const is_url = module.startsWith('file:') && URL.canParse(module);
+    if (existsSync(is_url ? new URL(module) : resolve(options.base, module))) continue;
+    options.report.error(at, `the module "${module}" does not exist`, 'build it, or correct the path');
+  }
   let consumer: Findings['consumer'];
   const found = checkServer(conf, 'consumer.topic', options, (files) => {
     consumer = { files, own: ownConsumer(files, conf, path), cpp_nproc: conf.cpp_nproc };
+    const { handle_ids } = files.topic.topic;
+    for (const handle_id of Object.keys(conf.handler_modules).map(Number)) {
+      if (handle_ids.length === 0 || handle_ids.includes(handle_id)) continue;
+      // Only a warning: consumers also run the handlers that the topic does not list.
+      const problem = `handle_id ${handle_id} is not among the topic's handle_ids (${handle_ids.join(', ')})`;
+      options.report.warning(at, problem, 'correct it, or list it there');
+    }
   });
   return consumer === undefined ? found : { consumer, ...found };
 }

@@ -199,8 +199,7 @@ export class Consumer {
     if (this.#runner === undefined || this.#stopped !== undefined) return 'the consumer is not running';
     const [hung] = this.#hung;
     if (hung !== undefined) return hung;
-    const missing = this.#runner.kind === 'workers' ? this.#runner.pool.missing : 0;
-    return missing === 0 ? null : `${missing} worker processes are not ready`;
+    return this.#runner.kind === 'workers' ? this.#runner.pool.not_ready_reason : null;
   }
 
   /** Process ids of the running workers. */

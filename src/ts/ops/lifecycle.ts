@@ -53,6 +53,8 @@ export interface RunningServer {
   readonly description: string;
   /** The condition behind `/readyz`. A server without this method is ready as soon as it has started. */
   ready?(): Condition;
+  /** Replaces READY_GRACE_MS for a server whose healthy start takes longer. */
+  readonly ready_grace_ms?: number;
   /** Stops gracefully. */
   close(): Promise<void>;
 }
@@ -136,7 +138,7 @@ class ServerProcess<Conf extends LifecycleConf> {
       process.stdout.write(`${line}; log: ${path}\n`);
       reportToParent({ listening: `${line}, process ${process.pid}; log: ${path}` });
     };
-    let explain_at_ms = performance.now() + READY_GRACE_MS;
+    let explain_at_ms = performance.now() + (server.ready_grace_ms ?? READY_GRACE_MS);
     for (let state = server.ready?.(); state?.ok === false; state = server.ready?.()) {
       if (performance.now() >= explain_at_ms) {
         announce(`has started but is not ready yet (${state.reason})`);

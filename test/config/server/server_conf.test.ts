@@ -160,11 +160,15 @@ test('maps handler modules by handle_id, and uses the first entry of a repeated 
     { handle_id: 7, module: 'other.js' },
   ];
   const consumer = { ip: '127.0.0.1', port: 8001, topic: 'test', phxqueueGlobalConfigPath: 'g.conf' };
-  writeFiles(base, { 'c.conf': { consumer: { ...consumer, handlers, on_error: 'hold', handlers_concurrent_max: 5 } } });
+  writeFiles(base, {
+    'c.conf': {
+      consumer: { ...consumer, handlers, on_error: 'hold', handlers_concurrent_max: 5, in_flight_items_max: 9 },
+    },
+  });
   const warnings: string[] = [];
   const conf = loadConsumerConf('c.conf', { base, onWarning: (line) => warnings.push(line) });
   t.deepEqual(conf.handler_modules, { 7: 'seven.js', 8: 'eight.js' });
-  like(t, conf, { on_error: 'hold', handlers_concurrent_max: 5 });
+  like(t, conf, { on_error: 'hold', handlers_concurrent_max: 5, in_flight_items_max: 9 });
   t.deepEqual(warnings, ['c.conf: consumer.handlers[2]: id 7 is given twice; remove one of the two']);
   writeFiles(base, { 'd.conf': { consumer: { ...consumer, handlers: [{ handle_id: 7 }] } } });
   t.throws(() => loadConsumerConf('d.conf', { base }), {

@@ -1,6 +1,9 @@
 /** Workers that fail to start, and parents that were started in unusual ways. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import test from 'ava';
 import { workerLaunch } from '../../../src/ts/consumer/workers/worker_launch.js';
+import { temporaryFolder } from '../../config/files.js';
 import { queueItem } from '../../support/items.js';
 import { startWorkers } from '../../support/workers.js';
 
@@ -20,6 +23,17 @@ for (const [how, exec_path] of [
     t.pass();
   });
 }
+
+test('a failing import is the reason why the consumer is not ready, until a worker starts', async (t) => {
+  const module = join(temporaryFolder(t), 'handler.mjs');
+  writeFileSync(module, "import 'not-installed';");
+  const { consumer, lines } = await startWorkers(t, { nproc: 1, handler_modules: { 1: module } });
+  await lines.match(/worker cannot start/);
+  t.regex(consumer.not_ready_reason ?? '', /^a worker cannot start: .*'not-installed'.*$/);
+  writeFileSync(module, "export default async () => 'OK';");
+  await lines.match(/worker is ready/);
+  t.is(consumer.not_ready_reason, null);
+});
 
 test("a worker inherits Node.js options, except those that concern only the parent's program", (t) => {
   const kept = ['--import', './trace.js', '--max-old-space-size=64', '--enable-source-maps'];

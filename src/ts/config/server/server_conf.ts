@@ -106,6 +106,7 @@ export function loadConsumerConf(path: string, options: LoadOptions = {}): Consu
     shm_key_base: consumer.shm_key_base,
     handler_modules: modulesOf(consumer.handlers, { file: path, key: 'consumer.handlers' }, report),
     handlers_concurrent_max: consumer.handlers_concurrent_max,
+    in_flight_items_max: consumer.in_flight_items_max,
     on_error: consumer.on_error,
     ...(tls === null ? {} : { tls }),
     global_config_path: chooseGlobalFile(

@@ -127,6 +127,8 @@ export interface ConsumerConf {
   readonly handler_modules: Readonly<Record<number, string>>;
   /** How many handlers of one queue run at the same time. */
   readonly handlers_concurrent_max: number;
+  /** How many items of one queue may be fetched but not acknowledged. */
+  readonly in_flight_items_max: number;
   /**
    * Whether later items with the same ordering key continue when an item fails (`retry`) or wait for that item
    * (`hold`).

@@ -19,6 +19,9 @@ const SAMPLES = {
   2: new URL('../handlers/echo.js', import.meta.url),
 };
 
+/** Long enough for the workers to load their modules, so that the first line says whether they could. */
+const READY_GRACE_MS = 10_000;
+
 /** Starts a consumer server. Throws PhxError CONFIG. */
 async function startConsumer(conf: ConsumerConf, { logger, registry }: ServerContext): Promise<RunningServer> {
   const consumer = new Consumer({
@@ -29,6 +32,7 @@ async function startConsumer(conf: ConsumerConf, { logger, registry }: ServerCon
     nproc: conf.nproc,
     handler_modules: Object.keys(conf.handler_modules).length === 0 ? SAMPLES : conf.handler_modules,
     handlers_concurrent_max: conf.handlers_concurrent_max,
+    in_flight_items_max: conf.in_flight_items_max,
     on_error: conf.on_error,
     tls: conf.tls,
     logger,
@@ -55,6 +59,7 @@ async function startConsumer(conf: ConsumerConf, { logger, registry }: ServerCon
   return {
     description: `serves ${consumer.queues.length} queues in ${conf.nproc} workers${page}`,
     ready,
+    ready_grace_ms: READY_GRACE_MS,
     close: async () => {
       await consumer.stop();
       await admin?.close();

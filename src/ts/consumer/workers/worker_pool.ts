@@ -61,6 +61,7 @@ class Worker {
   #child: ChildProcess | undefined;
   #restart_timer: NodeJS.Timeout | undefined;
   #ready = false;
+  #start_failure: string | null = null;
   #progress: readonly QueueStatus[] = [];
   #stopping = false;
   #exited: Promise<void> = Promise.resolve();
@@ -96,6 +97,11 @@ class Worker {
   /** Whether a process is serving the queues. */
   get ready(): boolean {
     return this.#ready;
+  }
+
+  /** The first line of the error with which a process failed to start. Null again once one is ready. */
+  get start_failure(): string | null {
+    return this.#start_failure;
   }
 
   /** Replaces the worker's queues and configuration. */
@@ -211,6 +217,7 @@ class Worker {
       }
       case 'ready':
         this.#slow_starts = 0;
+        this.#start_failure = null;
         this.#ready = this.#child === child;
         logger.info({ worker: this.#index, worker_pid: child.pid, queues: this.#queues.length }, 'worker is ready');
         break;
@@ -222,6 +229,7 @@ class Worker {
         else logger[message.level](message.fields, message.message);
         break;
       case 'failed':
+        this.#start_failure = message.reason.split('\n', 1)[0] ?? '';
         logger.error({ worker: this.#index, error: message.reason }, 'worker cannot start');
         break;
       case 'progress':
@@ -281,6 +289,13 @@ export class WorkerPool {
   /** Number of workers that are starting or waiting for a restart. */
   get missing(): number {
     return this.#workers.filter((worker) => !worker.ready).length;
+  }
+
+  /** Why some workers are not ready, or null if all are. */
+  get not_ready_reason(): string | null {
+    const failed = this.#workers.find((worker) => worker.start_failure !== null);
+    if (failed !== undefined) return `a worker cannot start: ${failed.start_failure}`;
+    return this.missing === 0 ? null : `${this.missing} worker processes are not ready`;
   }
 
   /** How long no worker has been ready, or 0 while one is. */
