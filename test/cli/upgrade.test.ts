@@ -53,6 +53,16 @@ test('an upgrade goes to the highest common level, and repeating it changes noth
   t.deepEqual(levels, [2, 2]);
 });
 
+test('an upgrade names the replicas that hold the level back', async (t) => {
+  const { run } = fakeCluster({ 1: 6, 2: 5, 3: 6 }, [5, 5]);
+  const lines: string[] = [];
+  const onWarning = (line: string): void => void lines.push(line);
+  await run({ level: 5, onWarning });
+  like(t, await run({ onWarning }), { outcome: 'unchanged', level: 5 });
+  t.is(lines.length, 1);
+  t.regex(lines.join(), /^replica 2 supports only feature level 5: to reach 6/);
+});
+
 test('an upgrade is refused while a member is too old, down or not listed', async (t) => {
   for (const [states, ports, reason] of [
     [{ 3: 'old' }, [1, 2, 3], /127\.0\.0\.1:3 is too old/],

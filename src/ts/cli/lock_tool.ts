@@ -101,7 +101,15 @@ async function run(values: Values): Promise<number> {
   try {
     if (method === 'Upgrade') {
       const cluster = { topic_id: values.topic, id: values.lock };
-      const outcome = await upgrade({ client, service: 'lock', cluster, addresses: servers, level, dry_run });
+      const outcome = await upgrade({
+        client,
+        service: 'lock',
+        cluster,
+        addresses: servers,
+        level,
+        dry_run,
+        ...printWarnings(CONSOLE_OUTPUT),
+      });
       printUpgradeResult(outcome, CONSOLE_OUTPUT);
       return outcome.reasons.length === 0 ? 0 : 1;
     }

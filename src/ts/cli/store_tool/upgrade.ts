@@ -1,4 +1,5 @@
 import { upgrade } from '../../store_client/operator/upgrade.js';
+import { printWarnings } from '../options.js';
 import { printUpgradeResult, UPGRADE_OPTIONS } from '../upgrade.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
 
@@ -14,8 +15,9 @@ export const UPGRADE_COMMAND = defineSubcommand(
     description: `Raises the store's feature level, which allows newer commands in its log. This cannot be undone: older
       releases can no longer join the store or open its data.
 
-      The command is refused while a member is too old or unreachable. Repeat it if it was interrupted. See
-      docs/from-files/maintenance.md.`,
+      The level rises only as far as every member supports, and a warning names the members that hold it back. The
+      command is refused while a member is unreachable or does not support \`--level\`. Repeat it if it was
+      interrupted. See docs/from-files/maintenance.md.`,
     // An upgrade cannot be undone, so a stray word such as "status" must not be ignored.
     arguments_max: 0,
     options: { ...UPGRADE_OPTIONS, json: { type: 'boolean', description: 'Print the result as a JSON object.' } },
@@ -28,7 +30,15 @@ export const UPGRADE_COMMAND = defineSubcommand(
   async ({ values, target: { client, addresses, ids }, ...output }) => {
     const cluster = { topic_id: ids.topic_id, id: ids.store_id };
     const { level, 'dry-run': dry_run } = values;
-    const result = await upgrade({ client, service: 'store', cluster, addresses, level, dry_run });
+    const result = await upgrade({
+      client,
+      service: 'store',
+      cluster,
+      addresses,
+      level,
+      dry_run,
+      ...printWarnings(output),
+    });
     if (values.json) output.print(JSON.stringify(result));
     else printUpgradeResult(result, output);
     return result.reasons.length === 0 ? EXIT_OK : EXIT_FAILED;

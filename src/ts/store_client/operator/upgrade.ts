@@ -25,6 +25,8 @@ interface UpgradeOptions {
   readonly level: number | null;
   /** Runs the checks and changes nothing. */
   readonly dry_run: boolean;
+  /** Without `level`, receives a line for each replica that keeps the level below what another one supports. */
+  readonly onWarning?: (line: string) => void;
 }
 
 /** The outcome of an upgrade. `--json` prints it, so its keys must not change. */
@@ -57,6 +59,7 @@ export async function upgrade(options: UpgradeOptions): Promise<UpgradeResult> {
   });
   const reasons = [...round.reasons, ...(target === null ? [] : levelRefusals(round, target))];
   if (target === null || reasons.length > 0) return result('refused', reasons);
+  if (options.level === null) for (const line of olderReplicas(round)) options.onWarning?.(line);
   if (lowestLevel(round) === target) return result('unchanged');
   if (options.dry_run) return result('possible');
   for (;;) {
@@ -81,6 +84,12 @@ function levelRefusals({ responses }: Round, target: number): string[] {
   return responses
     .filter(({ level_max }) => level_max < target)
     .map(({ replica, level_max }) => `replica ${replica} supports only feature level ${level_max}`);
+}
+
+function olderReplicas(round: Round): string[] {
+  const highest = Math.max(...round.responses.map(({ level_max }) => level_max));
+  const remedy = `to reach ${highest}, install the new release there and repeat this command`;
+  return levelRefusals(round, highest).map((reason) => `${reason}: ${remedy}`);
 }
 
 async function callAll(options: UpgradeOptions, level: number): Promise<Round> {

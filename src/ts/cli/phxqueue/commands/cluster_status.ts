@@ -47,7 +47,8 @@ export function register(program: Command): void {
   addClientCommand(cluster, 'upgrade', {
     summary: 'Raise the feature level after a rolling upgrade.',
     details: `This enables the features of the new release. It cannot be undone: older releases can no longer join the
-      cluster or open its data. It is refused while a member is too old or unreachable. Repeat it if it was interrupted.`,
+      cluster or open its data. The level rises only as far as every member supports. The command is refused while a
+      member is unreachable or does not support --level. Repeat it if it was interrupted.`,
     examples: ['phxqueue cluster upgrade --dry-run', 'phxqueue cluster upgrade'],
   })
     .option('--level <level>', 'By default, the highest level that every node supports.', integerParser(0, LEVEL_MAX))
