@@ -97,6 +97,10 @@ export interface StoredDeadLetter {
   /** When the item became a dead letter, by the store's clock. */
   readonly time: Date;
   readonly reason: string;
+  /** The item's ordering key, or 0 for none. An older store does not report it. */
+  readonly uin?: bigint;
+  /** The item's `client_id`. An older store does not report it. */
+  readonly client_id?: string;
 }
 
 /** A dead letter with its item. */
@@ -332,5 +336,17 @@ export class DeadLetters {
 function toStoredDeadLetter(store_id: number, letter: DeadLetter): StoredDeadLetter {
   const { letter_id, queue_id, cursor_id, consumer_group_id, pub_id, attempts, time_ms, reason } = letter;
   const time = new Date(Number(time_ms));
-  return { store_id, letter_id, queue_id, cursor: cursor_id, consumer_group_id, pub_id, attempts, time, reason };
+  const keys = letter.meta && { uin: letter.meta.uin, client_id: letter.meta.client_id };
+  return {
+    store_id,
+    letter_id,
+    queue_id,
+    cursor: cursor_id,
+    consumer_group_id,
+    pub_id,
+    attempts,
+    time,
+    reason,
+    ...keys,
+  };
 }

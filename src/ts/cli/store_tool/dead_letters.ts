@@ -40,7 +40,10 @@ export const DEAD_LETTERS_COMMAND = defineSubcommand(
       json: { type: 'boolean', description: 'Print JSON: an array for `list`, one object per line for `show`.' },
     },
     examples: ['list', 'show 3', 'redrive --all --group 1'],
-    exit_codes: { 0: 'The command succeeded.', 1: 'A request failed, or a dead letter does not exist.' },
+    exit_codes: {
+      0: 'The command succeeded.',
+      1: 'A request failed, or a dead letter, consumer group or pub to act on does not exist.',
+    },
   },
   async ({ values, positionals: [word = '', ...id_texts], target, print, printError }) => {
     const action = parseChoice('the action', word, ['list', 'show', 'redrive', 'drop']);
@@ -52,9 +55,15 @@ export const DEAD_LETTERS_COMMAND = defineSubcommand(
       topic: target.topic_name,
       tls: target.tls,
     });
+    // A removed consumer group or pub can still have dead letters, so these matter only if none is found.
+    const unknown = target.describeUnknown(
+      values.group === null ? [] : [values.group],
+      values.pub === null ? [] : [values.pub],
+    );
     try {
       if (action === 'list') {
         const dead_letters = await client.list(store_id, filter);
+        if (dead_letters.length === 0) for (const line of unknown) printError(`warning: ${line}`);
         if (values.json) print(JSON.stringify(dead_letters.map(summaryJson)));
         else for (const dead_letter of dead_letters) print(summaryLine(dead_letter));
         return EXIT_OK;
@@ -66,6 +75,10 @@ export const DEAD_LETTERS_COMMAND = defineSubcommand(
       const ids = values.all
         ? (await client.list(store_id, filter)).map(({ letter_id }) => letter_id)
         : id_texts.map((text) => parseInteger('ID', text));
+      if (ids.length === 0) {
+        printError([`there are no dead letters to ${action}`, ...unknown].join('; '));
+        return unknown.length === 0 ? EXIT_OK : EXIT_FAILED;
+      }
       let exit_code = EXIT_OK;
       for (const id of ids) {
         const text = await perform(client, action, store_id, id, values.json);
@@ -115,12 +128,15 @@ function formatWithPayload(dead_letter: OpenedLetter, json: boolean): string {
 function summaryLine(dead_letter: StoredLetter): string {
   const { letter_id, time, queue_id, cursor, consumer_group_id, pub_id, attempts, reason } = dead_letter;
   const origin = `queue ${queue_id} cursor ${cursor} group ${consumer_group_id} pub ${pub_id}`;
-  return `${letter_id} ${time.toISOString()} ${origin} attempts ${attempts}: ${printable(reason)}`;
+  const uin = dead_letter.uin ? ` uin ${dead_letter.uin}` : '';
+  const client_id = dead_letter.client_id ? ` client_id ${printable(JSON.stringify(dead_letter.client_id))}` : '';
+  return `${letter_id} ${time.toISOString()} ${origin}${uin}${client_id} attempts ${attempts}: ${printable(reason)}`;
 }
 
 /** Returns the fields that `--json` prints. 64-bit numbers are strings, because JSON parsers would round them. */
 function summaryJson(dead_letter: StoredLetter): object {
   const { letter_id, store_id, queue_id, cursor, time, consumer_group_id, pub_id, attempts, reason } = dead_letter;
   const origin = { letter_id: String(letter_id), store_id, queue_id, cursor: String(cursor) };
-  return { ...origin, time: time.toISOString(), consumer_group_id, pub_id, attempts, reason };
+  const keys = { uin: dead_letter.uin?.toString(), client_id: dead_letter.client_id };
+  return { ...origin, time: time.toISOString(), consumer_group_id, pub_id, attempts, reason, ...keys };
 }

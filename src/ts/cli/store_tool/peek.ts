@@ -21,6 +21,9 @@ export const PEEK_COMMAND = defineSubcommand(
     description: `Prints the items that a consumer group would receive next. It omits items that are addressed to other
       consumer groups or that match a skip rule. No cursor moves.
 
+      If \`--after\` is below the acknowledged cursor, it also prints the acknowledged items that the store still
+      retains, and ignores the skip rules. Stores of the C++ original do not support this.
+
       The command also works with stores of the C++ original. It can read a queue that was removed from the
       configuration, as long as the store retains its items.`,
     options: {
@@ -38,7 +41,7 @@ export const PEEK_COMMAND = defineSubcommand(
     exit_codes: { 0: 'The queue was read.', 1: 'No replica could serve the queue.' },
   },
   async ({ values, target, print, printError }) => {
-    const reader = new QueueReader(target, values.queue, values.group);
+    const reader = new QueueReader(target, values, printError);
     let cursor = values.after === null ? WIRE_CURSOR_NONE : BigInt(values.after);
     for (let remaining = values.count; remaining > 0; ) {
       const page = await reader.read(cursor, Math.min(remaining, PAGE_ITEMS_MAX));
@@ -59,35 +62,54 @@ export const PEEK_COMMAND = defineSubcommand(
 
 type Page = Pick<GetResponse, 'items' | 'next_cursor_id'>;
 
-/** Reads a queue page by page: with Get while the queue is configured, and with Peek after it was removed. */
+interface Selection {
+  readonly queue: number;
+  readonly group: number;
+  readonly after: number | null;
+}
+
+/** The queue's master, and the consumer group's last acknowledged cursor. */
+interface PeekSource {
+  readonly master: Addr;
+  readonly acknowledged: bigint;
+}
+
+/** Reads a queue page by page with Get. It changes to Peek for a removed queue and for acknowledged items. */
 class QueueReader {
   readonly #target: Target;
   readonly #queue_id: number;
   readonly #consumer_group_id: number;
-  /**
-   * Null until the store rejects a Get because the queue is not configured. It then holds the queue's master and the
-   * consumer group's last acknowledged cursor.
-   */
-  #removed: { readonly master: Addr; readonly acknowledged: bigint } | null = null;
+  readonly #wants_acknowledged: boolean;
+  readonly #printNote: (line: string) => void;
+  /** Null while Get can read the items. */
+  #source: PeekSource | null = null;
 
-  constructor(target: Target, queue_id: number, consumer_group_id: number) {
+  constructor(target: Target, { queue, group, after }: Selection, printNote: (line: string) => void) {
     this.#target = target;
-    this.#queue_id = queue_id;
-    this.#consumer_group_id = consumer_group_id;
+    this.#queue_id = queue;
+    this.#consumer_group_id = group;
+    this.#wants_acknowledged = after !== null;
+    this.#printNote = printNote;
   }
 
   /** Resolves to the consumer group's items after `cursor`, or to the reason why they cannot be read. */
   async read(cursor: bigint, limit: number): Promise<Page | string> {
-    if (this.#removed === null) {
+    if (this.#source === null) {
       const replies = await this.#get(this.#request(cursor, limit));
-      if (replies instanceof Uint8Array) return decode('GetResponse', replies);
-      if (!replies.some(({ result }) => result === RetCode.RANGE_PUB)) return replies.map(describeFailure).join('; ');
-      const found = await this.#findRemoved();
+      let reason = 'it is not configured';
+      if (replies instanceof Uint8Array) {
+        const page = decode('GetResponse', replies);
+        if (!this.#wants_acknowledged || !omitsAcknowledged(page, cursor)) return page;
+        reason = `it is acknowledged up to cursor ${page.prev_cursor_id}`;
+      } else if (!replies.some(({ result }) => result === RetCode.RANGE_PUB)) {
+        return replies.map(describeFailure).join('; ');
+      }
+      const found = await this.#findSource(cursor, reason);
       if (typeof found === 'string') return found;
-      this.#removed = found;
+      this.#source = found;
     }
-    const { master, acknowledged } = this.#removed;
-    const after = cursor === WIRE_CURSOR_NONE || cursor < acknowledged ? acknowledged : cursor;
+    const { master, acknowledged } = this.#source;
+    const after = cursor === WIRE_CURSOR_NONE ? acknowledged : cursor;
     const reply = await callReplica(this.#target.client, master, 'Peek', this.#request(after, limit), TIMEOUT_MS);
     if (reply.body === null) return describeFailure(reply);
     const page = decode('GetResponse', reply.body);
@@ -106,12 +128,18 @@ class QueueReader {
     return Promise.race(calls.map(async (call) => (await call).body ?? (await all)));
   }
 
-  async #findRemoved(): Promise<{ master: Addr; acknowledged: bigint } | string> {
+  async #findSource(cursor: bigint, reason: string): Promise<PeekSource | string> {
     const { masters, queues, errors } = await fetchStatus(this.#target);
     const master = this.#target.addresses.find((_, index) => index + 1 === masters[this.#queue_id % masters.length]);
-    if (master === undefined) return ['it is not configured, and no master answered for it', ...errors].join('; ');
+    if (master === undefined) return [`${reason}, and no master answered for it`, ...errors].join('; ');
     const queue = queues.find((each) => each.queue === this.#queue_id);
-    if (queue === undefined) return 'it is not configured and has no items; "store_tool_main queues" lists the queues';
+    if (queue === undefined) return `${reason} and has no items; "store_tool_main queues" lists the queues`;
+    if (cursor !== WIRE_CURSOR_NONE) {
+      const { first_cursor } = queue;
+      const note = `queue ${this.#queue_id}: the store retains no items`;
+      if (first_cursor === null) this.#printNote(note);
+      else if (Number(cursor) + 1 < first_cursor) this.#printNote(`${note} before cursor ${first_cursor}`);
+    }
     const lag = queue.consumer_groups.find(({ consumer_group }) => consumer_group === this.#consumer_group_id);
     return { master, acknowledged: BigInt(lag?.acknowledged ?? 0) };
   }
@@ -128,6 +156,12 @@ class QueueReader {
       ...this.#target.ids,
     });
   }
+}
+
+/** Whether a Get started after the acknowledged cursor, although it asked for the items after the lower `cursor`. */
+function omitsAcknowledged({ prev_cursor_id, items }: GetResponse, cursor: bigint): boolean {
+  if (prev_cursor_id === WIRE_CURSOR_NONE || prev_cursor_id <= cursor) return false;
+  return items.every(({ cursor_id }) => cursor_id > prev_cursor_id);
 }
 
 function describeFailure({ address, reason }: Reply): string {

@@ -5,6 +5,8 @@ import { callMasters, type ReplicaSet } from './json_call.js';
 
 /** The timeout is long, because a replica has to search each queue for the cursor at which its replay starts. */
 const TIMEOUT_MS = 60_000;
+/** In seconds this is the year 5138, and in milliseconds 1973. */
+const SINCE_S_MAX = 1e11;
 
 /** `store_tool_main replay`: rewinds consumer groups, or shows the progress of replays. */
 export const REPLAY_COMMAND = defineSubcommand(
@@ -46,23 +48,32 @@ export const REPLAY_COMMAND = defineSubcommand(
     examples: ['--since 1700000000 --group 1', ''],
     exit_codes: {
       0: 'The command succeeded.',
-      1: 'A replica did not answer, or a Paxos group has no master.',
+      1: 'A replica did not answer, a Paxos group has no master, or an unknown consumer group or pub selected nothing.',
     },
   },
-  async ({ values: { cursor, since, group, pub }, target: { client, addresses }, print }) => {
+  async ({ values: { cursor, since, group, pub }, target, print, printError }) => {
     if (cursor !== null && since !== null) throw new UsageError('pass either --cursor or --since, not both');
+    if (since !== null && since > SINCE_S_MAX) {
+      throw new UsageError(`--since takes seconds, but ${since} looks like milliseconds`);
+    }
+    // The request is sent anyway, because the store may have a newer topic file.
+    const unknown = target.describeUnknown(group, pub);
+    for (const line of unknown) printError(`warning: ${line}`);
+    const { client, addresses } = target;
     const request = {
       cursor: cursor ?? undefined,
       timestamp_s: since ?? undefined,
       consumer_group_ids: group,
       pub_ids: pub,
     };
-    return replay({ client, addresses, request, print });
+    return replay({ client, addresses, request, print, must_rewind: unknown.length > 0 });
   },
 );
 
 /** The input of `replay`. */
 export interface ReplayOptions extends ReplicaSet {
+  /** Whether a replay that rewinds nothing has failed. */
+  readonly must_rewind?: boolean;
   /**
    * An empty list of ids selects all consumer groups or all pubs. Without `cursor` and `timestamp_s`, the request only
    * reads the progress.
@@ -76,11 +87,18 @@ export interface ReplayOptions extends ReplicaSet {
 }
 
 /** Sends a replay request to all replicas, prints their responses, and resolves to the exit code. */
-export async function replay({ request, ...replicas }: ReplayOptions): Promise<number> {
+export async function replay({ request, must_rewind = false, ...replicas }: ReplayOptions): Promise<number> {
   const call = { method: 'Replay', request, timeout_ms: TIMEOUT_MS };
-  const { all_answered, all_reached, summary } = await callMasters(replicas, call, describeResponse);
+  let rewound = 0;
+  const { all_answered, all_reached, summary } = await callMasters(replicas, call, (response: ReplayAnswer) => {
+    rewound += response.replayed.length;
+    return describeResponse(response);
+  });
   const rewinds = request.cursor !== undefined || request.timestamp_s !== undefined;
+  const selected_nothing = rewinds && all_reached && rewound === 0;
+  if (selected_nothing) replicas.print('nothing was rewound');
   if (rewinds) replicas.print(summary);
+  if (selected_nothing && must_rewind) return EXIT_FAILED;
   return all_answered && (all_reached || !rewinds) ? EXIT_OK : EXIT_FAILED;
 }
 

@@ -2,6 +2,7 @@
 import { type CommandOutput, UsageError } from '../../common/command_line.js';
 import type { TlsFiles } from '../../common/net/tls_settings.js';
 import { loadGlobalConfig } from '../../config/global_config.js';
+import type { TopicConfig } from '../../config/topic.js';
 import type { Addr } from '../../protocol/messages.js';
 import { RpcClient } from '../../rpc/client/client.js';
 import { callReplica, type Reply } from '../../store_client/operator/replica_call.js';
@@ -24,11 +25,16 @@ export class Target {
   readonly addresses: readonly Addr[];
   readonly tls: TlsFiles | undefined;
   readonly client: RpcClient;
+  readonly #topic: TopicConfig;
 
   /** Throws PhxError CONFIG, or UsageError unless the selection matches exactly one store. */
   constructor({ config, topic, store, ...values }: Selection, output: CommandOutput) {
     const { topics } = loadGlobalConfig(config, printWarnings(output));
-    const { info, stores } = exactlyOne(
+    const {
+      info,
+      stores,
+      topic: topic_config,
+    } = exactlyOne(
       topics.filter((each) => topic === null || each.info.topic_name === topic),
       `select a topic with --topic: ${config} has ${topics.map((each) => each.info.topic_name).join(', ')}`,
     );
@@ -36,12 +42,21 @@ export class Target {
       stores.filter((each) => store === null || String(each.store_id) === store),
       `select a store with --store: topic ${info.topic_name} has ${stores.map((each) => each.store_id).join(', ')}`,
     );
+    this.#topic = topic_config;
     this.config_path = config;
     this.topic_name = info.topic_name;
     this.ids = { topic_id: info.topic_id, store_id };
     this.addresses = addrs;
     this.tls = tlsFilesOf(values);
     this.client = new RpcClient({ connect_timeout_ms: 1_000, tls: this.tls });
+  }
+
+  /** Returns a line for each of these consumer groups and pubs that the topic file lacks. */
+  describeUnknown(consumer_group_ids: readonly number[], pub_ids: readonly number[]): string[] {
+    const groups = consumer_group_ids.filter((id) => this.#topic.consumerGroup(id) === undefined);
+    const pubs = pub_ids.filter((id) => this.#topic.pub(id) === undefined);
+    const names = [...groups.map((id) => `consumer group ${id}`), ...pubs.map((id) => `pub ${id}`)];
+    return names.map((name) => `topic ${this.topic_name} has no ${name}`);
   }
 
   /** Calls all replicas in parallel. The replies are in the order of `addresses`. */

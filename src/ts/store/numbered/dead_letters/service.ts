@@ -1,7 +1,7 @@
 import { PhxError } from '../../../errors.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import { scanItem } from '../../../protocol/add_request.js';
-import { type DeadLetter, decode, encode } from '../../../protocol/messages.js';
+import { type DeadLetter, decode, encode, type Init } from '../../../protocol/messages.js';
 import { RetCode } from '../../../protocol/ret_code.js';
 import { proposalRefusal } from '../../../replica/leadership/mastership.js';
 import type { RpcAnswer } from '../../../rpc/server/server.js';
@@ -18,6 +18,8 @@ import { deadLetterBytes, type StoredDeadLetter } from './state.js';
 
 /** Maximum number of dead letters in one reply. */
 const LISTED_MAX = 1_000;
+/** Bounds the size of a listing. Only producers of the C++ original write longer ids. */
+const CLIENT_ID_CHARACTERS_MAX = 1_024;
 const U32_MAX = 0xffff_ffff;
 
 interface Dependencies {
@@ -162,7 +164,7 @@ function buriedItem(message: DeadLetter): BuriedItem {
   return { queue_id, cursor: Number(cursor_id), consumer_group: consumer_group_id, pub_id, attempts, reason, item };
 }
 
-function toMessage(dead_letter: StoredDeadLetter, id: number, with_item: boolean): DeadLetter {
+function toMessage(dead_letter: StoredDeadLetter, id: number, with_item: boolean): Init<DeadLetter> {
   const { queue_id, cursor, consumer_group, pub_id, attempts, time_ms, reason, item } = dead_letter;
   return {
     letter_id: BigInt(id),
@@ -174,7 +176,19 @@ function toMessage(dead_letter: StoredDeadLetter, id: number, with_item: boolean
     time_ms: BigInt(time_ms),
     reason,
     item: with_item ? item : new Uint8Array(0),
+    ...listedMeta(item),
   };
+}
+
+function listedMeta(item: Uint8Array): Pick<Init<DeadLetter>, 'meta'> {
+  try {
+    const { meta } = decode('QItem', item);
+    return { meta: { uin: meta?.uin ?? 0n, client_id: (meta?.client_id ?? '').slice(0, CLIENT_ID_CHARACTERS_MAX) } };
+  } catch (error) {
+    // Bury does not parse every field, and one malformed item must not break the listing.
+    if (error instanceof PhxError) return {};
+    throw error;
+  }
 }
 
 function refused({ code, redirect }: Refusal): RpcAnswer {
