@@ -19,3 +19,20 @@ test('a listing of dead letters succeeds if the API key has no request left for 
   like(t, run, { status: 0, stderr: 'There are no dead letters.\n' });
   t.true(seen.length <= 2);
 });
+
+test('no command claims that a configured consumer group has no dead letters', async (t) => {
+  const groups = [{ name: 'group-1', consumes_by: 'cursor', ready: 2, in_flight: 0, delayed: 0, dead: 0 }];
+  const pub = { name: 'pub-1', pub_id: 1, partitions: 1, tags: {}, groups };
+  const { url } = await fakeServer(t, ({ path }) => ({
+    body: path.includes('dead-letters') ? { messages: [], next: null, count: 0 } : pub,
+  }));
+  const run = (...args: string[]) => new Run(PHXQUEUE, [...args, 'pub-1', '--url', url]).ended();
+  const listed = await run('dead-letters', 'list');
+  const shown = await run('queue', 'show');
+  t.regex(listed.stderr, /^There are no dead letters in lease groups/);
+  t.regex(shown.stdout, /group-1 +2( +-)+$/m);
+  for (const { status, stderr } of [listed, shown, await run('dead-letters', 'redrive', '--all', '--json')]) {
+    t.is(status, 0);
+    t.regex(stderr, /group-1: see "store_tool_main dead-letters list --pub 1"/);
+  }
+});

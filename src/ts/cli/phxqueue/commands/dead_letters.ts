@@ -7,7 +7,12 @@ import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
-import { deadLetterQueueOf, unblockingCommands } from '../dead_letter_hints.js';
+import {
+  cursorGroupsHint,
+  type DeadLetterPlaces,
+  deadLetterPlacesOf,
+  unblockingCommands,
+} from '../dead_letter_hints.js';
 import {
   addPaging,
   bodyPreview,
@@ -117,6 +122,8 @@ export function register(program: Command): void {
 async function listDeadLetters(api: Api, queue: string, options: ListOptions): Promise<void> {
   const filters = { reason: options.reason, key: options.key, tenant: options.tenant, contains: options.contains };
   const page = await listMessages(api, queuePath(queue, 'dead-letters'), { group: options.group, ...filters }, options);
+  const places = await deadLetterPlacesOf(api, queue);
+  const scope = options.group === undefined && cursorGroupsHint(places) !== null ? ' in lease groups' : '';
   printResult(options, page, () => {
     const rows = page.messages.map((message) => {
       const { id, group, key, attempts, reason } = message;
@@ -125,13 +132,14 @@ async function listDeadLetters(api: Api, queue: string, options: ListOptions): P
     });
     const header = ['ID', 'GROUP', 'KEY', 'ATTEMPTS', 'REASON', 'BODY'];
     if (rows.length === 0)
-      printError(`There are no ${Object.values(filters).some(Boolean) ? 'such ' : ''}dead letters.`);
+      printError(`There are no ${Object.values(filters).some(Boolean) ? 'such ' : ''}dead letters${scope}.`);
     else printTable(...withLanes(page.messages, ...withSteps(page.messages, header, rows)));
     noteBlockedKeys(queue, page);
     if (rows.length === 0) noteMissingTenant(options);
     noteNextPage(page);
   });
-  await noteDeadLetterQueue(api, queue, options);
+  noteDeadLetterQueue(places, options);
+  noteCursorGroups(places, options);
 }
 
 function noteBlockedKeys(queue: string, { messages }: MessagePage): void {
@@ -147,10 +155,14 @@ function noteBlockedKeys(queue: string, { messages }: MessagePage): void {
 }
 
 /** Says where the dead letters are, if the queue does not keep them itself. */
-async function noteDeadLetterQueue(api: Api, queue: string, options: ClientOptions): Promise<void> {
-  if (options.json) return;
-  const target = await deadLetterQueueOf(api, queue);
-  if (target) printError(`This queue moves its dead letters: see "phxqueue peek ${target}".`);
+function noteDeadLetterQueue({ dead_letter_queue: target }: DeadLetterPlaces, { json }: ClientOptions): void {
+  if (target && !json) printError(`This queue moves its dead letters: see "phxqueue peek ${target}".`);
+}
+
+/** Also prints with `--json`, whose result would otherwise seem to cover all groups. */
+function noteCursorGroups(places: DeadLetterPlaces, { group }: Pick<Selection, 'group'>): void {
+  const hint = cursorGroupsHint(places);
+  if (hint !== null && group === undefined) printError(hint);
 }
 
 function checkSelection(ids: readonly string[], { all = false, reason }: Selection): void {
@@ -184,7 +196,9 @@ async function apply(
       if (count > 0) printError(`${done()} before the error.`);
       throw error;
     });
-    if (action === 'drop') await noteDeadLetterQueue(api, queue, options);
+    const places = await deadLetterPlacesOf(api, queue);
+    if (action === 'drop') noteDeadLetterQueue(places, options);
+    noteCursorGroups(places, options);
   });
   if (count === 0 && !all) throw new Error('none of these ids is a dead letter; see "phxqueue dead-letters list"');
   printResult(options, { count }, () => print(`${done()}.`));

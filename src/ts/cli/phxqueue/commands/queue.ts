@@ -6,6 +6,7 @@ import { formatBytes } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
+import { cursorGroupsHint } from '../dead_letter_hints.js';
 import { print, printable, printError, printFields, printResult, printTable } from '../output.js';
 import {
   addSettings,
@@ -24,6 +25,7 @@ const COUNT_TITLES = ['READY', 'IN FLIGHT', 'DELAYED', 'DEAD'];
 type Group = Partial<Record<(typeof COUNTS)[number] | 'oldest_ready_age_ms' | 'workers', number | null>> & {
   readonly name: string;
   readonly paused: boolean;
+  readonly consumes_by?: string;
   /** A server before release 0.6.0 omits these two. */
   readonly deliverable?: number;
   readonly blocked_keys?: number;
@@ -31,6 +33,7 @@ type Group = Partial<Record<(typeof COUNTS)[number] | 'oldest_ready_age_ms' | 'w
 
 type Queue = {
   readonly name: string;
+  readonly pub_id?: number;
   readonly partitions: number;
   readonly placement?: readonly number[];
   readonly tags: Readonly<Record<string, string>>;
@@ -175,6 +178,8 @@ function printQueue(queue: Queue): void {
   ]);
   print();
   printGroups([queue], true);
+  const hint = cursorGroupsHint(queue);
+  if (hint !== null) printError(hint);
 }
 
 /** The settings in which a group differs from its queue. */
@@ -188,20 +193,28 @@ function isHeldUp({ paused, ready, deliverable, blocked_keys = 0 }: Group): bool
   return blocked_keys > 0 || (!paused && deliverable !== undefined && deliverable < (ready ?? 0));
 }
 
+/** The server counts only `ready` for a group that consumes by cursor, and reports 0 for what it does not count. */
+function withKnownCounts(group: Group): Group {
+  const { name, paused, ready = null, consumes_by } = group;
+  return consumes_by === 'cursor' ? { name, paused, ready } : group;
+}
+
 /** Prints one row per group, because counts summed over groups would count a message several times. */
 function printGroups(queues: readonly Queue[], is_wide: boolean): void {
   const header = ['QUEUE', 'GROUP', ...COUNT_TITLES, 'OLDEST', 'WORKERS'];
   if (is_wide) header.push('DELIVERABLE', 'BLOCKED KEYS');
   const rows = queues.flatMap(({ name, groups }) => {
     if (groups.length === 0) return [[name, ...header.slice(1).map(() => null)]];
-    return groups.map((group) => [
-      name,
-      group.paused ? `${group.name} (paused)` : group.name,
-      ...COUNTS.map((count) => group[count]),
-      group.ready && group.oldest_ready_age_ms ? formatAge(group.oldest_ready_age_ms) : null,
-      group.workers,
-      ...(is_wide ? [group.deliverable, group.blocked_keys] : []),
-    ]);
+    return groups
+      .map(withKnownCounts)
+      .map((group) => [
+        name,
+        group.paused ? `${group.name} (paused)` : group.name,
+        ...COUNTS.map((count) => group[count]),
+        group.ready && group.oldest_ready_age_ms ? formatAge(group.oldest_ready_age_ms) : null,
+        group.workers,
+        ...(is_wide ? [group.deliverable, group.blocked_keys] : []),
+      ]);
   });
   printTable(header, rows, 2);
   for (const { name, counts_error } of queues) {

@@ -4,7 +4,7 @@ import { scanStates } from '../../../common/search_scan.js';
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
-import { deadLetterQueueOf } from '../dead_letter_hints.js';
+import { deadLetterPlacesOf } from '../dead_letter_hints.js';
 import { addLimit, bodyPreview, type Message, type MessagePage, type Progress } from '../messages.js';
 import { jsonLine, printable, printError, withProgress, write } from '../output.js';
 import { parseSearchText } from '../values.js';
@@ -68,7 +68,7 @@ async function runSearch(api: Api, search: Search, options: ClientOptions): Prom
     const lookup = `phxqueue message show ${search.queue} --dedup-id ID`;
     printError(`A search skips dedup ids. For one, run "${lookup}", with the message's --key and --tenant.`);
   }
-  const target = await deadLetterQueueOf(api, search.queue, search.signal);
+  const { dead_letter_queue: target } = await deadLetterPlacesOf(api, search.queue, search.signal);
   if (target) printError(`This queue moves its dead letters to ${target}: search that queue too.`);
 }
 
