@@ -47,7 +47,10 @@ test.serial('any node serves any request, and a killed master fails none and dup
   const work = async (): Promise<void> => {
     for (let turn = 0; turn < 10_000 && (is_sending || total(received) < total(sent)); turn += 1) {
       const { messages } = await call(urlFor(turn), 'POST', `${PATH}/receive`, { max: 50, per_key: 50, wait_ms: 100 });
-      for (const { key, id } of messages) received.get(key)?.push(id);
+      for (const { key, id, attempt } of messages) {
+        received.get(key)?.push(id);
+        t.is(attempt, 1);
+      }
       await call(urlFor(turn + 1), 'POST', `${PATH}/ack`, { receipts: pluck(messages, 'receipt') });
     }
   };
@@ -64,7 +67,8 @@ test.serial('any node serves any request, and a killed master fails none and dup
   t.false(victim?.running);
   t.deepEqual(received, sent);
   const count = total(sent) + 1;
-  like(t, await call(urlFor(0), 'GET', PATH), { sent: count, groups: [{ received: count, acknowledged: count }] });
+  // The group's `received` may be higher, because it includes late leases that a gateway has released.
+  like(t, await call(urlFor(0), 'GET', PATH), { sent: count, groups: [{ acknowledged: count }] });
 });
 
 test.serial('a send to a stopped cluster ends with 503 and Retry-After', async (t) => {
