@@ -50,6 +50,8 @@ export class QueueRelay {
   readonly name: string;
   /** Makes the next step compare the database with the cluster, and delete old rows. */
   needs_check = true;
+  /** Whether the latest step has found that the API key lacks the right to send. */
+  is_forbidden = false;
   readonly #context: RelayContext;
   /** The source that may get further numbers. Without one, the next batch starts a new source. */
   #current: Pick<Source, 'id' | 'numbered_through'> | undefined;
@@ -65,6 +67,7 @@ export class QueueRelay {
 
   /** Does a bounded amount of work, and resolves to whether there may be more. After a rejection, try again later. */
   async step(): Promise<boolean> {
+    this.is_forbidden = false;
     try {
       if (this.needs_check) await this.#check();
       if (this.#has_old_rows) await this.#deleteOldRows(true);
@@ -137,6 +140,7 @@ export class QueueRelay {
   }
 
   async #setQueueAside(error: PhxQueueError): Promise<boolean> {
+    this.is_forbidden = error.code === 'forbidden';
     const count = await this.#call<number>('fail_queue', this.name, error.code, error.message);
     if (count > 0) this.#context.report(error, this.name, 'outbox rows are set aside until their queue accepts them');
     if (error.code !== 'queue_not_found') return count > 0;

@@ -5,7 +5,7 @@ import { Backoff, type BackoffLimits } from '../common/backoff.js';
 import { describeError, describeValue } from '../common/describe.js';
 import { Client } from '../sdk/client.js';
 import { now, startTimer, stopTimer } from '../sdk/clock.js';
-import { argumentError } from '../sdk/errors.js';
+import { argumentError, PhxQueueError } from '../sdk/errors.js';
 import { newId } from '../sdk/ids.js';
 import { CLOSE_GRACE_MS, checkRange } from '../sdk/limits.js';
 import { OptionReader } from '../sdk/options.js';
@@ -102,6 +102,10 @@ export class OutboxRelay implements Relay {
   #poll: { readonly timer: NodeJS.Timeout | undefined; readonly at_ms: number } | undefined;
   #is_polling = false;
   #check_at_ms = 0;
+  /** Whether the latest step has failed in a way that another relay's might not. */
+  #is_failing = false;
+  /** Whether a step has worked since the lease was last renewed. */
+  #has_worked = false;
   #closing: Promise<void> | undefined;
 
   constructor(given: RelayOptions) {
@@ -167,7 +171,12 @@ export class OutboxRelay implements Relay {
     // `pool.end` waits for the relay's connection.
     while (!signal.aborted && !this.#options.pool.ending) {
       try {
-        const select = 'select phxqueue.hold_lease($1) as is_held';
+        // A relay that cannot send lets its lease expire, but keeps trying until another one takes it.
+        const select =
+          this.active && this.#is_failing && !this.#has_worked
+            ? 'select holder = $1 as is_held from phxqueue.relay'
+            : 'select phxqueue.hold_lease($1) as is_held';
+        this.#has_worked = false;
         const [row] = await selectRows<{ is_held: boolean }>(this.#connection, select, [this.#context.id]);
         this.#setActive(row?.is_held === true && !signal.aborted);
         if (this.active && now() >= this.#check_at_ms) await this.#checkQueues();
@@ -187,6 +196,7 @@ export class OutboxRelay implements Relay {
     this.active = active;
     this.#context.session.logger.info(active ? 'relay is active' : 'relay is standing by');
     if (!active) return;
+    this.#is_failing = false;
     // Another relay may have numbered rows meanwhile.
     for (const queue of this.#queues.values()) queue.needs_check = true;
     this.#check_at_ms = 0;
@@ -265,12 +275,15 @@ export class OutboxRelay implements Relay {
     try {
       if (await queue.step()) this.#due.add(queue);
       this.#failures.delete(queue);
+      this.#is_failing = queue.is_forbidden;
     } catch (error) {
+      this.#is_failing = !(error instanceof PhxQueueError && error.code.endsWith('_full'));
       const backoff = this.#failures.get(queue)?.backoff ?? new Backoff(RETRY_BACKOFF);
       this.#failures.set(queue, { backoff, retry_at_ms: now() + backoff.next() });
       this.#due.add(queue);
       this.#reportOutage(error, queue.name);
     }
+    this.#has_worked ||= !this.#is_failing;
     this.#running.delete(queue);
     this.#startSteps();
   }

@@ -51,6 +51,35 @@ export function relayCases(url: string): void {
     await assertNumbers(t, queue, 4);
   });
 
+  for (const [status, code] of [
+    [401, 'unauthorized'],
+    [403, 'forbidden'],
+  ] as const) {
+    postgresTest(`a relay that cannot send gives way, and recovers if it is alone: ${code}`, async (t) => {
+      const { pool, client, queue } = await setUp(t);
+      let is_refused = false;
+      const server = await proxy(t, url, async (_, forward) => (is_refused ? problem(status, code) : forward()));
+      const { relay } = startRelay(t, pool, await open(t, server.url));
+      const failAt = async (number: number): Promise<void> => {
+        is_refused = true;
+        await sendNumbers(pool, queue.name, number, number);
+        const stale = "phxqueue.relay where renewed_at < now() - interval '2 s'";
+        await assertEventually(t, () => countRows(pool, stale), 1);
+      };
+      await failAt(1);
+      is_refused = false;
+      await sendNumbers(pool, queue.name, 2, 2);
+      await assertEventually(t, async () => (await readyBodies(queue)).length, 2);
+      const fresh = "phxqueue.relay where renewed_at > now() - interval '2 s'";
+      await assertEventually(t, () => countRows(pool, fresh), 1);
+      await failAt(3);
+      startRelay(t, pool, client);
+      await assertEventually(t, async () => (await readyBodies(queue)).length, 3);
+      await until('the first relay stands by', () => !relay.active);
+      await assertNumbers(t, queue, 3);
+    });
+  }
+
   postgresTest('the relay deletes its old sources on a cluster that does not know force', async (t) => {
     const { pool, queue } = await setUp(t);
     const deleted = gate();

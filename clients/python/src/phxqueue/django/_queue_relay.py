@@ -51,6 +51,8 @@ class QueueRelay:
         self.name = name
         # Makes the next step compare the database with the cluster, and delete old rows.
         self.needs_check = True
+        # Whether the latest step has found that the API key lacks the right to send.
+        self.is_forbidden = False
         self._context = context
         self._database = context.database
         # The id and the last number of the source that may get further numbers. Without one, a new source starts.
@@ -61,6 +63,7 @@ class QueueRelay:
 
     def step(self) -> Step[bool]:
         """Does a bounded amount of work, and returns whether there may be more. After an error, try again later."""
+        self.is_forbidden = False
         try:
             if self.needs_check:
                 yield from self._check()
@@ -149,6 +152,7 @@ class QueueRelay:
             self._database.execute(insert, self.name, list(found), list(found.values()))
 
     def _set_queue_aside(self, error: PhxQueueError) -> bool:
+        self.is_forbidden = error.code == "forbidden"
         count: int = self._database.call("fail_queue", self.name, error.code, error.detail)
         if count > 0:
             logger.warning("outbox rows are set aside until queue %s accepts them: %s", self.name, error)

@@ -10,6 +10,7 @@ from django.db.backends.signals import connection_created
 from postgres_server import connect, drop_connections
 from support import stored, until
 
+from phxqueue import PhxQueueError
 from phxqueue.django import _relay, _relay_connection, send
 from phxqueue.django._queue_relay import QueueRelay
 from phxqueue.django._relay import running_relay
@@ -280,3 +281,28 @@ def test_a_row_that_has_no_form_in_utf_8_is_set_aside(admin, postgres, client, q
             until_relayed(legacy)
         assert one(legacy, "select code from phxqueue.failed") == "invalid_body"
     assert stored(client, queue) == ['"5 €"']
+
+
+@pytest.mark.parametrize("code", ["unauthorized", "forbidden"])
+@pytest.mark.parametrize("is_alone", [True, False])
+def test_a_relay_that_cannot_send_gives_way_or_recovers(admin, client, queue, monkeypatch, code, is_alone):
+    request, refused = QueueRelay._request, set()
+
+    def refuse(self, *arguments):
+        if self._context.id in refused:
+            raise PhxQueueError(code, "refused")
+        return request(self, *arguments)
+
+    monkeypatch.setattr(QueueRelay, "_request", refuse)
+    with running_relay(client):
+        refused.add(until(lambda: one(admin, "select holder::text from phxqueue.relay")))
+        send_all(queue, 1, 2)
+        until(lambda: one(admin, "select renewed_at < now() - interval '0.5 s' from phxqueue.relay"))
+        admin.execute("update phxqueue.relay set renewed_at = now() - interval '1 h'")
+        if is_alone:
+            refused.clear()
+            until(lambda: one(admin, "select renewed_at > now() - interval '1 min' from phxqueue.relay"))
+        else:
+            with running_relay(client):
+                until(lambda: stored(client, queue))
+        assert until(lambda: stored(client, queue)) == ["1", "2"]
