@@ -265,6 +265,13 @@ test('a worker logs why it cannot receive, and starts once the queue exists', as
   t.is(await handled.opened, 'hello');
 });
 
+test('a worker logs its group', async (t) => {
+  const line = gate<string>();
+  const client = await open(t, url, { logger: lineLogger((_, text) => line.open(text)) });
+  client.queue(newName()).work(() => undefined, { group: 'billing' });
+  t.regex(await line.opened, /cannot receive.*group=billing/);
+});
+
 test('a dead letter and the log name the cause of an error', async (t) => {
   const line = gate<string>();
   const client = await open(t, url, { logger: lineLogger((_, text) => line.open(text)) });

@@ -258,6 +258,8 @@ class Handling:
         if (on_error := self._job.on_error) is None or self._is_closed:
             others = f" and {len(messages) - 1} more" if len(messages) > 1 else ""
             what = "cannot receive, retrying" if messages[0] is None else f"message failed: {messages[0]!r}{others}"
+            if (group := self._job.fields.get("group", "default")) != "default":
+                what += f" (group {group})"
             logger.warning("%s: %s", what, error, exc_info=None if isinstance(error, PhxQueueError) else error)
             return
         self._waiting_reports += (
