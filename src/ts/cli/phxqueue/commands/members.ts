@@ -106,6 +106,7 @@ async function awaitJoin(api: Api, begun: Members, address: string, options: Cha
     const join = begun.members.filter((member) => member.ready).map((member) => member.address);
     print('Start the new node with an empty data folder, unless it is running already:\n');
     print(`  ${printable(`phxqueue serve --join ${join} --self ${address}`)}\n`);
+    print('Add the flags and variables that the other nodes have, such as those for TLS and --push-allow.\n');
   }
   const result = await awaitMembers(api, begun, options, isPending);
   printResult(options, result, () => printMembers(result));
