@@ -429,3 +429,35 @@ test("the cluster's status names a receiver that is down apart from its health, 
   status = 200;
   await assertEventually(t, isReported, false);
 });
+
+function cli(...words: string[]): Promise<{ stdout: string; stderr: string }> {
+  return promisify(execFile)(PHXQUEUE, [...words, '--json', '--url', cluster.url]);
+}
+
+test('the command line rotates only the secret, and says what set resets', async (t) => {
+  const { url, request } = await startReceiver(t);
+  const settings = { url, concurrency: 3, timeoutMs: 600_000 };
+  const { name, queue, group, secret: first } = await pushingQueue({ ...settings, headers: { 'x-token': 'a' } });
+  const rotate = async (...flags: string[]): Promise<string> =>
+    JSON.parse((await cli('group', 'push', 'rotate', name, 'default', ...flags)).stdout).secret;
+  const second = await rotate();
+  await t.throwsAsync(rotate(), { message: /would end it at once/ });
+  await queue.send(1);
+  const pushed = await request(1);
+  t.true(isSignedWith(first, pushed) && isSignedWith(second, pushed));
+  t.is(pushed.headers['x-token'], 'a');
+  await rotate('--force');
+  await rotate('--rotation', '0s');
+  like(t, await group.pushInfo(), { ...settings, rotationEndsAt: undefined });
+  await rotate();
+  const { stderr } = await cli('group', 'push', 'set', name, 'default', url, '--rotate-secret');
+  t.regex(stderr, /headers went from 1 to 0.*from 3 to 10.*from 10m to 30s.*is cut short/s);
+});
+
+test('the command line finds a message by its webhook-id', async (t) => {
+  const { url, request } = await startReceiver(t, () => 400);
+  const { name, queue } = await pushingQueue({ url });
+  const { id } = await queue.send(1);
+  const { stdout } = await cli('message', 'show', name, String((await request(1)).headers['webhook-id']));
+  t.is(JSON.parse(stdout).id, id);
+});

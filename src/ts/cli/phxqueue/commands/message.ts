@@ -54,7 +54,7 @@ export function register(program: Command): void {
   const add = (name: string, help: CommandHelp): Command =>
     addClientCommand(parent, name, help)
       .argument('<queue>', 'The queue.')
-      .argument('[id]', 'The id of the message.')
+      .argument('[id]', 'The id of the message, or the webhook-id of a push.', messageIdOf)
       .option('--dedup-id <id>', 'Find the message by this instead of its id, while the queue remembers it.')
       .option('--key <key>', 'With --dedup-id: the key of the message, if it has one.')
       .option('--tenant <tenant>', 'With --dedup-id: the tenant of the message, if it has one.');
@@ -147,6 +147,11 @@ export function register(program: Command): void {
     .action(cancel);
 }
 
+/** Returns the message id within a `webhook-id`, and any other text as it is. */
+function messageIdOf(text: string): string {
+  return /^msg_([\da-f-]{36})_\d+_[\da-z]+$/.exec(text)?.[1] ?? text;
+}
+
 function checkSelection(id: string | undefined, { dedupId, key, tenant }: Selection): void {
   if ((id === undefined) === (dedupId === undefined))
     throw new UsageError('give either the id of a message or --dedup-id');
@@ -219,7 +224,7 @@ async function signal(queue: string, words: readonly string[], options: SignalOp
   }
   if (options.timeout !== undefined && !options.untilRead) throw new UsageError('--timeout needs --until-read');
   // Looking the id up first would need the right to read, which a sender may lack.
-  const path = queuePath(queue, 'messages', id ?? 'by-dedup-id', 'signals', name);
+  const path = queuePath(queue, 'messages', messageIdOf(id ?? 'by-dedup-id'), 'signals', name);
   const waiting = options.untilRead ? { until_read: true, wait_ms: 0 } : {};
   const request = { body: { dedup_id, key, tenant, value, id: options.id, ...waiting }, repeatable: true };
   const reply = await withApi(options, async (api): Promise<SignalReply> => {

@@ -4,7 +4,8 @@ import { UsageError } from '../../../common/command_line.js';
 import { formatDuration } from '../../../common/duration.js';
 import { cleanValue } from '../../../common/typed_values.js';
 import type { PushJson } from '../../../gateway/push/push_routes.js';
-import { queuePath, withApi } from '../api.js';
+import { PhxQueueError } from '../../../sdk/errors.js';
+import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { inputOption, linesOf, readOptionFile, valueIn } from '../input.js';
 import { print, printFields, printResult, printWarning } from '../output.js';
@@ -18,6 +19,12 @@ interface SetFlags extends ClientOptions {
   readonly headersFile?: string;
   readonly concurrency?: number;
   readonly timeout?: number;
+}
+
+interface RotateFlags extends ClientOptions {
+  readonly secretFile?: string;
+  readonly rotation?: number;
+  readonly force?: boolean;
 }
 
 /** Adds `push` and its subcommands to `group`. */
@@ -35,10 +42,11 @@ export function addPushCommands(group_command: Command): void {
   add('set', {
     summary: 'Make a group push, or replace its push settings.',
     details: `Workers cannot receive from the group while it pushes. A group that has no secret gets a random one, which
-      is printed once. The other settings return to their defaults unless they are given again.`,
+      is printed once. The other settings return to their defaults unless they are given again. To change only the
+      secret, use "phxqueue group push rotate".`,
     examples: [
       'phxqueue group push set orders billing https://example.com/hook --concurrency 50',
-      'phxqueue group push set orders billing https://example.com/hook --rotate-secret',
+      'phxqueue group push set orders billing https://example.com/hook --timeout 10s',
     ],
   })
     .argument('<receiver>', 'The http or https URL that gets the messages.')
@@ -51,7 +59,11 @@ export function addPushCommands(group_command: Command): void {
     .option('--timeout <duration>', 'How long the receiver may take. (default: 30s)', parseDurationOption)
     .action(async (queue: string, group: string, url: string, flags: SetFlags) => {
       const body = { url, ...(await settingsOf(flags)) };
-      const reply = await withApi(flags, (api) => api.request<PushJson>('PUT', pushPath(queue, group), { body }));
+      const path = pushPath(queue, group);
+      const { before, reply } = await withApi(flags, async (api) => ({
+        before: await findPush(api, path),
+        reply: await api.request<PushJson>('PUT', path, { body }),
+      }));
       printResult(flags, reply, () => {
         const verb = reply.state === 'paused' ? 'is paused. Once it is resumed, it pushes' : 'pushes';
         print(`The group ${group} of ${queue} ${verb} to ${reply.url}.`);
@@ -59,7 +71,19 @@ export function addPushCommands(group_command: Command): void {
       });
       if (flags.rotation && reply.rotation_ends_at === undefined)
         printWarning('--rotation is ignored, because no secret has been replaced');
+      if (before !== undefined) warnOfLosses(before, reply, flags);
     });
+
+  add('rotate', {
+    summary: "Replace a group's signing secret, and keep its other push settings.",
+    details: `For a time, each request is signed with both the old and the new secret. A second rotation in that time
+      ends the oldest secret at once, so it needs --force. To revoke all earlier secrets, pass --rotation 0s.`,
+    examples: ['phxqueue group push rotate orders billing', 'phxqueue group push rotate orders billing --rotation 0s'],
+  })
+    .addOption(inputOption('--secret-file', 'Read the new secret (whsec_…) from a file, instead of generating one.'))
+    .option('--rotation <duration>', 'How long the replaced secret still signs. (default: 1d)', parseDurationOption)
+    .option('--force', 'Rotate although the previous rotation has not ended.')
+    .action(rotate);
 
   add('show', {
     summary: "Show a group's push settings and the state of its receiver.",
@@ -93,6 +117,55 @@ export function addPushCommands(group_command: Command): void {
 
 function pushPath(queue: string, group: string): string {
   return queuePath(queue, 'groups', group, 'push');
+}
+
+/** Resolves to undefined if the server refuses, as it does for a group that does not push. */
+async function findPush(api: Api, path: string): Promise<PushJson | undefined> {
+  try {
+    return await api.request<PushJson>('GET', path);
+  } catch (error) {
+    if (error instanceof PhxQueueError && error.status) return undefined;
+    throw error;
+  }
+}
+
+/** Names what `set` has changed although no flag asked for it. */
+function warnOfLosses(before: PushJson, after: PushJson, flags: SetFlags): void {
+  if (after.header_count < before.header_count) {
+    const counts = `from ${before.header_count} to ${after.header_count}`;
+    printWarning(`the custom headers went ${counts}: pass all that the receiver needs in --headers-file or --header`);
+  }
+  if (flags.concurrency === undefined && after.concurrency !== before.concurrency)
+    printWarning(`--concurrency is reset from ${before.concurrency} to ${after.concurrency}`);
+  if (flags.timeout === undefined && after.timeout_ms !== before.timeout_ms)
+    printWarning(`--timeout is reset from ${formatDuration(before.timeout_ms)} to ${formatDuration(after.timeout_ms)}`);
+  const ends_at = before.rotation_ends_at;
+  const is_cut = flags.rotateSecret || (flags.secretFile !== undefined && after.rotation_ends_at !== ends_at);
+  if (ends_at !== undefined && is_cut)
+    printWarning(`the rotation until ${ends_at} is cut short: give the receiver the newest secret now`);
+}
+
+async function rotate(queue: string, group: string, flags: RotateFlags): Promise<void> {
+  const { secretFile, rotation: rotation_ms, force } = flags;
+  const secret = secretFile === undefined ? undefined : await readOptionFile('--secret-file', secretFile, valueIn);
+  const path = pushPath(queue, group);
+  const reply = await withApi(flags, async (api) => {
+    const { url, concurrency, timeout_ms, header_count, rotation_ends_at } = await api.request<PushJson>('GET', path);
+    if (rotation_ends_at !== undefined && rotation_ms !== 0 && !force) {
+      throw new Error(
+        `the previous secret signs until ${rotation_ends_at}, and another rotation would end it at once: ` +
+          'pass --force if the receiver no longer uses it, or --rotation 0s to revoke both secrets',
+      );
+    }
+    const kept = { url, concurrency, timeout_ms, ...(header_count > 0 && { header_count }) };
+    const body = { ...kept, secret, rotate_secret: secret === undefined, rotation_ms };
+    return api.request<PushJson>('PUT', path, { body });
+  });
+  printResult(flags, reply, () => {
+    if (reply.secret !== undefined) print(`The new secret is shown only this once: ${reply.secret}`);
+    const ends_at = reply.rotation_ends_at;
+    print(ends_at === undefined ? 'No earlier secret signs.' : `The previous secret also signs until ${ends_at}.`);
+  });
 }
 
 async function settingsOf(flags: SetFlags): Promise<object> {
