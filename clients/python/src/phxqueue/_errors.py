@@ -131,6 +131,12 @@ def warn_once(line: str) -> None:
     logger.warning(line)
 
 
+def warn_of_claims(claims: set[str], owner: str) -> None:
+    """Logs the claims that a successful step or handler has not committed. Its rollback may be deliberate."""
+    for claim in sorted(claims):
+        logger.warning(f"{owner} has succeeded without committing {claim}: commit the session, or its writes are lost")
+
+
 def is_transient(error: PhxQueueError) -> bool:
     """Whether the client retries after this failure by itself."""
     return error.retryable and error.code not in FULL_CODES

@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, Protocol
 
-from ._errors import PhxQueueError, argument_error, is_transient, is_unexplained
+from ._errors import PhxQueueError, argument_error, is_transient, is_unexplained, warn_of_claims
 from ._io import now, spawn
 from ._json import Json
 from ._limits import ACK_SENDS_MAX, ERROR_BYTES_MAX, LEASE_MS_MAX
@@ -94,6 +94,8 @@ class Lease:
         self.is_in_batch = False
         # Whether the handler has claimed the message in a database, outside of steps.
         self.has_claim = False
+        # Describes those of its new claims in SQLAlchemy that have not committed.
+        self.open_claims: set[str] = set()
         # Whether the client holds the message, and has not passed it to a handler.
         self.is_unstarted = False
         # Whether the application has called `nack`, `release` or `postpone`, even if that request has failed.
@@ -124,6 +126,8 @@ class Lease:
 
         A message whose step has lost its writes gets no further run. A handler that `goes_on` may still commit them.
         """
+        if self.open_claims and action == "ack" and self.choice is None:
+            warn_of_claims(self.open_claims, "the handler")
         if self.uncommitted and action != "ack":
             lost = [each for each in self.uncommitted.copy() if not (goes_on and each.may_commit())]
             if lost:

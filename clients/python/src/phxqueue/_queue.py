@@ -268,6 +268,7 @@ class BaseQueue(QueueRef[Body]):
 
         With `until_read`, it returns only once a wait has read the signal, and raises `message_finished` if the signal
         is late or the workflow ends first. After `timeout_ms` it raises `timeout`, and the signal stays stored.
+        If the workflow becomes a dead letter, it raises `signal_kept`, because a redrive may still read the signal.
         """
         signal_id: Any = options.pop("id", None)
         if options:

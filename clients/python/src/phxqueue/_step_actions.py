@@ -18,6 +18,7 @@ from ._runners import NOT_BLOCKING, NOT_CALLED, ThreadRunner, await_call, block_
 from ._step_calls import Scope, StepCall, StepContext
 from ._step_errors import from_record, to_record, without_details
 from ._step_sends import to_note
+from ._step_sqlalchemy import watching_sqlalchemy
 from ._step_transactions import check_claims_ended, watch_writes
 from ._workflow import Workflow
 
@@ -123,7 +124,9 @@ class Action:
         try:
             with message._session.running_steps.track(message.queue, message._lease.json["receipt"], call.name):
                 if self.timeout_s == math.inf:
-                    return await self._await(start) if workflow.is_async else self._block_on(call.name, start)
+                    return (
+                        await self._await(call.name, start) if workflow.is_async else self._block_on(call.name, start)
+                    )
                 if workflow.is_async:
                     return await self._call_in_task(call.name, call.action, start)
                 return self._call_in_thread(call.name, call.action, functools.partial(self._block_on, call.name, start))
@@ -132,11 +135,15 @@ class Action:
                 mistake(error)
             raise
 
-    async def _await(self, start: Callable[[], object]) -> object:
-        return self._note_success(await await_call(start))
+    async def _await(self, name: str, start: Callable[[], object]) -> object:
+        message = self.workflow.message
+        with watching_sqlalchemy(message._lease, message._session, name):
+            return self._note_success(await await_call(start))
 
     def _block_on(self, name: str, start: Callable[[], object]) -> object:
-        return self._note_success(watch_writes(self.workflow.message._lease, name, lambda: block_on_call(start)))
+        message = self.workflow.message
+        with watching_sqlalchemy(message._lease, message._session, name):
+            return self._note_success(watch_writes(message._lease, name, lambda: block_on_call(start)))
 
     def _note_success(self, value: object) -> object:
         """The I/O thread learns of the value only later. A timeout meanwhile would repeat the action."""
@@ -145,7 +152,7 @@ class Action:
 
     async def _call_in_task(self, name: str, action: Scope, start: Callable[[], object]) -> object:
         """The step does not wait for a task that ignores its cancellation."""
-        task = asyncio.create_task(self._await(start))
+        task = asyncio.create_task(self._await(name, start))
         try:
             await asyncio.wait([task], timeout=self.timeout_s)
             if task.done():

@@ -61,6 +61,8 @@ class Scope:
     has_ended: bool = False
     # Whether the attempt has claimed the message in a database. The lease knows this for the handler.
     has_claim: bool = False
+    # Describes those of its new claims in SQLAlchemy that have not committed.
+    open_claims: set[str] = field(default_factory=set)
     # For each of its new claims: a function that tells whether the transaction is still open.
     transactions: list[Callable[[], bool]] = field(default_factory=list)
     # Once the attempt has timed out, its further calls fail with this error.

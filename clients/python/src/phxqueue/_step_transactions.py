@@ -7,13 +7,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from ._errors import PhxQueueError, argument_error, mistake, warn_once
+from ._errors import PhxQueueError, argument_error, mistake, warn_of_claims, warn_once
 from ._lease import Lease
 from ._session import Session
 from ._step_calls import StepCall
 
 # A statement that changes rows or tables, also behind a comment or in a WITH, or that calls the outbox.
-_WRITE = re.compile(
+WRITE = re.compile(
     r"(?:^|[;()]|\*/)\s*(?:insert|update|delete|merge|replace|truncate|create|alter|drop|call|do)\s|phxqueue\.send",
     re.IGNORECASE | re.MULTILINE,
 )
@@ -36,10 +36,23 @@ def check_claims_ended(call: StepCall, session: Session) -> None:
     """Refuses to record a step while the transaction of one of its claims is open."""
     if call.action is not None and any(is_open() for is_open in call.action.transactions):
         problem = f"{call.label} has not committed its claim"
-        if str(session.transport.url).replace("//localhost:", "//127.0.0.1:") not in test_servers:
+        if not is_test_server(session):
             raise mistake(argument_error(f"{problem}: open and commit the transaction inside the step"))
         # A test may wrap everything in one transaction, which looks the same.
         warn_once(f"{problem}, which is allowed only with a test server")
+    elif call.action is not None and call.action.open_claims:
+        warn_of_claims(call.action.open_claims, call.label)
+
+
+def is_test_server(session: Session) -> bool:
+    """Whether this process has started the client's server with `start_server`."""
+    return str(session.transport.url).replace("//localhost:", "//127.0.0.1:") in test_servers
+
+
+def lost_writes_error(step: str) -> PhxQueueError:
+    """The reason of a dead letter whose step has lost its writes."""
+    problem = f'step "{step}" is recorded, but its writes have not committed, and a later run would skip it'
+    return PhxQueueError("rolled_back", f"{problem}: open the transaction inside the step, and redrive from it")
 
 
 def watch_writes(lease: Lease, step: str, action: Callable[[], object]) -> object:
@@ -78,14 +91,13 @@ class _Writes:
         return not self.connection.needs_rollback and any(hook[1] is self for hook in self.connection.run_on_commit)
 
     def explain(self) -> PhxQueueError:
-        problem = f'step "{self.step}" is recorded, but its writes have not committed, and a later run would skip it'
-        return PhxQueueError("rolled_back", f"{problem}: open the transaction inside the step, and redrive from it")
+        return lost_writes_error(self.step)
 
 
 def _mark_write(execute: Callable[..., object], sql: object, params: object, many: bool, context: Any) -> object:
     """Leaves a hook for a write. Django removes it if the action rolls back to a savepoint of its own."""
     result = execute(sql, params, many, context)
-    if not isinstance(sql, str) or _WRITE.search(sql):
+    if not isinstance(sql, str) or WRITE.search(sql):
         context["connection"].on_commit(lambda: None)
     return result
 

@@ -1,5 +1,6 @@
 """The arguments of the SQL function `phxqueue.claim`. They equal those of the Node.js SDK, which shares the rows."""
 
+import functools
 import json
 from typing import Any
 
@@ -28,11 +29,14 @@ def begin_claim(message: BaseMessage[Any], name: str | None, keep_ms: object) ->
         "keep_ms": None if keep_ms is None else read_integer("keep_ms", keep_ms, 1, _KEEP_MS_MAX),
         "step": _find_step(message, name),
     }
+    label = f"the claim{f' {name!r}' if name else ''} of message {message.id} in queue {message.queue}"
+    claim = functools.partial(Statement, _CLAIM, values, needs_transaction=True, label=label)
     if message._workflow is None or not message._workflow.is_in_action:
         message._lease.has_claim = True
         last_claimed.set(message)
-        return Statement(_CLAIM, values, needs_transaction=True)
-    return Statement(_CLAIM, values, needs_transaction=True, transactions=message._workflow.note_claim().transactions)
+        return claim(open_claims=message._lease.open_claims)
+    scope = message._workflow.note_claim()
+    return claim(open_claims=scope.open_claims, transactions=scope.transactions)
 
 
 def _find_step(message: BaseMessage[Any], name: str | None) -> str | None:

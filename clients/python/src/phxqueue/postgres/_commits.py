@@ -10,9 +10,12 @@ from collections.abc import Callable, Generator
 from typing import Any
 
 from ._aborted import aborted_error, is_aborted
+from ._statements import Statement
 
 # libpq's states of a connection in a transaction, without and with an error.
 _IN_TRANSACTION = (2, 3)
+# The new claims of each transaction of SQLAlchemy.
+_claims: weakref.WeakKeyDictionary[Any, list[tuple[set[str], str]]] = weakref.WeakKeyDictionary()
 
 
 def watch_psycopg(connection: Any) -> Callable[[], bool]:
@@ -52,11 +55,22 @@ def watch_sqlalchemy(connection: Any) -> Callable[[], bool]:
     return lambda: bool(transaction.is_active)
 
 
+def expect_commit(connection: Any, claim: Statement, is_new: bool) -> None:
+    """Counts a new claim as open until its commit, because a session that just closes rolls back silently."""
+    if is_new:
+        claim.open_claims.add(claim.label)
+        _claims.setdefault(connection.get_transaction(), []).append((claim.open_claims, claim.label))
+    else:
+        claim.open_claims.discard(claim.label)
+
+
 def _check_commit(connection: Any) -> None:
     if is_aborted(driver := connection.connection.dbapi_connection):
         # SQLAlchemy assumes that a failed commit has ended the transaction.
         driver.rollback()
         raise aborted_error()
+    for open_claims, label in _claims.pop(connection.get_transaction(), []):
+        open_claims.discard(label)
 
 
 def watch_session(session: Any) -> None:

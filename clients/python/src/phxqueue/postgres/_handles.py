@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Generator
 from typing import Any, Protocol
 
 from .._errors import PhxQueueError, argument_error
-from ._commits import watch_psycopg, watch_session, watch_sqlalchemy
+from ._commits import expect_commit, watch_psycopg, watch_session, watch_sqlalchemy
 from ._statements import MISSING_CODES, Statement, sqlstate_of
 
 
@@ -97,6 +97,7 @@ def _execute_in_sqlalchemy(connection: Any, statement: Statement) -> bool:
     has_row = statement.is_select and result.first() is not None
     if statement.needs_transaction:
         _note_claim(statement, has_row, watch_sqlalchemy(connection))
+        expect_commit(connection, statement, has_row)
     return has_row
 
 

@@ -23,6 +23,9 @@ class Statement:
     needs_transaction: bool = False
     # If a claim is new, this list gets a function that tells whether its transaction is still open.
     transactions: list[Callable[[], bool]] = field(default_factory=list)
+    # With SQLAlchemy, this set has the `label` of a new claim until its commit.
+    open_claims: set[str] = field(default_factory=set)
+    label: str = ""
 
     @property
     def is_select(self) -> bool:

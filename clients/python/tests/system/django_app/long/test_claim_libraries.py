@@ -16,7 +16,7 @@ import psycopg
 import pytest
 from claim_libraries import LIBRARIES, book, transact
 from django.db import connections
-from flows import done, fail
+from flows import DAY_MS, done, fail
 from support import ROOT, TIMEOUT_S, until
 
 import phxqueue
@@ -318,3 +318,71 @@ def test_a_session_may_join_the_transaction_of_an_application_s_test(further_pac
     with create_engine("postgresql+psycopg://", poolclass=NullPool).connect() as connection:
         connection.begin()
         assert message.step.run("book", work)
+
+
+@pytest.mark.parametrize("driver", ["psycopg", "asyncpg", "psycopg2"])
+@pytest.mark.parametrize(
+    ("work", "is_lost"),
+    [(each, True) for each in ("add", "flush", "send", "savepoint", "failed commit")]
+    + [(each, False) for each in ("add, commit", "flush, commit", "read", "undone savepoint", "flush in autocommit")],
+)
+def test_a_session_around_a_step_makes_a_dead_letter_if_writes_are_lost(
+    further_packages, admin, flow, production, driver, work, is_lost
+):
+    from sqlalchemy import Column, Integer, NullPool, Text, create_engine, orm, text
+    from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+
+    class Entry(orm.declarative_base()):
+        __tablename__ = "project_entry"
+        id = Column(Integer, primary_key=True)
+        text = Column(Text)
+
+    def save(session):
+        if work == "read":
+            session.execute(text("select 1 from project_entry for update"))
+        elif work == "send":
+            send(session, "receipts", 1)
+        elif work == "failed commit":
+            session.execute(text("create temp table twice (n int unique initially deferred)"))
+            session.execute(text("insert into twice values (1), (1)"))
+        else:
+            savepoint = session.begin_nested() if "savepoint" in work else None
+            session.add(Entry(text="booked"))
+            if "add" not in work:
+                session.flush()
+            if savepoint:
+                (savepoint.commit if is_lost else savepoint.rollback)()
+
+    async def handle(message):
+        options = {"poolclass": NullPool, "isolation_level": "AUTOCOMMIT" if "auto" in work else "READ COMMITTED"}
+        engine = (create_async_engine if is_async else create_engine)(f"postgresql+{driver}://", **options)
+        session = (AsyncSession if is_async else orm.Session)(engine)
+        try:
+            await done(message.step.run("save", lambda: session.run_sync(save) if is_async else save(session)))
+            if work.endswith(" commit"):
+                await done(session.commit())
+            await done(message.step.sleep("pause", DAY_MS))
+        finally:
+            await done(session.close())
+
+    is_async = driver != "psycopg2"
+    found = flow.run(handle, "asyncio" if is_async else "blocking")
+    assert found["state"] == ("dead" if is_lost else "delayed")
+    assert not is_lost or 'rolled_back: step "save"' in found["errors"][-1]["reason"]
+
+
+@pytest.mark.parametrize("in_step", [False, True])
+@pytest.mark.parametrize("commits", [False, True])
+def test_a_claim_that_a_session_never_commits_is_logged(further_packages, admin, queue, caplog, in_step, commits):
+    from sqlalchemy import NullPool, create_engine, orm
+
+    def work():
+        with orm.Session(create_engine("postgresql+psycopg://", poolclass=NullPool)) as session:
+            assert claim(session, message)
+            if commits:
+                session.commit()
+
+    message = deliver(queue)
+    message.step.run("book", work) if in_step else work()
+    message.ack()
+    assert caplog.text.count(f"without committing the claim of message {message.id}") == (not commits)

@@ -1,0 +1,159 @@
+"""Follows the writes that a step leaves in an open transaction of SQLAlchemy 2, through that library's events."""
+
+import contextlib
+import contextvars
+import sys
+import threading
+import weakref
+from collections.abc import Callable, Generator
+from dataclasses import dataclass, field
+from typing import Any
+
+from ._errors import PhxQueueError, warn_once
+from ._lease import Lease
+from ._session import Session
+from ._step_transactions import WRITE, is_test_server, lost_writes_error
+
+# libpq's state of a connection without a transaction.
+_IDLE = 0
+
+
+@dataclass
+class _Used:
+    """What a running action has used."""
+
+    # For each transaction that it has written in: the savepoints of the writes, with None for no savepoint.
+    transactions: weakref.WeakKeyDictionary[Any, set[int | None]] = field(default_factory=weakref.WeakKeyDictionary)
+    sessions: weakref.WeakSet[Any] = field(default_factory=weakref.WeakSet)
+
+
+@dataclass(eq=False)
+class _Writes:
+    """The writes of one finished step in the transaction of a connection or a session."""
+
+    uncommitted: list[Any]
+    step: str
+    transaction: Callable[[], Any]
+
+    def may_commit(self) -> bool:
+        return bool(getattr(self.transaction(), "is_active", False))
+
+    def explain(self) -> PhxQueueError:
+        return lost_writes_error(self.step)
+
+
+_used: contextvars.ContextVar[_Used | None] = contextvars.ContextVar("phxqueue_sqlalchemy", default=None)
+_writes: weakref.WeakKeyDictionary[Any, list[_Writes]] = weakref.WeakKeyDictionary()
+_watched_classes: set[object] = set()
+_lock = threading.Lock()
+
+
+@contextlib.contextmanager
+def watching_sqlalchemy(lease: Lease, session: Session, step: str) -> Generator[None]:
+    """Encloses the action of a step. If that leaves writes uncommitted, the lease notes them until the commit."""
+    if not _listen():
+        yield
+        return
+    outer = _used.get()
+    _used.set(used := _Used())
+    try:
+        yield
+    finally:
+        _used.set(outer)
+    transactions = [each for each, savepoints in list(used.transactions.items()) if savepoints and _is_open(each)]
+    transactions += [each.get_transaction() for each in list(used.sessions) if _has_changes(each)]
+    for transaction in transactions:
+        warn_once("a step has left writes in an open transaction of SQLAlchemy: open and commit it inside the step")
+        # A test may wrap everything in one transaction, which looks the same.
+        if not is_test_server(session):
+            lease.uncommitted.append(writes := _Writes(lease.uncommitted, step, weakref.ref(transaction)))
+            _writes.setdefault(transaction, []).append(writes)
+
+
+def _is_open(transaction: Any) -> bool:
+    """In autocommit mode, and after a COMMIT in plain SQL, only the driver knows. Other drivers are left alone."""
+    if not transaction.is_valid:
+        return False
+    driver = transaction.connection.connection.driver_connection
+    if hasattr(driver, "is_in_transaction"):
+        return bool(driver.is_in_transaction())
+    status = getattr(getattr(driver, "info", None), "transaction_status", _IDLE)
+    return status != _IDLE or getattr(driver, "in_transaction", False) is True
+
+
+def _has_changes(session: Any) -> bool:
+    has_changes = session.new or session.deleted or any(map(session.is_modified, session.dirty))
+    return bool(has_changes and session.in_transaction())
+
+
+def _listen() -> bool:
+    """Adds the listeners to the classes that the application has loaded. Returns whether there are any."""
+    sqlalchemy: Any = sys.modules.get("sqlalchemy")
+    # Version 1 does not export this name.
+    if not hasattr(sqlalchemy, "Engine"):
+        return False
+    session_class = getattr(sys.modules.get("sqlalchemy.orm"), "Session", None)
+    with _lock:
+        for target, listeners in ((sqlalchemy.Engine, _ENGINE_EVENTS), (session_class, _SESSION_EVENTS)):
+            if target is not None and target not in _watched_classes:
+                _watched_classes.add(target)
+                for name, listener in listeners.items():
+                    sqlalchemy.event.listen(target, name, listener)
+    return True
+
+
+def _savepoint_of(connection: Any) -> int | None:
+    """A reference to the savepoint would keep its connection alive."""
+    return id(connection.get_nested_transaction()) if connection.in_nested_transaction() else None
+
+
+def _note_statement(connection: Any, _cursor: object, sql: object, *_: object) -> None:
+    if (used := _used.get()) and connection.in_transaction() and WRITE.search(str(sql)):
+        used.transactions.setdefault(connection.get_transaction(), set()).add(_savepoint_of(connection))
+
+
+def _end_savepoint(connection: Any, *, is_kept: bool) -> None:
+    if (used := _used.get()) and connection.in_transaction():
+        savepoints = used.transactions.get(connection.get_transaction(), set())
+        if (savepoint := _savepoint_of(connection)) in savepoints:
+            savepoints.remove(savepoint)
+            if is_kept:
+                savepoints.add(None)
+
+
+def _note_session(session: Any, *_: object) -> None:
+    if used := _used.get():
+        used.sessions.add(session)
+
+
+def _writes_of(owner: Any) -> list[_Writes]:
+    transaction = None if owner is None else owner.get_transaction()
+    return [] if transaction is None else _writes.get(transaction, [])
+
+
+def _note_commit(owner: Any, *_: object) -> None:
+    for writes in _writes_of(owner):
+        if writes in writes.uncommitted:
+            writes.uncommitted.remove(writes)
+
+
+def _note_error(context: Any) -> None:
+    """A connection announces its commit beforehand, and the commit may then fail."""
+    for writes in _writes_of(context.connection):
+        if writes not in writes.uncommitted:
+            writes.uncommitted.append(writes)
+
+
+_ENGINE_EVENTS: dict[str, Callable[..., None]] = {
+    "after_cursor_execute": _note_statement,
+    "release_savepoint": lambda connection, *_: _end_savepoint(connection, is_kept=True),
+    "rollback_savepoint": lambda connection, *_: _end_savepoint(connection, is_kept=False),
+    "commit": _note_commit,
+    "commit_twophase": _note_commit,
+    "handle_error": _note_error,
+}
+_SESSION_EVENTS: dict[str, Callable[..., None]] = {
+    "after_attach": _note_session,
+    "loaded_as_persistent": _note_session,
+    "after_commit": lambda session: None if session.in_nested_transaction() else _note_commit(session),
+}
