@@ -28,6 +28,17 @@ test('resolves for the signal that a wait reads, and rejects for the other', asy
   like(t, await unread, { code: 'message_finished', outcomeUnknown: false });
 });
 
+test('a signal that a dead letter keeps has another code than one that it refuses', async (t) => {
+  const { queue, id, stored } = await start(t);
+  const kept = t.throwsAsync(queue.signal(id, 'paid', 1, UNTIL_READ));
+  await stored(1);
+  const [message] = await queue.receive();
+  await message?.nack({ dead: true });
+  like(t, await kept, { code: 'signal_kept', outcomeUnknown: true });
+  await t.throwsAsync(queue.signal(id, 'paid', 1, UNTIL_READ), { code: 'signal_kept' });
+  await t.throwsAsync(queue.signal(id, 'other', 1, UNTIL_READ), { code: 'message_finished' });
+});
+
 test('a signal stays after the time limit, and a second call waits for it', async (t) => {
   const { queue, id } = await start(t);
   const error = await t.throwsAsync(queue.signal(id, 'paid', 1, { id: 'a', untilRead: true, timeoutMs: 1 }));

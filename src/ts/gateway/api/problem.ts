@@ -23,6 +23,7 @@ const QUEUE_STATUS: Readonly<Record<QueueErrorReason, number>> = {
   defined_in_files: 409,
   lease_lost: 409,
   message_finished: 409,
+  signal_kept: 409,
   workflow_limit: 409,
   sequence_settled: 409,
   not_repeatable: 409,

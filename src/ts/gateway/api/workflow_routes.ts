@@ -1,5 +1,5 @@
 /** The routes of workflows that need no lease: signals and children. step_routes.ts has the others. */
-import { hasReason } from '../../protocol/queues/errors.js';
+import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { CHILDREN_MAX, RECEIVE_WAIT_MS_MAX, SIGNAL_VALUE_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import { CHILD_OUTCOMES } from '../../protocol/queues/workflows.js';
@@ -179,6 +179,7 @@ async function signal(
   const { duplicate, ticket } = await client.signal_reads.send(queue, which, { name, value, id }, change);
   const progress = await awaitRead(call, ticket, wait_ms).catch((error: unknown) => {
     if (hasReason(error, 'message_finished')) throw error;
+    if (hasReason(error, 'signal_kept')) throw new QueueError(error.reason, error.message, true);
     // The signal is stored, which any other error would hide. If its cause lasts, the next poll reports it.
     return { read: false, ticket };
   });

@@ -14,6 +14,7 @@ const RETRYABLE = {
   invalid_receipt: false,
   lease_lost: false,
   message_finished: false,
+  signal_kept: false,
   workflow_limit: false,
   sequence_settled: false,
   not_repeatable: false,

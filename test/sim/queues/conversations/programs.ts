@@ -128,7 +128,7 @@ export class Conversations implements Surroundings {
       for (const { value, ticket, is_read } of signals) {
         if (ticket === undefined || !is_read) continue;
         const asking = client.queues.signal_reads.wait(CHATS, ticket, 0).catch((error: unknown) => {
-          if (hasReason(error, 'message_finished') || hasReason(error, 'message_not_found')) return { read: false };
+          if (hasReason(error, 'message_finished', 'signal_kept', 'message_not_found')) return { read: false };
           throw error;
         });
         const answer = await tolerate(asking);

@@ -151,7 +151,7 @@ for (const settings of [{}, { strict_order: true }, { dead_letter_queue: 'parts'
     const held = hold(await watch(order.id));
     await clock.advance(100);
     await order.nack({ dead: true });
-    t.is(await Promise.race([held, clock.advance(1_000)]), 'message_finished');
+    t.is(await Promise.race([held, clock.advance(1_000)]), 'signal_kept');
   });
 }
 

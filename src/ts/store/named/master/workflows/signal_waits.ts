@@ -45,6 +45,8 @@ export class SignalWaits {
       if (partition.groups.size === 1 || hasReadsSince(count, ticket)) reads = count_at_wake;
       state = stateOfSignal(context.partition(target), { ...ticket, reads });
     }
+    if (state === 'kept')
+      throw new QueueError('signal_kept', 'the workflow is a dead letter, and may read the signal after a redrive');
     if (state === 'unread')
       throw new QueueError('message_finished', 'the workflow has ended or was replayed before a wait read the signal');
     if (state === 'unknown')

@@ -4,12 +4,15 @@ import { StepKind } from '../../../../protocol/queues/workflows.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import type { Partition } from '../leases/partition.js';
 import { isUnread, type Signal } from './journal_rows.js';
-import type { Journal, Journals } from './journals.js';
+import { type Journal, type Journals, Phase } from './journals.js';
 import { isSameSignal, SIGNAL_READS_KEPT } from './signal_reads.js';
 import { isUnfinished } from './state.js';
 
-/** No unfinished group has a signal that is `unread` or `unknown`. The read of the latter may have been forgotten. */
-export type SignalState = 'read' | 'pending' | 'unread' | 'unknown';
+/**
+ * No unfinished group has a signal that is `kept`, `unread` or `unknown`. A dead letter has the first, and may read it
+ * after a redrive. The read of the last may have been forgotten.
+ */
+export type SignalState = 'read' | 'pending' | 'kept' | 'unread' | 'unknown';
 
 /** Marks the signal of a command in a group. If it is a duplicate of one that has been read, this notes that read. */
 export function watchSignal(group: LeaseGroup, command: SignalCommand): void {
@@ -30,14 +33,17 @@ export function stateOfSignal(partition: Partition, ticket: SignalTicket): Signa
   if (!workflows) return 'unknown';
   const { journals, signal_reads } = workflows;
   if (signal_reads.has(ticket)) return 'read';
-  let is_pending = false;
+  let [is_pending, is_kept] = [false, false];
   for (const group of partition.groups.values()) {
     const journal = journals.get(group, ticket.id);
     const signals = journal === undefined ? [] : journals.entries.signalsOf(journal, ticket.name_hash);
     const signal = signals.findLast((each) => each.is_watched && isSameSignal(ticket, each));
-    is_pending ||= signal !== undefined && isUnread(signal) && isUnfinished(partition, group, ticket.id);
+    if (signal === undefined || !isUnread(signal)) continue;
+    is_pending ||= isUnfinished(partition, group, ticket.id);
+    is_kept ||= journal?.phase === Phase.forwarded || group.dead.firstWithId(ticket.id) !== undefined;
   }
   if (is_pending) return 'pending';
+  if (is_kept) return 'kept';
   return hasReadsSince(signal_reads.count, ticket) ? 'unread' : 'unknown';
 }
 
