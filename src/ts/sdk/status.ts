@@ -63,7 +63,7 @@ export interface ChildCounts {
 export interface StatusDetails {
   /** Set once the group is done with the message. */
   readonly outcome?: Outcome;
-  /** Set after `abort`, while a handler still holds the message or a workflow has yet to finish its clean-up. */
+  /** Set after `abort`, while a handler holds the message or cleans up, and if its workflow then fails for good. */
   readonly abortRequested?: boolean;
   /** With the outcome `replaced`: the id of the last message of its series. */
   readonly replacedBy?: string;

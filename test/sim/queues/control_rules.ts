@@ -123,6 +123,7 @@ export class ControlRules {
       const run = this.#run(id, group);
       if (details?.outcome === '' && !details.abort_requested)
         this.#history.violate('abort ignored', `job ${id} in ${group} continues`);
+      if (details?.outcome === 'dead_lettered') continue;
       if (details?.outcome !== 'aborted' && details?.abort_requested !== true) continue;
       world.sometimes(`an abort reaches a ${details.abort_requested ? 'running' : 'waiting'} message`);
       run.aborted_ms = Math.min(run.aborted_ms, now_ms);

@@ -55,6 +55,8 @@ export function wordingOf({ state, outcome, waiting_for, abort_requested, blocks
     const replay = OUTCOMES[outcome][0].toLowerCase();
     return ['Dead', 'bad', `The message is a dead letter, although a replay of it has been ${replay}.`];
   }
+  if (abort_requested && state === 'dead')
+    return ['Dead', 'bad', 'The workflow was aborted before it failed. A redrive may undo that abort.'];
   if (state === 'settled' && outcome !== undefined) return OUTCOMES[outcome];
   return waiting_for === undefined ? STATES[state] : WAITS[waiting_for];
 }

@@ -201,7 +201,8 @@ function AbortMessage(props: { queue: string; id: string; groups: readonly Messa
   const submit = async (field: FieldReader): Promise<string> => {
     const body = { reason: field('reason') || undefined, force: field('clean_up') === 'skip' || undefined };
     const { groups } = await request<FoundMessage>('POST', queuePath(props.queue, 'messages', props.id, 'abort'), body);
-    if (groups.some(({ abort_requested }) => abort_requested)) return 'Asked the handler to stop.';
+    if (groups.some(({ abort_requested, outcome }) => abort_requested && outcome === undefined))
+      return 'Asked the handler to stop.';
     return groups.some(({ outcome }) => outcome === 'aborted') ? 'Aborted the message.' : 'The message had finished.';
   };
   return (

@@ -94,7 +94,7 @@ export function viewOf(partition: Partition, contents: ReadonlyMap<string, Conte
         is_open: status !== undefined && status.outcome === undefined,
         is_due: refs.delayed === undefined,
         is_taken: unsettled.get(id) !== undefined,
-        is_aborted: status?.outcome === 'aborted' || status?.abort_requested === true,
+        is_aborted: status?.outcome === 'aborted' || (status?.abort_requested === true && status.outcome !== 'dead_lettered'),
         copies: open.get(id) ?? [],
         original: refs.shared[0],
         dead_letters: dead.get(id)?.length ?? 0,

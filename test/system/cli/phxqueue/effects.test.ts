@@ -2,6 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
+import { open } from '../../../sdk/client/fixture.js';
 import { scratchFolder } from '../../../support/folders.js';
 import { like } from '../../../support/like.js';
 import { api, cli, send } from './effects_setup.js';
@@ -46,6 +47,7 @@ test.serial('an abort warns if the message had already ended', async (t) => {
   const run = await cli(`message abort ${queue} ${id}`);
   t.is(run.status, 0);
   t.regex(run.stderr, /nothing was aborted/);
+  t.regex(run.stderr, /A redrive would run it again/);
 });
 
 test.serial('a resumption covers what its list names, and reports what has been deleted', async (t) => {
@@ -62,4 +64,39 @@ test.serial('a resumption covers what its list names, and reports what has been 
   t.regex(run.stderr, /"gone" of queue .* no longer exists/);
   like(t, (await api.call('GET', path)).body.groups, [{ paused: false }, { paused: true }]);
   t.false((await api.call('GET', `${path}/schedules/nightly`)).body.paused);
+});
+
+test.serial('a redrive from a step warns of an unknown step, and names the dead children', async (t) => {
+  const client = await open(t, api.url);
+  const trips = await client.createQueue('trips', { maxAttempts: 1, keepResults: true });
+  const tickets = await client.createQueue('tickets', { maxAttempts: 1 });
+  const children: string[] = [];
+  tickets.work(async (message) => {
+    children.push(message.id);
+    await message.nack({ dead: true });
+  });
+  trips.work(({ step }) => step.invoke('ticket', 'tickets', 1), { onError: () => undefined });
+  const { id } = await trips.send(1);
+  await t.throwsAsync(trips.result(id));
+  t.regex((await cli(`dead-letters redrive trips ${id} --from-step tikcet`)).stderr, /1 of 1 had recorded no step/);
+  await t.throwsAsync(trips.result(id));
+  const { stderr } = await cli('dead-letters redrive trips --all --from-step ticket');
+  t.true(stderr.endsWith(`phxqueue dead-letters drop tickets ${children[0]}\n`), stderr);
+});
+
+test.serial('a dead letter shows that its workflow had been aborted', async (t) => {
+  const client = await open(t, api.url);
+  const queue = await client.createQueue('aborted', { maxAttempts: 1, keepResults: true });
+  queue.work(
+    async ({ id, step }) => {
+      await step.run('hold', () => 1);
+      await step.run('release', async () => (await queue.abort(id)).id, { abortable: false });
+      throw new Error('sold out');
+    },
+    { onAbort: 'throw', onError: () => undefined },
+  );
+  const { id } = await queue.send(1);
+  await t.throwsAsync(queue.result(id), { message: /sold out/ });
+  t.regex((await cli(`message show aborted ${id}`)).stdout, /abort\W+requested/);
+  t.regex((await cli('dead-letters list aborted')).stderr, /was aborted before it failed/);
 });

@@ -28,6 +28,7 @@ import {
   withSteps,
 } from '../messages.js';
 import { print, printable, printError, printResult, printTable, printWarning, withElapsedTime } from '../output.js';
+import { findRedriveWarnings } from '../redrive_warnings.js';
 
 /** A redrive or drop of millions of dead letters is one request. */
 const ALL_MS_MAX = 3_600_000;
@@ -135,6 +136,8 @@ async function listDeadLetters(api: Api, queue: string, options: ListOptions): P
       printError(`There are no ${Object.values(filters).some(Boolean) ? 'such ' : ''}dead letters${scope}.`);
     else printTable(...withLanes(page.messages, ...withSteps(page.messages, header, rows)));
     noteBlockedKeys(queue, page);
+    for (const { id, abort_requested } of page.messages)
+      if (abort_requested) printError(`${id} was aborted before it failed. A redrive may undo that abort.`);
     if (rows.length === 0) noteMissingTenant(options);
     noteNextPage(page);
   });
@@ -185,8 +188,14 @@ async function apply(
     selections.push({ ids: ids.slice(start, start + BATCH_MESSAGES_MAX) });
   }
   let count = 0;
+  let warnings: string[] = [];
   const done = (): string => `${action === 'drop' ? 'Dropped' : 'Redrove'} ${formatCount(count, 'dead letter')}`;
   await withApi(options, async (api) => {
+    // A failed check must not prevent the redrive.
+    if (from_step !== undefined)
+      warnings = await findRedriveWarnings(api, queue, from_step, ids, options).catch(() => [
+        'could not check for the step and for dead children',
+      ]);
     await withElapsedTime('Waiting for the server', async () => {
       for (const selection of selections) {
         const request = { body: { group, reason, from_step, ...selection }, waitMs: all ? ALL_MS_MAX : 0 };
@@ -202,6 +211,7 @@ async function apply(
   });
   if (count === 0 && !all) throw new Error('none of these ids is a dead letter; see "phxqueue dead-letters list"');
   printResult(options, { count }, () => print(`${done()}.`));
+  for (const warning of warnings) printWarning(warning);
   const given = new Set(ids).size;
   if (count < given)
     printWarning(`${given - count} of the ${given} ids selected no dead letter; see "phxqueue dead-letters list"`);

@@ -276,6 +276,11 @@ async function abort(queue: string, id: string | undefined, options: AbortOption
   });
   if (selected.length > 0 && selected.every(({ outcome }) => outcome !== undefined && outcome !== 'aborted'))
     printWarning('the message had already ended, so nothing was aborted');
+  const scope = group === undefined ? '' : ` --group ${group}`;
+  if (selected.some(({ state, blocks_key }) => state === 'dead' && !blocks_key))
+    printError(
+      `A redrive would run it again. To prevent that: phxqueue dead-letters drop ${queue} ${message.id}${scope}`,
+    );
   for (const status of selected.filter(({ blocks_key }) => blocks_key)) {
     printError('The dead letter still blocks its key.');
     for (const [purpose, command] of unblockingCommands(queue, status.group, message.id))

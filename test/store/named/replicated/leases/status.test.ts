@@ -156,7 +156,7 @@ test('an abort is requested while its message is in flight, and its reason stays
   t.is(reasonOf(queue, id), 'refunded');
 });
 
-test('an abort that a workflow catches is requested until the workflow has an outcome', (t) => {
+test('an abort that a workflow catches stays visible if the workflow becomes a dead letter', (t) => {
   const queue = new WorkflowJobs();
   const leased = queue.begin();
   queue.step(leased, { catches_abort: true });
@@ -164,5 +164,5 @@ test('an abort that a workflow catches is requested until the workflow has an ou
   like(t, queue.status(leased.id), { abort_requested: true });
   t.is(reasonOf(queue, leased.id), 'refunded');
   queue.nack([leased], { dead: true });
-  like(t, queue.status(leased.id), { outcome: 'dead_lettered', abort_requested: undefined });
+  like(t, queue.status(leased.id), { outcome: 'dead_lettered', abort_requested: true });
 });

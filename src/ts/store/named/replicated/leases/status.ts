@@ -42,7 +42,7 @@ export interface MessageStatus {
   /** A `ResultNote` about the result. */
   readonly note: number;
   readonly result: RecordLocation | null;
-  /** Set if the message has been aborted, and its handler still holds the lease or has yet to finish its clean-up. */
+  /** Set if the message has been aborted, and its handler still holds the lease, is cleaning up or has failed. */
   readonly abort_requested?: boolean;
   /** For a replaced message: the id of the last message of its series. */
   readonly replaced_by?: number;
@@ -130,6 +130,7 @@ function controlDetails(group: LeaseGroup | undefined, { ref, state, outcome }: 
   const times = has_times ? group?.control?.times.get(ref.id) : undefined;
   const caught = outcome === undefined && group?.isAbortRequested(ref.id) && group.workflows?.aborts.of(group, ref.id);
   return {
+    ...(outcome === 'dead_lettered' && group?.isAbortRequested(ref.id) && { abort_requested: true }),
     ...(caught && { abort_requested: true, reason: caught.length > 0 ? caught : undefined }),
     ...(abort && { abort_requested: state === 'in_flight', reason: abort.length > 0 ? abort : undefined }),
     ...(times && { started_ms: times.started_ms, finished_ms: times.finished_ms }),
