@@ -50,7 +50,7 @@ export async function findRedriveWarnings(
     dead_children,
     ([name, children]) =>
       `a step that runs again sends new children, so redriving its dead ones in ${name} would do their work twice; ` +
-      `drop those instead: phxqueue dead-letters drop ${name} ${children.join(' ')}`,
+      `if their step runs again, drop them: phxqueue dead-letters drop ${name} ${children.join(' ')}`,
   );
   if (unmatched > 0)
     warnings.push(`${unmatched} of ${examined} had recorded no step "${step}", and got an ordinary redrive`);

@@ -75,7 +75,7 @@ test.serial('a redrive from a step warns of an unknown step, and names the dead 
     children.push(message.id);
     await message.nack({ dead: true });
   });
-  trips.work(({ step }) => step.invoke('ticket', 'tickets', 1), { onError: () => undefined });
+  trips.work(({ step }) => step.invoke('ticket', tickets, 1), { onError: () => undefined });
   const { id } = await trips.send(1);
   await t.throwsAsync(trips.result(id));
   t.regex((await cli(`dead-letters redrive trips ${id} --from-step tikcet`)).stderr, /1 of 1 had recorded no step/);
