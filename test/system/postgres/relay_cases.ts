@@ -55,7 +55,7 @@ export function relayCases(url: string): void {
     [401, 'unauthorized'],
     [403, 'forbidden'],
   ] as const) {
-    postgresTest(`a relay that cannot send gives way, and recovers if it is alone: ${code}`, async (t) => {
+    postgresTest(`a relay that cannot send steps down, and recovers if it is alone: ${code}`, async (t) => {
       const { pool, client, queue } = await setUp(t);
       let is_refused = false;
       const server = await proxy(t, url, async (_, forward) => (is_refused ? problem(status, code) : forward()));
