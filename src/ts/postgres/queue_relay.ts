@@ -45,6 +45,9 @@ interface Batch extends NumberedBatch {
   readonly numbered_through: number | null;
 }
 
+/** Ends the step of a relay that another one has replaced. */
+class LeaseLost extends Error {}
+
 /** The relay of one queue. Its caller runs one `step` at a time. */
 export class QueueRelay {
   readonly name: string;
@@ -68,6 +71,15 @@ export class QueueRelay {
   /** Does a bounded amount of work, and resolves to whether there may be more. After a rejection, try again later. */
   async step(): Promise<boolean> {
     this.is_forbidden = false;
+    try {
+      return await this.#step();
+    } catch (error) {
+      if (error instanceof LeaseLost) return false;
+      throw error;
+    }
+  }
+
+  async #step(): Promise<boolean> {
     try {
       if (this.needs_check) await this.#check();
       if (this.#has_old_rows) await this.#deleteOldRows(true);
@@ -97,9 +109,16 @@ export class QueueRelay {
     const newest = sources.at(-1);
     const is_reusable = newest && (marks.get(newest.id)?.highest_sequence ?? 0) <= newest.numbered_through;
     this.#current = is_reusable ? newest : undefined;
-    // All rows return before any is numbered, which keeps their order.
-    while ((await this.#call('retry', this.name, QUEUE_REFUSALS, CHUNK_ROWS_MAX)) === CHUNK_ROWS_MAX);
+    await this.#retryRefused();
     this.#has_old_rows = true;
+  }
+
+  /** All rows return before any is numbered, which keeps their order. */
+  async #retryRefused(): Promise<void> {
+    // Locking the lease is a write, which an idle queue should not cause.
+    const select = 'select id from phxqueue.failed where queue = $1 and code = any($2) limit 1';
+    if ((await selectRows(this.#context.database, select, [this.name, QUEUE_REFUSALS])).length === 0) return;
+    while ((await this.#callAsHolder('retry', this.name, QUEUE_REFUSALS, CHUNK_ROWS_MAX)) === CHUNK_ROWS_MAX);
   }
 
   async #rewind({ number, sent_through }: Source, stored_through: number): Promise<void> {
@@ -131,7 +150,7 @@ export class QueueRelay {
       // Halving finds the row at fault, or the part for which the queue has room.
       this.#rows_max = Math.ceil(messages.length / 2);
     } else if (isAboutRows(error)) {
-      await this.#call('fail_row', source, first, error.code, toAscii(error.message));
+      await this.#callAsHolder('fail_row', source, first, error.code, toAscii(error.message));
       this.#context.report(error, this.name, 'outbox row is set aside');
     } else {
       throw error;
@@ -141,7 +160,7 @@ export class QueueRelay {
 
   async #setQueueAside(error: PhxQueueError): Promise<boolean> {
     this.is_forbidden = error.code === 'forbidden';
-    const count = await this.#call<number>('fail_queue', this.name, error.code, error.message);
+    const count = await this.#callAsHolder<number>('fail_queue', this.name, error.code, error.message);
     if (count > 0) this.#context.report(error, this.name, 'outbox rows are set aside until their queue accepts them');
     if (error.code !== 'queue_not_found') return count > 0;
     await this.#deleteOldRows(false);
@@ -150,7 +169,7 @@ export class QueueRelay {
 
   /** Resolves to whether it has found a row that makes PostgreSQL fail to return its batch. */
   async #setUnreadableAside(): Promise<boolean> {
-    const problem = await this.#call<string | null>('fail_unreadable', this.name);
+    const problem = await this.#callAsHolder<string | null>('fail_unreadable', this.name);
     if (problem === null) return false;
     this.#context.report(new PhxQueueError('invalid_body', problem), this.name, 'outbox row is set aside');
     return true;
@@ -180,8 +199,21 @@ export class QueueRelay {
 
   /** Calls a function of the schema, and resolves to its result, whose type the caller states. */
   async #call<Result = unknown>(name: string, ...values: unknown[]): Promise<Result> {
-    const select = `select phxqueue.${name}(${values.map((_, at) => `$${at + 1}`).join()}) as result`;
-    const [row] = await commitAndRead<{ result: Result }>(this.#context.database, select, values);
+    const [row] = await commitAndRead<{ result: Result }>(this.#context.database, selectCall(name, values), values);
     return row?.result as Result;
   }
+
+  /** Like `#call`, but locks the lease first, so that no successor sends while the function moves rows. */
+  async #callAsHolder<Result = unknown>(name: string, ...values: unknown[]): Promise<Result> {
+    const { database, id } = this.#context;
+    const lease = `select from phxqueue.relay where holder = $${values.length + 1} for update`;
+    const select = `${selectCall(name, values)} from (${lease}) held`;
+    const [row] = await commitAndRead<{ result: Result }>(database, select, [...values, id]);
+    if (row === undefined) throw new LeaseLost();
+    return row.result;
+  }
+}
+
+function selectCall(name: string, values: readonly unknown[]): string {
+  return `select phxqueue.${name}(${values.map((_, at) => `$${at + 1}`).join()}) as result`;
 }

@@ -102,10 +102,8 @@ export class OutboxRelay implements Relay {
   #poll: { readonly timer: NodeJS.Timeout | undefined; readonly at_ms: number } | undefined;
   #is_polling = false;
   #check_at_ms = 0;
-  /** Whether the latest step has failed in a way that another relay's might not. */
-  #is_failing = false;
-  /** Whether a step has worked since the lease was last renewed. */
-  #has_worked = false;
+  /** The queues whose latest step has failed in a way that another relay's might not. */
+  #failing = new WeakSet<QueueRelay>();
   #closing: Promise<void> | undefined;
 
   constructor(given: RelayOptions) {
@@ -173,10 +171,9 @@ export class OutboxRelay implements Relay {
       try {
         // A relay that cannot send lets its lease expire, but keeps trying until another one takes it.
         const select =
-          this.active && this.#is_failing && !this.#has_worked
+          this.active && this.#cannotSend()
             ? 'select holder = $1 as is_held from phxqueue.relay'
             : 'select phxqueue.hold_lease($1) as is_held';
-        this.#has_worked = false;
         const [row] = await selectRows<{ is_held: boolean }>(this.#connection, select, [this.#context.id]);
         this.#setActive(row?.is_held === true && !signal.aborted);
         if (this.active && now() >= this.#check_at_ms) await this.#checkQueues();
@@ -191,12 +188,17 @@ export class OutboxRelay implements Relay {
     await this.close();
   }
 
+  /** If only some queues fail, they would probably fail for any relay. */
+  #cannotSend(): boolean {
+    return this.#queues.size > 0 && [...this.#queues.values()].every((queue) => this.#failing.has(queue));
+  }
+
   #setActive(active: boolean): void {
     if (active === this.active) return;
     this.active = active;
     this.#context.session.logger.info(active ? 'relay is active' : 'relay is standing by');
     if (!active) return;
-    this.#is_failing = false;
+    this.#failing = new WeakSet();
     // Another relay may have numbered rows meanwhile.
     for (const queue of this.#queues.values()) queue.needs_check = true;
     this.#check_at_ms = 0;
@@ -272,18 +274,20 @@ export class OutboxRelay implements Relay {
   async #step(queue: QueueRelay): Promise<void> {
     this.#due.delete(queue);
     this.#running.add(queue);
+    let is_failing: boolean;
     try {
       if (await queue.step()) this.#due.add(queue);
       this.#failures.delete(queue);
-      this.#is_failing = queue.is_forbidden;
+      is_failing = queue.is_forbidden;
     } catch (error) {
-      this.#is_failing = !(error instanceof PhxQueueError && error.code.endsWith('_full'));
+      is_failing = !(error instanceof PhxQueueError && error.code.endsWith('_full'));
       const backoff = this.#failures.get(queue)?.backoff ?? new Backoff(RETRY_BACKOFF);
       this.#failures.set(queue, { backoff, retry_at_ms: now() + backoff.next() });
       this.#due.add(queue);
       this.#reportOutage(error, queue.name);
     }
-    this.#has_worked ||= !this.#is_failing;
+    if (is_failing) this.#failing.add(queue);
+    else this.#failing.delete(queue);
     this.#running.delete(queue);
     this.#startSteps();
   }

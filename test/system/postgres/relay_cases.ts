@@ -1,10 +1,14 @@
 /** The relay, against servers that keep running. restores.test.ts stops and restores them. */
+import { randomUUID } from 'node:crypto';
 import type { ExecutionContext } from 'ava';
 import pg from 'pg';
 import { Registry } from 'prom-client';
 import type { CreateQueueOptions, Queue } from '../../../src/ts/index.js';
 import { outboxMetrics } from '../../../src/ts/metrics.js';
+import { QueueRelay } from '../../../src/ts/postgres/queue_relay.js';
+import { RelayConnection } from '../../../src/ts/postgres/relay_connection.js';
 import { outbox } from '../../../src/ts/postgres.js';
+import { Client } from '../../../src/ts/sdk/client.js';
 import {
   assertNumbers,
   begin,
@@ -79,6 +83,43 @@ export function relayCases(url: string): void {
       await assertNumbers(t, queue, 3);
     });
   }
+
+  for (const [status, code] of [
+    [404, 'queue_not_found'],
+    [413, 'message_too_large'],
+  ] as const) {
+    postgresTest(`a relay that has lost its lease sets no row aside: ${code}`, async (t) => {
+      const { pool, queue } = await setUp(t);
+      const server = await proxy(t, url, async ({ method }, forward) => {
+        if (method !== 'POST') return forward();
+        await pool.query('update phxqueue.relay set holder = gen_random_uuid()');
+        return problem(status, code);
+      });
+      await sendNumbers(pool, queue.name, 1, 1);
+      const [id, database] = [randomUUID(), new RelayConnection(pool, undefined)];
+      t.teardown(() => database.close());
+      await pool.query('select phxqueue.hold_lease($1)', [id]);
+      const session = Client.sessionOf(await open(t, server.url));
+      const { signal } = new AbortController();
+      const context = { id, database, session, keep_ms: HOUR_MS, signal, report: () => t.fail() };
+      t.false(await new QueueRelay(context, queue.name).step());
+      t.deepEqual([await countRows(pool, 'phxqueue.sent'), await countRows(pool, 'phxqueue.failed')], [1, 0]);
+    });
+  }
+
+  postgresTest('a relay keeps its lease if one queue fails and another is quiet', async (t) => {
+    const { pool, queue } = await setUp(t);
+    const server = await proxy(t, url, async ({ path }, forward) =>
+      path.includes('/refused/') ? problem(403, 'forbidden') : forward(),
+    );
+    startRelay(t, pool, await open(t, server.url));
+    await sendNumbers(pool, queue.name, 1, 1);
+    await untilRelayed(pool);
+    await sendNumbers(pool, 'refused', 1, 1);
+    // The check of all queues comes later than this, and would hide a pause in the renewals.
+    const renewed = "phxqueue.relay, phxqueue.failed where renewed_at - created_at between '1.5 s' and '8 s'";
+    await assertEventually(t, () => countRows(pool, renewed), 1);
+  });
 
   postgresTest('the relay deletes its old sources on a cluster that does not know force', async (t) => {
     const { pool, queue } = await setUp(t);

@@ -44,6 +44,10 @@ class RelayContext:
     keep_ms: int
 
 
+class _LeaseLostError(Exception):
+    """Ends the step of a relay that another one has replaced."""
+
+
 class QueueRelay:
     """The relay of one queue. Its caller runs one `step` at a time."""
 
@@ -65,6 +69,12 @@ class QueueRelay:
         """Does a bounded amount of work, and returns whether there may be more. After an error, try again later."""
         self.is_forbidden = False
         try:
+            return (yield from self._step())
+        except _LeaseLostError:
+            return False
+
+    def _step(self) -> Step[bool]:
+        try:
             if self.needs_check:
                 yield from self._check()
             if self._has_old_rows:
@@ -75,7 +85,9 @@ class QueueRelay:
             self.needs_check = True
             if isinstance(error, PhxQueueError) and error.code in QUEUE_REFUSALS:
                 return self._set_queue_aside(error)
-            if sqlstate_of(error) in _ENCODING_CODES and (problem := self._database.call("fail_unreadable", self.name)):
+            if sqlstate_of(error) in _ENCODING_CODES and (
+                problem := self._call_as_holder("fail_unreadable", self.name)
+            ):
                 logger.error("an outbox row of queue %s is set aside: %s", self.name, problem)
                 return True
             raise
@@ -101,10 +113,24 @@ class QueueRelay:
                     logger.error("outbox rows are lost: %s", problem)
             if source is sources[-1] and mark["highest_sequence"] <= source["numbered_through"]:
                 self._source = (source["id"], source["numbered_through"])
-        # All rows return before any is numbered, which keeps their order.
-        while self._database.call("retry", self.name, QUEUE_REFUSALS, _CHUNK_ROWS_MAX) == _CHUNK_ROWS_MAX:
-            pass
+        self._retry_refused()
         self._has_old_rows = True
+
+    def _retry_refused(self) -> None:
+        """All rows return before any is numbered, which keeps their order."""
+        # Locking the lease is a write, which an idle queue should not cause.
+        query = "select exists (select from phxqueue.failed where queue = %s and code = any(%s))"
+        has_more = self._database.execute(query, self.name, QUEUE_REFUSALS)
+        while has_more:
+            has_more = self._call_as_holder("retry", self.name, QUEUE_REFUSALS, _CHUNK_ROWS_MAX) == _CHUNK_ROWS_MAX
+
+    def _call_as_holder(self, function: str, *values: object) -> Any:
+        """Locks the lease first, so that no successor sends while this function of the schema moves rows."""
+        query = f"""select phxqueue.{function}({", ".join(["%s"] * len(values))}) as v
+          from (select from phxqueue.relay where holder = %s for update) held"""
+        if not (rows := self._database.select(query, *values, self._context.id)):
+            raise _LeaseLostError
+        return rows[0]["v"]
 
     def _send_batch(self) -> Step[bool]:
         """Returns whether another batch should follow at once."""
@@ -121,7 +147,7 @@ class QueueRelay:
                 # Halving finds the row at fault, or the part for which the queue has room.
                 self._rows_max = math.ceil(len(messages) / 2)
             elif _is_about_rows(error):
-                self._database.call("fail_row", batch["source"], batch["first"], error.code, _to_ascii(error.detail))
+                self._call_as_holder("fail_row", batch["source"], batch["first"], error.code, _to_ascii(error.detail))
                 logger.error("an outbox row of queue %s is set aside: %s", self.name, error)
             else:
                 raise
@@ -153,7 +179,7 @@ class QueueRelay:
 
     def _set_queue_aside(self, error: PhxQueueError) -> bool:
         self.is_forbidden = error.code == "forbidden"
-        count: int = self._database.call("fail_queue", self.name, error.code, error.detail)
+        count: int = self._call_as_holder("fail_queue", self.name, error.code, error.detail)
         if count > 0:
             logger.warning("outbox rows are set aside until queue %s accepts them: %s", self.name, error)
         if error.code != "queue_not_found":

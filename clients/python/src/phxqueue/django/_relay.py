@@ -101,6 +101,8 @@ class _Schedule:
     step: Step[bool] | None = None
     # The request for which the step waits.
     request: Future[Json] | None = None
+    # Whether the latest step has failed in a way that another relay's might not.
+    is_failing: bool = False
     # These are set while the queue's steps fail.
     pauses: Iterator[float] | None = None
     retry_at: float = -math.inf
@@ -114,10 +116,6 @@ class _Relay:
         self._database = context.database
         self._wakeup = wakeup
         self._is_active = False
-        # Whether the latest step has failed in a way that another relay's might not.
-        self._is_failing = False
-        # Whether a step has worked since the lease was last renewed.
-        self._has_worked = False
         # The queues, in the order in which they get their next step.
         self._schedules: dict[str, _Schedule] = {}
         self._renew_at = self._check_at = self._poll_at = -math.inf
@@ -148,13 +146,12 @@ class _Relay:
 
     def _hold_lease(self) -> None:
         self._renew_at = now() + _RENEW_S
-        if self._is_failing and not self._has_worked:
+        if self._schedules and all(each.is_failing for each in self._schedules.values()):
             # A relay that cannot send lets its lease expire, but keeps trying until another one takes it.
             query = "select exists (select from phxqueue.relay where holder = %s)"
             self._set_active(self._database.execute(query, self._context.id))
         else:
             self._set_active(self._database.call("hold_lease", self._context.id))
-        self._has_worked = False
         self._database.listen(self._is_active)
         if self._is_active and now() >= self._check_at:
             self._check_queues()
@@ -162,7 +159,7 @@ class _Relay:
     def _set_active(self, is_active: bool) -> None:
         if is_active != self._is_active:
             logger.info("the relay is active" if is_active else "the relay is standing by")
-            self._is_active, self._is_failing = is_active, False
+            self._is_active = is_active
             # Another relay may number rows before this one is active again, so what it knows is out of date.
             self._schedules.clear()
             self._check_at = self._poll_at = -math.inf
@@ -203,16 +200,12 @@ class _Relay:
         except StopIteration as end:
             schedule.is_due |= end.value
             schedule.step = schedule.pauses = None
-            self._note_step(has_worked=not schedule.queue.is_forbidden)
+            schedule.is_failing = schedule.queue.is_forbidden
         except Exception as error:
-            self._note_step(has_worked=isinstance(error, PhxQueueError) and error.code.endswith("_full"))
+            schedule.is_failing = not (isinstance(error, PhxQueueError) and error.code.endswith("_full"))
             schedule.pauses = schedule.pauses or backoff(longest_s=_RETRY_S_MAX)
             schedule.is_due, schedule.step, schedule.retry_at = True, None, now() + next(schedule.pauses)
             self._report_outage(schedule.queue.name, error)
-
-    def _note_step(self, *, has_worked: bool) -> None:
-        self._is_failing = not has_worked
-        self._has_worked |= has_worked
 
     def _startable(self) -> list[_Schedule]:
         return [each for each in self._schedules.values() if each.is_due and each.step is None]

@@ -306,3 +306,33 @@ def test_a_relay_that_cannot_send_gives_way_or_recovers(admin, client, queue, mo
             with running_relay(client):
                 until(lambda: stored(client, queue))
         assert until(lambda: stored(client, queue)) == ["1", "2"]
+
+
+@pytest.mark.parametrize("code", ["queue_not_found", "message_too_large"])
+def test_a_relay_that_has_lost_its_lease_sets_no_row_aside(admin, client, queue, monkeypatch, code):
+    replaced = threading.Event()
+
+    def refuse(*_):
+        admin.execute("update phxqueue.relay set holder = gen_random_uuid()")
+        replaced.set()
+        raise PhxQueueError(code, "refused")
+
+    monkeypatch.setattr(QueueRelay, "_post", refuse)
+    send_all(queue, 1)
+    with running_relay(client):
+        until(replaced.is_set)
+    admin.execute("delete from phxqueue.relay")
+    assert one(admin, "select count(*) from phxqueue.failed") == 0
+
+
+def test_a_relay_keeps_its_lease_if_one_queue_fails_and_another_is_quiet(admin, client, queue, monkeypatch):
+    def refuse(*_):
+        raise PhxQueueError("forbidden", "refused")
+
+    monkeypatch.setattr(_relay, "_CHECK_S", 3600)
+    send_all(queue, 1)
+    with running_relay(client):
+        until_relayed(admin)
+        monkeypatch.setattr(QueueRelay, "_request", refuse)
+        send_all("refused", 1)
+        until(lambda: one(admin, "select renewed_at - created_at > '0.5 s' from phxqueue.relay, phxqueue.failed"))
