@@ -136,14 +136,12 @@ class Action:
             raise
 
     async def _await(self, name: str, start: Callable[[], object]) -> object:
-        message = self.workflow.message
-        with watching_sqlalchemy(message._lease, message._session, name):
+        with watching_sqlalchemy(name):
             return self._note_success(await await_call(start))
 
     def _block_on(self, name: str, start: Callable[[], object]) -> object:
-        message = self.workflow.message
-        with watching_sqlalchemy(message._lease, message._session, name):
-            return self._note_success(watch_writes(message._lease, name, lambda: block_on_call(start)))
+        with watching_sqlalchemy(name):
+            return self._note_success(watch_writes(self.workflow.message._lease, name, lambda: block_on_call(start)))
 
     def _note_success(self, value: object) -> object:
         """The I/O thread learns of the value only later. A timeout meanwhile would repeat the action."""

@@ -1,7 +1,8 @@
-"""Follows the writes that a step leaves in an open transaction of SQLAlchemy 2, through that library's events."""
+"""Logs the writes that a step leaves in an open transaction of SQLAlchemy 2, through that library's events."""
 
 import contextlib
 import contextvars
+import functools
 import sys
 import threading
 import weakref
@@ -9,10 +10,8 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from typing import Any
 
-from ._errors import PhxQueueError, warn_once
-from ._lease import Lease
-from ._session import Session
-from ._step_transactions import WRITE, is_test_server, lost_writes_error
+from ._errors import logger
+from ._step_transactions import WRITE
 
 # libpq's state of a connection without a transaction.
 _IDLE = 0
@@ -27,30 +26,14 @@ class _Used:
     sessions: weakref.WeakSet[Any] = field(default_factory=weakref.WeakSet)
 
 
-@dataclass(eq=False)
-class _Writes:
-    """The writes of one finished step in the transaction of a connection or a session."""
-
-    uncommitted: list[Any]
-    step: str
-    transaction: Callable[[], Any]
-
-    def may_commit(self) -> bool:
-        return bool(getattr(self.transaction(), "is_active", False))
-
-    def explain(self) -> PhxQueueError:
-        return lost_writes_error(self.step)
-
-
 _used: contextvars.ContextVar[_Used | None] = contextvars.ContextVar("phxqueue_sqlalchemy", default=None)
-_writes: weakref.WeakKeyDictionary[Any, list[_Writes]] = weakref.WeakKeyDictionary()
 _watched_classes: set[object] = set()
 _lock = threading.Lock()
 
 
 @contextlib.contextmanager
-def watching_sqlalchemy(lease: Lease, session: Session, step: str) -> Generator[None]:
-    """Encloses the action of a step. If that leaves writes uncommitted, the lease notes them until the commit."""
+def watching_sqlalchemy(step: str) -> Generator[None]:
+    """Encloses the action of a step. It only logs, because the writes may be the handler's, or may commit later."""
     if not _listen():
         yield
         return
@@ -60,14 +43,18 @@ def watching_sqlalchemy(lease: Lease, session: Session, step: str) -> Generator[
         yield
     finally:
         _used.set(outer)
-    transactions = [each for each, savepoints in list(used.transactions.items()) if savepoints and _is_open(each)]
-    transactions += [each.get_transaction() for each in list(used.sessions) if _has_changes(each)]
-    for transaction in transactions:
-        warn_once("a step has left writes in an open transaction of SQLAlchemy: open and commit it inside the step")
-        # A test may wrap everything in one transaction, which looks the same.
-        if not is_test_server(session):
-            lease.uncommitted.append(writes := _Writes(lease.uncommitted, step, weakref.ref(transaction)))
-            _writes.setdefault(transaction, []).append(writes)
+    has_writes = any(savepoints and _is_open(each) for each, savepoints in list(used.transactions.items()))
+    if has_writes or any(map(_has_changes, list(used.sessions))):
+        _log_once(step)
+
+
+@functools.lru_cache(maxsize=256)
+def _log_once(step: str) -> None:
+    logger.error(
+        'step "%s" has returned with uncommitted writes in SQLAlchemy, and would stay recorded after a rollback: '
+        "open and commit the transaction inside the step",
+        step,
+    )
 
 
 def _is_open(transaction: Any) -> bool:
@@ -126,34 +113,12 @@ def _note_session(session: Any, *_: object) -> None:
         used.sessions.add(session)
 
 
-def _writes_of(owner: Any) -> list[_Writes]:
-    transaction = None if owner is None else owner.get_transaction()
-    return [] if transaction is None else _writes.get(transaction, [])
-
-
-def _note_commit(owner: Any, *_: object) -> None:
-    for writes in _writes_of(owner):
-        if writes in writes.uncommitted:
-            writes.uncommitted.remove(writes)
-
-
-def _note_error(context: Any) -> None:
-    """A connection announces its commit beforehand, and the commit may then fail."""
-    for writes in _writes_of(context.connection):
-        if writes not in writes.uncommitted:
-            writes.uncommitted.append(writes)
-
-
 _ENGINE_EVENTS: dict[str, Callable[..., None]] = {
     "after_cursor_execute": _note_statement,
     "release_savepoint": lambda connection, *_: _end_savepoint(connection, is_kept=True),
     "rollback_savepoint": lambda connection, *_: _end_savepoint(connection, is_kept=False),
-    "commit": _note_commit,
-    "commit_twophase": _note_commit,
-    "handle_error": _note_error,
 }
 _SESSION_EVENTS: dict[str, Callable[..., None]] = {
     "after_attach": _note_session,
     "loaded_as_persistent": _note_session,
-    "after_commit": lambda session: None if session.in_nested_transaction() else _note_commit(session),
 }

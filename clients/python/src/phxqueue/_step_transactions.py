@@ -36,23 +36,12 @@ def check_claims_ended(call: StepCall, session: Session) -> None:
     """Refuses to record a step while the transaction of one of its claims is open."""
     if call.action is not None and any(is_open() for is_open in call.action.transactions):
         problem = f"{call.label} has not committed its claim"
-        if not is_test_server(session):
+        if str(session.transport.url).replace("//localhost:", "//127.0.0.1:") not in test_servers:
             raise mistake(argument_error(f"{problem}: open and commit the transaction inside the step"))
         # A test may wrap everything in one transaction, which looks the same.
         warn_once(f"{problem}, which is allowed only with a test server")
     elif call.action is not None and call.action.open_claims:
         warn_of_claims(call.action.open_claims, call.label)
-
-
-def is_test_server(session: Session) -> bool:
-    """Whether this process has started the client's server with `start_server`."""
-    return str(session.transport.url).replace("//localhost:", "//127.0.0.1:") in test_servers
-
-
-def lost_writes_error(step: str) -> PhxQueueError:
-    """The reason of a dead letter whose step has lost its writes."""
-    problem = f'step "{step}" is recorded, but its writes have not committed, and a later run would skip it'
-    return PhxQueueError("rolled_back", f"{problem}: open the transaction inside the step, and redrive from it")
 
 
 def watch_writes(lease: Lease, step: str, action: Callable[[], object]) -> object:
@@ -91,7 +80,8 @@ class _Writes:
         return not self.connection.needs_rollback and any(hook[1] is self for hook in self.connection.run_on_commit)
 
     def explain(self) -> PhxQueueError:
-        return lost_writes_error(self.step)
+        problem = f'step "{self.step}" is recorded, but its writes have not committed, and a later run would skip it'
+        return PhxQueueError("rolled_back", f"{problem}: open the transaction inside the step, and redrive from it")
 
 
 def _mark_write(execute: Callable[..., object], sql: object, params: object, many: bool, context: Any) -> object:

@@ -20,6 +20,7 @@ from flows import DAY_MS, done, fail
 from support import ROOT, TIMEOUT_S, until
 
 import phxqueue
+from phxqueue._step_sqlalchemy import _log_once
 from phxqueue.django._relay import running_relay
 from phxqueue.postgres import aclaim, ainstall, claim, install, send
 from phxqueue.postgres._statements import sqlstate_of
@@ -322,12 +323,12 @@ def test_a_session_may_join_the_transaction_of_an_application_s_test(further_pac
 
 @pytest.mark.parametrize("driver", ["psycopg", "asyncpg", "psycopg2"])
 @pytest.mark.parametrize(
-    ("work", "is_lost"),
-    [(each, True) for each in ("add", "flush", "send", "savepoint", "failed commit")]
-    + [(each, False) for each in ("add, commit", "flush, commit", "read", "undone savepoint", "flush in autocommit")],
+    ("work", "is_logged"),
+    [(each, True) for each in ("add", "flush", "send", "savepoint", "add, commit", "query")]
+    + [(each, False) for each in ("read", "undone savepoint", "flush in autocommit")],
 )
-def test_a_session_around_a_step_makes_a_dead_letter_if_writes_are_lost(
-    further_packages, admin, flow, production, driver, work, is_lost
+def test_a_step_with_uncommitted_writes_is_logged_and_its_workflow_continues(
+    further_packages, admin, flow, production, caplog, driver, work, is_logged
 ):
     from sqlalchemy import Column, Integer, NullPool, Text, create_engine, orm, text
     from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
@@ -342,33 +343,37 @@ def test_a_session_around_a_step_makes_a_dead_letter_if_writes_are_lost(
             session.execute(text("select 1 from project_entry for update"))
         elif work == "send":
             send(session, "receipts", 1)
-        elif work == "failed commit":
-            session.execute(text("create temp table twice (n int unique initially deferred)"))
-            session.execute(text("insert into twice values (1), (1)"))
+        elif work == "query":
+            session.query(Entry).all()
         else:
             savepoint = session.begin_nested() if "savepoint" in work else None
             session.add(Entry(text="booked"))
             if "add" not in work:
                 session.flush()
             if savepoint:
-                (savepoint.commit if is_lost else savepoint.rollback)()
+                (savepoint.commit if is_logged else savepoint.rollback)()
 
     async def handle(message):
         options = {"poolclass": NullPool, "isolation_level": "AUTOCOMMIT" if "auto" in work else "READ COMMITTED"}
         engine = (create_async_engine if is_async else create_engine)(f"postgresql+{driver}://", **options)
         session = (AsyncSession if is_async else orm.Session)(engine)
+        if work == "query":
+            session.add(Entry(text="outside"))
         try:
             await done(message.step.run("save", lambda: session.run_sync(save) if is_async else save(session)))
-            if work.endswith(" commit"):
-                await done(session.commit())
             await done(message.step.sleep("pause", DAY_MS))
         finally:
+            if work.endswith(" commit"):
+                await done(session.commit())
             await done(session.close())
 
+    _log_once.cache_clear()
     is_async = driver != "psycopg2"
     found = flow.run(handle, "asyncio" if is_async else "blocking")
-    assert found["state"] == ("dead" if is_lost else "delayed")
-    assert not is_lost or 'rolled_back: step "save"' in found["errors"][-1]["reason"]
+    assert found["state"] == "delayed"
+    assert caplog.text.count('step "save" has returned with uncommitted writes') == is_logged
+    if work.endswith(" commit"):
+        until(lambda: admin.execute("select 1 from project_entry").fetchone())
 
 
 @pytest.mark.parametrize("in_step", [False, True])
