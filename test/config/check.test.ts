@@ -349,7 +349,7 @@ test('the name of a pub must be a valid queue name that no other pub has', (t) =
   ]);
 });
 
-test('a missing handler module is an error, and an unlisted handle_id a warning', (t) => {
+test('a missing handler module and an unlisted handle_id give only warnings', (t) => {
   const base = temporaryFolder(t);
   const own = { ip: '127.0.0.1', port: 8001, topic: 'test', phxqueue_global_config_path: 'etc/globalconfig.conf' };
   const handlers = [
@@ -358,6 +358,6 @@ test('a missing handler module is an error, and an unlisted handle_id a warning'
   ];
   writeFiles(base, { 'c.conf': { consumer: { handlers, ...own } } });
   const { errors, warnings } = checkConfig(join(base, 'c.conf'));
-  t.regex(errors.join('\n'), /^.*"missing.js" does not exist.*$/);
-  t.regex(warnings.join('\n'), /^.*handle_id 99 is not among.*$/);
+  t.deepEqual(errors, []);
+  t.regex(warnings.join('\n'), /^.*"missing.js" does not exist.*\n.*handle_id 99 is not among.*$/);
 });

@@ -147,7 +147,8 @@ function checkConsumer(path: string, options: CheckOptions): Findings {
   for (const module of Object.values(conf.handler_modules)) {
     const is_url = module.startsWith('file:') && URL.canParse(module);
     if (existsSync(is_url ? new URL(module) : resolve(options.base, module))) continue;
-    options.report.error(at, `the module "${module}" does not exist`, 'build it, or correct the path');
+    // Only a warning: a deployment may check its files before it builds the modules.
+    options.report.warning(at, `the module "${module}" does not exist`, 'build it, or correct the path');
   }
   let consumer: Findings['consumer'];
   const found = checkServer(conf, 'consumer.topic', options, (files) => {

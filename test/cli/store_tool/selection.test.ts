@@ -19,16 +19,19 @@ async function start(t: ExecutionContext): Promise<StoreCluster> {
   return cluster;
 }
 
-test('peek --after shows acknowledged items, and says where the retained ones begin', async (t) => {
+test('peek --acknowledged shows acknowledged items, and says where the retained ones begin', async (t) => {
   const cluster = await start(t);
   const peek = async (...args: string[]) => {
     const { lines, errors } = await run(cluster, 'peek', '--queue', '4', '--group', '1', '--json', ...args);
     return [...errors, ...lines.map((line) => JSON.parse(line).cursor)];
   };
-  t.deepEqual(await peek('--after', '2'), [3, 4]);
-  t.deepEqual(await peek('--after', '1', '--count', '1'), [2]);
-  t.deepEqual(await peek('--after', '0'), ['queue 4: the store retains no items before cursor 2', 2, 3, 4]);
+  t.deepEqual(await peek('--acknowledged', '--after', '2'), [3, 4]);
+  t.deepEqual(await peek('--acknowledged', '--after', '1', '--count', '1'), [2]);
+  t.deepEqual(await peek('--acknowledged'), ['queue 4: the store retains no items before cursor 2', 2, 3, 4]);
   t.deepEqual(await peek(), [4]);
+  t.deepEqual(await peek('--after', '3'), [4]);
+  const note = 'queue 4: skipped the acknowledged items up to cursor 3; --acknowledged shows them';
+  t.deepEqual(await peek('--after', '0'), [note, 4]);
 });
 
 test('replay and redrive fail if a mistyped argument selects nothing', async (t) => {
@@ -49,7 +52,7 @@ test('replay and redrive fail if a mistyped argument selects nothing', async (t)
   }
 });
 
-test('dead letters are listed with uin and client_id, also for a removed consumer group', async (t) => {
+test('--json and show add uin and client_id to a dead letter, also for a removed consumer group', async (t) => {
   const cluster = await start(t);
   const client = new RpcClient({});
   t.teardown(() => client.close());
@@ -58,7 +61,9 @@ test('dead letters are listed with uin and client_id, also for a removed consume
   const body = encode('BuryRequest', { topic_id: TOPIC_ID, store_id: STORE_ID, letters });
   for (const address of cluster.addresses) await client.call(address, 'store', 'Bury', body);
   const list = async (...args: string[]) => (await run(cluster, 'dead-letters', 'list', ...args)).lines.join();
-  t.regex(await list(), / pub 1 uin 9223372036854775808 client_id "order 1" attempts 3: why$/);
+  t.regex(await list(), / pub 1 attempts 3: why$/);
+  const shown = await run(cluster, 'dead-letters', 'show', '1');
+  t.regex(shown.lines.join('\n'), / uin 9223372036854775808, .*\n {2}client_id "order 1"$/);
   like(t, JSON.parse(await list('--json'))[0], { uin: '9223372036854775808', client_id: 'order 1' });
   const dropped = await run(cluster, 'dead-letters', 'drop', '--all', '--group', '60');
   t.deepEqual(dropped, { status: 0, lines: ['dropped 1'], errors: [] });

@@ -122,15 +122,14 @@ function formatWithPayload(dead_letter: OpenedLetter, json: boolean): string {
     return JSON.stringify({ ...summaryJson(dead_letter), ...keys, buffer_type, buffer_base64 });
   }
   const text = JSON.stringify(decodeStart(buffer, TEXT_BYTES_MAX));
-  return `${summaryLine(dead_letter)}\n  handle ${keys.handle_id} uin ${keys.uin}, ${buffer.length} bytes: ${text}`;
+  const client_id = keys.client_id && `\n  client_id ${printable(JSON.stringify(keys.client_id))}`;
+  return `${summaryLine(dead_letter)}\n  handle ${keys.handle_id} uin ${keys.uin}, ${buffer.length} bytes: ${text}${client_id}`;
 }
 
 function summaryLine(dead_letter: StoredLetter): string {
   const { letter_id, time, queue_id, cursor, consumer_group_id, pub_id, attempts, reason } = dead_letter;
   const origin = `queue ${queue_id} cursor ${cursor} group ${consumer_group_id} pub ${pub_id}`;
-  const uin = dead_letter.uin ? ` uin ${dead_letter.uin}` : '';
-  const client_id = dead_letter.client_id ? ` client_id ${printable(JSON.stringify(dead_letter.client_id))}` : '';
-  return `${letter_id} ${time.toISOString()} ${origin}${uin}${client_id} attempts ${attempts}: ${printable(reason)}`;
+  return `${letter_id} ${time.toISOString()} ${origin} attempts ${attempts}: ${printable(reason)}`;
 }
 
 /** Returns the fields that `--json` prints. 64-bit numbers are strings, because JSON parsers would round them. */

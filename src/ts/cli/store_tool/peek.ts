@@ -17,12 +17,13 @@ export const PEEK_COMMAND = defineSubcommand(
   {
     name: 'peek',
     summary: 'Show the items of a queue without acknowledging them.',
-    usage: ['--queue Q --group G [--after CURSOR] [--count N] [options]'],
+    usage: ['--queue Q --group G [--after CURSOR] [--acknowledged] [--count N] [options]'],
     description: `Prints the items that a consumer group would receive next. It omits items that are addressed to other
       consumer groups or that match a skip rule. No cursor moves.
 
-      If \`--after\` is below the acknowledged cursor, it also prints the acknowledged items that the store still
-      retains, and ignores the skip rules. Stores of the C++ original do not support this.
+      If \`--after\` is below the acknowledged cursor, it skips the acknowledged items and says so on standard error.
+      With \`--acknowledged\`, it prints those that the store still retains, and then ignores the skip rules. Stores of
+      the C++ original do not support that flag.
 
       The command also works with stores of the C++ original. It can read a queue that was removed from the
       configuration, as long as the store retains its items.`,
@@ -34,6 +35,7 @@ export const PEEK_COMMAND = defineSubcommand(
         placeholder: 'CURSOR',
         description: 'Start after this cursor, instead of after the last acknowledged item.',
       },
+      acknowledged: { type: 'boolean', description: 'Also print acknowledged items. `--after` then defaults to 0.' },
       count: { type: 'integer', default: 10, placeholder: 'N', description: 'Print at most this many items.' },
       json: { type: 'boolean', description: 'Print one JSON object per line, with the payload in base64.' },
     },
@@ -42,7 +44,8 @@ export const PEEK_COMMAND = defineSubcommand(
   },
   async ({ values, target, print, printError }) => {
     const reader = new QueueReader(target, values, printError);
-    let cursor = values.after === null ? WIRE_CURSOR_NONE : BigInt(values.after);
+    const after = values.after ?? (values.acknowledged ? 0 : null);
+    let cursor = after === null ? WIRE_CURSOR_NONE : BigInt(after);
     for (let remaining = values.count; remaining > 0; ) {
       const page = await reader.read(cursor, Math.min(remaining, PAGE_ITEMS_MAX));
       if (typeof page === 'string') {
@@ -66,6 +69,7 @@ interface Selection {
   readonly queue: number;
   readonly group: number;
   readonly after: number | null;
+  readonly acknowledged: boolean;
 }
 
 /** The queue's master, and the consumer group's last acknowledged cursor. */
@@ -81,14 +85,16 @@ class QueueReader {
   readonly #consumer_group_id: number;
   readonly #wants_acknowledged: boolean;
   readonly #printNote: (line: string) => void;
+  #notes_skipped: boolean;
   /** Null while Get can read the items. */
   #source: PeekSource | null = null;
 
-  constructor(target: Target, { queue, group, after }: Selection, printNote: (line: string) => void) {
+  constructor(target: Target, { queue, group, after, acknowledged }: Selection, printNote: (line: string) => void) {
     this.#target = target;
     this.#queue_id = queue;
     this.#consumer_group_id = group;
-    this.#wants_acknowledged = after !== null;
+    this.#wants_acknowledged = acknowledged;
+    this.#notes_skipped = after !== null;
     this.#printNote = printNote;
   }
 
@@ -99,7 +105,11 @@ class QueueReader {
       let reason = 'it is not configured';
       if (replies instanceof Uint8Array) {
         const page = decode('GetResponse', replies);
-        if (!this.#wants_acknowledged || !omitsAcknowledged(page, cursor)) return page;
+        if (!omitsAcknowledged(page, cursor)) return page;
+        if (!this.#wants_acknowledged) {
+          this.#noteSkipped(page.prev_cursor_id);
+          return page;
+        }
         reason = `it is acknowledged up to cursor ${page.prev_cursor_id}`;
       } else if (!replies.some(({ result }) => result === RetCode.RANGE_PUB)) {
         return replies.map(describeFailure).join('; ');
@@ -109,7 +119,9 @@ class QueueReader {
       this.#source = found;
     }
     const { master, acknowledged } = this.#source;
-    const after = cursor === WIRE_CURSOR_NONE ? acknowledged : cursor;
+    const skips = !this.#wants_acknowledged && cursor < acknowledged;
+    if (skips) this.#noteSkipped(acknowledged);
+    const after = cursor === WIRE_CURSOR_NONE || skips ? acknowledged : cursor;
     const reply = await callReplica(this.#target.client, master, 'Peek', this.#request(after, limit), TIMEOUT_MS);
     if (reply.body === null) return describeFailure(reply);
     const page = decode('GetResponse', reply.body);
@@ -134,7 +146,7 @@ class QueueReader {
     if (master === undefined) return [`${reason}, and no master answered for it`, ...errors].join('; ');
     const queue = queues.find((each) => each.queue === this.#queue_id);
     if (queue === undefined) return `${reason} and has no items; "store_tool_main queues" lists the queues`;
-    if (cursor !== WIRE_CURSOR_NONE) {
+    if (this.#wants_acknowledged) {
       const { first_cursor } = queue;
       const note = `queue ${this.#queue_id}: the store retains no items`;
       if (first_cursor === null) this.#printNote(note);
@@ -142,6 +154,13 @@ class QueueReader {
     }
     const lag = queue.consumer_groups.find(({ consumer_group }) => consumer_group === this.#consumer_group_id);
     return { master, acknowledged: BigInt(lag?.acknowledged ?? 0) };
+  }
+
+  #noteSkipped(through: bigint): void {
+    if (!this.#notes_skipped) return;
+    this.#notes_skipped = false;
+    const note = `skipped the acknowledged items up to cursor ${through}; --acknowledged shows them`;
+    this.#printNote(`queue ${this.#queue_id}: ${note}`);
   }
 
   #request(next_cursor_id: bigint, limit: number): Uint8Array {
