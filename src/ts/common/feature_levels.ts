@@ -122,3 +122,12 @@ export function upgradeRequiredMessage(
     'upgrade every node, then run "phxqueue cluster upgrade"'
   );
 }
+
+/** Returns a warning for each member that keeps the feature level below what another one supports. */
+export function olderMemberWarnings(members: readonly { name: string; level_max: number }[]): string[] {
+  const highest = Math.max(...members.map(({ level_max }) => level_max));
+  const remedy = `to reach ${highest}, install the new release there and repeat this command`;
+  return members
+    .filter(({ level_max }) => level_max < highest)
+    .map(({ name, level_max }) => `${name} supports only feature level ${level_max}: ${remedy}`);
+}

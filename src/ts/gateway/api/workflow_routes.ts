@@ -40,7 +40,8 @@ const SIGNAL_FIELDS = {
     Type.Boolean({
       description:
         'Waits until a wait has read the signal, and fails with `message_finished` if the signal is late or the ' +
-        'workflow ends first. It needs feature level 6.',
+        'workflow ends first. It fails with `signal_kept` if the workflow becomes a dead letter, which may still ' +
+        'read the signal after a redrive. It needs feature level 6.',
     }),
   ),
   wait_ms: Type.Optional(ReadWait),

@@ -22,7 +22,8 @@ export interface SignalOptions {
   readonly id?: string | undefined;
   /**
    * Resolves only once a wait has read the signal, in any group. The call rejects with `message_finished` if the signal
-   * is late, or if the workflow ends first. It needs feature level 6.
+   * is late, or if the workflow ends first. It rejects with `signal_kept` if the workflow becomes a dead letter, which
+   * may still read the signal after a redrive. It needs feature level 6.
    * @default false
    */
   readonly untilRead?: boolean | undefined;

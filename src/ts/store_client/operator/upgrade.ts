@@ -3,6 +3,7 @@
  * commands the replicated log may contain. This file is the client side of the RPC method `Upgrade`.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { olderMemberWarnings } from '../../common/feature_levels.js';
 import { formatAddress } from '../../common/net/address.js';
 import { PhxError } from '../../errors.js';
 import { type Addr, decode, encode } from '../../protocol/messages.js';
@@ -86,10 +87,8 @@ function levelRefusals({ responses }: Round, target: number): string[] {
     .map(({ replica, level_max }) => `replica ${replica} supports only feature level ${level_max}`);
 }
 
-function olderReplicas(round: Round): string[] {
-  const highest = Math.max(...round.responses.map(({ level_max }) => level_max));
-  const remedy = `to reach ${highest}, install the new release there and repeat this command`;
-  return levelRefusals(round, highest).map((reason) => `${reason}: ${remedy}`);
+function olderReplicas({ responses }: Round): string[] {
+  return olderMemberWarnings(responses.map(({ replica, level_max }) => ({ name: `replica ${replica}`, level_max })));
 }
 
 async function callAll(options: UpgradeOptions, level: number): Promise<Round> {

@@ -2,6 +2,7 @@
 
 import type { Command } from 'commander';
 import { formatRoughly } from '../../../common/duration.js';
+import { olderMemberWarnings } from '../../../common/feature_levels.js';
 import type {
   ClusterJson,
   NodeJson,
@@ -160,13 +161,10 @@ async function printOlderNodes(options: ClientOptions): Promise<void> {
   const cluster = await withApi(options, (api) =>
     api.request<ClusterJson>('GET', '/v1/cluster', { timeoutMs: STATUS_MS_MAX }),
   ).catch(() => undefined);
-  const nodes = cluster?.nodes ?? [];
-  const highest = Math.max(...nodes.map((node) => node.feature_level_max ?? 0));
-  for (const { address, feature_level_max } of nodes) {
-    if (feature_level_max === null || feature_level_max === highest) continue;
-    const remedy = `to reach ${highest}, install the new release there and repeat this command`;
-    printWarning(`${address} supports only feature level ${feature_level_max}: ${remedy}`);
-  }
+  const members = (cluster?.nodes ?? []).flatMap(({ address, feature_level_max }) =>
+    feature_level_max === null ? [] : [{ name: address, level_max: feature_level_max }],
+  );
+  for (const line of olderMemberWarnings(members)) printWarning(line);
 }
 
 async function resetTime(options: ClientOptions): Promise<void> {
