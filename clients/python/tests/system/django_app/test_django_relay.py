@@ -322,7 +322,7 @@ def test_a_relay_that_has_lost_its_lease_sets_no_row_aside(admin, client, queue,
     with running_relay(client):
         until(replaced.is_set)
     admin.execute("delete from phxqueue.relay")
-    assert one(admin, "select count(*) from phxqueue.failed") == 0
+    assert one(admin, "select count(*) from phxqueue.sent") == 1
 
 
 def test_a_relay_keeps_its_lease_if_one_queue_fails_and_another_is_quiet(admin, client, queue, monkeypatch):
