@@ -18,7 +18,7 @@ from ._runners import NOT_BLOCKING, NOT_CALLED, ThreadRunner, await_call, block_
 from ._step_calls import Scope, StepCall, StepContext
 from ._step_errors import from_record, to_record, without_details
 from ._step_sends import to_note
-from ._step_sqlalchemy import watching_sqlalchemy
+from ._step_sqlalchemy import SqlAlchemyWatch
 from ._step_transactions import check_claims_ended, watch_writes
 from ._workflow import Workflow
 
@@ -136,11 +136,11 @@ class Action:
             raise
 
     async def _await(self, name: str, start: Callable[[], object]) -> object:
-        with watching_sqlalchemy(name):
+        with SqlAlchemyWatch(name):
             return self._note_success(await await_call(start))
 
     def _block_on(self, name: str, start: Callable[[], object]) -> object:
-        with watching_sqlalchemy(name):
+        with SqlAlchemyWatch(name):
             return self._note_success(watch_writes(self.workflow.message._lease, name, lambda: block_on_call(start)))
 
     def _note_success(self, value: object) -> object:

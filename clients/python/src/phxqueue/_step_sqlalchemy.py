@@ -1,12 +1,11 @@
 """Logs the writes that a step leaves in an open transaction of SQLAlchemy 2, through that library's events."""
 
-import contextlib
 import contextvars
 import functools
 import sys
 import threading
 import weakref
-from collections.abc import Callable, Generator
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -31,21 +30,27 @@ _watched_classes: set[object] = set()
 _lock = threading.Lock()
 
 
-@contextlib.contextmanager
-def watching_sqlalchemy(step: str) -> Generator[None]:
-    """Encloses the action of a step. It only logs, because the writes may be the handler's, or may commit later."""
-    if not _listen():
-        yield
-        return
-    outer = _used.get()
-    _used.set(used := _Used())
-    try:
-        yield
-    finally:
-        _used.set(outer)
-    has_writes = any(savepoints and _is_open(each) for each, savepoints in list(used.transactions.items()))
-    if has_writes or any(map(_has_changes, list(used.sessions))):
-        _log_once(step)
+class SqlAlchemyWatch:
+    """Encloses the action of a step. It only logs, because the writes may be the handler's, or may commit later.
+
+    It is a class because `contextlib.contextmanager` fails with an error that is a frozen dataclass.
+    """
+
+    def __init__(self, step: str) -> None:
+        self._step = step
+        self._used = _Used() if _listen() else None
+
+    def __enter__(self) -> None:
+        self._outer = _used.get()
+        _used.set(self._used)
+
+    def __exit__(self, error_type: object, *_: object) -> None:
+        _used.set(self._outer)
+        if (used := self._used) is None or error_type is not None:
+            return
+        has_writes = any(savepoints and _is_open(each) for each, savepoints in list(used.transactions.items()))
+        if has_writes or any(map(_has_changes, list(used.sessions))):
+            _log_once(self._step)
 
 
 @functools.lru_cache(maxsize=256)
