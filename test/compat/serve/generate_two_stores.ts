@@ -24,6 +24,9 @@ const files = filesOf(version);
 const level = levelOfRelease(version);
 const known_ids = level >= 4 ? ids : undefined;
 const sdk = await importEntry<typeof Sdk>(resolve(release), 'phxqueue/client');
+// Failed steps record their stack traces, which must not carry this machine's folders into the fixtures.
+Error.prepareStackTrace = (error, frames) =>
+  [error, ...frames.map((frame) => String(frame).replace(/file:.*\/(?=dist\/)/, ''))].join('\n    at ');
 
 /** Writes priorities, tenants, a source, and schedules that are not due when the fixtures are opened. */
 async function writeJobs(api: Api, queue: string, store: number): Promise<void> {
