@@ -9,8 +9,8 @@ import { isSameSignal, SIGNAL_READS_KEPT } from './signal_reads.js';
 import { isUnfinished } from './state.js';
 
 /**
- * No unfinished group has a signal that is `kept`, `unread` or `unknown`. A dead letter has the first, and may read it
- * after a redrive. The read of the last may have been forgotten.
+ * A signal is `pending` while an unfinished workflow may still read it, and `kept` if a dead letter may read it after a
+ * redrive. It is `unknown` instead of `unread` if the partition may have forgotten its read.
  */
 export type SignalState = 'read' | 'pending' | 'kept' | 'unread' | 'unknown';
 
