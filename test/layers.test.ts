@@ -241,3 +241,10 @@ test('the replicated state of named queues imports nothing else of store/named, 
     [],
   );
 });
+
+test('no file imports a value of node:http, which would load a second copy of undici', (t) => {
+  t.deepEqual(
+    FILES.filter(({ code }) => /^import (?!type )[^;]* from 'node:http';/m.test(code)).map(({ path }) => path),
+    [],
+  );
+});

@@ -3,7 +3,7 @@
  * starts and stops its HTTP server.
  */
 import { once } from 'node:events';
-import { createServer, type RequestListener, type Server } from 'node:http';
+import type { RequestListener, Server } from 'node:http';
 import { isIPv6, type Socket } from 'node:net';
 import { type FastifyInstance, fastify } from 'fastify';
 import { systemCode } from '../common/disk.js';
@@ -11,6 +11,7 @@ import { type Logger, SILENT_LOGGER } from '../common/logger.js';
 import { formatAddress, isLoopback } from '../common/net/address.js';
 import { Credentials } from '../common/net/credentials.js';
 import type { ApiTlsSettings, TlsSettings } from '../common/net/tls_settings.js';
+import { node_http } from '../common/node_http.js';
 import { errorMessage, errorStack, PhxError, SettingsError } from '../errors.js';
 import { type RpcAddress, RpcClient } from '../rpc/client/client.js';
 import type { Topology } from '../store_client/queues/connection.js';
@@ -194,7 +195,7 @@ function createHttpServer(listener: RequestListener, limits: typeof GATEWAY_LIMI
     keepAliveTimeout: limits.keep_alive_ms,
     connectionsCheckingInterval: Math.ceil(limits.headers_timeout_ms / 4),
   };
-  const server = createServer({ IncomingMessage: ApiRequest, ...timeouts }, listener);
+  const server = node_http.createServer({ IncomingMessage: ApiRequest, ...timeouts }, listener);
   const input = new PacedInput((error) =>
     logger.error({ error: errorStack(error) }, 'cannot handle an API connection'),
   );

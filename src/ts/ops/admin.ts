@@ -1,9 +1,10 @@
 /** The admin port: health checks for supervisors and load balancers, Prometheus metrics, and a JSON status page. */
 
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream/promises';
 import type { Registry } from 'prom-client';
 import { bind } from '../common/net/bind.js';
+import { node_http } from '../common/node_http.js';
 import { assert, errorMessage, PhxError } from '../errors.js';
 import { MetricsPage } from './metrics_page.js';
 
@@ -54,7 +55,7 @@ export class AdminServer {
     this.#options = options;
     this.#metrics = new MetricsPage(options.registry);
     const limits = { maxHeaderSize: HEADER_BYTES_MAX, requestTimeout: REQUEST_MS_MAX, headersTimeout: REQUEST_MS_MAX };
-    this.#http = createServer(limits, (request, response) => this.#serve(request, response));
+    this.#http = node_http.createServer(limits, (request, response) => this.#serve(request, response));
     // Without this undocumented property, Node.js drops the reply to a client that has closed its sending side.
     Reflect.set(this.#http, 'httpAllowHalfOpen', true);
     this.#http.maxConnections = CONNECTIONS_MAX;

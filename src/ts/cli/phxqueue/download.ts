@@ -1,10 +1,11 @@
 /** Streams a reply of the HTTP API that is too large to hold in memory. */
 import { once } from 'node:events';
-import { request as httpRequest, type IncomingMessage } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import type { LookupFunction } from 'node:net';
 import { UsageError } from '../../common/command_line.js';
 import { systemCode } from '../../common/disk.js';
+import { node_http } from '../../common/node_http.js';
 import { errorMessage, PhxError } from '../../errors.js';
 import { fromProblem } from '../../sdk/errors.js';
 import { Addresses } from '../../sdk/transport/addresses.js';
@@ -66,9 +67,9 @@ async function findReady(
   return undefined;
 }
 
-function senderOf(url: string): typeof httpRequest {
+function senderOf(url: string): typeof node_http.request {
   if (!/^https?:\/\//.test(url) || !URL.canParse(url)) throw new UsageError(`"${url}" is not an http or https URL`);
-  return url.startsWith('https:') ? httpsRequest : httpRequest;
+  return url.startsWith('https:') ? httpsRequest : node_http.request;
 }
 
 /** Returns why the server accepted no connection, or null after the whole reply. */

@@ -1,7 +1,7 @@
 /** Errors as RFC 9457 problem documents. docs/reference/errors.md explains each code. */
 
-import { STATUS_CODES } from 'node:http';
 import { cutToLength } from '../../common/error_text.js';
+import { node_http } from '../../common/node_http.js';
 import { HANDLE_CLOSED_STATUS } from '../../common/stream_records.js';
 import { PhxError } from '../../errors.js';
 import { QueueError, type QueueErrorReason } from '../../protocol/queues/errors.js';
@@ -163,7 +163,7 @@ function problem(code: ProblemCode, detail: string, outcome_unknown: boolean, fi
   const retryable = RETRYABLE_STATUSES.includes(status);
   const document = {
     type: 'about:blank',
-    title: STATUS_CODES[status] ?? '',
+    title: node_http.STATUS_CODES[status] ?? '',
     status,
     code,
     detail,

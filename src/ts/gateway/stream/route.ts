@@ -3,11 +3,12 @@
  * (docs/reference/stream.md). This file opens it. The upgrade is a request of the route table that lasts as long as the
  * stream, so it has the same checks of keys and origin, and is interrupted by a revocation or a shutdown.
  */
-import { IncomingMessage, type Server, ServerResponse } from 'node:http';
+import type { IncomingMessage, Server } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import type { WebSocket, WebSocketServer } from 'ws';
 import ws from '#ws';
+import { node_http } from '../../common/node_http.js';
 import { STREAM_HEADER, STREAM_JSON_BYTES_MAX, STREAM_PATH, STREAM_SILENCE_MS } from '../../common/stream_frames.js';
 import { EXTENSIONS_HEADER, RECORDS_EXTENSION } from '../../common/stream_records.js';
 import { NODE_HEADER, STREAM_PROTOCOLS, versionOf } from '../../common/stream_versions.js';
@@ -32,7 +33,7 @@ const WEB_SOCKET_VERSION = '13';
  * The class of a gateway's requests. Once a server listens for upgrades, Node.js stops parsing at any request with an
  * `Upgrade` header, such as the offer of HTTP/2 that Java's client makes. This class confines that to the stream.
  */
-export class ApiRequest extends IncomingMessage {
+export class ApiRequest extends node_http.IncomingMessage {
   declare offers_upgrade: boolean;
 
   get upgrade(): boolean {
@@ -57,7 +58,7 @@ export function acceptStreams(app: FastifyInstance, server: Server): void {
     socket.on('error', () => undefined).unshift(head);
     // The socket is taken if the client has pipelined the upgrade behind a request that is still in progress.
     if (Reflect.get(socket, '_httpMessage')) return void socket.destroy();
-    const response = new ServerResponse(request);
+    const response = new node_http.ServerResponse(request);
     response.shouldKeepAlive = false;
     response.on('finish', () => socket.destroySoon()).assignSocket(socket);
     app.routing(request, response);

@@ -1,4 +1,4 @@
-import { STATUS_CODES } from 'node:http';
+import { node_http } from '../../../common/node_http.js';
 import { REFUSAL_HEADER, RESULT_HEADER_WRITTEN } from '../../envelope.js';
 import type { Reply } from '../connection.js';
 
@@ -20,7 +20,7 @@ export class ReplyHeads {
 
   /** Returns the head of a reply. `closes` says that the connection closes after it. */
   write(status: number, result: number, body_bytes: number, closes: boolean): string {
-    const start = `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\n${status === 405 ? 'Allow: POST\r\n' : ''}`;
+    const start = `HTTP/1.1 ${status} ${node_http.STATUS_CODES[status]}\r\n${status === 405 ? 'Allow: POST\r\n' : ''}`;
     const connection = closes ? 'Connection: close' : this.#keep_alive;
     const headers = `${RESULT_HEADER_WRITTEN}: ${result}\r\nContent-Length: ${body_bytes}\r\nDate: ${this.#dateNow()}`;
     return `${start}${headers}\r\n${connection}\r\n\r\n`;

@@ -3,7 +3,7 @@
  * server must never disagree on where a request ends. test/rpc/server/http/http_fuzz.test.ts lists the cases in which
  * this parser is stricter than Node.js.
  */
-import { METHODS } from 'node:http';
+import { node_http } from '../../../common/node_http.js';
 
 /** The parsed request line and headers of a request. */
 export interface RequestHead {
@@ -29,7 +29,7 @@ export class UnreadableRequest extends Error {
   }
 }
 
-const METHODS_KNOWN: ReadonlySet<string> = new Set(METHODS);
+const METHODS_KNOWN: ReadonlySet<string> = new Set(node_http.METHODS);
 const REQUEST_LINE = /^([A-Z-]+) (\/[\x21-\x7e]*) HTTP\/1\.([01])$/;
 /** A header line. Each white space character can match only one part of the pattern, so matching takes linear time. */
 const FIELD = /^([!#$%&'*+.^_`|~0-9A-Za-z-]+):[ \t]*(?:([\x21-\x7e\x80-\xff]+(?:[ \t]+[\x21-\x7e\x80-\xff]+)*) *)?$/;
