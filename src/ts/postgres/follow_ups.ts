@@ -1,6 +1,6 @@
 /** Stores the `sendOnAck` messages of the inbox's handlers in their transactions, and sends them after the commit. */
 import { BATCH_MESSAGES_MAX } from '../common/api_limits.js';
-import { PhxQueueError } from '../sdk/errors.js';
+import { isFull, PhxQueueError } from '../sdk/errors.js';
 import { Source } from '../sdk/sending/source.js';
 import type { Session } from '../sdk/session.js';
 import { pause } from '../sdk/waiting.js';
@@ -140,7 +140,7 @@ export class FollowUps {
         const queue_created_at = await this.#rewind({ queue, source: id, sequence: previous });
         if (queue_created_at !== undefined)
           await runQuery(this.#database, CHANGE_SOURCE, [queue, id, queue_created_at]);
-      } else if (messages.length > 1 && (isAboutRows(error) || error.code.endsWith('_full'))) {
+      } else if (messages.length > 1 && (isAboutRows(error) || isFull(error))) {
         rows_max = Math.ceil(messages.length / 2);
       } else if (isAboutRows(error)) {
         await runQuery(this.#database, this.#sql.set_aside, [queue, id, first, error.code, toAscii(error.message)]);

@@ -1,6 +1,6 @@
 /** Sends the outbox rows of one queue, one batch at a time. */
 import { BATCH_MESSAGES_MAX } from '../common/api_limits.js';
-import { PhxQueueError } from '../sdk/errors.js';
+import { isFull, PhxQueueError } from '../sdk/errors.js';
 import type { Session } from '../sdk/session.js';
 import { pathOf } from '../sdk/wire.js';
 import { isAboutRows, type NumberedBatch, postBatch } from './batch.js';
@@ -146,7 +146,7 @@ export class QueueRelay {
       // A notification or a poll finds new rows, but not those that were numbered earlier.
       return is_full || numbered_through === null;
     }
-    if (messages.length > 1 && (isAboutRows(error) || error.code.endsWith('_full'))) {
+    if (messages.length > 1 && (isAboutRows(error) || isFull(error))) {
       // Halving finds the row at fault, or the part for which the queue has room.
       this.#rows_max = Math.ceil(messages.length / 2);
     } else if (isAboutRows(error)) {

@@ -5,7 +5,7 @@ import { Backoff, type BackoffLimits } from '../common/backoff.js';
 import { describeError, describeValue } from '../common/describe.js';
 import { Client } from '../sdk/client.js';
 import { now, startTimer, stopTimer } from '../sdk/clock.js';
-import { argumentError, PhxQueueError } from '../sdk/errors.js';
+import { argumentError, isFull } from '../sdk/errors.js';
 import { newId } from '../sdk/ids.js';
 import { CLOSE_GRACE_MS, checkRange } from '../sdk/limits.js';
 import { OptionReader } from '../sdk/options.js';
@@ -280,7 +280,7 @@ export class OutboxRelay implements Relay {
       this.#failures.delete(queue);
       is_failing = queue.is_forbidden;
     } catch (error) {
-      is_failing = !(error instanceof PhxQueueError && error.code.endsWith('_full'));
+      is_failing = !isFull(error);
       const backoff = this.#failures.get(queue)?.backoff ?? new Backoff(RETRY_BACKOFF);
       this.#failures.set(queue, { backoff, retry_at_ms: now() + backoff.next() });
       this.#due.add(queue);

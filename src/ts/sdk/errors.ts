@@ -78,7 +78,10 @@ export interface Problem {
   readonly down_store?: number;
 }
 
-/** These errors are retryable, but last until messages are consumed or space is freed, so the SDK reports them. */
+/**
+ * The cluster has no room. These errors are retryable, but last until messages are consumed or space is freed, so the
+ * SDK reports them. `buffer_full` is not among them, because it concerns only one client.
+ */
 const FULL_CODES: ReadonlySet<string> = new Set(['queue_full', 'dedup_table_full', 'store_full']);
 
 /** The kinds of mistakes that `warnOnce` has reported. */
@@ -99,6 +102,11 @@ export function fromProblem(problem: Problem, retryAfterMs?: number): PhxQueueEr
 /** Whether a server may have refused a request for a field that its release lacks. The stream and HTTP differ in the code. */
 export function mayLackField({ code }: PhxQueueError): boolean {
   return code === 'invalid_argument' || code === 'invalid_request';
+}
+
+/** Whether the cluster has refused a request because it has no room for now. */
+export function isFull(error: unknown): boolean {
+  return error instanceof PhxQueueError && FULL_CODES.has(error.code);
 }
 
 /** Whether the SDK retries after this failure by itself. */

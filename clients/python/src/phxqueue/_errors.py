@@ -10,7 +10,8 @@ Error = TypeVar("Error", bound=BaseException)
 
 logger = logging.getLogger("phxqueue")
 
-# These errors are retryable, but last until someone consumes messages, so the client reports them.
+# The cluster has no room. These errors are retryable, but last until someone consumes messages, so the client reports
+# them. `buffer_full` is not among them, because it concerns only one client.
 FULL_CODES = frozenset({"queue_full", "dedup_table_full", "store_full"})
 
 

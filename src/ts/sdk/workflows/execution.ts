@@ -1,5 +1,5 @@
 /** One run of a workflow's handler: it admits calls, hands over their outcomes one at a time, and ends the lease when idle. */
-import { isNonRetryable, PhxQueueError } from '../errors.js';
+import { isFull, isNonRetryable, PhxQueueError } from '../errors.js';
 import { ConditionVariable, endOfTurn, oncePerTurn } from '../waiting.js';
 import type { Lease } from '../working/lease.js';
 import { Abort, abortFailure, isAbortError } from './abort.js';
@@ -22,7 +22,6 @@ import { type Entry, type EntryJson, Journal } from './journal.js';
 import {
   checkLevel,
   checkNotSettled,
-  isFull,
   isOutcome,
   JournalWriter,
   type Route,

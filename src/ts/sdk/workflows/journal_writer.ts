@@ -2,7 +2,7 @@
 import { Backoff, type BackoffLimits } from '../../common/backoff.js';
 import { FrameKind } from '../../common/stream_frames.js';
 import { now } from '../clock.js';
-import { asPhxQueueError, PhxQueueError } from '../errors.js';
+import { asPhxQueueError, isFull, PhxQueueError } from '../errors.js';
 import type { Session } from '../session.js';
 import { endOfTurn, pause } from '../waiting.js';
 import { pathOf } from '../wire.js';
@@ -51,11 +51,6 @@ export interface WriteListener {
   onIdle(): void;
   /** A reply has said that an abort is still to be thrown. */
   onAbort(): void;
-}
-
-/** Whether a server has refused a request only for now, because its disk, its memory or a queue is full. */
-export function isFull(error: unknown): error is PhxQueueError & { readonly code: 'queue_full' | 'store_full' } {
-  return error instanceof PhxQueueError && (error.code === 'queue_full' || error.code === 'store_full');
 }
 
 /** Whether a route records the outcome of an action. Giving up such a request would repeat the action. */

@@ -1,8 +1,7 @@
 import { Backoff, type BackoffLimits } from '../../common/backoff.js';
 import { now } from '../clock.js';
-import { PhxQueueError } from '../errors.js';
+import { isFull, PhxQueueError } from '../errors.js';
 import { pause } from '../waiting.js';
-import { isFull } from '../workflows/journal_writer.js';
 import { StepClock } from '../workflows/source.js';
 import type { Held, LeaseKeeper } from './lease_keeper.js';
 

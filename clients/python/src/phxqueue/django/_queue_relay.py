@@ -11,7 +11,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from .._errors import PhxQueueError, from_problem, logger
+from .._errors import FULL_CODES, PhxQueueError, from_problem, logger
 from .._json import Json
 from .._limits import BATCH_MESSAGES_MAX
 from .._session import Session
@@ -143,7 +143,7 @@ class QueueRelay:
         try:
             yield from self._post(batch)
         except PhxQueueError as error:
-            if len(messages) > 1 and (_is_about_rows(error) or error.code.endswith("_full")):
+            if len(messages) > 1 and (_is_about_rows(error) or error.code in FULL_CODES):
                 # Halving finds the row at fault, or the part for which the queue has room.
                 self._rows_max = math.ceil(len(messages) / 2)
             elif _is_about_rows(error):

@@ -11,7 +11,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 
 from .._client import BaseClient
-from .._errors import PhxQueueError, logger
+from .._errors import FULL_CODES, PhxQueueError, logger
 from .._io import backoff, now
 from .._json import Json
 from .._repeats import CLOSE_GRACE_S
@@ -202,7 +202,7 @@ class _Relay:
             schedule.step = schedule.pauses = None
             schedule.is_failing = schedule.queue.is_forbidden
         except Exception as error:
-            schedule.is_failing = not (isinstance(error, PhxQueueError) and error.code.endswith("_full"))
+            schedule.is_failing = not (isinstance(error, PhxQueueError) and error.code in FULL_CODES)
             schedule.pauses = schedule.pauses or backoff(longest_s=_RETRY_S_MAX)
             schedule.is_due, schedule.step, schedule.retry_at = True, None, now() + next(schedule.pauses)
             self._report_outage(schedule.queue.name, error)
