@@ -81,6 +81,7 @@ const FEATURE_LEVELS = {
   control_right: [6, 'the right "control"'],
   step_starts: [6, 'recording when a step began'],
   outbox_copies: [6, 'telling a row of the outbox from a message with its headers'],
+  overlapping_rotations: [6, 'signing with several replaced secrets'],
   body_digests: [6, 'body_digests'],
   signal_reads: [6, 'waiting until a signal is read'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;

@@ -15,7 +15,7 @@ export interface PushOptions {
    */
   readonly rotateSecret?: boolean | undefined;
   /**
-   * How long requests are also signed with a replaced secret. It can also shorten a running rotation.
+   * How long requests are also signed with a replaced secret. It can also shorten running rotations.
    * @default one day
    */
   readonly rotationMs?: number | undefined;
@@ -48,7 +48,7 @@ export interface PushInfo {
   readonly consecutiveFailures: number;
   /** Set only by the call for which the server made the secret, or corrected its padding. It cannot be read again. */
   readonly secret?: string;
-  /** Until then, requests are also signed with the previous secret. */
+  /** Until then, requests are also signed with a replaced secret. */
   readonly rotationEndsAt?: Date;
   readonly lastSuccessAt?: Date;
   readonly lastFailureAt?: Date;

@@ -68,11 +68,6 @@ export function RotateSecret({ push, ...target }: PushTarget & { push: Push }): 
   return (
     <FormDialog title={`Rotate the secret of the group ${target.group}`} verb="Rotate" submit={submit}>
       <p>For some time, each request is signed with both secrets. Give the receiver the new one meanwhile.</p>
-      {push.rotation_ends_at !== undefined && (
-        <Notice tone="warning">
-          The previous rotation has not ended. If you rotate again, the oldest secret stops signing at once.
-        </Notice>
-      )}
       <Field label="The old secret signs for" name="rotation" required defaultValue="1d" />
       {header_count > 0 && <HeaderFields count={header_count} />}
     </FormDialog>

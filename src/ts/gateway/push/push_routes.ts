@@ -34,8 +34,7 @@ const PUSH_SETTINGS = {
     rotation_ms: Type.Integer({
       minimum: 0,
       maximum: ROTATION_MS_MAX,
-      description:
-        'How long a replaced secret still signs; one day by default. It can also shorten a running rotation.',
+      description: 'How long a replaced secret still signs; one day by default. It can also shorten running rotations.',
     }),
     headers: Type.Record(Type.String(), { description: 'Further headers of each request. No reply shows them.' }),
     concurrency: Type.Integer({
@@ -68,7 +67,7 @@ const Push = Type.Object(
       secret: Type.String({
         description: 'Set if the server made the secret for this request, or corrected its padding.',
       }),
-      rotation_ends_at: instant('Until then, requests are also signed with the previous secret.'),
+      rotation_ends_at: instant('Until then, requests are also signed with a replaced secret.'),
       last_success_at: instant('When the receiver last acknowledged a message.'),
       last_failure_at: instant('When a request last failed.'),
       last_error: Type.String({ description: 'The status of that request, or why it got no reply.' }),

@@ -6,7 +6,7 @@ import { cutToLength } from '../../common/error_text.js';
 import { parseHttpDate } from '../../common/net/http_date.js';
 import { errorMessage } from '../../errors.js';
 import type { PushSettings } from '../../protocol/messages.js';
-import { PUSH_HEADERS_BYTES_MAX, SECRET_PREFIX } from '../../protocol/queues/push.js';
+import { PUSH_HEADERS_BYTES_MAX, replacedSecretsOf, SECRET_PREFIX } from '../../protocol/queues/push.js';
 import { statusBefore } from './reply_parser.js';
 
 /** The longest wait that a `Retry-After` header can ask for. */
@@ -51,9 +51,9 @@ export function parseRetryAfter(text: string, now_ms: number): number {
 }
 
 /** The secrets, the custom headers' values and their words, each also as JSON and URLs escape it. Longest first. */
-export function hiddenTextsOf({ credentials }: PushSettings): string[] {
-  const { secret = '', previous_secret = '', headers = [] } = credentials ?? {};
-  const keys = [secret, previous_secret].map((text) => text.slice(SECRET_PREFIX.length));
+export function hiddenTextsOf(settings: PushSettings): string[] {
+  const { secret = '', headers = [] } = settings.credentials ?? {};
+  const keys = [{ secret }, ...replacedSecretsOf(settings)].map((each) => each.secret.slice(SECRET_PREFIX.length));
   const texts = [...keys, ...headers.flatMap(({ value }) => [value, ...value.split(/[\s,;]+/)])];
   const spellings = texts
     .filter((text) => text.length >= HIDDEN_LENGTH_MIN)

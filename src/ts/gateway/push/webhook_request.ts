@@ -2,7 +2,7 @@
 import { createHmac, createSecretKey, type KeyObject } from 'node:crypto';
 import { packageVersion } from '../../common/version.js';
 import type { PushAssignment, PushSettings } from '../../protocol/messages.js';
-import { signingKeyOf } from '../../protocol/queues/push.js';
+import { replacedSecretsOf, signingKeyOf } from '../../protocol/queues/push.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
 
 /** The parts of a message that a request depends on. */
@@ -17,9 +17,9 @@ export class WebhookHeaders {
 
   constructor(
     { queue, group, group_id }: Pick<PushAssignment, 'queue' | 'group' | 'group_id'>,
-    { credentials, rotation_ends_ms }: PushSettings,
+    settings: PushSettings,
   ) {
-    const { secret = '', previous_secret = '', headers = [] } = credentials ?? {};
+    const { secret = '', headers = [] } = settings.credentials ?? {};
     const constant = new Map([
       ['content-type', 'application/json'],
       ['user-agent', `phxqueue/${packageVersion()}`],
@@ -32,7 +32,7 @@ export class WebhookHeaders {
     this.#constant = [...constant].flat();
     this.#keys = [
       { key: keyOf(secret), until_ms: Number.POSITIVE_INFINITY },
-      ...(previous_secret === '' ? [] : [{ key: keyOf(previous_secret), until_ms: rotation_ends_ms }]),
+      ...replacedSecretsOf(settings).map((each) => ({ key: keyOf(each.secret), until_ms: each.until_ms })),
     ];
   }
 

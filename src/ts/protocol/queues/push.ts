@@ -1,5 +1,5 @@
 /** The limits and checks of push delivery that stores and gateways share. */
-import type { GroupEntry, Init, PushSettings, QueueEntry } from '../messages.js';
+import type { GroupEntry, Init, PushSettings, QueueEntry, ReplacedSecret } from '../messages.js';
 import { checkArgument, checkInteger, QueueError } from './errors.js';
 
 /** Maximum number of groups that push, in a cluster. A gateway's reports on all of them fit into one request. */
@@ -14,6 +14,8 @@ export const PUSH_TIMEOUT_MS_MAX = 15 * 60_000;
 export const ROTATION_MS = 24 * 3_600_000;
 /** The longest time for which a replaced secret still signs. */
 export const ROTATION_MS_MAX = 30 * ROTATION_MS;
+/** The most replaced secrets that still sign. Each costs an HMAC of every request. */
+export const REPLACED_SECRETS_MAX = 4;
 /** How long a gateway's claim on a group lasts unless the gateway renews it. */
 export const PUSH_CLAIM_MS = 5_000;
 /** The start of every secret. The rest is the signing key in base64. */
@@ -82,6 +84,12 @@ export function checkSecret(secret: string): void {
 /** Whether the base64 in a secret has the padding that some Standard Webhooks libraries insist on. */
 export function isPadded(secret: string): boolean {
   return secret.slice(SECRET_PREFIX.length).length % 4 === 0;
+}
+
+/** The replaced secrets of a push, latest end first. Some may have ended. */
+export function replacedSecretsOf({ credentials, rotation_ends_ms }: PushSettings): ReplacedSecret[] {
+  if (!credentials?.previous_secret) return [];
+  return [{ secret: credentials.previous_secret, until_ms: rotation_ends_ms }, ...credentials.other_secrets];
 }
 
 /** The HMAC key in a secret. */

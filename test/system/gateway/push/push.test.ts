@@ -441,17 +441,15 @@ test('the command line rotates only the secret, and says what set resets', async
   const rotate = async (...flags: string[]): Promise<string> =>
     JSON.parse((await cli('group', 'push', 'rotate', name, 'default', ...flags)).stdout).secret;
   const second = await rotate();
-  await t.throwsAsync(rotate(), { message: /would end it at once/ });
+  const third = await rotate();
   await queue.send(1);
   const pushed = await request(1);
-  t.true(isSignedWith(first, pushed) && isSignedWith(second, pushed));
+  t.true([first, second, third].every((secret) => isSignedWith(secret, pushed)));
   t.is(pushed.headers['x-token'], 'a');
-  await rotate('--force');
   await rotate('--rotation', '0s');
   like(t, await group.pushInfo(), { ...settings, rotationEndsAt: undefined });
-  await rotate();
   const { stderr } = await cli('group', 'push', 'set', name, 'default', url, '--rotate-secret');
-  t.regex(stderr, /headers went from 1 to 0.*from 3 to 10.*from 10m to 30s.*is cut short/s);
+  t.regex(stderr, /headers went from 1 to 0.*from 3 to 10.*from 10m to 30s/s);
 });
 
 test('the command line finds a message by its webhook-id', async (t) => {

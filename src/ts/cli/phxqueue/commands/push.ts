@@ -24,7 +24,6 @@ interface SetFlags extends ClientOptions {
 interface RotateFlags extends ClientOptions {
   readonly secretFile?: string;
   readonly rotation?: number;
-  readonly force?: boolean;
 }
 
 /** Adds `push` and its subcommands to `group`. */
@@ -76,13 +75,12 @@ export function addPushCommands(group_command: Command): void {
 
   add('rotate', {
     summary: "Replace a group's signing secret, and keep its other push settings.",
-    details: `For a time, each request is signed with both the old and the new secret. A second rotation in that time
-      ends the oldest secret at once, so it needs --force. To revoke all earlier secrets, pass --rotation 0s.`,
+    details: `For a time, each request is signed with both the old and the new secret. To revoke all earlier
+      secrets, pass --rotation 0s.`,
     examples: ['phxqueue group push rotate orders billing', 'phxqueue group push rotate orders billing --rotation 0s'],
   })
     .addOption(inputOption('--secret-file', 'Read the new secret (whsec_…) from a file, instead of generating one.'))
     .option('--rotation <duration>', 'How long the replaced secret still signs. (default: 1d)', parseDurationOption)
-    .option('--force', 'Rotate although the previous rotation has not ended.')
     .action(rotate);
 
   add('show', {
@@ -139,24 +137,14 @@ function warnOfLosses(before: PushJson, after: PushJson, flags: SetFlags): void 
     printWarning(`--concurrency is reset from ${before.concurrency} to ${after.concurrency}`);
   if (flags.timeout === undefined && after.timeout_ms !== before.timeout_ms)
     printWarning(`--timeout is reset from ${formatDuration(before.timeout_ms)} to ${formatDuration(after.timeout_ms)}`);
-  const ends_at = before.rotation_ends_at;
-  const is_cut = flags.rotateSecret || (flags.secretFile !== undefined && after.rotation_ends_at !== ends_at);
-  if (ends_at !== undefined && is_cut)
-    printWarning(`the rotation until ${ends_at} is cut short: give the receiver the newest secret now`);
 }
 
 async function rotate(queue: string, group: string, flags: RotateFlags): Promise<void> {
-  const { secretFile, rotation: rotation_ms, force } = flags;
+  const { secretFile, rotation: rotation_ms } = flags;
   const secret = secretFile === undefined ? undefined : await readOptionFile('--secret-file', secretFile, valueIn);
   const path = pushPath(queue, group);
   const reply = await withApi(flags, async (api) => {
-    const { url, concurrency, timeout_ms, header_count, rotation_ends_at } = await api.request<PushJson>('GET', path);
-    if (rotation_ends_at !== undefined && rotation_ms !== 0 && !force) {
-      throw new Error(
-        `the previous secret signs until ${rotation_ends_at}, and another rotation would end it at once: ` +
-          'pass --force if the receiver no longer uses it, or --rotation 0s to revoke both secrets',
-      );
-    }
+    const { url, concurrency, timeout_ms, header_count } = await api.request<PushJson>('GET', path);
     const kept = { url, concurrency, timeout_ms, ...(header_count > 0 && { header_count }) };
     const body = { ...kept, secret, rotate_secret: secret === undefined, rotation_ms };
     return api.request<PushJson>('PUT', path, { body });
@@ -164,7 +152,7 @@ async function rotate(queue: string, group: string, flags: RotateFlags): Promise
   printResult(flags, reply, () => {
     if (reply.secret !== undefined) print(`The new secret is shown only this once: ${reply.secret}`);
     const ends_at = reply.rotation_ends_at;
-    print(ends_at === undefined ? 'No earlier secret signs.' : `The previous secret also signs until ${ends_at}.`);
+    print(ends_at === undefined ? 'No earlier secret signs.' : `The last earlier secret stops signing at ${ends_at}.`);
   });
 }
 

@@ -71,7 +71,8 @@ export class PushMethods {
     let is_new = false;
     const decide = (directory: Directory): QueueEntry => {
       const entry = requireQueue(directory, queue, 0);
-      const after = setPush(entry, request, this.#pushGroups(directory).size, environment);
+      const may_overlap = this.#context.hasFeature(CATALOG_GROUP, 'overlapping_rotations');
+      const after = setPush(entry, request, this.#pushGroups(directory).size, environment, may_overlap);
       is_new = push !== undefined && findGroup(entry, group, 0).push === undefined;
       return after;
     };

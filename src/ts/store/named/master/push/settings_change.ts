@@ -1,27 +1,31 @@
 /** The rules for changing the push settings of a group, in the style of catalog/changes.ts. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Environment } from '../../../../common/environment.js';
-import type { PushSettings, QueueEntry, SetPushRequest } from '../../../../protocol/messages.js';
+import type { PushSettings, QueueEntry, ReplacedSecret, SetPushRequest } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import {
   checkPushSettings,
   checkSecret,
   PUSH_GROUPS_MAX,
+  REPLACED_SECRETS_MAX,
   ROTATION_MS,
   ROTATION_MS_MAX,
+  replacedSecretsOf,
 } from '../../../../protocol/queues/push.js';
 import { digestOf } from '../../replicated/leases/digests.js';
 import { findGroup, withGroup } from '../catalog/changes.js';
 
 /**
  * Returns the queue with the group's new push settings, or the given entry if nothing changes. `push_groups` is the
- * number of groups in the cluster that push. Throws QueueError.
+ * number of groups in the cluster that push. Unless rotations `may_overlap`, a new one ends the running one.
+ * Throws QueueError.
  */
 export function setPush(
   entry: QueueEntry,
   request: SetPushRequest,
   push_groups: number,
   environment: Environment,
+  may_overlap = true,
 ): QueueEntry {
   if (entry.pub_id !== 0) throw new QueueError('defined_in_files', `"${entry.name}" is a pub: only named queues push`);
   const group = findGroup(entry, request.group, 0);
@@ -30,7 +34,7 @@ export function setPush(
   if (before === undefined && push_groups >= PUSH_GROUPS_MAX) {
     throw new QueueError('too_many_groups', `at most ${PUSH_GROUPS_MAX} groups of a cluster may push`);
   }
-  const after = changedSettings(before, request.push, request, Math.floor(environment.wall_ms()));
+  const after = changedSettings(before, request.push, request, Math.floor(environment.wall_ms()), may_overlap);
   if (isDeepStrictEqual(after, before)) return entry;
   return withGroup(entry, { ...group, push: { ...after, revision: environment.random() + 1 } });
 }
@@ -51,6 +55,7 @@ function changedSettings(
   wanted: PushSettings,
   request: SetPushRequest,
   now_ms: number,
+  may_overlap: boolean,
 ): PushSettings {
   const { random_secret, rotate_secret, rotation_ms } = request;
   checkPushSettings(wanted);
@@ -62,23 +67,33 @@ function changedSettings(
   const is_random = given === '' && (old === undefined || rotate_secret);
   const secret = is_random ? random_secret : given || (old?.secret ?? '');
   checkSecret(secret);
-  let { previous_secret = '', generated_by = '' } = old ?? {};
-  let rotation_ends_ms = before?.rotation_ends_ms ?? 0;
+  let generated_by = old?.generated_by ?? '';
+  let replaced = before === undefined ? [] : replacedSecretsOf(before);
   if (secret !== old?.secret) {
-    previous_secret = old?.secret ?? '';
-    rotation_ends_ms = now_ms + (rotation_ms === -1 ? ROTATION_MS : rotation_ms);
+    const until_ms = now_ms + (rotation_ms === -1 ? ROTATION_MS : rotation_ms);
+    replaced = may_overlap ? replaced.filter((each) => each.secret !== secret) : [];
+    if (old !== undefined) replaced.unshift({ secret: old.secret, until_ms });
     generated_by = is_random ? changeDigestOf(request) : '';
-  } else if (rotation_ms !== -1) {
-    rotation_ends_ms = Math.min(rotation_ends_ms, now_ms + rotation_ms);
   }
-  if (previous_secret === '' || rotation_ends_ms <= now_ms) [previous_secret, rotation_ends_ms] = ['', 0];
+  const [previous, ...other_secrets] = stillSigning(replaced, rotation_ms, now_ms);
   return {
     url: wanted.url,
     concurrency: wanted.concurrency,
     timeout_ms: wanted.timeout_ms,
     revision: before?.revision ?? 0,
     header_count: headers.length,
-    rotation_ends_ms,
-    credentials: { secret, previous_secret, headers, generated_by },
+    rotation_ends_ms: previous?.until_ms ?? 0,
+    credentials: { secret, previous_secret: previous?.secret ?? '', headers, generated_by, other_secrets },
   };
+}
+
+/** The replaced secrets that sign after a change, latest end first. A given `rotation_ms` limits all of them. */
+function stillSigning(replaced: readonly ReplacedSecret[], rotation_ms: number, now_ms: number): ReplacedSecret[] {
+  const until_ms_max = rotation_ms === -1 ? Number.POSITIVE_INFINITY : now_ms + rotation_ms;
+  const signing = replaced
+    .map(({ secret, until_ms }) => ({ secret, until_ms: Math.min(until_ms, until_ms_max) }))
+    .filter(({ until_ms }) => until_ms > now_ms);
+  // A receiver that follows the rotations has a recent secret, and one that has missed them all has the oldest.
+  if (signing.length > REPLACED_SECRETS_MAX) signing.splice(-2, 1);
+  return signing.sort((one, other) => other.until_ms - one.until_ms);
 }
