@@ -104,6 +104,10 @@ export class Client implements Peer {
     this.doubts += 1;
   }
 
+  onSettle(body: Uint8Array): void {
+    this.history.settling(decode('SettleRequest', body));
+  }
+
   onReply(method: string, sent_ms: number, { result, body }: RpcReply): void {
     if ((method !== 'Lease' && method !== 'Subscribe') || result !== RetCode.OK) return;
     const { messages, waited_ms } = decode('LeaseResponse', body);

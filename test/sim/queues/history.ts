@@ -2,7 +2,7 @@
  * The record of what the clients have asked for and have been told. All times are true simulated times, and Infinity
  * means "not so far". An operation is recorded when it begins, because its client may never learn the outcome.
  */
-import type { QueueEntry } from '../../../src/ts/protocol/messages.js';
+import type { QueueEntry, SettleRequest } from '../../../src/ts/protocol/messages.js';
 import { formatMessageId } from '../../../src/ts/protocol/queues/ids.js';
 import { DEFAULT_PRIORITY } from '../../../src/ts/protocol/queues/limits.js';
 import type { Message, ReceivedMessage } from '../../../src/ts/store_client/queues/receiver.js';
@@ -118,6 +118,8 @@ export class History {
   readonly violations = new Map<string, string>();
   readonly world: World;
   readonly #by_receipt = new Map<string, Delivery>();
+  /** The leases released as unstarted, by queue, group and message number. Moves change a partition's address. */
+  readonly #unstarted = new Map<string, Set<number>>();
 
   constructor(world: World, queues: readonly QueueSpec[]) {
     this.world = world;
@@ -187,6 +189,22 @@ export class History {
     return deliveries;
   }
 
+  /** Records the leases that a receive gives back by itself, and that its worker therefore never sees. */
+  settling({ target, settlement }: SettleRequest): void {
+    if (target === undefined || !settlement?.unstarted) return;
+    for (const [at, id] of settlement.ids.entries()) {
+      const key = `${target.queue_uid} ${target.group_id} ${id}`;
+      this.#unstarted.set(key, (this.#unstarted.get(key) ?? new Set<number>()).add(settlement.leases[at] ?? 0));
+    }
+  }
+
+  /** The lowest attempt that a delivery can come to have, because earlier leases get the attempts of their expiries back. */
+  lowestAttempt({ receipt, lease, attempt }: Delivery): number {
+    const [, queue_uid, group_id, , id] = numbersOf(receipt);
+    const released = [...(this.#unstarted.get(`${queue_uid} ${group_id} ${id}`) ?? [])];
+    return Math.max(1, attempt - released.filter((each) => each < lease).length);
+  }
+
   /** Whether one of these kinds of intervention may have reached a message in a group by the given time. */
   isAffected(message: Stored, group: string, by_ms: number, ...kinds: readonly Intervention['kind'][]): boolean {
     const { content } = message.sent;
@@ -211,7 +229,7 @@ export class History {
 
   #newDelivery(receive: Receive, received: ReceivedMessage): Delivery {
     const { receipt, attempt } = received;
-    const [, , group_id = 0, , , lease = 0] = receipt.split('.').map((part) => Number.parseInt(part, 36));
+    const [, , group_id = 0, , , lease = 0] = numbersOf(receipt);
     const delivery: Delivery = {
       message: this.observe(receive.queue, received),
       receive,
@@ -244,6 +262,10 @@ export function scopedKey({ key, tenant }: OutgoingMessage): string {
 /** Names a delivery in the trace and in violations. */
 export function describe({ message, receive, lease }: Delivery): string {
   return `lease ${lease} of message ${message.sent.serial} in ${message.queue.name}/${receive.group}`;
+}
+
+function numbersOf(receipt: string): number[] {
+  return receipt.split('.').map((part) => Number.parseInt(part, 36));
 }
 
 /** An id begins with the nonce of its queue. */

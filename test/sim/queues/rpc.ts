@@ -36,6 +36,8 @@ export interface Peer {
   deliver(run: () => void): void;
   /** Called when one of the process's requests may take effect at a time that the process cannot know. */
   onDoubt?(): void;
+  /** Called when the process sends a request to settle leases. */
+  onSettle?(body: Uint8Array): void;
   /** Called before the process receives a reply. `sent_ms` is the time of the request. */
   onReply?(method: string, sent_ms: number, reply: RpcReply): void;
 }
@@ -162,6 +164,7 @@ export class SimRpc {
     const call: OwnStore['call'] = (method, request, onAnswer) => {
       const { timeline } = this.#world;
       const sent_ms = timeline.now_ms;
+      if (method === 'Settle') from.onSettle?.(encode('SettleRequest', request as object));
       const pending = new Call(from, replica_id, method, new Uint8Array(0), () => {
         from.onDoubt?.();
         from.deliver(() => onAnswer(new QueueError('unavailable', 'the node has died', true)));
@@ -195,6 +198,7 @@ export class SimRpc {
   #send(call: Call): void {
     const world = this.#world;
     const { from, to, method, body } = call;
+    if (method === 'Settle') from.onSettle?.(body);
     this.#transmit(call, from.replica_id, to, () => this.#arrive(call));
     const chance = this.#faults.duplicate * (from.replica_id === null ? 1 : REPLICA_DUPLICATE_FACTOR);
     const is_change = METHOD_ENTRIES.get(method)?.kind === 'change';

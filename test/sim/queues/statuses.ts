@@ -141,7 +141,9 @@ export class Statuses {
       delivery.settlements.filter((each) => each.action === action && each.began_ms <= ended_ms);
     switch (details.outcome) {
       case 'acknowledged':
-        return deliveries.some((delivery) => asked(delivery, 'ack').length > 0 && isAckOf(seen, delivery));
+        return deliveries.some(
+          (delivery) => asked(delivery, 'ack').length > 0 && isAckOf(this.#history, seen, delivery),
+        );
       case 'dead_lettered':
         return (
           attempts >= queue.attempts_min ||
@@ -163,7 +165,9 @@ export class Statuses {
     const { message, group, details, began_ms, ended_ms } = seen;
     if (details.outcome === 'unknown' || this.#history.isAffected(message, group, ended_ms, 'replay')) return true;
     const acknowledged = deliveries.find((delivery) => isConfirmed(delivery, 'ack', began_ms));
-    return acknowledged === undefined || (details.outcome === 'acknowledged' && isAckOf(seen, acknowledged));
+    return (
+      acknowledged === undefined || (details.outcome === 'acknowledged' && isAckOf(this.#history, seen, acknowledged))
+    );
   }
 
   /** Every error is that of a nack of this attempt, and every confirmed nack is listed while there is room for it. */
@@ -171,7 +175,7 @@ export class Statuses {
     const { message, group, state, details, began_ms, ended_ms } = seen;
     const { errors, errors_omitted, outcome } = details;
     const isErrorOf = ({ reason, attempt }: (typeof errors)[number], delivery: Delivery): boolean =>
-      reason.includes(errorOf([delivery])) && attempt === delivery.attempt;
+      reason.includes(errorOf([delivery])) && isAttemptOf(this.#history, attempt, delivery);
     const is_true = errors.every(
       (error) =>
         error.reason === LEASE_EXPIRED ||
@@ -198,7 +202,7 @@ export class Statuses {
     if (message.queue.settings.retention_ms !== 0) return true;
     if (history.isAffected(message, group, ended_ms, 'replay', 'purge', 'cancel')) return true;
     const live = deliveries.find((each) => each.received_ms < began_ms && ended_ms < liveUntil(history, each));
-    return live === undefined || (state === 'in_flight' && attempts === live.attempt);
+    return live === undefined || (state === 'in_flight' && isAttemptOf(history, attempts, live));
   }
 
   #wasRedriven({ message }: Observation): boolean {
@@ -216,14 +220,18 @@ function isConfirmed({ settlements }: Delivery, action: string, by_ms = NEVER): 
   return settlements.some((each) => each.action === action && each.outcome === 'applied' && each.ended_ms < by_ms);
 }
 
+function isAttemptOf(history: History, attempt: number, delivery: Delivery): boolean {
+  return history.lowestAttempt(delivery) <= attempt && attempt <= delivery.attempt;
+}
+
 /** Whether a status has the result and the attempt of a delivery. A late ack of a withdrawn lease may not count. */
-function isAckOf({ state, attempts, details }: Observation, delivery: Delivery): boolean {
+function isAckOf(history: History, { state, attempts, details }: Observation, delivery: Delivery): boolean {
   const result = resultOf(delivery);
   const notes: number[] = result === undefined ? [ResultNote.NONE] : [ResultNote.STORED, ResultNote.NO_SPACE];
   const has_result = details.result_note !== ResultNote.STORED || result?.equals(details.result) === true;
   const has_attempt =
     state === 'dead' ||
-    attempts === delivery.attempt ||
-    (attempts === delivery.attempt - 1 && delivery.ahead.length > 0);
+    isAttemptOf(history, attempts, delivery) ||
+    (isAttemptOf(history, attempts + 1, delivery) && delivery.ahead.length > 0);
   return notes.includes(details.result_note) && has_result && has_attempt && attempts > 0;
 }
