@@ -318,6 +318,37 @@ for (const end of ['abort', 'cancel'] as const) {
   });
 }
 
+const CALLS_ON_LOST: Record<string, (message: Message) => Promise<unknown>> = {
+  extend: (message) => message.extend(),
+  progress: (message) => message.progress(1),
+  ack: (message) => message.ack(),
+  'wrapped nack': (message) => message.nack().catch((cause) => Promise.reject(new Error('wrapped', { cause }))),
+  step: async (message) => message.step.run('a', () => 1),
+  'unrelated call': () => Promise.reject(new Error('down')),
+};
+
+for (const [name, call] of Object.entries(CALLS_ON_LOST)) {
+  const outcome = name === 'unrelated call' ? 'fails' : 'releases';
+  for (const ends of [['cancel'], ['abort', 'cancel']] as const) {
+    test(`a failed ${name} after the ${ends.join(' and ')} of a message ${outcome} the rest of its batch`, async (t) => {
+      const jobs = await (await open(t, url)).createQueue(newName(), { ...SETTINGS, maxAttempts: 1 });
+      const [ended, kept] = [await jobs.send(1), await jobs.send(2)];
+      const handle = async ([first]: Message[]): Promise<void> => {
+        if (first?.id !== ended.id) return;
+        for (const end of ends) {
+          await jobs[end](ended.id);
+          // The worker's own extension, or a notice, may bring the news first.
+          await first.extend().catch(() => undefined);
+        }
+        await call(first);
+      };
+      jobs.workBatch(handle, { onError: () => undefined });
+      const result = jobs.result(kept.id, NO_LIMIT);
+      await (outcome === 'fails' ? t.throwsAsync(result, { message: /down/ }) : t.notThrowsAsync(result));
+    });
+  }
+}
+
 test('the options of a send name its message, also with a numbered or null tenant', async (t) => {
   const jobs = await (await open(t, url)).createQueue(newName());
   for (const tenant of [7, null]) {

@@ -64,7 +64,7 @@ export async function runBatch<Body>(
     // An error does not say which message is at fault, so it ends the attempts of a single message at most.
     const is_dead = batch.length === 1 && batch.every(({ held }) => isLasting(held.lease, error));
     settle = (delivery) => void runner.fail(delivery, error, is_dead, delivery === batch[0]);
-    // The signal of an aborted or lost message has stopped the handler, which is no failure of the others.
+    // The abort or loss of one message has stopped the handler, which is no failure of the others.
     const is_stopped = batch.some((delivery) => isStoppedBy(delivery, error));
     if (is_stopped) {
       settle = (each) =>
@@ -109,8 +109,7 @@ function endSteps<Body>(
 
 /** Whether the error is or wraps a reason to stop that concerns only this message. A timeout concerns the whole batch. */
 function isStoppedBy<Body>({ held: { lease } }: Delivery<Body>, error: unknown): boolean {
-  const reason = lease.abort_request ?? (lease.abort_reason?.code === 'lease_lost' ? lease.abort_reason : undefined);
-  return reason !== undefined && (error === reason || (error instanceof Error && error.cause === reason));
+  return lease.isAbortOrLoss(error) || (error instanceof Error && lease.isAbortOrLoss(error.cause));
 }
 
 function isDecoded<Body>(delivery: Delivery<Body> | Promise<Delivery<Body>>): delivery is Delivery<Body> {
