@@ -8,7 +8,7 @@ const HINT_MS_MAX = 2_000;
 export interface DeadLetterPlaces {
   readonly dead_letter_queue?: string | null;
   readonly pub_id?: number;
-  readonly groups?: readonly { readonly name: string; readonly consumes_by?: string }[];
+  readonly groups?: readonly { readonly name: string; readonly consumes_by?: string; readonly dead?: number }[];
 }
 
 /** Asks where a queue's dead letters are. Without an answer, the result is empty. */
@@ -17,9 +17,11 @@ export async function deadLetterPlacesOf(api: Api, queue: string, signal?: Abort
   return (await reply.catch(() => undefined)) ?? {};
 }
 
-/** Says how to see the dead letters of a pub's configured consumer groups. Null if the queue has no such group. */
+/** Says how to see the dead letters of a pub's configured consumer groups. Null if they have none. */
 export function cursorGroupsHint({ pub_id, groups = [] }: DeadLetterPlaces): string | null {
-  const names = groups.filter(({ consumes_by }) => consumes_by === 'cursor').map(({ name }) => name);
+  const names = groups
+    .filter(({ consumes_by, dead }) => consumes_by === 'cursor' && dead !== 0)
+    .map(({ name }) => name);
   if (names.length === 0) return null;
   const command = `store_tool_main dead-letters list --pub ${pub_id}`;
   return `This command does not cover the dead letters of ${names.join(', ')}: see "${command}".`;

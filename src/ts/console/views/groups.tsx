@@ -44,8 +44,10 @@ export function Groups({ queue: { name: queue, groups, pub_id } }: { queue: Queu
       kind: 'number',
       cell: ({ workers, consumes_by }) => <Count value={consumes_by === 'lease' ? workers : undefined} />,
     },
-    ...countColumns<Group>(({ name }) =>
-      may('read', queue, name) ? linkTo(queuePath(queue, 'dead-letters'), { group: name }) : null,
+    ...countColumns<Group>(({ name, consumes_by }) =>
+      consumes_by === 'lease' && may('read', queue, name)
+        ? linkTo(queuePath(queue, 'dead-letters'), { group: name })
+        : null,
     ),
     is_admin &&
       groups.some(({ consumes_by }) => consumes_by === 'lease') && {

@@ -77,6 +77,7 @@ export function QueueView({ name, tab, id }: { name: string; tab: string; id: st
             {may('monitor') && <MemoryNotice queue={loaded.name} />}
             {tab !== 'waiting-sends' && <WaitingSendsNotice queue={loaded} />}
             <BlockedKeysNotice queue={loaded} has_link={tab !== 'dead-letters'} />
+            {tab === 'dead-letters' && <CursorDeadLettersNotice queue={loaded} />}
             <TabContent queue={loaded} tab={tab} id={id} />
           </>
         )}
@@ -107,6 +108,17 @@ function TabContent({ queue, tab, id }: { queue: Queue; tab: string; id: string 
   if (tab === 'dead-letters') return <DeadLetters queue={queue} />;
   if (tab === 'search') return <SearchResults queue={queue} />;
   return id === undefined ? <Messages queue={queue} /> : <MessageView key={id} queue={queue} id={id} />;
+}
+
+/** The list of queues links to the Dead letters tab with a count that includes these. */
+function CursorDeadLettersNotice({ queue: { pub_id, groups } }: { queue: Queue }): JSX.Element | null {
+  const { dead } = sumCounts(groups.filter(({ consumes_by }) => consumes_by === 'cursor'));
+  return dead ? (
+    <Notice tone="warning">
+      The groups that consume by cursor have {plural(dead, 'dead letter')}: see{' '}
+      <code>store_tool_main dead-letters list --pub {pub_id}</code>.
+    </Notice>
+  ) : null;
 }
 
 function hasOnlyCursors({ pub_id, groups }: Queue): boolean {

@@ -145,7 +145,9 @@ export class Counts {
           sum.is_outdated ||= !this.#fresh.has(key);
           sum.progress += stats.received + stats.acknowledged;
           const id = `${queue_uid} ${queue_id} ${stats.group_id}`;
-          if (!counted.has(id)) addCounts(total, stats);
+          // Pubs that share a partition share its backlog, but each has its own dead letters.
+          if (counted.has(id)) total.dead += stats.dead;
+          else addCounts(total, stats);
           counted.add(id);
         }
       }

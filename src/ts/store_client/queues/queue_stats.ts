@@ -4,7 +4,7 @@ import { settingsOf } from '../../protocol/queues/settings.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { eachPartition } from './each_partition.js';
 
-/** The counts of a group over all partitions. A cursor group of a pub has only `ready` and `deliverable`. */
+/** The counts of a group over all partitions. A cursor group of a pub has only `ready`, `deliverable` and `dead`. */
 export type GroupCounts = Omit<GroupStats, 'group_id'> & Pick<GroupEntry, 'name' | 'paused'>;
 
 /** A queue and its counts over all partitions. */
@@ -34,8 +34,13 @@ export async function readStats(
   queue: QueueEntry,
   options?: CallOptions,
 ): Promise<QueueStats> {
+  // One partition in each store reports the dead letters of the cursor groups.
+  const reporters = new Set(new Map(queue.partitions.map(({ store_id }, index) => [store_id, index])).values());
   const read = (entry: QueueEntry): Promise<PartitionStats[]> =>
-    eachPartition(entry, (index) => connection.callPartition('GetStats', { queue: entry, index }, {}, options));
+    eachPartition(entry, (index) => {
+      const fields = entry.queue_uid === 0 && reporters.has(index) ? { dead_of_pub_id: entry.pub_id } : {};
+      return connection.callPartition('GetStats', { queue: entry, index }, fields, options);
+    });
   // Without its uid, a pub's partition reports the queue that the cursor groups read.
   const of_cursors = queue.pub_id === 0 ? [] : await read({ ...queue, queue_uid: 0 });
   const of_leases = queue.queue_uid === 0 ? [] : await read(queue);

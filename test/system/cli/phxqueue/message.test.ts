@@ -21,7 +21,7 @@ test('a listing of dead letters succeeds if the API key has no request left for 
 });
 
 test('no command claims that a configured consumer group has no dead letters', async (t) => {
-  const groups = [{ name: 'group-1', consumes_by: 'cursor', ready: 2, in_flight: 0, delayed: 0, dead: 0 }];
+  const groups = [{ name: 'group-1', consumes_by: 'cursor', ready: 2, in_flight: 0, delayed: 0, dead: 3 }];
   const pub = { name: 'pub-1', pub_id: 1, partitions: 1, tags: {}, groups };
   const { url } = await fakeServer(t, ({ path }) => ({
     body: path.includes('dead-letters') ? { messages: [], next: null, count: 0 } : pub,
@@ -30,8 +30,8 @@ test('no command claims that a configured consumer group has no dead letters', a
   const listed = await run('dead-letters', 'list');
   const shown = await run('queue', 'show');
   t.regex(listed.stderr, /^There are no dead letters in lease groups/);
-  t.regex(shown.stdout, /group-1 +2( +-)+$/m);
-  for (const { status, stderr } of [listed, shown, await run('dead-letters', 'redrive', '--all', '--json')]) {
+  t.regex(shown.stdout, /group-1 +2 +- +- +3( +-)+$/m);
+  for (const { status, stderr } of [listed, await run('dead-letters', 'redrive', '--all', '--json')]) {
     t.is(status, 0);
     t.regex(stderr, /group-1: see "store_tool_main dead-letters list --pub 1"/);
   }

@@ -6,7 +6,6 @@ import { formatBytes } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
-import { cursorGroupsHint } from '../dead_letter_hints.js';
 import { print, printable, printError, printFields, printResult, printTable } from '../output.js';
 import {
   addSettings,
@@ -33,7 +32,6 @@ type Group = Partial<Record<(typeof COUNTS)[number] | 'oldest_ready_age_ms' | 'w
 
 type Queue = {
   readonly name: string;
-  readonly pub_id?: number;
   readonly partitions: number;
   readonly placement?: readonly number[];
   readonly tags: Readonly<Record<string, string>>;
@@ -178,8 +176,6 @@ function printQueue(queue: Queue): void {
   ]);
   print();
   printGroups([queue], true);
-  const hint = cursorGroupsHint(queue);
-  if (hint !== null) printError(hint);
 }
 
 /** The settings in which a group differs from its queue. */
@@ -193,10 +189,10 @@ function isHeldUp({ paused, ready, deliverable, blocked_keys = 0 }: Group): bool
   return blocked_keys > 0 || (!paused && deliverable !== undefined && deliverable < (ready ?? 0));
 }
 
-/** The server counts only `ready` for a group that consumes by cursor, and reports 0 for what it does not count. */
+/** The server counts only `ready` and `dead` for a group that consumes by cursor, and reports 0 for the rest. */
 function withKnownCounts(group: Group): Group {
-  const { name, paused, ready = null, consumes_by } = group;
-  return consumes_by === 'cursor' ? { name, paused, ready } : group;
+  const { name, paused, ready = null, dead = null, consumes_by } = group;
+  return consumes_by === 'cursor' ? { name, paused, ready, dead } : group;
 }
 
 /** Prints one row per group, because counts summed over groups would count a message several times. */

@@ -28,6 +28,8 @@ export class GroupDeadLetters {
   readonly #by_number = new Map<number, StoredDeadLetter>();
   /** Numbers by queue, cursor and consumer group, to detect an item that is buried twice. */
   readonly #numbers = new Map<string, number>();
+  /** Counts by pub and consumer group. */
+  readonly #counts = new Map<string, number>();
   #newest = 0;
   #bytes = 0;
 
@@ -38,6 +40,11 @@ export class GroupDeadLetters {
   /** Estimated memory use. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** The number of dead letters of one pub and consumer group. */
+  countOf(pub_id: number, consumer_group: number): number {
+    return this.#counts.get(`${pub_id}:${consumer_group}`) ?? 0;
   }
 
   /** All dead letters, by ascending number. */
@@ -65,6 +72,7 @@ export class GroupDeadLetters {
     this.#by_number.delete(number);
     this.#numbers.delete(keyOf(dead_letter));
     this.#bytes -= deadLetterBytes(dead_letter);
+    this.#addToCount(dead_letter, -1);
     return true;
   }
 
@@ -107,6 +115,14 @@ export class GroupDeadLetters {
     this.#by_number.set(dead_letter.number, dead_letter);
     this.#numbers.set(keyOf(dead_letter), dead_letter.number);
     this.#bytes += deadLetterBytes(dead_letter);
+    this.#addToCount(dead_letter, 1);
+  }
+
+  #addToCount({ pub_id, consumer_group }: BuriedItem, change: number): void {
+    const key = `${pub_id}:${consumer_group}`;
+    const count = this.countOf(pub_id, consumer_group) + change;
+    if (count === 0) this.#counts.delete(key);
+    else this.#counts.set(key, count);
   }
 }
 

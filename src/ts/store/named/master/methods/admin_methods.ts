@@ -124,8 +124,8 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
       context.workers.report(target, workers);
       return {};
     },
-    GetStats(target) {
-      const { machine, view } = context.options;
+    GetStats(target, { dead_of_pub_id }) {
+      const { view } = context.options;
       const paxos_group = context.paxosGroupOf(target);
       if (target.queue_uid !== 0) {
         const { groups, ...totals } = partitionStats(context.partition(target), context.now(paxos_group).wall_ms);
@@ -134,7 +134,7 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
       }
       context.checkMaster(paxos_group);
       const group_ids = new Set(view().pubs.flatMap(({ consumer_group_ids }) => consumer_group_ids));
-      return cursorStats(machine.queue(target.queue_id), [...group_ids]);
+      return cursorStats(context, target.queue_id, [...group_ids], dead_of_pub_id);
     },
   };
 }

@@ -1,6 +1,6 @@
 /** The counts of partitions and groups. All of them are kept up to date, so reading them scans no messages. */
 import type { GroupStats, Init, PartitionStats } from '../../../../protocol/messages.js';
-import type { QueueState } from '../../../state/state_machine.js';
+import type { QueueContext } from '../../context.js';
 import { historyBytes, oldestInHistory } from '../../replicated/leases/history.js';
 import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
@@ -34,10 +34,22 @@ export function ownStats(partition: Partition, wall_ms: number): Omit<PartitionS
   };
 }
 
-/** The counts of a pub's queue for its cursor groups, which have only a backlog. */
-export function cursorStats(queue: QueueState | undefined, group_ids: readonly number[]): Init<PartitionStats> {
+/**
+ * The counts of a pub's queue for its cursor groups. Most dead letters belong to retry queues, which are no partitions.
+ * So one partition in each store reports all those of the pub `dead_of_pub_id`, and the others pass 0. Those of a Paxos
+ * group that another replica leads are counted as far as this replica has applied them.
+ */
+export function cursorStats(
+  { options: { machine, log } }: QueueContext,
+  queue_id: number,
+  group_ids: readonly number[],
+  dead_of_pub_id: number,
+): Init<PartitionStats> {
+  const queue = machine.queue(queue_id);
+  const features = dead_of_pub_id === 0 ? [] : Array.from({ length: log.groups }, (_, each) => machine.features(each));
   const groups = group_ids.map((group_id) => {
-    return { group_id, ready: queue?.index.countAfter(queue.cursors.of(group_id).prev) };
+    const dead = features.reduce((sum, { dead_letters }) => sum + dead_letters.countOf(dead_of_pub_id, group_id), 0);
+    return { group_id, dead, ready: queue?.index.countAfter(queue.cursors.of(group_id).prev) };
   });
   return { sent: queue?.added_items, groups };
 }

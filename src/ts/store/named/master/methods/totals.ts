@@ -38,9 +38,8 @@ export function ledTotals(
     break;
   }
   for (const pub of after_queue_uid === 0 ? pubs : []) {
-    for (const address of pub.partitions) {
-      if (address.store_id === store_id)
-        led.get(context.paxosGroupOf(address))?.push(cursorTotals(context, pub, address.queue_id));
+    for (const [index, address] of pub.partitions.filter((each) => each.store_id === store_id).entries()) {
+      led.get(context.paxosGroupOf(address))?.push(cursorTotals(context, pub, address.queue_id, index === 0));
     }
   }
   return {
@@ -77,13 +76,18 @@ function leaseTotals(
   };
 }
 
-function cursorTotals(context: QueueContext, pub: PubView, queue_id: number): Init<PartitionTotals> {
-  const { sent = 0, groups = [] } = cursorStats(context.options.machine.queue(queue_id), pub.consumer_group_ids);
-  const totals = groups.map(({ group_id, ready = 0 }) => {
+function cursorTotals(
+  context: QueueContext,
+  pub: PubView,
+  queue_id: number,
+  with_dead: boolean,
+): Init<PartitionTotals> {
+  const { sent = 0, groups = [] } = cursorStats(context, queue_id, pub.consumer_group_ids, with_dead ? pub.pub_id : 0);
+  const totals = groups.map(({ group_id, ready = 0, dead }) => {
     return {
       name: `group-${group_id}`,
       deliverable: ready > 0,
-      stats: { group_id, ready, acknowledged: sent - ready },
+      stats: { group_id, ready, dead, acknowledged: sent - ready },
     };
   });
   return { queue: nameOf(context, pub), queue_id, pub_id: pub.pub_id, sent, groups: totals };
