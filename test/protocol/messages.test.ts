@@ -132,6 +132,8 @@ test('decoding gives missing scalars their defaults and leaves missing sub-messa
     isolated_cursor_id: 0n,
     delay_ms: 0n,
     next_digest: 0n,
+    progress: undefined,
+    accepts_progress: false,
   });
   t.deepEqual(decode('GetResponse', new Uint8Array()).items, []);
   const context = decode('ConsumerContext', new Uint8Array());

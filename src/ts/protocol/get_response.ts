@@ -15,8 +15,12 @@ import {
   type Crash,
   CrashTag,
   GetResponseTag,
+  type ItemOutcome,
+  ItemOutcomeTag,
   type Meta,
   MetaTag,
+  type Progress,
+  ProgressTag,
   type QItem,
   QItemTag,
   type Session,
@@ -245,7 +249,14 @@ function readText(reader: ResponseReader): string {
 
 function readSession(reader: WireReader, previous: Session | undefined): Session {
   const outer_end = reader.enter();
-  const session = previous ?? { standby: false, lag_ms: 0n, crashes: [], next_digest: 0n, diverged: false };
+  const session: Session = previous ?? {
+    standby: false,
+    lag_ms: 0n,
+    crashes: [],
+    next_digest: 0n,
+    diverged: false,
+    progress: undefined,
+  };
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === SessionTag.standby) session.standby = reader.uint32() !== 0;
@@ -253,10 +264,37 @@ function readSession(reader: WireReader, previous: Session | undefined): Session
     else if (tag === SessionTag.crashes) session.crashes.push(readCrash(reader));
     else if (tag === SessionTag.next_digest) session.next_digest = reader.fixed64();
     else if (tag === SessionTag.diverged) session.diverged = reader.bool();
+    else if (tag === SessionTag.progress) session.progress = readProgress(reader, session.progress);
     else reader.skip(tag);
   }
   reader.end = outer_end;
   return session;
+}
+
+function readProgress(reader: WireReader, previous: Progress | undefined): Progress {
+  const outer_end = reader.enter();
+  const progress: Progress = previous ?? { through_cursor_id: 0n, exceptions: [] };
+  while (reader.pos < reader.end) {
+    const tag = reader.tag();
+    if (tag === ProgressTag.through_cursor_id) progress.through_cursor_id = reader.uint64();
+    else if (tag === ProgressTag.exceptions) progress.exceptions.push(readItemOutcome(reader));
+    else reader.skip(tag);
+  }
+  reader.end = outer_end;
+  return progress;
+}
+
+function readItemOutcome(reader: WireReader): ItemOutcome {
+  const outer_end = reader.enter();
+  const item = { cursor_id: 0n, outcome: 0 };
+  while (reader.pos < reader.end) {
+    const tag = reader.tag();
+    if (tag === ItemOutcomeTag.cursor_id) item.cursor_id = reader.uint64();
+    else if (tag === ItemOutcomeTag.outcome) item.outcome = reader.uint32();
+    else reader.skip(tag);
+  }
+  reader.end = outer_end;
+  return item;
 }
 
 function readCrash(reader: WireReader): Crash {

@@ -15,3 +15,6 @@ export const GETS_MAX = 64;
  * this value.
  */
 export const CONNECT_TIMEOUT_MS = 200;
+
+/** Maximum number of exceptions in the progress that a stopping consumer reports for one queue. */
+export const PROGRESS_EXCEPTIONS_MAX = 10_000;

@@ -23,12 +23,6 @@ async function holdAnItem(t: ExecutionContext) {
   return { finished, ...fixture };
 }
 
-test('a stop logs how many finished items will be delivered again', async (t) => {
-  const { consumer, lines } = await holdAnItem(t);
-  await consumer.stop();
-  t.regex(lines.join('\n'), /^warn: finished items will be delivered again.* cursor_id=2 items=2$/m);
-});
-
 test('a new skip rule discards the held and waiting items of its key, and repeats no other', async (t) => {
   const { consumer, store, configure, finished, lines } = await holdAnItem(t);
   configure({ skip_infos: [{ uin: 7 }], ...UNLIMITED });
@@ -36,5 +30,4 @@ test('a new skip rule discards the held and waiting items of its key, and repeat
   await consumer.stop();
   t.deepEqual(finished, ['a', 'b', 'c']);
   t.is(lines.filter((line) => line.includes('matches a new skip rule')).length, 2);
-  t.false(lines.some((line) => line.includes('delivered again')));
 });

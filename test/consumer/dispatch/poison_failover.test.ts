@@ -31,6 +31,7 @@ async function searchAcrossFailover(t: ExecutionContext): Promise<number[]> {
           lag_ms: 0n,
           next_digest: 0n,
           diverged: false,
+          progress: undefined,
           crashes: is_first ? [crash, crash] : [],
         };
         // The new master goes back to the acknowledged cursor.

@@ -68,7 +68,14 @@ async function serve(t: ExecutionContext, scenario: Scenario) {
         }
         const item = { ...queueItem('a', 7n), cursor_id: diverged ? 1n : BigInt(seen.gets) };
         const cursors = { prev_cursor_id: item.cursor_id - 1n, next_cursor_id: item.cursor_id };
-        const session = { standby: false, lag_ms: 0n, crashes: [], diverged, next_digest: 100n + item.cursor_id };
+        const session = {
+          standby: false,
+          lag_ms: 0n,
+          crashes: [],
+          progress: undefined,
+          diverged,
+          next_digest: 100n + item.cursor_id,
+        };
         return { ret: 0, response: { items: [item], session, ...cursors, redirect_addr: undefined }, waited: true };
       },
       get: async ({ prev_cursor_id, next_cursor_id, next_digest }) => {

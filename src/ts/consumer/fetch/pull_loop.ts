@@ -28,7 +28,7 @@ import type { Logger } from '../../common/logger.js';
 import { startTimer } from '../../common/timers.js';
 import type { QueueInfo, TopicConfig } from '../../config/topic.js';
 import { WIRE_CURSOR_NONE } from '../../protocol/limits.js';
-import { type GetRequest, type GetResponse, type Init, SessionState } from '../../protocol/messages.js';
+import { type GetRequest, type GetResponse, type Init, type Progress, SessionState } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { GetOutcome } from '../../store_client/store_client.js';
 import { type AssignedQueue, type QueueStatus, queueKey, type ServedQueue } from '../assigned_queue.js';
@@ -38,6 +38,7 @@ import { matchesSkipRule } from '../dispatch/skip_rules.js';
 import { consumer_events } from '../events.js';
 import { HandlingCounts } from './handling_counts.js';
 import type { Activity, PollOutcome } from './long_poll.js';
+import { applyProgress, progressOf } from './progress.js';
 import type { QueueSession } from './session.js';
 import { Window, type WindowLimits } from './window.js';
 
@@ -185,12 +186,6 @@ export class PullLoop implements ServedQueue {
     await Promise.all([drained, this.#done?.then(() => this.#heartbeatUntil(drained))]);
     clearTimeout(timer);
     if (this.#done !== undefined) await this.#acknowledgeLast();
-    const { first, finished_items } = this.#window;
-    if (finished_items === 0) return;
-    this.#options.logger.warn(
-      { queue: queueKey(this.queue), cursor_id: first, items: finished_items },
-      'finished items will be delivered again, because an earlier item is unfinished',
-    );
   }
 
   /** Sends heartbeats until the handlers have drained, because the store reassigns a queue that is not polled. */
@@ -295,7 +290,7 @@ export class PullLoop implements ServedQueue {
     if (items.length === 0) return this.#onEmpty(waited, activity, queue_info);
 
     this.#empty_polls = 0;
-    this.#deliver(items, queue_info.drop_all !== 0, queue_info.handle_by_random_uin !== 0);
+    this.#deliver(items, response.session?.progress, queue_info.drop_all !== 0, queue_info.handle_by_random_uin !== 0);
     const { fixed_us, interruptible_us } = pausesAfterItems(queue_info, items.length, elapsed_ms);
     if (fixed_us > 0) await this.#pauseWithHeartbeats(fixed_us, (ms) => this.#pause(ms));
     // Let fast handlers finish, so that the next Get acknowledges them. With a backlog, fetch while they run, unless
@@ -387,6 +382,7 @@ export class PullLoop implements ServedQueue {
       session_state,
       isolated_cursor_id,
       next_digest: this.#next_digest,
+      accepts_progress: true,
       ...(handled_report === null ? {} : { handled_report }),
       ...(fence_token === 0n ? {} : { fence_token }),
     };
@@ -408,7 +404,7 @@ export class PullLoop implements ServedQueue {
     );
   }
 
-  #deliver(items: readonly DeliveredItem[], drop_all: boolean, keyless: boolean): void {
+  #deliver(items: readonly DeliveredItem[], progress: Progress | undefined, drop_all: boolean, keyless: boolean): void {
     const { isolation } = this.#options.session;
     for (const item of items) {
       const crashes = isolation.crashesOf(item.cursor_id);
@@ -416,7 +412,12 @@ export class PullLoop implements ServedQueue {
       item.crashes = crashes;
     }
     const window = this.#window;
-    const fresh = window.add(items);
+    let fresh = window.add(items);
+    if (progress !== undefined) {
+      fresh = applyProgress(window, fresh, progress);
+      // A replay must empty the window now, even if this loop has not evicted an item yet.
+      this.#evicted_cursor_id = comparable(this.#acknowledged_cursor_id);
+    }
     const wanted = fresh.filter((item) => {
       const is_skipped = drop_all || this.#isSkipped(item);
       if (is_skipped) window.finish(item.cursor_id, 'dropped');
@@ -464,7 +465,8 @@ export class PullLoop implements ServedQueue {
     // Skip the Get if the store cannot have a session of this process to end, and nothing new is to be acknowledged.
     if (!may_hold_session && (acknowledged === WIRE_CURSOR_NONE || acknowledged === this.#acknowledged_cursor_id))
       return;
-    const { ret, response } = await this.#options.get(request, AbortSignal.timeout(LAST_ACK_MS));
+    const progress = progressOf(this.#window, comparable(this.#next_cursor_id));
+    const { ret, response } = await this.#options.get({ ...request, progress }, AbortSignal.timeout(LAST_ACK_MS));
     this.#logGet(topic_id, ret, response);
   }
 

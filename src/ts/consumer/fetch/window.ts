@@ -61,9 +61,10 @@ export class Window {
     return this.#items;
   }
 
-  /** How many of the items have finished, other than by being skipped. */
-  get finished_items(): number {
-    return this.#entries.flatMap(({ outcomes }) => outcomes).filter((outcome) => outcome !== 'dropped').length;
+  /** The outcome of each cursor through `last`. That of an unfinished one is undefined. */
+  outcomesThrough(last: bigint): { readonly cursor: bigint; readonly outcome: Outcome | undefined }[] {
+    const entries = this.#entries.filter(({ cursor }) => cursor <= last);
+    return entries.map(({ cursor, items, outcomes }) => ({ cursor, outcome: outcomes[items - 1] }));
   }
 
   /**

@@ -68,7 +68,10 @@ test("a worker continues from its predecessor's history when a new master knows 
   session.endGet(
     {
       ret: 0,
-      response: { session: { standby: false, lag_ms: 0n, next_digest: 0n, diverged: false, crashes: [] }, ...response },
+      response: {
+        session: { standby: false, lag_ms: 0n, next_digest: 0n, diverged: false, progress: undefined, crashes: [] },
+        ...response,
+      },
     },
     false,
   );

@@ -159,7 +159,7 @@ class GetOperation {
       if (read.items > 0 || left_ms <= 0 || !this.#holdsSession() || !(await this.#waitForMore(read, left_ms))) {
         const lost = this.#checkAuthority();
         if (lost !== null) return this.#refused(lost);
-        return this.#holdsSession() ? this.#result(read) : { ...STANDBY, waited_ms: this.#waited_ms };
+        return this.#holdsSession() ? this.#result(start, read) : { ...STANDBY, waited_ms: this.#waited_ms };
       }
       start = read.end;
     }
@@ -233,10 +233,20 @@ class GetOperation {
     if (limit <= 0 && read.end.next !== queue.cursors.of(consumer_group_id).next) return read;
     const is_ahead = queue.cursors.commit(consumer_group_id, read.end, this.#term());
     if (is_ahead === null) return read;
+    this.#updateProgress(queue, start, read);
     this.#dependencies.onDelivered(queue, consumer_group_id, start, read);
     if (!is_ahead) return read;
     this.#dependencies.onAcknowledged(this.#group, queue.queue_id, consumer_group_id);
     return (durable ? await this.#replicate(queue) : null) ?? read;
+  }
+
+  #updateProgress({ cursors }: QueueState, start: CursorPair, read: ReadResult): void {
+    const { consumer_group_id, accepts_progress, progress, next_cursor_id } = this.#request;
+    // This consumer repeats finished items. The later items of their keys must then run again too, to keep the order.
+    if (!accepts_progress && read.items > 0) cursors.progress.forget(consumer_group_id);
+    // Like an acknowledgement, progress counts only if the Get was not rewound.
+    if (progress?.through_cursor_id === next_cursor_id && start.next === Number(next_cursor_id))
+      cursors.progress.save(consumer_group_id, this.#term(), progress);
   }
 
   /** Reads items for the reply, or else up to `former_items` that a former master has delivered or skipped. */
@@ -353,7 +363,7 @@ class GetOperation {
     return { ...refused, waited_ms: this.#waited_ms };
   }
 
-  #result({ items, item_bytes, frames, end, last_appended_ms }: ReadResult): GetResult {
+  #result(start: CursorPair, { items, item_bytes, frames, end, last_appended_ms }: ReadResult): GetResult {
     const got = {
       code: RetCode.OK,
       items,
@@ -367,9 +377,9 @@ class GetOperation {
     const { sessions, wall_ms } = this.#dependencies;
     const lag_ms = last_appended_ms === null ? 0n : BigInt(Math.max(0, wall_ms() - last_appended_ms));
     const next_digest = digestThrough(this.#queue(), end.next);
-    return {
-      session: { lag_ms, next_digest, diverged: this.#diverged, crashes: sessions.crashesOf(this.#request) },
-      ...got,
-    };
+    const { consumer_group_id } = this.#request;
+    const progress = this.#queue().cursors.progress.between(consumer_group_id, this.#term(), start.next, end.next);
+    const crashes = sessions.crashesOf(this.#request);
+    return { session: { lag_ms, next_digest, diverged: this.#diverged, crashes, progress }, ...got };
   }
 }

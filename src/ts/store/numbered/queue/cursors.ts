@@ -5,6 +5,7 @@
  */
 import { assert } from '../../../errors.js';
 import { CURSOR_NONE } from '../../shared/cursor.js';
+import { SavedProgress } from './saved_progress.js';
 
 /** The highest consumer group id. Each consumer group is one bit of a 64-bit mask. */
 export const CONSUMER_GROUP_MAX = 64;
@@ -29,6 +30,7 @@ const NO_CURSORS: GroupCursor = { prev: CURSOR_NONE, next: CURSOR_NONE, replicat
 
 /** The cursors of all consumer groups of one queue. Consumer groups are 1 to 64. */
 export class QueueCursors {
+  readonly progress = new SavedProgress();
   readonly #groups = new Map<number, MutableGroupCursor>();
   /**
    * Consumer groups whose cursors a replay has moved back, so that items are delivered again. A Get that started before
@@ -110,6 +112,7 @@ export class QueueCursors {
   applyPrev(consumer_group: number, prev: number): void {
     const stored = this.#ensure(consumer_group);
     stored.replicated_prev = Math.max(stored.replicated_prev, prev);
+    this.progress.forget(consumer_group, prev);
     if (prev > stored.prev) {
       stored.prev = prev;
       stored.next = prev;
@@ -123,6 +126,7 @@ export class QueueCursors {
     stored.next = target;
     stored.replicated_prev = target;
     this.#replayed.add(consumer_group);
+    this.progress.forget(consumer_group);
   }
 
   #ensure(consumer_group: number): MutableGroupCursor {
