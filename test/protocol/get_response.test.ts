@@ -55,8 +55,16 @@ test('decodes the session field, including its crashes', (t) => {
     { cursor_id: 9n, isolated: false },
     { cursor_id: 4n, isolated: true },
   ];
-  const progress = { through_cursor_id: 9n, exceptions: [{ cursor_id: 4n, outcome: 2 }] };
-  const session = { standby: true, lag_ms: 70n, crashes, progress, next_digest: 2n ** 63n + 5n, diverged: true };
+  const progress = { finished: [{ cursor_id: 4n, outcome: 2 }] };
+  const session = {
+    standby: true,
+    lag_ms: 70n,
+    crashes,
+    progress,
+    log_position: 8n,
+    next_digest: 2n ** 63n + 5n,
+    diverged: true,
+  };
   t.deepEqual(decode('GetResponse', encode('GetResponse', { session })).session, session);
 });
 

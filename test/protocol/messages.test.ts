@@ -133,6 +133,7 @@ test('decoding gives missing scalars their defaults and leaves missing sub-messa
     delay_ms: 0n,
     next_digest: 0n,
     progress: undefined,
+    log_position: 0n,
     accepts_progress: false,
   });
   t.deepEqual(decode('GetResponse', new Uint8Array()).items, []);

@@ -256,6 +256,7 @@ function readSession(reader: WireReader, previous: Session | undefined): Session
     next_digest: 0n,
     diverged: false,
     progress: undefined,
+    log_position: 0n,
   };
   while (reader.pos < reader.end) {
     const tag = reader.tag();
@@ -265,6 +266,7 @@ function readSession(reader: WireReader, previous: Session | undefined): Session
     else if (tag === SessionTag.next_digest) session.next_digest = reader.fixed64();
     else if (tag === SessionTag.diverged) session.diverged = reader.bool();
     else if (tag === SessionTag.progress) session.progress = readProgress(reader, session.progress);
+    else if (tag === SessionTag.log_position) session.log_position = reader.uint64();
     else reader.skip(tag);
   }
   reader.end = outer_end;
@@ -273,11 +275,10 @@ function readSession(reader: WireReader, previous: Session | undefined): Session
 
 function readProgress(reader: WireReader, previous: Progress | undefined): Progress {
   const outer_end = reader.enter();
-  const progress: Progress = previous ?? { through_cursor_id: 0n, exceptions: [] };
+  const progress: Progress = previous ?? { finished: [] };
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === ProgressTag.through_cursor_id) progress.through_cursor_id = reader.uint64();
-    else if (tag === ProgressTag.exceptions) progress.exceptions.push(readItemOutcome(reader));
+    if (tag === ProgressTag.finished) progress.finished.push(readItemOutcome(reader));
     else reader.skip(tag);
   }
   reader.end = outer_end;

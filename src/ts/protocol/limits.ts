@@ -16,5 +16,5 @@ export const GETS_MAX = 64;
  */
 export const CONNECT_TIMEOUT_MS = 200;
 
-/** Maximum number of exceptions in the progress that a stopping consumer reports for one queue. */
-export const PROGRESS_EXCEPTIONS_MAX = 10_000;
+/** Maximum number of finished items that a stopping consumer reports for one queue. */
+export const PROGRESS_ITEMS_MAX = 10_000;

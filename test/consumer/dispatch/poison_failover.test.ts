@@ -32,6 +32,7 @@ async function searchAcrossFailover(t: ExecutionContext): Promise<number[]> {
           next_digest: 0n,
           diverged: false,
           progress: undefined,
+          log_position: 0n,
           crashes: is_first ? [crash, crash] : [],
         };
         // The new master goes back to the acknowledged cursor.

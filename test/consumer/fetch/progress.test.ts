@@ -64,7 +64,7 @@ test('a replay after a restart also repeats the items behind the held one', asyn
   t.deepEqual(finished, ['a1', 'a2', 'a3', 'a4']);
 });
 
-test('the next window gets the outcome of each finished item', (t) => {
+test('the next window gets the outcome of each finished item, unless it was dropped', (t) => {
   const limits = { items_max: 10, bytes_max: 100 };
   const [first, second] = [new Window(limits), new Window(limits)];
   const items = [1n, 2n, 3n, 4n, 5n, 6n].map((cursor_id) => ({ ...queueItem('a', 1n), cursor_id }));
@@ -72,6 +72,6 @@ test('the next window gets the outcome of each finished item', (t) => {
   for (const [index, outcome] of (['handled', 'retried', 'dead_lettered', 'dropped'] as const).entries())
     first.finish(BigInt(index + 2), outcome);
   const progress = progressOf(first, 5n);
-  t.deepEqual(progress && applyProgress(second, second.add(items), progress), [items[0], items[5]]);
-  t.deepEqual(second.outcomesThrough(6n), first.outcomesThrough(6n));
+  t.deepEqual(progress && applyProgress(second, second.add(items), progress, null), [items[0], items[4], items[5]]);
+  t.deepEqual(second.outcomesThrough(4n), first.outcomesThrough(4n));
 });

@@ -73,6 +73,7 @@ async function serve(t: ExecutionContext, scenario: Scenario) {
           lag_ms: 0n,
           crashes: [],
           progress: undefined,
+          log_position: 0n,
           diverged,
           next_digest: 100n + item.cursor_id,
         };

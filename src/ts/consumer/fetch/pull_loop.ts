@@ -124,6 +124,10 @@ export class PullLoop implements ServedQueue {
   #next_cursor_id = WIRE_CURSOR_NONE;
   /** Proves to a new master which items `#next_cursor_id` stands for. */
   #next_digest = 0n;
+  /** Tells the store which replays the cursors and the window already reflect. */
+  #log_position = 0n;
+  /** The keys whose items run even if an earlier loop has finished them. */
+  readonly #rerun_keys = new Set<bigint>();
   /** Outcomes of the items that the next Get acknowledges. */
   readonly #handled = new HandlingCounts();
   /** Items to ask for. A failed Get halves it, and a successful one raises it by a tenth of `batch_limit`. */
@@ -345,11 +349,12 @@ export class PullLoop implements ServedQueue {
     this.#handled.restart(prev_cursor_id);
     this.#next_cursor_id = next_cursor_id;
     this.#next_digest = reported?.next_digest ?? 0n;
+    this.#log_position = reported?.log_position ?? 0n;
     if (this.#finished_cursor_id === WIRE_CURSOR_NONE || prev_cursor_id === WIRE_CURSOR_NONE) {
       this.#finished_cursor_id = prev_cursor_id;
     }
     if (prev_cursor_id < this.#finished_cursor_id) this.#finished_cursor_id = prev_cursor_id;
-    // After a rollback, the window would take new items for those in flight that have the same cursors.
+    // After a rollback or a replay, the window would take new items for those in flight that have the same cursors.
     if (reported?.diverged || comparable(prev_cursor_id) < this.#evicted_cursor_id)
       this.#startOver(comparable(prev_cursor_id));
   }
@@ -362,6 +367,7 @@ export class PullLoop implements ServedQueue {
     this.#options.delivery.startOver();
     this.#window = new Window(this.#options.limits);
     this.#evicted_cursor_id = evicted_cursor_id;
+    this.#rerun_keys.clear();
   }
 
   #makeGet(topic_id: number, limit: number, delay_s: number): Init<GetRequest> {
@@ -382,6 +388,7 @@ export class PullLoop implements ServedQueue {
       session_state,
       isolated_cursor_id,
       next_digest: this.#next_digest,
+      log_position: this.#log_position,
       accepts_progress: true,
       ...(handled_report === null ? {} : { handled_report }),
       ...(fence_token === 0n ? {} : { fence_token }),
@@ -412,19 +419,19 @@ export class PullLoop implements ServedQueue {
       item.crashes = crashes;
     }
     const window = this.#window;
-    let fresh = window.add(items);
-    if (progress !== undefined) {
-      fresh = applyProgress(window, fresh, progress);
-      // A replay must empty the window now, even if this loop has not evicted an item yet.
-      this.#evicted_cursor_id = comparable(this.#acknowledged_cursor_id);
-    }
-    const wanted = fresh.filter((item) => {
+    const fresh = window.add(items);
+    let wanted = fresh.filter((item) => {
       const is_skipped = drop_all || this.#isSkipped(item);
       if (is_skipped) window.finish(item.cursor_id, 'dropped');
       return !is_skipped;
     });
     const skipped = fresh.length - wanted.length;
     if (skipped > 0) consumer_events.skip.publish({ items: skipped, drop_all, ...this.queue });
+    if (progress !== undefined) {
+      wanted = applyProgress(window, wanted, progress, keyless ? null : this.#rerun_keys);
+      // If the earlier loop's acknowledgement is lost, these items must run again too.
+      this.#evicted_cursor_id = comparable(this.#finished_cursor_id);
+    }
     this.#options.delivery.deliver(wanted, keyless, ({ cursor_id }, outcome) => {
       window.finish(cursor_id, outcome);
       this.#onWake?.();

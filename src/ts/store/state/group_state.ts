@@ -15,6 +15,8 @@ export class GroupState {
   readonly queues: QueueState[] = [];
   /** Cursor of the newest item in any queue of the Paxos group, or 0 if there is none. */
   last_cursor = 0;
+  /** One more than the last instance that was applied to this object, and never 0. Not replicated. */
+  log_position = 1;
   /** When the retained items were added. Not replicated: each replica builds it from its own log. */
   timeline = new Timeline();
 

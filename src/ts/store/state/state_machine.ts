@@ -60,6 +60,7 @@ export class StoreStateMachine implements StateMachine {
   /** Applies the commands of one instance. An ADD returns an `AddResult`; each feature defines its own results. */
   apply(group: number, instance: number, commands: readonly Command[]): readonly unknown[] {
     const state = this.group(group);
+    state.log_position = instance + 1;
     return commands.map((command) => this.#applyOne(state, instance, command));
   }
 

@@ -69,7 +69,15 @@ test("a worker continues from its predecessor's history when a new master knows 
     {
       ret: 0,
       response: {
-        session: { standby: false, lag_ms: 0n, next_digest: 0n, diverged: false, progress: undefined, crashes: [] },
+        session: {
+          standby: false,
+          lag_ms: 0n,
+          next_digest: 0n,
+          diverged: false,
+          progress: undefined,
+          log_position: 0n,
+          crashes: [],
+        },
         ...response,
       },
     },

@@ -140,6 +140,7 @@ class GetOperation {
   #waited_ms = 0;
   #skipped_items = 0;
   #diverged = false;
+  #log_position = 0;
 
   constructor(request: GetRequest, dependencies: GetDependencies) {
     this.#request = request;
@@ -177,6 +178,12 @@ class GetOperation {
     return digest !== 0n && digest !== next_digest;
   }
 
+  /** Cursors from before a replay may equal the stored ones too, but the work that they stand for must be repeated. */
+  #predatesReplay(): boolean {
+    const { consumer_group_id, log_position } = this.#request;
+    return log_position !== 0n && this.#queue().cursors.wasReplayedAfter(consumer_group_id, Number(log_position));
+  }
+
   #term(): number {
     return this.#dependencies.log.term?.(this.#group) ?? 0;
   }
@@ -184,7 +191,7 @@ class GetOperation {
   #mayResume(): boolean {
     const { random, consumer_group_id } = this.#request;
     const queue = this.#queue();
-    if (random || queue.cursors.wasServedIn(consumer_group_id, this.#term())) return false;
+    if (random || queue.cursors.wasServedIn(consumer_group_id, this.#term()) || this.#predatesReplay()) return false;
     const { replays } = this.#dependencies.machine.features(this.#group);
     return isResumable(queue, replays, consumer_group_id, this.#asked(), this.#request.next_digest);
   }
@@ -208,7 +215,8 @@ class GetOperation {
   #start(): CursorPair {
     const { random, consumer_group_id } = this.#request;
     const queue = this.#queue();
-    this.#diverged = this.#namesOtherItems();
+    this.#log_position = this.#dependencies.machine.group(this.#group).log_position;
+    this.#diverged = this.#namesOtherItems() || this.#predatesReplay();
     const asked = this.#diverged ? { prev: CURSOR_NONE, next: CURSOR_NONE } : this.#asked();
     const { prev, next } = random
       ? queue.cursors.reconcileRandom(consumer_group_id, asked)
@@ -245,8 +253,8 @@ class GetOperation {
     // This consumer repeats finished items. The later items of their keys must then run again too, to keep the order.
     if (!accepts_progress && read.items > 0) cursors.progress.forget(consumer_group_id);
     // Like an acknowledgement, progress counts only if the Get was not rewound.
-    if (progress?.through_cursor_id === next_cursor_id && start.next === Number(next_cursor_id))
-      cursors.progress.save(consumer_group_id, this.#term(), progress);
+    if (progress !== undefined && start.next === Number(next_cursor_id) && !this.#predatesReplay())
+      cursors.progress.save(consumer_group_id, this.#term(), start.next, progress);
   }
 
   /** Reads items for the reply, or else up to `former_items` that a former master has delivered or skipped. */
@@ -380,6 +388,7 @@ class GetOperation {
     const { consumer_group_id } = this.#request;
     const progress = this.#queue().cursors.progress.between(consumer_group_id, this.#term(), start.next, end.next);
     const crashes = sessions.crashesOf(this.#request);
-    return { session: { lag_ms, next_digest, diverged: this.#diverged, crashes, progress }, ...got };
+    const log_position = BigInt(this.#log_position);
+    return { session: { lag_ms, next_digest, log_position, diverged: this.#diverged, crashes, progress }, ...got };
   }
 }

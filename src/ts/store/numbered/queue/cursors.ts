@@ -34,9 +34,12 @@ export class QueueCursors {
   readonly #groups = new Map<number, MutableGroupCursor>();
   /**
    * Consumer groups whose cursors a replay has moved back, so that items are delivered again. A Get that started before
-   * the replay must not acknowledge anything, because that would undo the replay.
+   * the replay must not acknowledge anything, because that would undo the replay. The values are the log positions of
+   * the latest replays.
    */
-  readonly #replayed = new Set<number>();
+  readonly #replayed = new Map<number, number>();
+  /** The highest `next` since the last replay, by consumer group. */
+  readonly #delivered = new Map<number, number>();
   readonly #polled = new Set<number>();
   /** The term in which this replica last stored the cursors of a Get, by consumer group. */
   readonly #terms = new Map<number, number>();
@@ -66,6 +69,16 @@ export class QueueCursors {
   /** Whether `next` comes from a Get of this term as the master. Otherwise another master may have delivered more. */
   wasServedIn(consumer_group: number, term: number): boolean {
     return this.#terms.get(consumer_group) === term;
+  }
+
+  /** The last item that a consumer of the consumer group may have finished, as far as this replica knows. */
+  deliveredThrough(consumer_group: number): number {
+    return Math.max(this.of(consumer_group).prev, this.#delivered.get(consumer_group) ?? CURSOR_NONE);
+  }
+
+  /** Whether this replica has applied a replay since its Paxos group was at `log_position`. */
+  wasReplayedAfter(consumer_group: number, log_position: number): boolean {
+    return (this.#replayed.get(consumer_group) ?? 0) > log_position;
   }
 
   /**
@@ -105,6 +118,7 @@ export class QueueCursors {
     stored.prev = Math.max(stored.prev, reply.prev);
     // `next` may move backwards: the following Get of a rewound client must match the `next` of this reply.
     if (reply.next !== CURSOR_NONE) stored.next = Math.max(reply.next, stored.prev);
+    if (stored.next > this.deliveredThrough(consumer_group)) this.#delivered.set(consumer_group, stored.next);
     return stored.prev > stored.replicated_prev;
   }
 
@@ -120,12 +134,13 @@ export class QueueCursors {
   }
 
   /** Applies a replay: sets the local and the replicated cursors to `target`. */
-  replay(consumer_group: number, target: number): void {
+  replay(consumer_group: number, target: number, log_position = 0): void {
     const stored = this.#ensure(consumer_group);
     stored.prev = target;
     stored.next = target;
     stored.replicated_prev = target;
-    this.#replayed.add(consumer_group);
+    this.#replayed.set(consumer_group, log_position);
+    this.#delivered.delete(consumer_group);
     this.progress.forget(consumer_group);
   }
 

@@ -26,7 +26,7 @@ export interface ReplayEntry {
   readonly consumer_group: number;
   /** The items after this cursor are delivered again. */
   readonly target: number;
-  /** The consumer group's acknowledged cursor before the replay. */
+  /** The consumer group's acknowledged cursor before the replay or, if that is `target`, its last delivered item. */
   readonly through: number;
   /**
    * A replay restarts reconciliation's digest of the delivered items, and the epoch numbers these restarts. It is 0 if

@@ -27,7 +27,7 @@ function applyReplay({ identity, entries }: ReplayCommand, group: GroupState, ma
     const { cursors, ledger, added_items } = machine.queueIn(group, queue_id);
     // A queue that never had items has nothing to replay, and a snapshot might omit it.
     if (added_items === 0) continue;
-    cursors.replay(consumer_group, target);
+    cursors.replay(consumer_group, target, group.log_position);
     if (epoch > 0 && audits.last_instance > 0) ledger.group(consumer_group).replay(epoch, target, point);
     replays.record({ queue_id, consumer_group, target, through });
   }

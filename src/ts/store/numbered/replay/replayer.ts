@@ -158,10 +158,13 @@ export class Replayer {
       const groups = this.#groupsFor(queue, request);
       if (groups.length === 0) continue;
       const target = await this.#targetOf(queue, request);
+      if (target === null) continue;
       for (const consumer_group of groups) {
-        const through = queue.cursors.of(consumer_group).prev;
-        // Never move a cursor forward, because that would skip items.
-        if (target !== null && target < through) entries.push(this.#entry(queue, consumer_group, target, through));
+        const { prev } = queue.cursors.of(consumer_group);
+        const delivered = queue.cursors.deliveredThrough(consumer_group);
+        if (target < prev) entries.push(this.#entry(queue, consumer_group, target, prev));
+        // Unacknowledged items may be finished too. Never move the cursor forward, because that would skip items.
+        else if (target < delivered) entries.push(this.#entry(queue, consumer_group, prev, delivered));
       }
     }
     for (let at = 0; at < entries.length || (at === 0 && identity !== ''); at += REPLAY_ENTRIES_MAX) {
@@ -172,13 +175,14 @@ export class Replayer {
     return entries;
   }
 
-  /** The requested consumer groups that have acknowledged items of this queue. */
+  /** The requested consumer groups that have received items of this queue. */
   #groupsFor({ queue_id, group, cursors }: QueueState, { consumer_group_ids, pub_ids }: ReplayRequest): number[] {
     const replays = this.#options.machine.features(group).replays;
     return [...cursors.entries()]
-      .filter(([consumer_group, { prev }]) => {
+      .filter(([consumer_group]) => {
         const is_requested = consumer_group_ids.length === 0 || consumer_group_ids.includes(consumer_group);
-        const has_consumed = prev > replays.expiredThrough(queue_id, consumer_group);
+        const has_consumed =
+          cursors.deliveredThrough(consumer_group) > replays.expiredThrough(queue_id, consumer_group);
         return is_requested && has_consumed && this.#options.isFor(queue_id, consumer_group, pub_ids);
       })
       .map(([consumer_group]) => consumer_group);
