@@ -3,7 +3,6 @@ import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { IS_WINDOWS } from './common/platform.js';
 import { PhxError } from './errors.js';
-import { test_servers } from './sdk/test_servers.js';
 import type { StartReport } from './serve/temporary.js';
 
 export { type IdleOptions, skipWaits, untilIdle } from './sdk/waits_in_tests.js';
@@ -64,7 +63,5 @@ export async function startServer({ port = 0 }: TestServerOptions = {}): Promise
   }
   child.unref();
   child.channel?.unref();
-  test_servers.add(report.url);
-  void ended.then(() => test_servers.delete(report.url));
   return { url: report.url, stop };
 }

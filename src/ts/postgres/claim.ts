@@ -18,7 +18,8 @@ import { adapt, fieldOf, type Transaction } from './transactions.js';
 
 /** Only texts go in and out, because each library converts other types in its own way. */
 const CLAIM = `select phxqueue.claim($1::text, $2::text, $3::text, $4::text, $5::text::bigint,
-  nullif($6::text, ''))::text as result`;
+  nullif($6::text, ''))::text
+  || case current_setting('phxqueue.in_test', true) when 'on' then ',in_test' else '' end as result`;
 
 /** Options of `inbox.claim`. */
 export interface ClaimOptions {
@@ -60,12 +61,14 @@ export async function claimMessage<Body>(
   if (action === undefined) noteClaim(message.queue, lease);
   else action.has_claim = true;
   const values = [message.queue, message.group, inbox_id, name, String(Math.ceil(keepMs)), step ?? ''];
-  const claimed = await database.query(CLAIM, values).catch(explainPartlyCommitted);
+  const result = await database.query(CLAIM, values).catch(explainPartlyCommitted);
+  const [claimed, in_test] = typeof result === 'string' ? result.split(',') : [];
   // To take a missing row for false would skip the work for good.
   if (claimed !== 'true' && claimed !== 'false') throw argumentError('inbox.claim needs the rows of its query from tx');
-  const isOpen = await watchTransaction(tx);
   // After false, the step has no writes that a rollback could lose.
-  if (claimed === 'true') action?.transactions.push(isOpen);
+  const must_end = action !== undefined && claimed === 'true' && in_test === undefined;
+  const isOpen = await watchTransaction(tx, must_end);
+  if (must_end) action.transactions.push(isOpen);
   return claimed === 'true';
 }
 

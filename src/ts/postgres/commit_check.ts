@@ -7,6 +7,7 @@
 import type { EventEmitter } from 'node:events';
 import { PhxQueueError } from '../sdk/errors.js';
 import { IDLE } from './connections.js';
+import { findHiddenClient } from './hidden_client.js';
 import { adapt, driverOf, fieldOf, type Transaction } from './transactions.js';
 
 const PROBLEM = 'the transaction of a claim was rolled back, because a query in it failed: rethrow, or use a savepoint';
@@ -29,6 +30,12 @@ interface PrismaEngine {
   transaction?(action: string, headers: unknown, info: unknown): Promise<unknown>;
 }
 
+/** The internals of a connection of Postgres.js. Each transaction sets `reserved` to a new function. */
+interface PostgresJsConnection {
+  readonly reserved?: object | null;
+  execute(query: { readonly strings: readonly string[] }): unknown;
+}
+
 /** Tells whether a transaction is certain to be still open. */
 type IsOpen = () => boolean | Promise<boolean>;
 
@@ -42,9 +49,14 @@ const KYSELY_EXECUTOR = 'NotCommittedOrRolledBackAssertingExecutor';
 const WATCHED = new WeakMap<EventEmitter, IsOpen>();
 /** The open transactions with claims of each engine, by their ids. `depth` counts the transaction and its savepoints. */
 const WATCHED_ENGINES = new WeakMap<PrismaEngine, Map<unknown, { tx: Transaction; depth(): number }>>();
+/** For each watched connection of Postgres.js: the `reserved` of the last transaction whose end it has sent. */
+const LAST_ENDED = new WeakMap<PostgresJsConnection, unknown>();
 
-/** Makes the commit of a transaction fail if it rolls back, where the library needs and allows that. */
-export async function watchTransaction(tx: Transaction): Promise<IsOpen> {
+/**
+ * Makes the commit of a transaction fail if it rolls back, where the library needs and allows that. Without
+ * `needs_state`, the caller ignores the result, which can save a query.
+ */
+export async function watchTransaction(tx: Transaction, needs_state: boolean): Promise<IsOpen> {
   const scope: unknown = Reflect.get(tx, PRISMA_SCOPE);
   const prisma_id: unknown = fieldOf(scope, 'txId') ?? Reflect.get(tx, PRISMA_ID);
   if (prisma_id !== undefined) return watchPrisma(tx, prisma_id, scope);
@@ -52,8 +64,33 @@ export async function watchTransaction(tx: Transaction): Promise<IsOpen> {
   if (typeof getExecutor === 'function' && getExecutor.call(tx)?.constructor.name === KYSELY_EXECUTOR) {
     return () => probe(tx).then(Boolean, () => false);
   }
-  // Prisma 8 has this field.
-  return watchPg(Object(await driverOf(tx))) ?? (() => fieldOf(tx, 'invalidated') === false);
+  const is_prisma_8 = fieldOf(tx, 'invalidated') !== undefined;
+  const driver = await (is_prisma_8 ? findHiddenClient(tx) : driverOf(tx));
+  const watch = watchPg(Object(driver)) ?? (needs_state ? await watchPostgresJs(driver) : undefined);
+  return watch ?? (() => fieldOf(tx, 'invalidated') === false);
+}
+
+/** Postgres.js fails a transaction after a caught error by itself. It shows its connection only to a query's hook. */
+async function watchPostgresJs(sql: unknown): Promise<IsOpen | undefined> {
+  const unsafe = fieldOf(sql, 'unsafe');
+  if (typeof unsafe !== 'function' || fieldOf(sql, 'savepoint') === undefined) return undefined;
+  const found: PostgresJsConnection[] = [];
+  // A falsy result would mark the connection as full.
+  await unsafe('select 1', [], { onexecute: (each: PostgresJsConnection): number => found.push(each) });
+  const [connection] = found;
+  if (!connection?.reserved) return undefined;
+  const { reserved, execute } = connection;
+  if (!LAST_ENDED.has(connection)) {
+    LAST_ENDED.set(connection, undefined);
+    // The transaction's promise can settle before `reserved` is cleared.
+    const noteEnd: PostgresJsConnection['execute'] = (query) => {
+      const is_end = /^(commit$|rollback$|prepare transaction)/.test(query.strings[0] ?? '');
+      if (is_end) LAST_ENDED.set(connection, connection.reserved);
+      return execute(query);
+    };
+    connection.execute = noteEnd;
+  }
+  return () => connection.reserved === reserved && LAST_ENDED.get(connection) !== reserved;
 }
 
 function probe(tx: Transaction): Promise<unknown> {

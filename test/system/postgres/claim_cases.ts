@@ -2,19 +2,16 @@
 import type { ExecutionContext } from 'ava';
 import type pg from 'pg';
 import { type ClaimOptions, inbox, outbox } from '../../../src/ts/postgres.js';
-import { test_servers } from '../../../src/ts/sdk/test_servers.js';
 import { Message } from '../../../src/ts/sdk/working/message.js';
 import {
   begin,
   countRows,
-  countWarnings,
   installedPool,
   newDatabase,
   openPool,
   postgresTest,
   receiveOne,
   releasedSchema,
-  serialPostgresTest,
   startRelay,
   untilRelayed,
 } from '../../postgres/fixture.js';
@@ -134,26 +131,19 @@ export function claimCases(url: string): void {
 
   postgresTest("an application's test may wrap its steps in one transaction", async (t) => {
     const [pool, { message }] = [await installedPool(t), await setUp(t)];
-    const [tx, warnings] = [await begin(t, pool), countWarnings(t, '"wrapped" has not committed its claim')];
-    t.true(await message.step.run('wrapped', () => inbox.claim(tx, message)));
-    t.is(warnings(), 1);
+    const tx = await begin(t, pool);
+    await tx.query('set local phxqueue.in_test = on');
+    const book = async () => [await inbox.claim(tx, message), await inbox.claim(tx, message)];
+    t.deepEqual(await message.step.run('wrapped', book), [true, false]);
   });
 
-  /** Hides that the server comes from `startServer`. Only a serial test may do that. */
-  function actAsProduction(t: ExecutionContext): void {
-    test_servers.delete(url);
-    t.teardown(() => void test_servers.add(url));
-  }
-
-  serialPostgresTest('a step may leave the transaction of a repeated claim open', async (t) => {
-    actAsProduction(t);
+  postgresTest('a step may leave the transaction of a repeated claim open', async (t) => {
     const [pool, { message }] = [await installedPool(t), await setUp(t)];
     const book = async () => [await claim(pool, message), await inbox.claim(await begin(t, pool), message)];
     t.deepEqual(await message.step.run('book', book), [true, false]);
   });
 
-  serialPostgresTest('a step is not recorded while the transaction of its claim is open', async (t) => {
-    actAsProduction(t);
+  postgresTest('a step is not recorded while the transaction of its claim is open', async (t) => {
     const [pool, { queue, message }] = [await installedPool(t), await setUp(t)];
     const tx = await begin(t, pool);
     await t.throwsAsync(async () => await message.step.run('book', () => inbox.claim(tx, message)), {

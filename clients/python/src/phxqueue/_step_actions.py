@@ -60,7 +60,7 @@ class Action:
         """Makes one attempt."""
         try:
             value = await self._attempt(call)
-            check_claims_ended(call, self.workflow.message._session)
+            check_claims_ended(call)
         except Exception as caught:
             error = self.workflow.original_of(caught)
             is_stopped = error is self.workflow.message._lease.abort_request

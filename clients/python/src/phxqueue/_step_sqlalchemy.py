@@ -48,8 +48,8 @@ class SqlAlchemyWatch:
         _used.set(self._outer)
         if (used := self._used) is None or error_type is not None:
             return
-        has_writes = any(savepoints and _is_open(each) for each, savepoints in list(used.transactions.items()))
-        if has_writes or any(map(_has_changes, list(used.sessions))):
+        written = [each for each, savepoints in list(used.transactions.items()) if savepoints]
+        if any(map(is_transaction_open, written)) or any(map(_has_changes, list(used.sessions))):
             _log_once(self._step)
 
 
@@ -62,7 +62,7 @@ def _log_once(step: str) -> None:
     )
 
 
-def _is_open(transaction: Any) -> bool:
+def is_transaction_open(transaction: Any) -> bool:
     """In autocommit mode, and after a COMMIT in plain SQL, only the driver knows. Other drivers are left alone."""
     if not transaction.is_valid:
         return False

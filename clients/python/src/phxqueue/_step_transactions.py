@@ -9,7 +9,6 @@ from typing import Any
 
 from ._errors import PhxQueueError, argument_error, mistake, warn_of_claims, warn_once
 from ._lease import Lease
-from ._session import Session
 from ._step_calls import StepCall
 
 # A statement that changes rows or tables, also behind a comment or in a WITH, or that calls the outbox.
@@ -17,9 +16,6 @@ WRITE = re.compile(
     r"(?:^|[;()]|\*/)\s*(?:insert|update|delete|merge|replace|truncate|create|alter|drop|call|do)\s|phxqueue\.send",
     re.IGNORECASE | re.MULTILINE,
 )
-
-test_servers: set[str] = set()
-"""The URLs of the running servers that `start_server` has started."""
 
 
 def check_no_transaction(step: str) -> None:
@@ -32,15 +28,13 @@ def check_no_transaction(step: str) -> None:
     warn_once(f"a step {problem}")
 
 
-def check_claims_ended(call: StepCall, session: Session) -> None:
+def check_claims_ended(call: StepCall) -> None:
     """Refuses to record a step while the transaction of one of its claims is open."""
     if call.action is not None and any(is_open() for is_open in call.action.transactions):
-        problem = f"{call.label} has not committed its claim"
-        if str(session.transport.url).replace("//localhost:", "//127.0.0.1:") not in test_servers:
-            raise mistake(argument_error(f"{problem}: open and commit the transaction inside the step"))
-        # A test may wrap everything in one transaction, which looks the same.
-        warn_once(f"{problem}, which is allowed only with a test server")
-    elif call.action is not None and call.action.open_claims:
+        problem = f"{call.label} has not committed its claim: open and commit the transaction inside the step"
+        in_tests = 'In a test that wraps everything in one transaction, run "set local phxqueue.in_test = on" in it'
+        raise mistake(argument_error(f"{problem}. {in_tests}"))
+    if call.action is not None and call.action.open_claims:
         warn_of_claims(call.action.open_claims, call.label)
 
 

@@ -26,7 +26,6 @@ from ._limits import check_name
 from ._options import read_integer, to_seconds
 from ._queue import AsyncQueue, BaseQueue, Queue
 from ._session import POLL_MS, Session
-from ._step_transactions import test_servers
 
 __all__ = ["Server", "skip_waits", "start_server", "until_idle"]
 
@@ -64,7 +63,6 @@ class Server:
     def stop(self) -> None:
         """Stops the server and deletes its data. It may be called more than once."""
         if self._process.returncode is None:
-            test_servers.discard(self.url)
             # Closing the pipe would not do, because a forked process may hold it too.
             self._process.communicate("\n")
 
@@ -92,7 +90,6 @@ def start_server(*, port: int = 0) -> Server:
     if not server.url.startswith("http://"):
         server.stop()
         raise RuntimeError(f"cannot start the test server: {server.url or 'Node.js has ended'}")
-    test_servers.add(server.url)
     return server
 
 

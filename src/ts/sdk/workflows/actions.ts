@@ -2,9 +2,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { OUTBOX_ID_HEADER } from '../../common/message_fields.js';
 import { startTimer, stopTimer } from '../clock.js';
-import { PhxQueueError, warnOnce } from '../errors.js';
+import { PhxQueueError } from '../errors.js';
 import { handled_messages } from '../outbox_ids.js';
-import { isTestServer } from '../test_servers.js';
 import { onAbort } from '../waiting.js';
 import type { Lease } from '../working/lease.js';
 import type { Call } from './call.js';
@@ -132,10 +131,10 @@ export class Actions {
         // The step would stay recorded after a rollback or a crash.
         for (const isOpen of action.transactions.splice(0)) {
           if (!(await isOpen())) continue;
-          const problem = `step "${name}" has not committed its claim`;
-          if (!isTestServer(session.url)) throw mistake(`${problem}: open and commit the transaction inside the step`);
-          // A test may wrap everything in one transaction, which looks the same.
-          warnOnce(problem, `${problem}, which is allowed only with a test server`);
+          throw mistake(
+            `step "${name}" has not committed its claim: open and commit the transaction inside the step. ` +
+              'In a test that wraps everything in one transaction, run "set local phxqueue.in_test = on" in it',
+          );
         }
         return value;
       } finally {

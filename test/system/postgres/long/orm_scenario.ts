@@ -30,6 +30,7 @@ const TABLES = `create table bookings (id serial primary key, note text not null
   create constraint trigger decline after insert on bookings initially deferred for each row execute function decline()`;
 
 const [file = '', database = '', url = '', doomed_queue] = process.argv.slice(2);
+const has_savepoints = !/(kysely|prisma6)\.[jt]s$/.test(file);
 const { open }: { open(url: string): Example | Promise<Example> } = await import(file);
 const client = await connect(url);
 
@@ -106,7 +107,6 @@ async function transact(db: Transaction, work: (tx: Transaction) => Promise<unkn
 /** Asserts that an ORM's transaction fails if its callback has caught the error of a query after a claim. */
 async function catchQueryError(db: Transaction, message: Message<string>): Promise<void> {
   const fail = (tx: Transaction): Promise<unknown> => adapt('test', tx).query('select (1 / 0)::text as result', []);
-  const has_savepoints = !/(kysely|prisma6)\.[jt]s$/.test(file);
   let has_caught = false;
   const work = async (tx: Transaction): Promise<void> => {
     assert.ok(await inbox.claim(tx, message));
@@ -128,11 +128,17 @@ async function claimInSteps(db: Transaction): Promise<void> {
   await orders.send('steps');
   const message = await receive(orders);
   assert.ok(await message.step.run('inside', () => transact(db, (tx) => inbox.claim(tx, message))));
-  // Postgres.js does not show whether a transaction has ended.
-  if (!file.endsWith('postgres_js.js')) {
-    const work = async (tx: Transaction) => await message.step.run('around', () => inbox.claim(tx, message));
-    await assert.rejects(transact(db, work), /transaction inside the step/);
-  }
+  const claim = (tx: Transaction): Promise<boolean> => inbox.claim(tx, message);
+  // With more steps than connections, a connection is in its next transaction when a step returns.
+  const steps = Array.from({ length: 30 }, (_, index) => message.step.run(`part ${index}`, () => transact(db, claim)));
+  assert.ok((await Promise.all(steps)).every(Boolean));
+  await transact(db, async (tx) => {
+    await adapt('test', tx).query("select set_config('phxqueue.in_test', 'on', true) as result", []);
+    assert.ok(await message.step.run('in a test', () => claim(tx)));
+  });
+  const work = async (tx: Transaction) =>
+    await message.step.run('around', () => (has_savepoints ? transact(tx, claim) : claim(tx)));
+  await assert.rejects(transact(db, work), /transaction inside the step/);
   await orders.cancel(message.id);
 }
 
@@ -153,8 +159,7 @@ if (!/\b(pg|sql)\.js$/.test(file)) {
   } else {
     await assert.rejects(stray(), /needs the ORM's transaction/);
   }
-  // Prisma 8 neither reports such a rollback nor shows its connection or its commit.
-  if (!file.endsWith('prisma8.js')) await catchQueryError(installer.db, refused);
+  await catchQueryError(installer.db, refused);
   await claimInSteps(installer.db);
 }
 await Promise.all([refused.ack(), installer.close()]);

@@ -12,7 +12,10 @@ from ._statements import Statement
 
 _KEEP_MS_MAX = 3_660 * 24 * 3_600_000
 _NAME_BYTES_MAX = 256
-_CLAIM = "select 1 where phxqueue.claim(%(queue)s, %(group)s, %(inbox_id)s, %(name)s, %(keep_ms)s, %(step)s)"
+_CLAIM = (
+    "select current_setting('phxqueue.in_test', true) = 'on' "
+    "where phxqueue.claim(%(queue)s, %(group)s, %(inbox_id)s, %(name)s, %(keep_ms)s, %(step)s)"
+)
 
 
 def begin_claim(message: BaseMessage[Any], name: str | None, keep_ms: object) -> Statement:

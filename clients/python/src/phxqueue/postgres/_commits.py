@@ -9,6 +9,7 @@ import weakref
 from collections.abc import Callable, Generator
 from typing import Any
 
+from .._step_sqlalchemy import is_transaction_open
 from ._aborted import aborted_error, is_aborted
 from ._statements import Statement
 
@@ -51,13 +52,12 @@ def _exec_command(
 def watch_sqlalchemy(connection: Any) -> Callable[[], bool]:
     """Like `watch_psycopg`, for a connection of SQLAlchemy."""
     importlib.import_module("sqlalchemy").event.listen(connection, "commit", _check_commit)
-    transaction = connection.get_transaction()
-    return lambda: bool(transaction.is_active)
+    return functools.partial(is_transaction_open, connection.get_transaction())
 
 
-def expect_commit(connection: Any, claim: Statement, is_new: bool) -> None:
+def expect_commit(connection: Any, claim: Statement, must_commit: bool) -> None:
     """Counts a new claim as open until its commit, because a session that just closes rolls back silently."""
-    if is_new:
+    if must_commit:
         claim.open_claims.add(claim.label)
         _claims.setdefault(connection.get_transaction(), []).append((claim.open_claims, claim.label))
     else:

@@ -50,10 +50,10 @@ def execute(tx: Any, statement: Statement) -> bool:
         _check_transaction(tx, statement)
         with tx.cursor(row_factory=_tuples) if _is(tx, "psycopg.Connection") else tx.cursor() as cursor:
             cursor.execute(statement.text, statement.values)
-            has_row = statement.is_select and cursor.fetchone() is not None
+            row = cursor.fetchone() if statement.is_select else None
         if statement.needs_transaction:
-            _note_claim(statement, has_row, watch_psycopg(tx))
-        return has_row
+            _note_claim(statement, row, watch_psycopg(tx))
+        return row is not None
 
 
 async def aexecute(tx: Any, statement: Statement) -> bool:
@@ -70,10 +70,10 @@ async def aexecute(tx: Any, statement: Statement) -> bool:
         _check_transaction(tx, statement)
         async with tx.cursor(row_factory=_tuples) as cursor:
             await cursor.execute(statement.text, statement.values)
-            has_row = statement.is_select and await cursor.fetchone() is not None
+            row = await cursor.fetchone() if statement.is_select else None
         if statement.needs_transaction:
-            _note_claim(statement, has_row, watch_psycopg(tx))
-        return has_row
+            _note_claim(statement, row, watch_psycopg(tx))
+        return row is not None
 
 
 def _execute_in_session(session: Any, statement: Statement) -> bool:
@@ -94,16 +94,20 @@ def _execute_in_sqlalchemy(connection: Any, statement: Statement) -> bool:
     else:
         text = statement.text % {name: f":{name}" for name in statement.values}
         result = connection.execute(sqlalchemy.text(text), statement.values)
-    has_row = statement.is_select and result.first() is not None
+    row = result.first() if statement.is_select else None
     if statement.needs_transaction:
-        _note_claim(statement, has_row, watch_sqlalchemy(connection))
-        expect_commit(connection, statement, has_row)
-    return has_row
+        _note_claim(statement, row, watch_sqlalchemy(connection))
+        expect_commit(connection, statement, _must_commit(row))
+    return row is not None
 
 
-def _note_claim(statement: Statement, is_new: bool, is_open: Callable[[], bool]) -> None:
-    # After a repeated claim, the step has no writes that a rollback could lose.
-    if is_new:
+def _must_commit(row: Any) -> bool:
+    """A repeated claim has no row, and no writes to lose. The row of a new one says if `phxqueue.in_test` is on."""
+    return row is not None and not row[0]
+
+
+def _note_claim(statement: Statement, row: Any, is_open: Callable[[], bool]) -> None:
+    if _must_commit(row):
         statement.transactions.append(is_open)
 
 

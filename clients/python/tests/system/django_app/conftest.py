@@ -49,12 +49,6 @@ def admin(postgres):
 
 
 @pytest.fixture
-def production(url, monkeypatch):
-    """Hides that the server comes from `start_server`."""
-    monkeypatch.setattr("phxqueue._step_transactions.test_servers", set())
-
-
-@pytest.fixture
 def configure(url):
     """Returns a function that sets keys of PHXQUEUE and options of the tasks' backend. Each test has its own queues."""
     prefix, overrides = f"{uuid.uuid4().hex[:8]}.", []

@@ -85,18 +85,18 @@ def test_a_step_cannot_follow_a_claim_of_the_step_around_it(admin, message):
         message.step.run("book", book)
 
 
-def test_a_step_is_not_recorded_before_its_claim_commits(admin, message, production):
+def test_a_step_is_not_recorded_before_its_claim_commits(admin, message):
     with pytest.raises(PhxQueueError, match="transaction inside the step"), admin.transaction():
         message.step.run("book", lambda: claim(admin, message))
 
 
-def test_an_application_s_test_may_wrap_its_steps_in_one_transaction(admin, message, caplog):
+def test_an_application_s_test_may_wrap_its_steps_in_one_transaction(admin, message):
     with admin.transaction(force_rollback=True):
+        admin.execute("set local phxqueue.in_test = on")
         assert message.step.run("wrapped", admin.transaction()(lambda: claim(admin, message)))
-    assert "has not committed its claim" in caplog.text
 
 
-def test_a_step_may_leave_the_transaction_of_a_repeated_claim_open(admin, message, production):
+def test_a_step_may_leave_the_transaction_of_a_repeated_claim_open(admin, message):
     def book():
         with admin.transaction():
             claim(admin, message)
@@ -107,7 +107,7 @@ def test_a_step_may_leave_the_transaction_of_a_repeated_claim_open(admin, messag
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
-def test_a_dropped_connection_gives_up_its_claim(admin, message, production):
+def test_a_dropped_connection_gives_up_its_claim(admin, message):
     def book():
         tx = psycopg.connect()
         dropped = weakref.ref(tx)

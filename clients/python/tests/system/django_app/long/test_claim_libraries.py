@@ -295,7 +295,7 @@ def test_a_session_s_block_fails_after_a_caught_error_of_a_flush(further_package
 
 
 @pytest.mark.parametrize("library", [each for each in LIBRARIES if "async" not in each], indirect=True)
-def test_a_transaction_around_a_step_that_claims_is_refused(library, queue, check_booked, production):
+def test_a_transaction_around_a_step_that_claims_is_refused(library, queue, check_booked):
     async def work(tx):
         message.step.run("book", lambda: tx.claim(message))
 
@@ -317,7 +317,7 @@ def test_a_session_may_join_the_transaction_of_an_application_s_test(further_pac
 
     message = deliver(queue)
     with create_engine("postgresql+psycopg://", poolclass=NullPool).connect() as connection:
-        connection.begin()
+        connection.exec_driver_sql("set local phxqueue.in_test = on")
         assert message.step.run("book", work)
 
 
@@ -328,7 +328,7 @@ def test_a_session_may_join_the_transaction_of_an_application_s_test(further_pac
     + [(each, False) for each in ("read", "undone savepoint", "flush in autocommit")],
 )
 def test_a_step_with_uncommitted_writes_is_logged_and_its_workflow_continues(
-    further_packages, admin, flow, production, caplog, driver, work, is_logged
+    further_packages, admin, flow, caplog, driver, work, is_logged
 ):
     from sqlalchemy import Column, Integer, NullPool, Text, create_engine, orm, text
     from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
