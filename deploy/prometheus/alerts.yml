@@ -266,7 +266,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Outbox rows for {{ $labels.queue }} are set aside in phxqueue.failed."
-          runbook: docs/reference/postgres.md#the-relay
+          runbook: docs/reference/postgres.md#rows-that-are-set-aside
       - alert: PhxQueueOutboxUnreadable
         expr: phxqueue_outbox_up == 0
         for: 5m

@@ -129,7 +129,7 @@ export class ScheduledQueue {
 
   /**
    * Declares a schedule, or resolves to null if the caller must try again. A clock that steps back can make a repeated
-   * change look older than its new queue (docs/operations/recovery.md#clocks).
+   * change look older than its new queue (docs/internals/named-queues.md#repeated-changes).
    */
   #declareFirst(client: Client, name: string): Promise<unknown> {
     const clocks_step = Number.isFinite(client.world.plan.faults.clock_set_mean_ms);
