@@ -14,7 +14,7 @@ import { ids, writeLevel4 } from './level_4_states.js';
 import { writeLevel5 } from './level_5_states.js';
 import { tickets, writeLevel6 } from './level_6_states.js';
 import { type Api, type Contents, filesOf, OPENED_AT_MS, WRITTEN_AT_MS } from './released_cluster.js';
-import { PUSH_KEY, PUSH_PORT, STORES, TwoStores } from './two_stores.js';
+import { PUSH_PORT, pushKeysOf, STORES, TwoStores } from './two_stores.js';
 import { lease, receipts, SETTINGS, send, sends, writeAll, YEAR_MS } from './write_states.js';
 
 const [release] = process.argv.slice(2);
@@ -72,13 +72,15 @@ async function writeAck(api: Api, queue: string, target: string, store: number):
 async function writePush(api: Api, queue: string, store: number): Promise<void> {
   await api.call('PUT', `queues/${queue}`, { ...SETTINGS, stores: [store] });
   await api.call('POST', `queues/${queue}/groups/default/pause`);
-  await api.call('PUT', `queues/${queue}/groups/default/push`, {
-    url: `http://127.0.0.1:${PUSH_PORT}/${queue}`,
-    secret: `whsec_${PUSH_KEY.toString('base64')}`,
-    headers: { 'x-team': 'payments' },
-    concurrency: 3,
-    timeout_ms: 60_000,
-  });
+  for (const key of pushKeysOf(level).reverse()) {
+    await api.call('PUT', `queues/${queue}/groups/default/push`, {
+      url: `http://127.0.0.1:${PUSH_PORT}/${queue}`,
+      secret: `whsec_${key.toString('base64')}`,
+      headers: { 'x-team': 'payments' },
+      concurrency: 3,
+      timeout_ms: 60_000,
+    });
+  }
   await send(api, queue, { messages: [{ body: 'pushed' }] });
 }
 

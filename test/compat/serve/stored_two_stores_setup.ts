@@ -13,7 +13,7 @@ import { assertLevel5 } from './check_level_5.js';
 import { assertLevel6 } from './check_level_6.js';
 import { assertDelivers, assertLevel, assertRemembers, consume } from './check_states.js';
 import { type Api, type Contents, filesOf, type Message, OPENED_AT_MS, PLACES } from './released_cluster.js';
-import { PREFIXES, PUSH_KEY, TwoStores } from './two_stores.js';
+import { PREFIXES, pushKeysOf, TwoStores } from './two_stores.js';
 
 /** The releases with stored data, and their feature levels. */
 export const RELEASES = [
@@ -67,23 +67,30 @@ async function assertSendMoves(t: ExecutionContext, api: Api, prefix: string): P
   t.deepEqual(await consume(api, `${prefix}-full`, 'default'), ['filler', 'follow-up']);
 }
 
-async function assertPushes(t: ExecutionContext, { fixture, pushed }: TwoStores, queue: string): Promise<void> {
+async function assertPushes(
+  t: ExecutionContext,
+  { fixture, pushed }: TwoStores,
+  queue: string,
+  level: number,
+): Promise<void> {
   await fixture.api.call('POST', `queues/${queue}/groups/default/resume`);
   await until('the message is pushed', () => pushed.some(({ path }) => path === `/${queue}`));
   const request = pushed.find(({ path }) => path === `/${queue}`);
   const signed = `${request?.headers['webhook-id']}.${request?.headers['webhook-timestamp']}.pushed`;
-  const signature = `v1,${createHmac('sha256', PUSH_KEY).update(signed).digest('base64')}`;
+  const signature = pushKeysOf(level)
+    .map((key) => `v1,${createHmac('sha256', key).update(signed).digest('base64')}`)
+    .join(' ');
   like(t, request, { body: 'pushed', headers: { 'x-team': 'payments', 'webhook-signature': signature } });
 }
 
 /** Checks that priorities, schedules, waiting sends and push settings take effect in both stores. */
-async function assertJobs(t: ExecutionContext, stores: TwoStores): Promise<void> {
+async function assertJobs(t: ExecutionContext, stores: TwoStores, level: number): Promise<void> {
   const { api } = stores.fixture;
   const check = async (prefix: string): Promise<void> => {
     await assertPriorities(t, api, `${prefix}-jobs`);
     t.deepEqual(await consume(api, `${prefix}-due`, 'default'), ['due']);
     await assertSendMoves(t, api, prefix);
-    await assertPushes(t, stores, `${prefix}-push`);
+    await assertPushes(t, stores, `${prefix}-push`, level);
   };
   await Promise.all(PREFIXES.map(check));
 }
@@ -106,7 +113,7 @@ export async function assertEffects(
     if (!is_restored) like(t, await ack(), { results: [{ ok: true }] });
     await assertDelivers(t, api, queue);
   }
-  await assertJobs(t, stores);
+  await assertJobs(t, stores, level);
   if (level >= 4) await assertLevel4(t, stores.fixture, contents);
   if (level >= 5) await assertLevel5(t, stores.fixture, contents, is_restored);
   if (level >= 6) await assertLevel6(t, stores.fixture, contents);

@@ -13,8 +13,11 @@ export const STORES = [1, 2] as const;
 export const PREFIXES = PLACES.flatMap((place) => STORES.map((store) => `${place}-${store}`));
 /** The port in the recorded push settings. `preload.ts` leads it to the receiver of a `TwoStores`. */
 export const PUSH_PORT = 17409;
-/** The key that signs the pushed requests. */
-export const PUSH_KEY = Buffer.alloc(32, 'fixture');
+
+/** The keys that sign the pushed requests in the fixtures of a feature level, newest first. */
+export function pushKeysOf(level: number): Buffer[] {
+  return ['fixture', ...(level >= 6 ? ['replaced', 'oldest'] : [])].map((fill) => Buffer.alloc(32, fill));
+}
 
 /** A request that the cluster has pushed. */
 export interface Pushed {
