@@ -114,12 +114,14 @@ const NOT_READY_REASONS: Record<string, [begin: Script, end: Script]> = {
 for (const [name, [begin, end]] of Object.entries(NOT_READY_REASONS)) {
   test(`a replica starts no election while it ${name}, but does so afterwards`, (t) => {
     const probe = new Probe();
+    // A replica that may not lead still announces its commit index, in round 0.
+    const campaigns = () => probe.take('pre_vote').filter(({ round }) => round > 0 || name !== 'may not lead');
     begin(probe);
     probe.pass(2_000);
-    t.deepEqual(probe.take('pre_vote'), []);
+    t.deepEqual(campaigns(), []);
     end(probe);
     probe.pass(2_000);
-    t.notDeepEqual(probe.take('pre_vote'), []);
+    t.notDeepEqual(campaigns(), []);
   });
 }
 

@@ -2,6 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { ExecutionContext } from 'ava';
+import type { CoreOptions } from '../../../src/ts/paxos/core/types.js';
 import { Script } from './script.js';
 
 const REWRITE = process.env['PHXQUEUE_REWRITE'] === '1';
@@ -14,8 +15,8 @@ export function compare(t: ExecutionContext, name: string, script: Script): void
 }
 
 /** A script in which replica 1 has been elected. The others' pre-votes are dropped until then. */
-export function scriptWithLeader(): Script {
-  const script = new Script();
+export function scriptWithLeader(options: Partial<CoreOptions> = {}): Script {
+  const script = new Script(options);
   script.lose(({ from, message }) => from !== 1 && message.type === 'pre_vote');
   script.pass(120);
   script.heal();

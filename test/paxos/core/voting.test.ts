@@ -1,6 +1,7 @@
 import test from 'ava';
 import { ballotFrom, NO_BALLOT, replicaOf } from '../../../src/ts/paxos/core/ballot.js';
 import { acceptAt, ballotOf, emptyOf, entryAt, heartbeatAt, Probe } from './probe.js';
+import { scriptWithLeader } from './trace.js';
 
 const next = ballotOf(1, 3);
 
@@ -146,7 +147,7 @@ test('a new member without a leader fetches from an unknown peer whose pre-vote 
   }
 });
 
-test('a pre-vote makes a replica fetch only if it has no leader and cannot campaign', (t) => {
+test('a pre-vote from slightly ahead makes a replica fetch only if it has no leader and cannot campaign', (t) => {
   const [voter, follower, leaderless] = [new Probe(), nonVoting(), nonVoting()];
   follower.receive(3, heartbeatAt(next, 0));
   const asked = [voter, follower, leaderless].map((probe) => {
@@ -154,4 +155,29 @@ test('a pre-vote makes a replica fetch only if it has no leader and cannot campa
     return probe.askedToFetch();
   });
   t.deepEqual(asked, [[], [], [2]]);
+});
+
+test('a voter without a leader fetches from a peer that is too far ahead to vote for it', (t) => {
+  const voter = new Probe({ candidate_lag_max: 20 });
+  // A removed peer sends round 0, and never campaigns.
+  voter.receive(2, { type: 'pre_vote', round: 0, chosen_through: 20 });
+  t.deepEqual(voter.askedToFetch(), []);
+  voter.receive(2, { type: 'pre_vote', round: 0, chosen_through: 21 });
+  t.deepEqual(voter.askedToFetch(), [2]);
+});
+
+test('a voter that is far behind is elected with the vote of a peer that may not lead', (t) => {
+  const script = scriptWithLeader({ candidate_lag_max: 2 });
+  const values = ['a', 'b', 'c', 'd', 'e'];
+  script.crash(3);
+  for (const value of values) {
+    script.propose(1, value);
+    script.pass(100);
+  }
+  script.mayLead(2, false);
+  script.crash(1);
+  script.start(3);
+  script.pass(5_000);
+  t.true(script.isMaster(3));
+  t.deepEqual(script.applied(3), values);
 });

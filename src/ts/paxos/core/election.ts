@@ -33,9 +33,11 @@ export function tickElection(state: PaxosState): void {
     if (now_ms < electionDueAt(state) || boundByLease(state, state.config.self)) return;
     state.leader = null;
     if (isActiveVoter(state)) {
-      if (state.may_lead && !state.removed) startPreVote(state);
+      if (state.removed) return;
+      if (state.may_lead) startPreVote(state);
+      else announceWithoutCampaign(state);
     } else if (state.voting && state.members.isExcluded(state.chosen_through, state.config.self)) {
-      if (!state.removed) askWhetherRemoved(state);
+      if (!state.removed) announceWithoutCampaign(state);
     } else {
       fetchWithoutLeader(state);
     }
@@ -71,19 +73,21 @@ function fetchWithoutLeader(state: PaxosState): void {
 }
 
 /**
- * Fetches from a peer whose pre-vote shows a higher commit index, if this replica has no leader and cannot campaign. The
- * members that a lagging replica knows may all have been removed, so that only this peer can tell it that it is a voter.
+ * Fetches from a peer whose pre-vote shows a higher commit index, if this replica has no leader and cannot get that
+ * peer's vote. The members that a lagging replica knows may all have been removed, so that only this peer can tell it
+ * that it is a voter. A voter may also need the vote of a peer that cannot lead, such as a removed one.
  */
 export function fetchFromCandidate(state: PaxosState, candidate: number, chosen_through: number): void {
-  if (state.leader !== null || isActiveVoter(state) || chosen_through <= state.chosen_through) return;
+  const lag_max = isActiveVoter(state) ? state.config.options.candidate_lag_max : 0;
+  if (state.leader !== null || chosen_through <= state.chosen_through + lag_max) return;
   state.send(candidate, { type: 'fetch', from: state.chosen_through + 1, through: chosen_through });
 }
 
 /**
- * Sends a pre-vote from a replica that the configuration excludes. The leader replies `removed` once the replica's vote
- * is not needed.
+ * Sends a pre-vote from a replica that votes but cannot lead, so that a candidate that is far behind fetches from it. If
+ * the configuration excludes the replica, the leader replies `removed` once its vote is not needed.
  */
-function askWhetherRemoved(state: PaxosState): void {
+function announceWithoutCampaign(state: PaxosState): void {
   state.election_at_ms = state.now_ms + state.config.options.election_timeout_ms + state.jitter();
   state.broadcast({ type: 'pre_vote', round: 0, chosen_through: state.chosen_through });
 }
