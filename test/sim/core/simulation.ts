@@ -29,6 +29,8 @@ const RESTART_BEFORE_VOTE = 0.1;
 const STALLS_PER_STARVATION = 6;
 const TICK_MS = 20;
 const CONVERGE_MS = 60_000;
+/** The last part of that time, in which the clients propose nothing. */
+const DRAIN_MS = 1_000;
 const PROPOSE_TIMEOUT_MS = 1_500;
 const ELECTION_MS = 20_000;
 const RETURN_CHANCE = 0.7;
@@ -79,6 +81,9 @@ export class Simulation {
   readonly #ever_corrupted = new Set<number>();
   readonly #is_wide: boolean;
   #healing = false;
+  #are_clients_paused = false;
+  /** The one replica that may lead, during the final elections. */
+  #sole_candidate: Replica | null = null;
   #proposals = 0;
 
   constructor(options: SimulationOptions) {
@@ -152,6 +157,7 @@ export class Simulation {
     replica.epoch += 1;
     this.#trace(`${replica.id} starts: chosen ${restored.chosen_through}, ${restored.entries.length} above`);
     if (restored.entries.length > 0) this.#markReached('restart with values not known to be chosen');
+    if (this.#sole_candidate) this.#step(replica, { type: 'may_lead', allowed: replica === this.#sole_candidate });
     this.#tick(replica, replica.epoch);
   }
 
@@ -412,7 +418,7 @@ export class Simulation {
 
   #propose(replica: Replica): void {
     if (replica.group === null || replica.group.role !== 'leader') return;
-    if (this.#timeline.now_ms < replica.paused_until_ms) return;
+    if (this.#are_clients_paused || this.#timeline.now_ms < replica.paused_until_ms) return;
     this.#proposals += 1;
     this.#checker.proposing(this.#proposals);
     const deadline_ms = this.#clock(replica) + PROPOSE_TIMEOUT_MS;
@@ -629,7 +635,11 @@ export class Simulation {
       this.#cluster.isConverged &&
       this.#checker.acknowledged > healed &&
       this.#cluster.members.some((replica) => replica.group?.isMaster(this.#clock(replica)) === true);
-    this.#timeline.runSync(until_ms, converged);
+    this.#timeline.runSync(until_ms - DRAIN_MS, converged);
+    // Under a steady load, healthy followers may always be a few instances behind.
+    this.#are_clients_paused = true;
+    if (!converged()) this.#timeline.runSync(until_ms, converged);
+    this.#are_clients_paused = false;
     if (!converged()) {
       throw new Violation(this.#timeline.now_ms, `no convergence within ${CONVERGE_MS} ms (${this.#cluster})`);
     }
@@ -648,6 +658,7 @@ export class Simulation {
     )) {
       const { leader } = cluster;
       if (leader === undefined || leader === voter) continue;
+      this.#sole_candidate = voter;
       this.#crash(leader);
       this.#start(leader);
       for (const each of cluster.active) this.#step(each, { type: 'may_lead', allowed: each === voter });
