@@ -10,8 +10,8 @@ import { acceptAt, ballotOf, heartbeatAt, memberOf, Probe } from '../core/probe.
 const PRE_VOTE: Message = { type: 'pre_vote', round: 1, chosen_through: 0 };
 const MESSAGES = [PRE_VOTE, acceptAt(ballotOf(1, 2), 1, 'a'), heartbeatAt(ballotOf(1, 2), 0)];
 
-/** The types of the `MESSAGES` from member 2 that reach a group. */
-function delivered(changes: Partial<PeerRouterOptions>, group = 0): string[] {
+/** The types of the messages from member 2 that reach a group. */
+function delivered(changes: Partial<PeerRouterOptions>, group = 0, messages = MESSAGES): string[] {
   const types: string[] = [];
   const router = new PeerRouter({
     groups: [new Probe().group],
@@ -27,7 +27,7 @@ function delivered(changes: Partial<PeerRouterOptions>, group = 0): string[] {
     ...changes,
   });
   const peer = { replica: 2, incarnation: memberOf(2).incarnation };
-  for (const message of MESSAGES) router.receive(peer, { group, from: 2, to: 1, message });
+  for (const message of messages) router.receive(peer, { group, from: 2, to: 1, message });
   return types;
 }
 
@@ -37,6 +37,11 @@ test('drops the messages for a group that does not exist', (t) => {
 
 test('drops the pre-vote of a replica that the configuration does not list', (t) => {
   t.deepEqual(delivered({ isConfigured: () => false }), ['accept', 'heartbeat']);
+});
+
+test('delivers the commit index that an unlisted replica announces in round 0', (t) => {
+  const announcement: Message = { type: 'pre_vote', round: 0, chosen_through: 5_000 };
+  t.deepEqual(delivered({ isConfigured: () => false }, 0, [announcement]), ['pre_vote']);
 });
 
 test('drops an accept while too many bytes wait for the disk', (t) => {

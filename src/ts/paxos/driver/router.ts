@@ -128,7 +128,8 @@ export class PeerRouter {
     if (received.lacks_space === true) this.#full_replicas.set(replica, from);
     else if (this.#full_replicas.size > 0) this.#full_replicas.delete(replica);
     // A replica that the configuration does not list must not lead, because clients could not find it.
-    if (message.type === 'pre_vote' && !isConfigured(replica)) return;
+    // Round 0 starts no election: it tells a lagging voter where to fetch.
+    if (message.type === 'pre_vote' && message.round > 0 && !isConfigured(replica)) return;
     // Dropping is safe: the sender retries, as it does after a lost message.
     if (waiting_bytes() > WRITES_WAITING_BYTES_MAX && causesWrites(message)) return;
     if (message.type === 'heartbeat_reply')
