@@ -31,6 +31,8 @@ const TICK_MS = 20;
 const CONVERGE_MS = 60_000;
 /** The last part of that time, in which the clients propose nothing. */
 const DRAIN_MS = 1_000;
+/** How far a healthy follower may trail under load. */
+const FOLLOWER_LAG_MS_MAX = 10_000;
 const PROPOSE_TIMEOUT_MS = 1_500;
 const ELECTION_MS = 20_000;
 const RETURN_CHANCE = 0.7;
@@ -635,15 +637,18 @@ export class Simulation {
       this.#cluster.isConverged &&
       this.#checker.acknowledged > healed &&
       this.#cluster.members.some((replica) => replica.group?.isMaster(this.#clock(replica)) === true);
+    const applied = (): number[] => this.#cluster.members.map(({ applied_through }) => applied_through);
+    this.#timeline.runSync(until_ms - DRAIN_MS - FOLLOWER_LAG_MS_MAX, converged);
+    const applied_earlier = Math.max(...applied());
     this.#timeline.runSync(until_ms - DRAIN_MS, converged);
-    // Under a steady load, healthy followers may always be a few instances behind.
-    this.#are_clients_paused = true;
-    if (!converged()) this.#timeline.runSync(until_ms, converged);
+    // Under a steady load, healthy followers may always be a few instances behind. A starving one gets no pause.
+    this.#are_clients_paused = Math.min(...applied()) >= applied_earlier;
+    this.#timeline.runSync(until_ms, converged);
     this.#are_clients_paused = false;
     if (!converged()) {
       throw new Violation(this.#timeline.now_ms, `no convergence within ${CONVERGE_MS} ms (${this.#cluster})`);
     }
-    this.#checker.finish(Math.min(...this.#cluster.members.map(({ applied_through }) => applied_through)));
+    this.#checker.finish(Math.min(...applied()));
   }
 
   /** Leaves an election to each voter in turn. The master restarts for that, so that it cannot hand its leadership over. */
