@@ -88,7 +88,8 @@ async function closeInHandler(client: Sdk.Client): Promise<void> {
   const queue = await client.createQueue(`closing-${transport}`, settings);
   const { id } = await queue.send(1);
   const worker: Sdk.Worker = queue.work(async () => {
-    await worker.close();
+    // Bun has no async stack traces, so this resolves there just before its time limit.
+    await worker.close('Bun' in globalThis ? { timeoutMs: 10_000 } : {});
     return 'closed';
   });
   assert.equal(await queue.result(id, { timeoutMs: PATIENCE_MS }), 'closed');
