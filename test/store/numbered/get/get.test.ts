@@ -279,7 +279,7 @@ test('a Get that overlaps a replay moves no cursor, and reconciliation ignores i
   const answer = fixture.got({ prev_cursor_id: 3n, next_cursor_id: 3n });
   // After this tick the Get has started and is waiting for the disk.
   await new Promise((resolve) => process.nextTick(resolve));
-  fixture.machine.ensureQueue(0).cursors.replay(1, 1);
+  fixture.machine.ensureQueue(0).cursors.replay(1, 1, 0);
   t.deepEqual(texts(await answer), ['d']);
   t.deepEqual(fixture.reconciled, [0]);
   t.deepEqual(fixture.machine.ensureQueue(0).cursors.of(1), { prev: 1, next: 1, replicated_prev: 1 });

@@ -38,7 +38,7 @@ test('progress survives a repeated stop, a lost reply, and a consumer that fetch
 
 test('a replay discards progress, and a late stop does not bring it back', async (t) => {
   const master = await afterStop();
-  master.machine.ensureQueue(0).cursors.replay(1, 0);
+  master.machine.ensureQueue(0).cursors.replay(1, 0, 0);
   await leave(master, 5n);
   t.is(await fetchProgress(master), undefined);
 });

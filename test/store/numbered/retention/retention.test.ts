@@ -125,6 +125,6 @@ test('a consumer group replayed to the start keeps all items, and counts as havi
   for (const group of [1, 2]) store.acknowledge(group, 20);
   const replay = { queue_id: QUEUE, consumer_group: 1, target: 0, through: 20 };
   store.machine.features(0).replays.record(replay);
-  store.machine.ensureQueue(QUEUE).cursors.replay(1, 0);
+  store.machine.ensureQueue(QUEUE).cursors.replay(1, 0, 0);
   like(t, store.retain({ ...NO_HISTORY, unconsumed_hold_s: 1 }), { first: 1, never_consumed: [] });
 });

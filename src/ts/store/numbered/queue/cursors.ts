@@ -134,7 +134,7 @@ export class QueueCursors {
   }
 
   /** Applies a replay: sets the local and the replicated cursors to `target`. */
-  replay(consumer_group: number, target: number, log_position = 0): void {
+  replay(consumer_group: number, target: number, log_position: number): void {
     const stored = this.#ensure(consumer_group);
     stored.prev = target;
     stored.next = target;

@@ -25,7 +25,7 @@ export function setPush(
   request: SetPushRequest,
   push_groups: number,
   environment: Environment,
-  may_overlap = true,
+  may_overlap: boolean,
 ): QueueEntry {
   if (entry.pub_id !== 0) throw new QueueError('defined_in_files', `"${entry.name}" is a pub: only named queues push`);
   const group = findGroup(entry, request.group, 0);
