@@ -57,6 +57,15 @@ test.serial(
   },
 );
 
+test.serial('a cancel that overtakes the first attempt of its receive ends that attempt alone', async (t) => {
+  const [queue, stream] = [await api.newQueue(), await openStream(t, api.url)];
+  const receive = (fields: object) => stream.call('RECEIVE', queue, { request_id: 'r', ...fields });
+  await stream.call('SEND', queue, ONE);
+  await receive({ cancel: true });
+  like(t, await receive({ repeated: false }), { status: 200, body: { messages: [] } });
+  like(t, await receive({}), { body: { messages: [{ attempt: 1 }] } });
+});
+
 test.serial('a lease that expires unconfirmed counts no attempt, and a confirmed one does', async (t) => {
   const [queue, stream] = [await api.newQueue(), await openStream(t, api.url)];
   const subscribed = stream.call('SUBSCRIBE', queue, { lease_ms: 500 });

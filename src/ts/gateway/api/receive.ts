@@ -63,6 +63,7 @@ export async function receiveLeases(
     per_key,
     request_id,
     repeated,
+    is_first: !repeated,
     cancel: input.cancel,
     suspects_held: input.suspects_held,
     worker,

@@ -75,6 +75,11 @@ export interface ReceiveOptions extends CallOptions {
    */
   readonly repeated?: boolean;
   /**
+   * Whether the worker sends this `request_id` for the first time. Then even a `cancel` that overtakes it ends it.
+   * @default false
+   */
+  readonly is_first?: boolean;
+  /**
    * Ends the receives with this `request_id` that still wait, at any gateway, and returns only the leases that they have.
    * @default false
    */
@@ -206,6 +211,7 @@ export class Receiver {
       per_key,
       lease_ms,
       request_id: request_id || subscription_id,
+      is_first: options.is_first,
       subscription_id,
       push_revision,
       suspects_held: suspects_held && Math.min(suspects_held, BATCH_MESSAGES_MAX),

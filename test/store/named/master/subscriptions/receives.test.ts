@@ -45,14 +45,29 @@ test('a cancel ends the wait at the master at once', async (t) => {
   await master.run(receiving);
 });
 
-test('a request that is cancelled during its lease costs the message no attempt', async (t) => {
-  const master = await startMaster(t);
-  await master.send('a');
-  const receiving = t.throwsAsync(receive(master, { request_id: 'r', waited_ms: 1 }));
-  await master.run(receive(master, { max: 0, request_id: 'r', cancels: true }));
-  await master.run(receiving);
-  like(t, await master.receive(), [{ attempt: 1 }]);
-});
+for (const wait_ms of [0, WAIT_MS]) {
+  test(`a request with a wait of ${wait_ms} ms that is cancelled during its lease costs no attempt`, async (t) => {
+    const master = await startMaster(t);
+    await master.send('a');
+    const receiving = t.throwsAsync(receive(master, { request_id: 'r', wait_ms, waited_ms: 1 }));
+    await master.run(receive(master, { max: 0, request_id: 'r', cancels: true }));
+    await master.run(receiving);
+    like(t, await master.receive(), [{ attempt: 1 }]);
+  });
+
+  for (const partitions of [1, 3]) {
+    test(`a receive with a wait of ${wait_ms} ms that its cancel overtakes takes nothing from ${partitions} partitions`, async (t) => {
+      const { client, run, send, clock } = await startMaster(t, { partitions });
+      const first = { request_id: 'r', repeated: false, is_first: true, wait_ms };
+      await send('a');
+      await run(client.receive('jobs', { request_id: 'r', cancel: true }));
+      await run(sleep(clock, 1_000));
+      t.deepEqual(await run(client.receive('jobs', first)), []);
+      await run(sleep(clock, 10_000));
+      like(t, await run(client.receive('jobs', first)), [{ attempt: 1 }]);
+    });
+  }
+}
 
 test.serial('a cancelled receive takes no message in the last call of its wait', async (t) => {
   const { client, run, send, clock } = await startMaster(t, { partitions: 3 });

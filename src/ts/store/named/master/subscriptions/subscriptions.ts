@@ -24,6 +24,9 @@ import type { Watches } from '../methods/watches.js';
 import { Repetitions } from './repetitions.js';
 import { type Recipient, Subscription, type SubscriptionTools } from './subscription.js';
 
+/** How far a cancel can overtake the first attempt of its receive, which travels on another connection. */
+const OVERTAKING_MS_MAX = 10_000;
+
 /** The ways to receive from the partitions that one replica leads. */
 export class Subscriptions {
   readonly #tools: SubscriptionTools;
@@ -49,7 +52,7 @@ export class Subscriptions {
     const { context, leasing, watches, repetitions } = this.#tools;
     const now_ms = context.options.environment.monotonic_ms();
     const { request_id } = request;
-    const since_ms = now_ms - request.waited_ms;
+    const since_ms = now_ms - request.waited_ms - (request.is_first ? OVERTAKING_MS_MAX : 0);
     if (request.cancels) repetitions.cancel(target, request_id, now_ms);
     else if (repetitions.isCancelled(target, request_id, since_ms)) {
       // After an empty reply, the gateway would only ask again.
@@ -65,6 +68,8 @@ export class Subscriptions {
       const grants = waits ? [] : await tryPromise(grant).finally(() => watches.leaseFinished(target));
       const wait = { waited_ms: 0, may_have_vanished: request.waited_ms >= 1 };
       reply = await leasing.reply(target, request, grants, caller, wait);
+      const has_leased = request.max > 0 && grants.length > 0;
+      if (has_leased && repetitions.isCancelled(target, request_id, since_ms)) await this.#release(target, reply);
     }
     reply.available = watches.availableNow(target);
     reply.next_priority = watches.nextPriority(target);
