@@ -51,7 +51,7 @@ for (const wait_ms of [0, WAIT_MS]) {
     await master.send('a');
     const receiving = t.throwsAsync(receive(master, { request_id: 'r', wait_ms, waited_ms: 1 }));
     await master.run(receive(master, { max: 0, request_id: 'r', cancels: true }));
-    await master.run(receiving);
+    like(t, await master.run(receiving), { reason: 'lease_lost' });
     like(t, await master.receive(), [{ attempt: 1 }]);
   });
 

@@ -54,22 +54,23 @@ export class Subscriptions {
     const { request_id } = request;
     const since_ms = now_ms - request.waited_ms - (request.is_first ? OVERTAKING_MS_MAX : 0);
     if (request.cancels) repetitions.cancel(target, request_id, now_ms);
-    else if (repetitions.isCancelled(target, request_id, since_ms)) {
-      // After an empty reply, the gateway would only ask again.
-      throw new QueueError('lease_lost', 'a later request has cancelled this receive');
-    }
+    else if (repetitions.isCancelled(target, request_id, since_ms)) throw cancelledError();
     const waits = request.wait_ms > 0 && request.max > 0;
     let reply = waits ? await this.#awaitDelivery(target, request, caller) : undefined;
-    if (reply !== undefined && (caller.gone || repetitions.isCancelled(target, request_id, since_ms))) {
+    if (reply !== undefined && caller.gone) {
       await this.#release(target, reply);
+      // A caller that was only silent still reads this, and finds any remaining leases by repeating its request.
+      throw new QueueError('unavailable', 'the subscription has ended, because its client was silent', true);
     }
     if (reply === undefined) {
       const grant = () => leasing.grant(target, request, requestDigest(request.request_id), request.max, false);
       const grants = waits ? [] : await tryPromise(grant).finally(() => watches.leaseFinished(target));
       const wait = { waited_ms: 0, may_have_vanished: request.waited_ms >= 1 };
       reply = await leasing.reply(target, request, grants, caller, wait);
-      const has_leased = request.max > 0 && grants.length > 0;
-      if (has_leased && repetitions.isCancelled(target, request_id, since_ms)) await this.#release(target, reply);
+    }
+    if (request.max > 0 && reply.messages.length > 0 && repetitions.isCancelled(target, request_id, since_ms)) {
+      await this.#release(target, reply);
+      throw cancelledError();
     }
     reply.available = watches.availableNow(target);
     reply.next_priority = watches.nextPriority(target);
@@ -116,13 +117,16 @@ export class Subscriptions {
   }
 
   /** Gives back the leases of a caller that has gone or cancelled, unless a repetition of its request has returned them. */
-  async #release(target: QueueTarget, { messages }: LeaseResponse): Promise<never> {
+  async #release(target: QueueTarget, { messages }: LeaseResponse): Promise<void> {
     const [ids, leases] = [messages.map(({ id }) => id), messages.map(({ lease }) => lease)];
     const settlement = { action: SettleAction.RELEASE, ids, leases, unless_repeated: true };
     await this.#tools.context.apply(target, 'settle', { settlement }).catch(ignoreFailure);
-    // A caller that was only silent still reads this, and finds any remaining leases by repeating its request.
-    throw new QueueError('unavailable', 'the subscription has ended, because its client was silent', true);
   }
+}
+
+/** After an empty reply or a retryable error, the gateway would only ask again. */
+function cancelledError(): QueueError {
+  return new QueueError('lease_lost', 'another request has cancelled this receive');
 }
 
 function checkRequest(request: LeaseRequest, wait_ms_max: number): void {
