@@ -53,12 +53,20 @@ test.serial('a node keeps pushing the groups that it serves', async (t) => {
   await once(receiver.listen(0, '127.0.0.1'), 'listening');
   t.teardown(() => receiver.close().closeAllConnections());
   const url = `http://127.0.0.1:${(receiver.address() as AddressInfo).port}/`;
-  await request([second], 'PUT', '/v1/queues/orders/groups/default/push', { url });
-  await second.logged(/began to push/);
+  const served = ({ output }: typeof first) => output.filter((line) => /began to push/.test(line)).length;
+  let queues = 0;
+  // Either node may claim a new group, but only up to an even share.
+  await until('the second node serves the newest queue', async () => {
+    queues += 1;
+    await request([first], 'PUT', `/v1/queues/pushed-${queues}`, { stores: [2], partitions: 2 });
+    await request([second], 'PUT', `/v1/queues/pushed-${queues}/groups/default/push`, { url });
+    await until('a node serves it', () => served(first) + served(second) >= queues);
+    return served(second) > 0;
+  });
   await first.kill();
   // This reply comes only once store 1 counts as down, which is later than the end of the claim.
   await request([second], 'GET', '/v1/queues?limit=1&counts=false');
-  await request([second], 'POST', '/v1/queues/orders/messages', { messages: [{ body: 'a' }] });
+  await request([second], 'POST', `/v1/queues/pushed-${queues}/messages`, { messages: [{ body: 'a' }] });
   await until('the message is pushed', () => bodies.length > 0);
   t.deepEqual(bodies, ['a']);
 });
