@@ -76,7 +76,8 @@ const receive = route({
       cancel: Type.Boolean({
         description:
           'Ends the receive with this `request_id` if it still waits, and returns the leases that it has got. It ' +
-          'leases no other message, and does not wait.',
+          'leases no other message, and does not wait. If that receive has `repeated: false` and arrives up to 10 s ' +
+          'after the cancel, it gets no messages.',
       }),
       suspects_held: Type.Integer({
         minimum: 0,

@@ -75,7 +75,8 @@ export interface ReceiveOptions extends CallOptions {
    */
   readonly repeated?: boolean;
   /**
-   * Whether the worker sends this `request_id` for the first time. Then even a `cancel` that overtakes it ends it.
+   * Whether the worker sends this `request_id` for the first time. If the master has recently seen a `cancel` with
+   * that id, the cancel has overtaken this receive, and the receive leases nothing.
    * @default false
    */
   readonly is_first?: boolean;

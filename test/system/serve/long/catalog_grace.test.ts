@@ -16,7 +16,7 @@ async function startTwoStores(t: ExecutionContext, grace: string) {
   await addStore(cluster);
   const [first, second] = [cluster.node(0), cluster.node(1)];
   await request([first], 'PUT', '/v1/queues/orders', { stores: [2], partitions: 2 });
-  // Unlike the log line, this waits until the node has recorded that keys are off.
+  // The node must record that API keys are off before a test kills it. It reports readiness after that write.
   await until('the API is ready', async () => (await fetch(`${second.url}/readyz`)).ok);
   return { first, second };
 }
