@@ -33,6 +33,8 @@ if (name === undefined || given === '--help') {
   await build();
   // A large young generation holds the calls in flight, as recommended for producers in docs/from-files/producing.md.
   const node_args = ['--max-semi-space-size=64', '--heap-growing-percent=300', `dist/bench/${name}.js`];
+  // V8 pretenures the messages of the SDK that warms up first, which would put this checkout at a disadvantage.
+  if (args.some((arg) => arg.startsWith('--checkout'))) node_args.unshift('--no-allocation-site-pretenuring');
   const child = spawn(process.execPath, [...node_args, ...args], { cwd: root, stdio: 'inherit' });
   // Forward signals, so that the benchmark cleans up. It tolerates a duplicate signal from the terminal.
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => child.kill(signal));
