@@ -3,6 +3,7 @@
  * or later: `node dist/test/compat/serve/generate_parts.js RELEASE_FOLDER`.
  */
 import assert from 'node:assert/strict';
+import { hash } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -12,12 +13,13 @@ import { importModule } from '../names/sdk.js';
 import { loadProto } from '../wire.js';
 import { type ByteStream, openByteStream, QUEUE } from './recorded_frames.js';
 import {
-  createSuspectsQueue,
+  createLevel6Queues,
   type Exchange,
   type Part,
   PartReader,
   PROTOCOLS,
   partsFile,
+  RELAYED_QUEUE,
   SUSPECTS_QUEUE,
 } from './recorded_parts.js';
 import { withReleasedNode } from './released_cluster.js';
@@ -172,6 +174,19 @@ async function converseWithSuspects({ part, exchange, call }: Recorder): Promise
   await call('SPAWN', { receipt, start_index: 1, ...spawn }, queue);
 }
 
+/** Spawns a child with a digest and one without. Their parent is a row of the outbox, which fixes their `stable_id`. */
+async function converseWithDigests({ call }: Recorder): Promise<void> {
+  const queue = RELAYED_QUEUE;
+  const row = { body: 'row', headers: { 'outbox-id': '6f1c2a9e-3b7d-4e58-9a10-c4d2e8f7b635' } };
+  await call('SEND', { messages: [row], source: { id: 'outbox-1', first_sequence: 1 } }, queue);
+  const receipt = receiptIn(await call('RECEIVE', { wait_ms: 30_000 }, queue));
+  const messages = [{ body: 'with defaults' }, { body: 'as given' }];
+  const body_digests = [hash('sha256', 'without defaults'), ''];
+  await call('SPAWN', { receipt, name: 'ship', queue, messages, body_digests, done: true }, queue);
+  for (const _ of messages)
+    assert.match(JSON.stringify(await call('RECEIVE', { max: 1, wait_ms: 30_000 }, queue)), /"stable_id":"\w+"/);
+}
+
 /** Encodes a reply that names several partitions. Whether a server joins partitions depends on timing. */
 function sampleWithPartitions({ part }: Recorder): Exchange {
   const call = { reads_partitions: true, ...part('RECEIVE_RECORDS', { max: 3 }) };
@@ -187,9 +202,10 @@ await withReleasedNode(release, async (url) => {
     await converse(calls);
     if (levelOfRelease(version) >= 5) await converseInRecords(calls);
     if (levelOfRelease(version) >= 6) {
-      await createSuspectsQueue(url);
+      await createLevel6Queues(url);
       await converseWithSuspects(calls);
       exchanges.push(sampleWithPartitions(calls));
+      await converseWithDigests(calls);
     }
   } finally {
     stream.socket.terminate();

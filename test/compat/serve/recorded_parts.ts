@@ -17,9 +17,13 @@ export const PROTOCOLS = ['phxqueue.v1', 'phxqueue.v2'];
 /** The second queue of the conversations from release 0.6.0 on. */
 export const SUSPECTS_QUEUE = 'suspects';
 
-/** Creates `SUSPECTS_QUEUE` with two suspects of a crash, on a node without API keys. */
-export async function createSuspectsQueue(url: string): Promise<void> {
+/** The third queue of those conversations. Its children have the same `stable_id` in every cluster. */
+export const RELAYED_QUEUE = 'relayed';
+
+/** Creates `RELAYED_QUEUE`, and `SUSPECTS_QUEUE` with two suspects of a crash, on a node without API keys. */
+export async function createLevel6Queues(url: string): Promise<void> {
   const [api, path] = [new Api([url]), `queues/${SUSPECTS_QUEUE}`];
+  await api.call('PUT', `queues/${RELAYED_QUEUE}`, { partitions: 1, lease_ms: 3_600_000 });
   await api.call('PUT', path, { lease_ms: 3_600_000, max_attempts: 9 });
   await api.call('POST', `${path}/messages`, { messages: [{ body: 'first' }, { body: 'second' }] });
   const haveExpired = async (): Promise<boolean> =>
@@ -42,6 +46,7 @@ export interface Exchange {
 export interface Part {
   readonly id: number;
   readonly kind?: string;
+  readonly queue?: string;
   readonly status?: number;
   readonly confirm_id?: number;
   readonly continues?: boolean;
@@ -56,6 +61,7 @@ export interface Delivered {
   readonly id: string | number;
   readonly receipt?: string;
   readonly lease?: number;
+  readonly stable_id?: string;
 }
 
 /** The message types of the payloads of a call, of its reply and of a reply with a handle, by the call's kind. */

@@ -10,7 +10,7 @@ import { levelOfRelease } from '../names/releases.js';
 import { withoutAdditions } from '../shape.js';
 import { FRAMES_FILE, openByteStream, type RecordedFrame } from './recorded_frames.js';
 import {
-  createSuspectsQueue,
+  createLevel6Queues,
   decodeRecord,
   type Exchange,
   encodeCalls,
@@ -18,6 +18,7 @@ import {
   PartReader,
   PROTOCOLS,
   partsFile,
+  RELAYED_QUEUE,
 } from './recorded_parts.js';
 
 const frames: RecordedFrame[] = JSON.parse(readFileSync(FRAMES_FILE, 'utf8'));
@@ -82,8 +83,8 @@ function stableParts(replies: readonly Part[]): unknown {
     });
 }
 
-function receiptsIn(replies: readonly Part[]): string[] {
-  return replies.flatMap(({ payload }) => payload?.messages?.flatMap(({ receipt }) => receipt ?? []) ?? []);
+function valuesIn(replies: readonly Part[], field: 'receipt' | 'stable_id'): string[] {
+  return replies.flatMap(({ payload }) => payload?.messages?.flatMap((message) => message[field] ?? []) ?? []);
 }
 
 function assertSameBytes(t: ExecutionContext, exchanges: readonly Exchange[], kind_count: number): void {
@@ -101,7 +102,7 @@ async function assertSameReplies(t: ExecutionContext, exchanges: readonly Exchan
   const { url } = await startCluster(t);
   const { socket, next } = await openByteStream(url, PROTOCOLS);
   t.teardown(() => socket.terminate());
-  if (level >= 6) await createSuspectsQueue(url);
+  if (level >= 6) await createLevel6Queues(url);
   const reader = new PartReader();
   // Calls need this node's receipts and confirmation ids. A call without any is sent as recorded.
   const receipts = new Map<unknown, string | undefined>();
@@ -117,7 +118,10 @@ async function assertSameReplies(t: ExecutionContext, exchanges: readonly Exchan
     const current: Part[] = [];
     while (current.length < recorded.length) current.push(...reader.decode(await next()));
     t.deepEqual(withoutAdditions(stableParts(current), stableParts(recorded)), stableParts(recorded), text);
-    for (const [index, receipt] of receiptsIn(recorded).entries()) receipts.set(receipt, receiptsIn(current)[index]);
+    // The inbox stores these ids, so it would repeat a child's writes if they changed.
+    if (calls[0]?.queue === RELAYED_QUEUE) t.deepEqual(valuesIn(current, 'stable_id'), valuesIn(recorded, 'stable_id'));
+    for (const [index, receipt] of valuesIn(recorded, 'receipt').entries())
+      receipts.set(receipt, valuesIn(current, 'receipt')[index]);
     confirm_id = current.find((part) => part.confirm_id !== undefined)?.confirm_id ?? confirm_id;
   }
 }
