@@ -48,7 +48,7 @@ const pythonDriver: DriverCommand = async (_, release) => {
 async function assertConforms(
   t: ExecutionContext,
   commandOf: DriverCommand,
-  version: '0.4.0' | '0.5.0',
+  version: '0.4.0' | '0.5.0' | '0.6.0',
   released: 'client' | 'node',
 ): Promise<void> {
   const { folder, program } = await loadRelease(t, version);
@@ -77,12 +77,14 @@ for (const [client, commandOf, declare] of [
   ['SDK', nodeDriver, test.serial],
   ['Python client', pythonDriver, HAS_PYTHON ? test.serial : test.serial.skip],
 ] as const) {
-  for (const version of ['0.4.0', '0.5.0'] as const) {
+  for (const version of ['0.4.0', '0.5.0', '0.6.0'] as const) {
     declare(`the ${client} of release ${version} passes its conformance cases on a new node`, (t) =>
       assertConforms(t, commandOf, version, 'client'),
     );
   }
-  declare(`the new ${client} passes the conformance cases of release 0.5.0 on a node of that release`, (t) =>
-    assertConforms(t, commandOf, '0.5.0', 'node'),
-  );
+  for (const version of ['0.5.0', '0.6.0'] as const) {
+    declare(`the new ${client} passes the conformance cases of release ${version} on a node of that release`, (t) =>
+      assertConforms(t, commandOf, version, 'node'),
+    );
+  }
 }
