@@ -29,7 +29,6 @@ function typeOf(schema) {
 /** Outlines a reply, such as "{queues: [Queue], next, partial?}". */
 function outline(schema) {
   if (schema.$ref !== undefined) return typeOf(schema);
-  if (schema.anyOf !== undefined) return schema.anyOf.map(outline).join(' or ');
   if (schema.items !== undefined) return outline(schema.items) && `[ ${outline(schema.items)} ]`;
   const fields = Object.entries(schema.properties ?? {});
   if (fields.length === 0) return '';
@@ -41,7 +40,8 @@ function fieldRows({ properties = {}, required = [] }, prefix = '') {
   return Object.entries(properties).flatMap(([name, schema]) => {
     const rule = schema.pattern === Name.pattern && 'A [name](queues.md#limits).';
     const description = schema.description !== Name.description && schema.description;
-    const fallback = schema.default === undefined ? '' : `Default: \`${JSON.stringify(schema.default)}\`.`;
+    // A default of null only tells code generators to leave the field unset.
+    const fallback = (schema.default ?? null) === null ? '' : `Default: \`${JSON.stringify(schema.default)}\`.`;
     const notes = [required.includes(name) && 'Required.', rule, description, fallback].filter(Boolean).join(' ');
     const inner = fieldRows(schema.items ?? schema, `${prefix}${name}${schema.items ? '[]' : ''}.`);
     return [`| \`${prefix}${name}\` | ${typeOf(schema)} | ${notes} |\n`, ...inner];

@@ -132,7 +132,7 @@ test('a result that is too large does not repeat the job', async (t) => {
   await queue.send(...sizes.map(String));
   const messages = await queue.receive(sizes.length);
   const acks = messages.map(({ receipt, body }) => ({ receipt, result: 'x'.repeat(Number(body)) }));
-  const invalid = [{}, { acks, receipts: [] }, { acks: [{ receipt: 'r', result: '', result_base64: '' }] }];
+  const invalid = [{}, { acks, receipts: ['r'] }, { acks: [{ receipt: 'r', result: '', result_base64: '' }] }];
   for (const body of invalid) t.is((await queue.call('POST', 'ack', body)).status, 400);
   await queue.ok('POST', 'ack', { acks });
   like(t, await queue.status(messages[0].id), { outcome: 'acknowledged', result: '' });

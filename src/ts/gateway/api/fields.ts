@@ -3,8 +3,8 @@ import { FIELD_NAMES, type FieldName, type FieldValues, SENT_FIELDS } from '../.
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
 import { BATCH_MESSAGES_MAX, KEY_BYTES_MAX, LEASE_MS_MAX } from '../../protocol/queues/limits.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
-import { invalidField } from './problem.js';
-import { type TUnsafe, Type } from './schema.js';
+import { invalidField, Problem } from './problem.js';
+import { type TProperties, type TUnsafe, Type } from './schema.js';
 
 /** The last instant that RFC 3339 can express. */
 const INSTANT_MS_MAX = Date.UTC(10_000, 0) - 1;
@@ -37,6 +37,16 @@ export const PAGE_QUERY = Type.AllOptional({
 export const Next = Type.Nullable(
   Type.String({ description: 'The `after` of the next page, or null on the last. An earlier page may be short.' }),
 );
+
+/**
+ * The reply to a batch. A result is one object with optional fields, because a generated Java client reads a union of
+ * objects as its first member, and would never see `error`.
+ */
+export function batchReply<Success extends TProperties>(title: string, success: Success) {
+  const description = 'The result for one element of a batch. A failure has only `error`, and a success never has it.';
+  const result = Type.Object(Type.AllOptional({ ...success, error: Problem }), { title, description });
+  return Type.Object({ results: Type.Array(result) });
+}
 
 /** A key, or an id that the client chooses. */
 export const shortText = (description: string) => Type.String({ minLength: 1, maxLength: KEY_BYTES_MAX, description });

@@ -4,11 +4,11 @@ import { BATCH_MESSAGES_MAX, PROGRESS_BYTES_MAX, RECEIVE_WAIT_MS_MAX } from '../
 import { WATCH_MS } from '../../store_client/queues/lease_watcher.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
 import type { AckResult, SettleResults } from '../../store_client/queues/settler.js';
-import { duration, GroupOrDefault, leaseMs, QueueParams, shortText } from './fields.js';
+import { batchReply, duration, GroupOrDefault, leaseMs, QueueParams, shortText } from './fields.js';
 import { listOfMessages } from './json_reply.js';
 import { MESSAGE_FIELDS, messageJson } from './message_json.js';
 import type { OperationCall } from './operation.js';
-import { invalidField, Problem, problemOf } from './problem.js';
+import { invalidField, problemOf } from './problem.js';
 import { receiveMessages, watchLeases } from './receive.js';
 import { OMISSION_NOTES } from './result_json.js';
 import { type Route, route } from './route.js';
@@ -97,32 +97,15 @@ const receive = route({
 });
 
 const receipts = Type.Array(Type.String(), { maxItems: BATCH_MESSAGES_MAX });
-const Settled = Type.Object({
-  results: Type.Array(
-    Type.Union([Type.Object({ ok: Type.Boolean({ enum: [true] }) }), Type.Object({ error: Problem })]),
-  ),
-});
+const ok = Type.Boolean({ enum: [true] });
+const Settled = batchReply('SettleResult', { ok });
 const deadline = Type.Integer({ description: 'With `if_deadline`: set if the lease lasts longer than requested.' });
 const abort_requested = Type.Boolean({ description: 'Set if the message has been aborted: stop, or acknowledge it.' });
-const Extended = Type.Object({
-  results: Type.Array(
-    Type.Union([
-      Type.Object({ ok: Type.Boolean({ enum: [true] }), ...Type.AllOptional({ deadline, abort_requested }) }),
-      Type.Object({ error: Problem }),
-    ]),
-  ),
-});
+const Extended = batchReply('ExtendResult', { ok, deadline, abort_requested });
 const aborted = Type.Boolean({
   description: 'From feature level 5: set if the message has ended as `aborted`, without a retry or a dead letter.',
 });
-const Nacked = Type.Object({
-  results: Type.Array(
-    Type.Union([
-      Type.Object({ ok: Type.Boolean({ enum: [true] }), ...Type.AllOptional({ aborted }) }),
-      Type.Object({ error: Problem }),
-    ]),
-  ),
-});
+const Nacked = batchReply('NackResult', { ok, aborted });
 const SETTLE = { method: 'POST', access: RECEIVE, params: QueueParams, replies: { 200: Settled } } as const;
 
 const WATCH_FIELDS = {
@@ -182,9 +165,10 @@ const ack = route({
   ...SETTLE,
   async handle(call) {
     const { receipts, acks } = call.body;
-    if (receipts !== undefined && acks !== undefined)
-      throw invalidField('acks', 'must not be set together with receipts');
-    if (receipts !== undefined) return settledReply(await settle(call, call.params.queue, 'ack', receipts, undefined));
+    // Some generated clients send an empty list for the field that the program has not set.
+    if (receipts?.length && acks?.length) throw invalidField('acks', 'must not be set together with receipts');
+    if (receipts !== undefined && !acks?.length)
+      return settledReply(await settle(call, call.params.queue, 'ack', receipts, undefined));
     if (acks === undefined) throw invalidField('receipts', 'is required, unless acks is set');
     const input = { acks, results: acks.map(resultOf), bytes: call.bytes.length };
     return settledReply(

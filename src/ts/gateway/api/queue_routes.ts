@@ -77,8 +77,9 @@ const createQueue = route({
       ...QUEUE_SETTINGS,
       ...IGNORED_QUEUE_FIELDS,
       groups: Type.Array(Type.Union([Name, Group]), {
-        default: ['default'],
-        description: `At most ${GROUPS_MAX} groups. A new queue also takes over the settings of a group from a reply.`,
+        description:
+          `At most ${GROUPS_MAX} groups. Without this field, the queue gets the group "default". ` +
+          'A new queue also takes over the settings of a group from a reply.',
       }),
       stores: Type.Array(StoreId, {
         minItems: 1,

@@ -34,7 +34,10 @@ const ScheduleMessage = Type.Object(
       tenant: OPTION_SCHEMAS.tenant,
     }),
   },
-  { description: 'The message of each run, of up to 64 KiB. It needs either `body` or `body_base64`.' },
+  {
+    title: 'ScheduleMessage',
+    description: 'The message of each run, of up to 64 KiB. It needs either `body` or `body_base64`.',
+  },
 );
 
 const TIMES = Type.AllOptional({
@@ -70,7 +73,7 @@ const POLICIES = {
 export const SCHEDULE_FIELDS = {
   name: Name,
   ...TIMES,
-  message: Type.Optional({ ...ScheduleMessage, description: 'Left out for a caller who may only monitor the queue.' }),
+  message: Type.Optional(ScheduleMessage),
   ...POLICIES,
   paused: Type.Boolean(),
   next_runs: Type.Array(instant('The time of a run.'), { description: 'The next five runs; none while paused.' }),
@@ -85,7 +88,10 @@ export const SCHEDULE_FIELDS = {
 };
 
 /** The schema of a schedule in a reply. */
-export const Schedule = Type.Object(SCHEDULE_FIELDS, { title: 'Schedule' });
+export const Schedule = Type.Object(SCHEDULE_FIELDS, {
+  title: 'Schedule',
+  description: 'A schedule. Its `message` is left out for a caller who may only monitor the queue.',
+});
 
 /** The schema of a schedule in a request. */
 export const NewSchedule = Type.Object({

@@ -17,7 +17,7 @@ import type {
   TUnsafe,
 } from 'typebox';
 
-export type { Static, TObject, TSchema, TUnsafe };
+export type { Static, TObject, TProperties, TSchema, TUnsafe };
 
 /** Further keywords of a schema, such as `description` or `maximum`. */
 type Keywords = Readonly<Record<string | symbol, unknown>>;

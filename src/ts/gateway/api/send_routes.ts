@@ -5,9 +5,9 @@ import { FIELD_NAMES } from '../../common/message_fields.js';
 import { ACK_SENDS_MAX, BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
 import type { SendResult } from '../../store_client/queues/sender.js';
 import type { ClusterClock } from '../cluster_clock.js';
-import { FIELD_SCHEMAS, Name, parseInstant, QueueParams, shortText } from './fields.js';
+import { batchReply, FIELD_SCHEMAS, Name, parseInstant, QueueParams, shortText } from './fields.js';
 import { fromJson } from './message_json.js';
-import { invalidField, memberPath, Problem, problemOf } from './problem.js';
+import { invalidField, memberPath, problemOf } from './problem.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 import { type ApiMessage, checkDeliveryTime, checkMessageAt, send, sendOne } from './send.js';
@@ -85,7 +85,7 @@ const Producer = Type.Object(
       }),
     ),
   },
-  { description: 'Numbers the messages, so that repeating the request stores none of them twice.' },
+  { title: 'Producer', description: 'Numbers the messages, so that repeating the request stores none of them twice.' },
 );
 
 const Source = Type.Object(
@@ -100,7 +100,10 @@ const Source = Type.Object(
       }),
     ),
   },
-  { description: 'Numbers the messages, instead of `producer`. The queue remembers the highest number for good.' },
+  {
+    title: 'SourceSequence',
+    description: 'Numbers the messages, instead of `producer`. The queue remembers the highest number for good.',
+  },
 );
 
 const Sent = Type.Object({
@@ -121,7 +124,7 @@ const sendJson = route({
     source: Type.Optional(Source),
   }),
   body_bytes_max: SEND_JSON_BYTES_MAX,
-  replies: { 200: Type.Object({ results: Type.Array(Type.Union([Sent, Type.Object({ error: Problem })])) }) },
+  replies: { 200: batchReply('SendResult', Sent.properties) },
   async handle(call) {
     return sentReply(await send(call, call.params.queue, call.body, (json, path) => toMessage(json, path, call.clock)));
   },

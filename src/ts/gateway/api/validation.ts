@@ -56,18 +56,19 @@ export function validate(compiler: SchemaCompiler, schema: TObject, value: unkno
 
 /**
  * Like `validate`, but it first replaces the fields of `value` that do not fit with what they plainly mean, such as a
- * number for a text of digits. With `drops_null`, it removes the fields that are null although their schemas forbid it.
+ * number for a text of digits. With `drops_unset`, it removes the fields that are null, and the optional lists that are
+ * empty, although their schemas forbid it.
  */
 export function validateLoosely(
   compiler: SchemaCompiler,
   schema: TObject,
   value: unknown,
   noun: string,
-  drops_null = false,
+  drops_unset = false,
 ): void {
   // A request that fits as it is does not pay for the conversions.
   if (compiler.compileValidationSchema(schema as never)(value)) return;
-  readFields(schema, value, drops_null);
+  readFields(schema, value, drops_unset);
   validate(compiler, schema, value, noun);
 }
 
@@ -76,26 +77,30 @@ interface LooseSchema {
   readonly type?: string | readonly string[];
   readonly enum?: readonly string[];
   readonly items?: LooseSchema;
+  readonly minItems?: number;
   readonly properties?: object;
+  readonly required?: readonly string[];
   readonly [READ_VALUE]?: (value: unknown) => unknown;
 }
 
-function readFields({ properties = {} }: LooseSchema, value: unknown, drops_null: boolean): void {
+function readFields({ properties = {}, required = [] }: LooseSchema, value: unknown, drops_unset: boolean): void {
   if (!isRecord(value)) return;
   for (const [name, schema] of Object.entries(properties) as [string, LooseSchema][]) {
     if (value[name] === undefined) continue;
-    const read = readValue(schema, value[name], drops_null);
-    const is_absent = read === undefined || (read === null && drops_null && !hasType(schema, 'null'));
-    if (is_absent) Reflect.deleteProperty(value, name);
+    const read = readValue(schema, value[name], drops_unset);
+    const is_forbidden_null = read === null && !hasType(schema, 'null');
+    const is_unset_list = Array.isArray(read) && read.length === 0 && schema.minItems === 1 && !required.includes(name);
+    if (read === undefined || (drops_unset && (is_forbidden_null || is_unset_list)))
+      Reflect.deleteProperty(value, name);
     else Reflect.set(value, name, read);
   }
 }
 
-function readValue(schema: LooseSchema, value: unknown, drops_null: boolean): unknown {
+function readValue(schema: LooseSchema, value: unknown, drops_unset: boolean): unknown {
   const { items, enum: choices, [READ_VALUE]: read } = schema;
   if (read !== undefined) return read(value);
-  if (items !== undefined && Array.isArray(value)) return value.map((item) => readValue(items, item, drops_null));
-  readFields(schema, value, drops_null);
+  if (items !== undefined && Array.isArray(value)) return value.map((item) => readValue(items, item, drops_unset));
+  readFields(schema, value, drops_unset);
   if (typeof value !== 'string') return value;
   if (choices !== undefined) return asChoice(value, choices);
   if (hasType(schema, 'integer') || hasType(schema, 'number')) return asNumber(value);

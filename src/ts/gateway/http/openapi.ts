@@ -1,10 +1,24 @@
-/** Generates the OpenAPI document from the route table. */
+/** Generates the OpenAPI document from the route table, in a form that code generators translate correctly. */
 import { type FastifySchema, fastify } from 'fastify';
 import { isAdministrative } from '../api/operation.js';
 import { PROBLEM_TYPE, Problem } from '../api/problem.js';
 import { Reply, type Route, route } from '../api/route.js';
 import { type TSchema, Type } from '../api/schema.js';
 import { CHANGE_HEADERS } from './change.js';
+
+/** The keywords of a schema that this file reads or adds. */
+interface Schema {
+  readonly type?: string | readonly string[];
+  readonly title?: string;
+  readonly properties?: Readonly<Record<string, Schema>>;
+  readonly required?: readonly string[];
+  format?: string;
+  default?: unknown;
+  'x-omitempty'?: boolean;
+}
+
+/** With `format: binary`, a generated Java client would take a file, and send its path instead of its content. */
+const RAW_BODY = Type.String({ description: 'Any bytes.' });
 
 const documents = new WeakMap<readonly Route[], Promise<string>>();
 
@@ -40,7 +54,7 @@ export async function buildOpenApi(routes: readonly Route[]): Promise<object> {
   });
   const shared = new Map<string, object>();
   for (const each of routes) {
-    app.route({ method: each.method, url: each.url, schema: withReferences(operationOf(each), shared), handler() {} });
+    app.route({ method: each.method, url: each.url, schema: forGenerators(operationOf(each), shared), handler() {} });
   }
   for (const [$id, schema] of shared) app.addSchema({ $id, ...schema });
   await app.ready();
@@ -79,16 +93,46 @@ function operationOf(each: Route): FastifySchema {
     ...(params !== undefined && { params }),
     ...(query !== undefined && { querystring: query }),
     ...(body !== undefined && { body }),
-    ...(each.has_raw_body === true && { body: content('application/octet-stream', Type.String({ format: 'binary' })) }),
+    ...(each.has_raw_body === true && { body: content('application/octet-stream', RAW_BODY) }),
     response: { ...Object.fromEntries(successes), '4xx': failure, '5xx': failure },
   };
 }
 
-/** Moves each schema that has a title to `shared`, so that code generators make one type of it. */
-function withReferences(operation: FastifySchema, shared: Map<string, object>): FastifySchema {
-  return JSON.parse(JSON.stringify(operation), (_name, value) => {
-    if (typeof value?.title !== 'string' || value.type !== 'object') return value;
-    shared.set(value.title, value);
-    return { $ref: `${value.title}#` };
+/**
+ * Returns a copy of an operation with the keywords that code generators need. It moves each object that has a title to
+ * `shared`, so that they make one type of it.
+ */
+function forGenerators(operation: FastifySchema, shared: Map<string, object>): FastifySchema {
+  const copy = JSON.parse(JSON.stringify(operation), (_name, schema: Schema | null) => {
+    if (schema?.type === undefined) return schema;
+    // Without a format, Java gets 32-bit integers, and Go gets 32-bit floats.
+    if (hasType(schema, 'integer')) schema.format = 'int64';
+    if (hasType(schema, 'number')) schema.format = 'double';
+    // Go would send null for an unset field, and null removes a setting.
+    for (const field of optionalFields(schema)) if (hasType(field, 'null')) field['x-omitempty'] = true;
+    if (schema.title === undefined || schema.type !== 'object') return schema;
+    shared.set(schema.title, schema);
+    return { $ref: `${schema.title}#` };
   });
+  leaveCollectionsUnset(copy.body ?? {});
+  return copy;
+}
+
+/**
+ * Java sends an unset list or map as an empty one, unless its default is null. In a request, an empty one can have its
+ * own meaning: `tags: {}` removes all tags. In the shared objects, it means the same as an absent one.
+ */
+function leaveCollectionsUnset(body: Schema): void {
+  for (const field of optionalFields(body)) {
+    if (field.properties !== undefined) leaveCollectionsUnset(field);
+    else if (hasType(field, 'array') || hasType(field, 'object')) field.default = null;
+  }
+}
+
+function optionalFields({ properties = {}, required = [] }: Schema): Schema[] {
+  return Object.entries(properties).flatMap(([name, field]) => (required.includes(name) ? [] : [field]));
+}
+
+function hasType({ type }: Schema, name: string): boolean {
+  return [type].flat().includes(name);
 }
