@@ -29,6 +29,12 @@ interface Field {
 
 type Value = Record<string, unknown>;
 
+/** A decoded message, and its number of values at all depths. */
+export interface Decoded {
+  readonly value: Value;
+  readonly count: number;
+}
+
 const [VARINT, FIXED64, BYTES, GROUP_START, GROUP_END, FIXED32] = [0, 1, 2, 3, 4, 5];
 /** The deepest nesting of unknown groups, as in Google's parsers. */
 const GROUP_DEPTH_MAX = 100;
@@ -40,6 +46,8 @@ const LENGTH_BYTES = 4;
 const SHORT_TEXT_LENGTH_MAX = 42;
 /** The most fields of one message that a node decodes. Each becomes an object or a property. */
 const VALUES_MAX = 100_000;
+/** The result of decoding a message that has more values than a node accepts. */
+export const TOO_MANY_VALUES = `it has more than ${VALUES_MAX} values`;
 const SCRATCH = Buffer.allocUnsafeSlow(512 * 1024);
 
 /** The fields of one protobuf message. */
@@ -85,10 +93,21 @@ export class Table {
     return output.take();
   }
 
-  /** Returns the value and its number of fields at all depths, or a text that says what is wrong with the bytes. */
-  decode(bytes: Buffer, reader: Reader): { readonly value: Value; readonly count: number } | string {
+  /** Returns the message, or a text that says what is wrong with the bytes. */
+  decode(bytes: Buffer, reader: Reader): Decoded | string {
     const input = new Input(bytes, reader);
     const value = input.message(this, bytes.length, {});
+    return input.problem ?? { value, count: input.count };
+  }
+
+  /** Decodes a call for a node, and awaits `pause` before each piece. A piece consists of whole top-level fields. */
+  async decodeInPieces(bytes: Buffer, piece_bytes: number, pause: () => unknown): Promise<Decoded | string> {
+    const input = new Input(bytes, 'node');
+    const value = {};
+    for (let start = 0; start <= bytes.length && input.problem === undefined; start += piece_bytes) {
+      await pause();
+      input.message(this, bytes.length, value, Math.min(start + piece_bytes, bytes.length));
+    }
     return input.problem ?? { value, count: input.count };
   }
 }
@@ -200,9 +219,12 @@ class Input {
     this.#is_node = reader === 'node';
   }
 
-  /** Adds the fields up to the position `end` to `value`. After a problem, the result is incomplete. */
-  message(table: Table, end: number, value: Value): Value {
-    while (this.#at < end && this.problem === undefined) {
+  /**
+   * Adds the fields that begin before the position `stop` to `value`. Their message ends at `end`. After a problem, the
+   * result is incomplete.
+   */
+  message(table: Table, end: number, value: Value, stop = end): Value {
+    while (this.#at < stop && this.problem === undefined) {
       const tag = this.#varint(end);
       const field = table.by_number[Math.floor(tag / 8)];
       if (field?.tag === tag) {
@@ -218,11 +240,15 @@ class Input {
           this.problem ??= `this server knows no field ${Math.floor(tag / 8)} of this type`;
         }
       }
-      this.count += 1;
-      if (this.#is_node && this.count > VALUES_MAX) this.problem ??= `it has more than ${VALUES_MAX} values`;
+      this.#countValue();
     }
     for (const { name, form } of table.required) value[name] ??= form === 'list' ? [] : {};
     return value;
+  }
+
+  #countValue(): void {
+    this.count += 1;
+    if (this.#is_node && this.count > VALUES_MAX) this.problem ??= TOO_MANY_VALUES;
   }
 
   /** A parser must accept a list of numbers in both encodings, whichever the schema names. */
@@ -244,6 +270,7 @@ class Input {
       const end_tag = tag - GROUP_START + GROUP_END;
       for (let inner = this.#varint(end); inner !== end_tag && this.problem === undefined; inner = this.#varint(end)) {
         this.#skip(inner, end, depth + 1);
+        this.#countValue();
       }
     }
     this.#at += length;
@@ -258,7 +285,10 @@ class Input {
     else if (type === 'uint') member = number;
     else if (typeof type === 'object') {
       const earlier = form === undefined ? (value[name] as Value | undefined) : undefined;
+      const count_before = this.count;
       member = this.message(type, end, earlier ?? {});
+      // An entry of a map is one value, as in JSON, although it has two fields.
+      if (form === 'map') this.count = Math.max(count_before, this.count - 2);
     } else if (type === 'base64') member = this.#bytes.toString('base64', this.#at, end);
     else if (type === 'bytes' || (type === 'body' && this.#is_node)) member = this.#bytes.subarray(this.#at, end);
     else member = this.#text(end);

@@ -11,7 +11,7 @@ async function chargesOf(right: string, decoded?: object): Promise<string[]> {
   const context = { traffic: { checkOpen: ignore, checkCapacity: ignore }, guard: { authenticate: ignore } };
   const exchange = {
     readBody: () => BODY,
-    decodeBody: () => decoded,
+    payloads: decoded && { call: { decode: () => decoded } },
     countBody: (bytes: number) => void charges.push(`count ${bytes / VALUE_BYTES}`),
     waitToSend: (bytes: number) => void charges.push(`wait ${(bytes - BODY.length) / VALUE_BYTES}`),
   };

@@ -8,6 +8,7 @@ import { versionOf } from '../../../src/ts/common/stream_versions.js';
 import { LONG_TASKS } from '../../../src/ts/common/turn_budget.js';
 import { VALUE_BYTES } from '../../../src/ts/gateway/api/json_body.js';
 import { ApiError, RateLimitError } from '../../../src/ts/gateway/api/problem.js';
+import { decodeProtobuf } from '../../../src/ts/gateway/api/protobuf.js';
 import { Traffic } from '../../../src/ts/gateway/api/traffic.js';
 import { type Answer, StreamCalls } from '../../../src/ts/gateway/stream/calls.js';
 import type { StreamExchange } from '../../../src/ts/gateway/stream/exchange.js';
@@ -164,7 +165,7 @@ test('a call with a route has the limit of its body, counts it and its reply, an
   const before = traffic.bytes;
   await t.throwsAsync(exchange.readBody(99), { code: 'request_too_large' });
   const bytes = await exchange.readBody(100);
-  t.throws(() => exchange.decodeBody(bytes), { code: 'invalid_request' });
+  t.throws(() => exchange.payloads && decodeProtobuf(exchange.payloads.call, bytes), { code: 'invalid_request' });
   const { payload } = await calls.encode(exchange, { results: [{ ok: true }] });
   t.is(traffic.bytes - before, bytes.length + payload.length);
 });

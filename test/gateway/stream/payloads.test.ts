@@ -81,9 +81,7 @@ test('the tables have every field of their routes and replies', (t) => {
     const route = ROUTES.find(({ method, url }) => method === 'POST' && url === `/v1/queues/:queue/${path}`);
     const { call, reply } = tablesOf(Number(kind));
     const missing = (json: unknown, table: Table) => pathsOf(json).filter((each) => !hasPath(table, each.split('.')));
-    // A client of the stream derives this field from the others.
-    const derived = path === 'receive' ? ['messages.inbox_id'] : [];
-    t.deepEqual([missing(route?.body, call), missing(route?.replies[200], reply)], [[], derived], path);
+    t.deepEqual([missing(route?.body, call), missing(route?.replies[200], reply)], [[], []], path);
   }
 });
 
@@ -246,4 +244,12 @@ test('every proto file names its Go package', (t) => {
   t.true(files.includes('stream.proto'));
   for (const name of files)
     t.regex(readFileSync(`proto/${name}`, 'utf8'), /^option go_package = "\w+\/[\w/]+";$/m, name);
+});
+
+test('a large payload is decoded with a pause before each piece, and gives the same value', async (t) => {
+  const { call } = tablesOf(FrameKind.SEND);
+  const input = call.encode({ messages: Array(100).fill({ key: 'x'.repeat(30) }) });
+  let pauses = 0;
+  t.deepEqual(await call.decodeInPieces(input, 1_000, () => pauses++), call.decode(input, 'node'));
+  t.is(pauses, Math.ceil(input.length / 1_000));
 });

@@ -4,6 +4,7 @@ import { measureJsonBody, parseJsonBody, VALUE_BYTES } from './json_body.js';
 import { LISTING_ROUTES } from './listings.js';
 import { type Caller, isAdministrative } from './operation.js';
 import { ApiError } from './problem.js';
+import { decodeProtobuf } from './protobuf.js';
 import type { GatewayContext, RequestHead, Route } from './route.js';
 import { NO_FIELDS, parseQuery, type SchemaCompiler, validate, validateLoosely } from './validation.js';
 
@@ -54,7 +55,9 @@ export async function runRoute(
   exchange.queue = Reflect.get(params, 'queue') ?? '';
   exchange.may_send = access !== 'public' && access.right === 'send';
   const bytes = await exchange.readBody(route.body_bytes_max ?? REQUEST_BYTES_MAX);
-  const decoded = route.has_raw_body === true ? RAW_BODY : exchange.decodeBody(bytes);
+  const { payloads } = exchange;
+  const decoding = route.has_raw_body === true ? RAW_BODY : payloads && decodeProtobuf(payloads.call, bytes);
+  const decoded = decoding instanceof Promise ? await decoding : decoding;
   const size =
     decoded === undefined ? await measureJsonBody(bytes, headers) : bytes.length + VALUE_BYTES * decoded.count;
   // A send in JSON is parsed only after its wait.

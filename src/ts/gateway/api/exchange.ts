@@ -1,4 +1,5 @@
 import type { FairBudget } from '../../common/fair_budget.js';
+import type { Payloads } from '../../common/stream_payloads.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { ASSUMED_AGE_MS } from '../../protocol/queues/change_stamp.js';
 import type { Change } from '../../store_client/queues/change.js';
@@ -35,12 +36,6 @@ export interface ChangeOptions {
   readonly signal: AbortSignal;
 }
 
-/** A body that its transport has decoded, and the number of values in it. */
-export interface DecodedBody {
-  readonly value: object;
-  readonly count: number;
-}
-
 /**
  * One request and its reply, over HTTP or on a stream. It is in flight until the handler has ended and the reply is
  * written or lost.
@@ -55,8 +50,8 @@ export abstract class Exchange implements WaitingCaller {
   queue = '';
   /** Whether the body may hold messages. Other bodies need no share, so senders cannot hold up acknowledgements. */
   may_send = false;
-  /** Whether the `body` of each message in the reply should stay bytes. */
-  takes_bytes = false;
+  /** The protobuf messages of the request and the reply. It is undefined for JSON. */
+  payloads: Payloads | undefined;
   /** Set by a receive whose reply has messages. */
   delivers: { readonly count: number; readonly has_many_headers?: boolean } | undefined;
   readonly #traffic: Traffic;
@@ -234,11 +229,6 @@ export abstract class Exchange implements WaitingCaller {
 
   /** Reads the request's body. Rejects with ApiError. */
   abstract readBody(bytes_max: number): Promise<Buffer>;
-
-  /** Returns undefined if the body is JSON or raw bytes. Throws ApiError. */
-  decodeBody(_bytes: Buffer): DecodedBody | undefined {
-    return undefined;
-  }
 
   /** The cluster's time. */
   protected get now_ms(): number {

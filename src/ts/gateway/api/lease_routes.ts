@@ -258,7 +258,8 @@ export const LEASE_ROUTES: readonly Route[] = [receive, ack, nack, extend, relea
 
 /** The reply to a receive. */
 export function receivedReply({ exchange }: OperationCall, all: readonly ReceivedMessage[]): object {
-  const { takes_bytes, delivers } = exchange;
+  const { payloads, delivers } = exchange;
+  const takes_bytes = payloads !== undefined;
   const convert = (each: ReceivedMessage): object => receivedJson(each, takes_bytes);
   const messages = takes_bytes && !delivers?.has_many_headers ? all.map(convert) : listOfMessages(all, convert);
   return { messages, lease_ms: all[0]?.lease_ms };
@@ -272,8 +273,7 @@ function receivedJson(message: ReceivedMessage, keeps_bytes: boolean): Static<ty
   json.isolate = message.isolate;
   json.last_attempt = message.last_attempt;
   if (message.parent?.stable_id) json.stable_id = message.parent.stable_id;
-  // The clients of the stream compute it when they need it.
-  if (!keeps_bytes) json.inbox_id = inboxIdOf(json, message.body, json.stable_id);
+  json.inbox_id = inboxIdOf(json, message.body, json.stable_id);
   if (message.may_share) json.may_share = true;
   if (message.keep_results) json.keep_results = true;
   if (message.steps.length > 0) json.steps = stepsJson(message.steps);

@@ -3,8 +3,10 @@ import type { ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Logger } from '../../common/logger.js';
+import { PROBLEM } from '../../common/stream_payloads.js';
 import { errorStack } from '../../errors.js';
 import { ApiError, PROBLEM_TYPE, problemOf, retryAfterS } from '../api/problem.js';
+import { PROTOBUF_TYPE, payloadsOf } from './encodings.js';
 
 const METHODS = ['GET', 'HEAD', 'PUT', 'POST', 'PATCH', 'DELETE'] as const;
 /** How much of an unknown path an error repeats. */
@@ -19,7 +21,9 @@ export function sendError(reply: FastifyReply, error: unknown, logger: Logger): 
   }
   if (problem.retryable) reply.header('retry-after', retryAfterS(error));
   if (problem.code === 'unauthorized') reply.header('www-authenticate', 'Bearer');
-  reply.code(problem.status).header('content-type', PROBLEM_TYPE).send(JSON.stringify(problem));
+  reply.code(problem.status);
+  if (payloadsOf(reply.request) === undefined) reply.header('content-type', PROBLEM_TYPE).send(JSON.stringify(problem));
+  else reply.header('content-type', PROTOBUF_TYPE).send(PROBLEM.encode(problem));
 }
 
 /** Returns the error for a request that matches no route. Sets the header `Allow` if only the method is wrong. */

@@ -9,6 +9,7 @@ import { AT_ONCE_BYTES_MAX } from '../api/json_body.js';
 import { ApiError } from '../api/problem.js';
 import type { Traffic } from '../api/traffic.js';
 import { beginChange, checkStampedQueue, stampedTimes } from './change.js';
+import { payloadsOf } from './encodings.js';
 
 const NO_BYTES = Buffer.alloc(0);
 /** Node.js undoes only `chunked`, so another transfer coding would become a part of the body. */
@@ -28,6 +29,7 @@ export class HttpExchange extends Exchange {
   constructor(traffic: Traffic, reply: FastifyReply) {
     super(traffic, reply.request.raw.method === 'GET');
     this.reply = reply;
+    this.payloads = payloadsOf(reply.request);
     this.#request = reply.request.raw;
     this.#response = reply.raw;
     this.#socket = this.#request.socket;

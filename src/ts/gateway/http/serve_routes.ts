@@ -2,7 +2,9 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { runRoute } from '../api/dispatch.js';
 import { encodeReply } from '../api/json_reply.js';
+import { encodeProtobuf, withBodiesAsBytes } from '../api/protobuf.js';
 import { type GatewayContext, Reply, type Route } from '../api/route.js';
+import { PROTOBUF_TYPE } from './encodings.js';
 import { sendError } from './error_replies.js';
 import { HttpExchange } from './http_exchange.js';
 
@@ -20,8 +22,8 @@ export function addRoutes(scope: FastifyInstance, context: GatewayContext): void
   scope.removeAllContentTypeParsers();
   scope.addContentTypeParser('*', (_request, _payload, done) => done(null));
 
-  async function serve(route: Route, request: FastifyRequest, reply: FastifyReply): Promise<void> {
-    const exchange = traffic.track(new HttpExchange(traffic, reply));
+  async function serve(route: Route, request: FastifyRequest, exchange: HttpExchange): Promise<void> {
+    const { reply } = exchange;
     try {
       const result = await runRoute(context, route, request, exchange, Object(request.params), request.url);
       if (traffic.is_closing) reply.header('connection', 'close');
@@ -35,7 +37,11 @@ export function addRoutes(scope: FastifyInstance, context: GatewayContext): void
   }
 
   for (const route of context.routes) {
-    const handler = (request: FastifyRequest, reply: FastifyReply): void => void serve(route, request, reply);
+    const protobuf_route = withBodiesAsBytes(route);
+    const handler = (request: FastifyRequest, reply: FastifyReply): void => {
+      const exchange = traffic.track(new HttpExchange(traffic, reply));
+      void serve(exchange.payloads === undefined ? route : protobuf_route, request, exchange);
+    };
     scope.route({ method: route.method, url: route.url, config: { route }, handler });
   }
 }
@@ -53,6 +59,9 @@ async function sendResult(exchange: HttpExchange, result: unknown): Promise<void
   } else if (typeof result === 'string') {
     exchange.count(result.length);
     reply.send(result);
+  } else if (exchange.payloads !== undefined) {
+    const bytes = await encodeProtobuf(exchange, exchange.payloads.reply, result);
+    reply.header('content-type', PROTOBUF_TYPE).send(bytes);
   } else {
     // Node.js would join a string with the head of the reply, and then encode it into a buffer of three times its size.
     const bytes = await encodeReply(exchange, result);

@@ -2,13 +2,12 @@
 import { FrameKind } from '../../common/stream_frames.js';
 import { PROBLEM } from '../../common/stream_payloads.js';
 import type { FramePart, StreamVersion } from '../../common/stream_versions.js';
-import type { Table } from '../../common/table_codec.js';
 import { tryPromise } from '../../common/try_promise.js';
-import { concatInTurns, mapInTurns } from '../../common/turn_budget.js';
 import { errorStack } from '../../errors.js';
 import { runRoute } from '../api/dispatch.js';
-import { builtValue, encodeReply, weigh } from '../api/json_reply.js';
+import { encodeReply } from '../api/json_reply.js';
 import { ApiError, problemOf, retryAfterS } from '../api/problem.js';
+import { encodeProtobuf } from '../api/protobuf.js';
 import type { GatewayContext, RequestHead, Route } from '../api/route.js';
 import type { SchemaCompiler } from '../api/validation.js';
 import { StreamExchange } from './exchange.js';
@@ -114,14 +113,4 @@ export class StreamCalls {
   #routeNameOf({ part: { kind = 0 } }: StreamExchange): string {
     return this.#routes.get(kind === FrameKind.ACK_RECORDS ? FrameKind.ACK : kind)?.name ?? 'other';
   }
-}
-
-/** Like `encodeReply`. It encodes many headers one message at a time, because protobuf merges concatenated encodings. */
-function encodeProtobuf(exchange: StreamExchange, table: Table, result: unknown): Buffer | Promise<Buffer> {
-  const payload = exchange.delivers?.has_many_headers ? undefined : table.encode(result);
-  exchange.countReply(payload?.length ?? weigh(result));
-  if (payload !== undefined) return payload;
-  const { messages, ...others } = result as { messages: unknown[] };
-  const encoding = mapInTurns(messages, (each) => table.encode({ messages: [builtValue(each)] }));
-  return encoding.then((parts) => concatInTurns([...parts, table.encode(others)]));
 }

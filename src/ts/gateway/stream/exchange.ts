@@ -1,11 +1,10 @@
 import { FrameKind } from '../../common/stream_frames.js';
-import { PAYLOADS, type Payloads } from '../../common/stream_payloads.js';
+import { PAYLOADS } from '../../common/stream_payloads.js';
 import type { FramePart, StreamVersion } from '../../common/stream_versions.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { checkSameQueue } from '../../protocol/queues/change_stamp.js';
 import type { NewLeases } from '../../store_client/queues/receiver.js';
-import { type AttemptTimes, type DecodedBody, Exchange } from '../api/exchange.js';
-import { ApiError } from '../api/problem.js';
+import { type AttemptTimes, Exchange } from '../api/exchange.js';
 import type { Traffic } from '../api/traffic.js';
 import type { Handle, Handles } from './handles.js';
 import type { StreamSubscription } from './subscription.js';
@@ -23,8 +22,6 @@ export interface ReplyLeases {
 /** One call on a stream, or one delivery of a subscription. It is in flight until its reply has been written or lost. */
 export class StreamExchange extends Exchange {
   readonly part: FramePart;
-  /** Undefined in version 1. */
-  readonly payloads: Payloads | undefined;
   readonly handles: Handles;
   /** Set for a call on a handle, whose queue the cache of the catalog may have forgotten. */
   queue_entry: QueueEntry | undefined;
@@ -44,7 +41,6 @@ export class StreamExchange extends Exchange {
     // A pub answers SEND_RECORDS like SEND.
     this.payloads =
       version.number === 1 ? undefined : PAYLOADS[kind === FrameKind.SEND_RECORDS ? FrameKind.SEND : kind];
-    this.takes_bytes = this.payloads !== undefined;
   }
 
   /** The payload of the call. */
@@ -82,19 +78,8 @@ export class StreamExchange extends Exchange {
     return this.part;
   }
 
-  override decodeBody(bytes: Buffer): DecodedBody | undefined {
-    const decoded = this.payloads?.call.decode(bytes, 'node');
-    if (typeof decoded === 'string') throw invalidPayload(decoded);
-    return decoded;
-  }
-
   override close(is_delivered: boolean): void {
     super.close(is_delivered);
     this.onClosed?.();
   }
-}
-
-/** Makes the error for a payload that cannot be decoded. */
-export function invalidPayload(problem: string): ApiError {
-  return new ApiError('invalid_request', `the payload of the call is invalid: ${problem}`);
 }

@@ -18,6 +18,7 @@ import type { SettleResults } from '../../store_client/queues/settler.js';
 import { VALUE_BYTES } from '../api/json_body.js';
 import type { OperationCall } from '../api/operation.js';
 import { ApiError, invalidField, type Problem, problemOf } from '../api/problem.js';
+import { invalidPayload } from '../api/protobuf.js';
 import { type LeasedMessages, type ReceiveInput, releaseIfUndelivered } from '../api/receive.js';
 import type { Call, GatewayContext } from '../api/route.js';
 import {
@@ -30,7 +31,7 @@ import {
   toSequence,
 } from '../api/send.js';
 import { sentReply } from '../api/send_routes.js';
-import { invalidPayload, type StreamExchange } from './exchange.js';
+import type { StreamExchange } from './exchange.js';
 import { closedHandle, type Handle } from './handles.js';
 
 /** The estimated memory of a checked record and its part of the command, besides its bytes. */

@@ -2,10 +2,10 @@
 import { FrameKind } from '../../common/stream_frames.js';
 import { assert } from '../../errors.js';
 import { receivedReply, WATCH_ROUTE } from '../api/lease_routes.js';
+import { withBodiesAsBytes } from '../api/protobuf.js';
 import { readMessages, receiveLeases } from '../api/receive.js';
 import type { Call, Route } from '../api/route.js';
 import { ROUTES } from '../api/routes.js';
-import type { TObject } from '../api/schema.js';
 import type { StreamExchange } from './exchange.js';
 import { recordsReply, sendByName } from './records.js';
 import type { SubscribeCall } from './subscription.js';
@@ -66,10 +66,4 @@ function routeNamed(name: string): Route {
   const route = ROUTES.find((each) => each.name === name);
   assert(route !== undefined, `the route table has ${name}`);
   return route;
-}
-
-/** In JSON, the `body` of a message is a text. Protobuf has already checked that it is bytes. */
-function withBodiesAsBytes(route: Route): Route {
-  const body: TObject = JSON.parse(JSON.stringify(route.body, (name, schema) => (name === 'body' ? {} : schema)));
-  return { ...route, body };
 }
