@@ -4,7 +4,6 @@ import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { build } from './build.mjs';
-import { install } from './install.mjs';
 
 const EXIT_USAGE = 2;
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -29,8 +28,7 @@ if (name === undefined || given === '--help') {
   console.error(`unknown benchmark ${given}; use one of ${subjects.join(', ')}`);
   process.exitCode = EXIT_USAGE;
 } else {
-  install(root);
-  await build();
+  await build({ installs: true });
   // A large young generation holds the calls in flight, as recommended for producers in docs/from-files/producing.md.
   const node_args = ['--max-semi-space-size=64', '--heap-growing-percent=300', `dist/bench/${name}.js`];
   // V8 pretenures the messages of the SDK that warms up first, which would put this checkout at a disadvantage.

@@ -7,9 +7,8 @@ import { checkNode } from './install.mjs';
 
 process.chdir(fileURLToPath(new URL('..', import.meta.url)));
 checkNode();
-const has_modules = existsSync('node_modules');
-const npm_has_installed = has_modules && ['ci', 'install'].includes(process.env.npm_command);
-if (has_modules && isBuilt()) {
+const npm_has_installed = existsSync('node_modules') && ['ci', 'install'].includes(process.env.npm_command);
+if (isBuilt()) {
   // A deployment may have removed the development packages after the build.
 } else if (npm_has_installed && !existsSync('node_modules/typescript')) {
   console.error('PhxQueue was not built, because the development packages were omitted; run: npm run build');

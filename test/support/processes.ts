@@ -49,14 +49,14 @@ export class Run {
   }
 
   /** Resolves once the output has the text. Rejects if the command ends first. */
-  async prints(text: string): Promise<void> {
+  async prints(text: string, stream: 'stdout' | 'stderr' = 'stdout'): Promise<void> {
     let has_ended = false;
     const ended = this.#closed.then(() => {
       has_ended = true;
     });
-    while (!this.stdout.includes(text)) {
+    while (!this[stream].includes(text)) {
       if (has_ended) throw new Error(`the command has ended:\n${this.stdout}${this.stderr}`);
-      await Promise.race([once(this.child.stdout, 'data'), ended]);
+      await Promise.race([once(this.child[stream], 'data'), ended]);
     }
   }
 
