@@ -131,6 +131,11 @@ export class LockServer {
     return this.#replica?.ready() ?? { ok: false, reason: 'the server is not running' };
   }
 
+  /** Resolves to the commands that start the missing replicas of a new cluster, as lines for the terminal. */
+  async advice(): Promise<string[]> {
+    return this.#replica?.advice() ?? [];
+  }
+
   /** Shuts down gracefully: transfers leadership, finishes in-flight requests and closes the log. */
   async close(): Promise<void> {
     await this.#replica?.close().finally(() => this.#configuration.close());

@@ -53,6 +53,8 @@ export interface RunningServer {
   readonly description: string;
   /** The condition behind `/readyz`. A server without this method is ready as soon as it has started. */
   ready?(): Condition;
+  /** Resolves to lines that tell the operator what to do while the server is not ready. */
+  advice?(): Promise<readonly string[]>;
   /** Replaces READY_GRACE_MS for a server whose healthy start takes longer. */
   readonly ready_grace_ms?: number;
   /** Stops gracefully. */
@@ -132,16 +134,17 @@ class ServerProcess<Conf extends LifecycleConf> {
 
   /** Announces the server once it is ready. If that takes longer than READY_GRACE_MS, first prints the reason. */
   async #announce(server: RunningServer, { logger, path }: OpenLog): Promise<void> {
-    const announce = (text: string): void => {
+    const announce = (text: string, advice: readonly string[] = []): void => {
+      const ending = [`log: ${path}`, ...advice].join('\n');
       const line = `${this.#program.name} ${text}`;
       logger.info(line);
-      process.stdout.write(`${line}; log: ${path}\n`);
-      reportToParent({ listening: `${line}, process ${process.pid}; log: ${path}` });
+      process.stdout.write(`${line}; ${ending}\n`);
+      reportToParent({ listening: `${line}, process ${process.pid}; ${ending}` });
     };
     let explain_at_ms = performance.now() + (server.ready_grace_ms ?? READY_GRACE_MS);
     for (let state = server.ready?.(); state?.ok === false; state = server.ready?.()) {
       if (performance.now() >= explain_at_ms) {
-        announce(`has started but is not ready yet (${state.reason})`);
+        announce(`has started but is not ready yet (${state.reason})`, await server.advice?.());
         explain_at_ms = Number.POSITIVE_INFINITY;
       }
       await delay(READY_POLL_MS);

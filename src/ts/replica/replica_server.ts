@@ -25,7 +25,6 @@ import type { Replica, StateMachine } from '../paxos/replicated_log.js';
 import { AppendTimer } from '../paxos/storage/append_timer.js';
 import { RetCode } from '../protocol/ret_code.js';
 import { type RpcAddress, RpcClient } from '../rpc/client/client.js';
-import type { RpcService } from '../rpc/envelope.js';
 import { ORIGINAL_METHODS } from '../rpc/server/access.js';
 import { type RpcMethod, RpcServer } from '../rpc/server/server.js';
 import type { LogEngine } from '../wal/engine.js';
@@ -43,6 +42,7 @@ import type { MastershipRules } from './leadership/preferred_leader.js';
 import { type ShutdownOptions, shutDownGracefully, transferAllGroups } from './leadership/shutdown.js';
 import { isLogOf } from './log_owner.js';
 import type { ReplicaMetrics } from './metrics.js';
+import { describeMissingPeers } from './missing_peers.js';
 import { runningReplicas } from './running_peers.js';
 import { replicaStatus } from './status.js';
 import { answerUpgrade, type ClusterId } from './upgrade_method.js';
@@ -83,7 +83,7 @@ export interface ProcessOptions {
 
 /** The service-specific half of a replica, supplied by the store or the lock server. */
 export interface ServiceParts<Machine extends StateMachine> {
-  readonly service: RpcService;
+  readonly service: 'store' | 'lock';
   readonly cluster: ClusterId;
   readonly conf: ReplicaConf;
   readonly identity: Identity;
@@ -234,6 +234,13 @@ export class ReplicaServer<Machine extends StateMachine> {
     const masterless = this.#watch.masterless();
     const reason = masterless.length > 0 ? `${groupList(masterless)} without a master` : this.#running.node.lag_reason;
     return { ok: reason === '', reason };
+  }
+
+  /** Resolves to the commands that start the missing replicas of a new cluster, as lines for the terminal. */
+  async advice(): Promise<string[]> {
+    const { service, conf, rpc_addresses, identity } = this.#parts;
+    if (this.#running?.node.is_bootstrapped) return [];
+    return describeMissingPeers(service, conf, rpc_addresses, identity.replica);
   }
 
   /** Returns the content of `/status`. */

@@ -69,6 +69,7 @@ async function startWithApi(conf: StoreConf, api: ApiSettings, context: ServerCo
   return {
     description: `${store.description}, and the HTTP API on ${gateway.url}`,
     ready: () => store.ready(),
+    advice: () => store.advice(),
     close: () => gateway.close().finally(() => store.close()),
   };
 }

@@ -197,6 +197,11 @@ export class Store {
     return this.#replica?.ready() ?? { ok: false, reason: 'the log is being read' };
   }
 
+  /** Resolves to the commands that start the missing replicas of a new cluster, as lines for the terminal. */
+  async advice(): Promise<string[]> {
+    return this.#replica?.advice() ?? [];
+  }
+
   /**
    * Shuts down gracefully: replicates acknowledgements, transfers leadership, finishes the requests in flight and
    * closes the log.
