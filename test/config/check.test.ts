@@ -106,6 +106,7 @@ const mistakes: readonly [string, Readonly<Record<string, unknown>>, RegExp][] =
     { freq_infos: [{ pub_id: 2, consumer_group_id: 1, queue_info_id: 2 }] },
     /freq_infos\[0\]\.consumer_group_id: group 1 does not consume pub 2/,
   ],
+  ['a replay of an unknown queue', { replay_infos: [{ queue_ids: [9999] }] }, /queue_ids: there is no queue_id 9999/],
   [
     'a replay of an unknown pub',
     { replay_infos: [{ pub_ids: [1, 5] }] },

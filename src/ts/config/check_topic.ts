@@ -159,8 +159,11 @@ function checkRules({ topic }: TopicFiles, at: LocateKey, report: Reporter): voi
     }
   }
   for (const [i, rule] of topic.replay_infos.entries()) {
-    for (const field of ['pub_ids', 'consumer_group_ids'] as const) {
-      const isKnown = field === 'pub_ids' ? known.pub_id : known.consumer_group_id;
+    for (const [field, isKnown] of [
+      ['pub_ids', known.pub_id],
+      ['consumer_group_ids', known.consumer_group_id],
+      ['queue_ids', (id: number) => topic.isValidQueue(id)],
+    ] as const) {
       for (const id of rule[field]) {
         if (isKnown(id)) continue;
         const problem = `there is no ${field.slice(0, -1)} ${id}`;

@@ -255,6 +255,8 @@ const REPLAY_INFO = message({
   pub_ids: list(int32()),
   cursor_id: uint64(WIRE_CURSOR_NONE),
   timestamp: uint64(0n),
+  // Extension.
+  queue_ids: list(int32()),
 });
 
 /** Schema of a topic file. */

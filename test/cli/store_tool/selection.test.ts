@@ -40,6 +40,7 @@ test('replay and redrive fail if a mistyped argument selects nothing', async (t)
     ['replay --since 1700000000000', 2, /milliseconds/],
     ['replay --cursor 0 --group 60', 1, /no consumer group 60/],
     ['replay --cursor 0 --pub 60', 1, /no pub 60/],
+    ['replay --cursor 0 --queue 60', 1, /no queue 60/],
     ['replay --cursor 99 --group 1', 0, /nothing was rewound/],
     ['replay --cursor 0 --group 1 --group 60', 0, /rewound from.*no consumer group 60/],
     ['dead-letters redrive --all --group 60', 1, /no consumer group 60/],

@@ -1,5 +1,6 @@
 import { UsageError } from '../../common/command_line.js';
 import type { ReplayAnswer } from '../../store/numbered/replay/service.js';
+import { callJson, formatAddress } from '../../store_client/operator/replica_call.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK, IGNORED_JSON_OPTION } from './command.js';
 import { callMasters, type ReplicaSet } from './json_call.js';
 
@@ -14,9 +15,10 @@ export const REPLAY_COMMAND = defineSubcommand(
     name: 'replay',
     arguments_max: 0,
     summary: 'Deliver items again, or show the progress of replays.',
-    usage: ['[--cursor C | --since S] [--group G]... [--pub P]... [options]'],
+    usage: ['[--cursor C | --since S] [--group G]... [--pub P]... [--queue Q]... [options]'],
     description: `Rewinds consumer groups to a cursor or a time. The store can redeliver only the items that it still
-      retains (\`store_paxos_hold_log_count\`, \`store_hold_s\`, \`store_hold_bytes\`).
+      retains (\`store_paxos_hold_log_count\`, \`store_hold_s\`, \`store_hold_bytes\`). Retry queues are rewound only if
+      \`--queue\` names them.
 
       Without \`--cursor\` and \`--since\`, shows the progress of the latest replays. A replay is "cut short" if a
       replica with less history became master and skipped the items that it does not have.`,
@@ -43,21 +45,27 @@ export const REPLAY_COMMAND = defineSubcommand(
         placeholder: 'P',
         description: 'Only the queues of this pub, instead of all.',
       },
+      queue: {
+        type: 'integer',
+        multiple: true,
+        placeholder: 'Q',
+        description: "Only this queue, instead of the first queues of each pub's retry chain.",
+      },
       json: IGNORED_JSON_OPTION,
     },
     examples: ['--since 1700000000 --group 1', ''],
     exit_codes: {
       0: 'The command succeeded.',
-      1: 'A replica did not answer, a Paxos group has no master, or an unknown consumer group or pub selected nothing.',
+      1: 'A replica did not answer, a Paxos group has no master, or an unknown id selected nothing.',
     },
   },
-  async ({ values: { cursor, since, group, pub }, target, print, printError }) => {
+  async ({ values: { cursor, since, group, pub, queue }, target, print, printError }) => {
     if (cursor !== null && since !== null) throw new UsageError('pass either --cursor or --since, not both');
     if (since !== null && since > SINCE_S_MAX) {
       throw new UsageError(`--since takes seconds, but ${since} looks like milliseconds`);
     }
     // The request is sent anyway, because the store may have a newer topic file.
-    const unknown = target.describeUnknown(group, pub);
+    const unknown = target.describeUnknown(group, pub, queue);
     for (const line of unknown) printError(`warning: ${line}`);
     const { client, addresses } = target;
     const request = {
@@ -65,6 +73,7 @@ export const REPLAY_COMMAND = defineSubcommand(
       timestamp_s: since ?? undefined,
       consumer_group_ids: group,
       pub_ids: pub,
+      queue_ids: queue,
     };
     return replay({ client, addresses, request, print, must_rewind: unknown.length > 0 });
   },
@@ -83,11 +92,14 @@ export interface ReplayOptions extends ReplicaSet {
     readonly timestamp_s?: number | undefined;
     readonly consumer_group_ids?: readonly number[];
     readonly pub_ids?: readonly number[];
+    /** An empty list selects the first queues of each pub's retry chain. */
+    readonly queue_ids?: readonly number[];
   };
 }
 
 /** Sends a replay request to all replicas, prints their responses, and resolves to the exit code. */
 export async function replay({ request, must_rewind = false, ...replicas }: ReplayOptions): Promise<number> {
+  if (request.queue_ids?.length && !(await canSelectQueues(replicas))) return EXIT_FAILED;
   const call = { method: 'Replay', request, timeout_ms: TIMEOUT_MS };
   let rewound = 0;
   const { all_answered, all_reached, summary } = await callMasters(replicas, call, (response: ReplayAnswer) => {
@@ -100,6 +112,18 @@ export async function replay({ request, must_rewind = false, ...replicas }: Repl
   if (rewinds) replicas.print(summary);
   if (selected_nothing && must_rewind) return EXIT_FAILED;
   return all_answered && (all_reached || !rewinds) ? EXIT_OK : EXIT_FAILED;
+}
+
+/** Returns false, and prints why, if a replica would ignore `queue_ids` and rewind all queues. */
+async function canSelectQueues({ client, addresses, print }: ReplicaSet): Promise<boolean> {
+  const checks = addresses.map(async (address) => {
+    const answer = await callJson<ReplayAnswer>(client, address, 'Replay', JSON.stringify({ queue_ids: [] }));
+    // The replay itself reports a replica that does not answer.
+    if (typeof answer === 'string' || answer.queue_ids !== undefined) return true;
+    print(`${formatAddress(address)} does not support --queue, so nothing was rewound; upgrade that replica`);
+    return false;
+  });
+  return (await Promise.all(checks)).every(Boolean);
 }
 
 function describeResponse({ replayed, progress }: ReplayAnswer): string[] {

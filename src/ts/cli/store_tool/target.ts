@@ -51,11 +51,20 @@ export class Target {
     this.client = new RpcClient({ connect_timeout_ms: 1_000, tls: this.tls });
   }
 
-  /** Returns a line for each of these consumer groups and pubs that the topic file lacks. */
-  describeUnknown(consumer_group_ids: readonly number[], pub_ids: readonly number[]): string[] {
+  /** Returns a line for each of these consumer groups, pubs and queues that the topic file lacks. */
+  describeUnknown(
+    consumer_group_ids: readonly number[],
+    pub_ids: readonly number[],
+    queue_ids: readonly number[] = [],
+  ): string[] {
     const groups = consumer_group_ids.filter((id) => this.#topic.consumerGroup(id) === undefined);
     const pubs = pub_ids.filter((id) => this.#topic.pub(id) === undefined);
-    const names = [...groups.map((id) => `consumer group ${id}`), ...pubs.map((id) => `pub ${id}`)];
+    const queues = queue_ids.filter((id) => !this.#topic.isValidQueue(id));
+    const names = [
+      ...groups.map((id) => `consumer group ${id}`),
+      ...pubs.map((id) => `pub ${id}`),
+      ...queues.map((id) => `queue ${id}`),
+    ];
     return names.map((name) => `topic ${this.topic_name} has no ${name}`);
   }
 

@@ -4,7 +4,7 @@ import { findStore } from '../../config/server/own_address.js';
 import { servesPub } from '../../config/topic.js';
 import type { Replica } from '../../paxos/replicated_log.js';
 import type { ItemFields } from '../../protocol/add_request.js';
-import type { GroupMask, StoreAddress, StoreView } from './store_view.js';
+import type { GroupMask, ReplayedQueues, StoreAddress, StoreView } from './store_view.js';
 
 /** Maximum number of items in one Add, unless the topic's `batch_limit` is higher. */
 const ADD_ITEMS_MAX = 10_000;
@@ -78,10 +78,16 @@ export class ConfiguredView implements StoreView {
     return this.#files.topic.topic.consumer_ignore_consumer_group_ids.includes(consumer_group);
   }
 
-  isFor(queue_id: number, consumer_group: number, pub_ids: readonly number[]): boolean {
+  isFor(queue_id: number, consumer_group: number, { pub_ids, queue_ids = [] }: ReplayedQueues): boolean {
     const { topic } = this.#files;
     if (!this.groupsOf(queue_id).includes(consumer_group)) return false;
-    return pub_ids.length === 0 || pub_ids.some((pub_id) => topic.isValidQueue(queue_id, pub_id, consumer_group));
+    return topic.pubs.some(({ pub_id }) => {
+      if (pub_ids.length > 0 && !pub_ids.includes(pub_id)) return false;
+      if (!topic.isValidQueue(queue_id, pub_id, consumer_group)) return false;
+      if (queue_ids.length > 0) return queue_ids.includes(queue_id);
+      const first = topic.queueInfoByCount(pub_id, 0);
+      return first !== undefined && topic.queuesOf(first.queue_info_id).includes(queue_id);
+    });
   }
 
   get replay_infos(): readonly ReplayInfo[] {

@@ -6,6 +6,14 @@ import type { ServerAddress } from '../../replica/leadership/mastership.js';
 /** Address of a store. */
 export type StoreAddress = ServerAddress;
 
+/** Selects the queues that a replay rewinds. */
+export interface ReplayedQueues {
+  /** An empty list selects all pubs. */
+  readonly pub_ids: readonly number[];
+  /** An empty or absent list selects the first queues of each pub's retry chain. The others hold only retries. */
+  readonly queue_ids?: readonly number[];
+}
+
 /** A set of consumer groups: bit `g - 1` of the two halves stands for group `g`. */
 export interface GroupMask {
   readonly low: number;
@@ -51,8 +59,8 @@ export interface StoreView {
   isSubscribed(consumer_group: number): boolean;
   /** Whether `consumer_ignore_consumer_group_ids` lists the consumer group. */
   isIgnored(consumer_group: number): boolean;
-  /** Whether the consumer group reads the queue through one of these pubs, or through any pub if the list is empty. */
-  isFor(queue_id: number, consumer_group: number, pub_ids: readonly number[]): boolean;
+  /** Whether a replay with this selection rewinds the queue for the consumer group. */
+  isFor(queue_id: number, consumer_group: number, selection: ReplayedQueues): boolean;
   /** The replays that the configuration requests. */
   readonly replay_infos: readonly ReplayInfo[];
   /** The configured address of a replica, null if the configuration has none with its host and Paxos port. */

@@ -71,7 +71,7 @@ export class NumberedQueues {
       machine,
       logger,
       configured: () => configuration.view.replay_infos,
-      isFor: (queue_id, group, pub_ids) => configuration.view.isFor(queue_id, group, pub_ids),
+      isFor: (queue_id, group, selection) => configuration.view.isFor(queue_id, group, selection),
       onFatal: fail,
     });
     this.#releaser = new Releaser({ log: node, machine, logger, hasSpace, now_ms: wall_ms, view, onFatal: fail });

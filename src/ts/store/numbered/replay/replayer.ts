@@ -5,6 +5,7 @@ import type { ReplayInfo } from '../../../config/schema.js';
 import { PhxError } from '../../../errors.js';
 import { commandsIn } from '../../../paxos/driver/recovery.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
+import type { ReplayedQueues, StoreView } from '../../config/store_view.js';
 import { CURSOR_NONE, cursorFromWire } from '../../shared/cursor.js';
 import { EMPTY_DIGEST } from '../../shared/digest.js';
 import { CommandKind, decodeCommand } from '../../state/command.js';
@@ -28,11 +29,9 @@ const IDENTITIES_MAX = 1_024;
 const EPOCH_MARGIN = 1_000;
 
 /** Selects the items to deliver again. */
-export interface ReplayRequest {
+export interface ReplayRequest extends ReplayedQueues {
   /** An empty list selects all consumer groups. */
   readonly consumer_group_ids: readonly number[];
-  /** An empty list selects all pubs. */
-  readonly pub_ids: readonly number[];
   /** Replay the items after this cursor. If null, replay the items added at or after `timestamp_s`. */
   readonly cursor: number | null;
   readonly timestamp_s: number;
@@ -44,8 +43,7 @@ export interface ReplayerOptions {
   readonly machine: StoreStateMachine;
   /** The `replay_infos` of the configuration. */
   readonly configured: () => readonly ReplayInfo[];
-  /** Whether the consumer group reads the queue through one of these pubs, or through any pub if the list is empty. */
-  readonly isFor: (queue_id: number, consumer_group: number, pub_ids: readonly number[]) => boolean;
+  readonly isFor: StoreView['isFor'];
   readonly logger: Logger;
   /** Receives unexpected errors, which are bugs. Must stop the process. */
   readonly onFatal: (error: unknown) => void;
@@ -176,14 +174,15 @@ export class Replayer {
   }
 
   /** The requested consumer groups that have received items of this queue. */
-  #groupsFor({ queue_id, group, cursors }: QueueState, { consumer_group_ids, pub_ids }: ReplayRequest): number[] {
+  #groupsFor({ queue_id, group, cursors }: QueueState, request: ReplayRequest): number[] {
+    const { consumer_group_ids } = request;
     const replays = this.#options.machine.features(group).replays;
     return [...cursors.entries()]
       .filter(([consumer_group]) => {
         const is_requested = consumer_group_ids.length === 0 || consumer_group_ids.includes(consumer_group);
         const has_consumed =
           cursors.deliveredThrough(consumer_group) > replays.expiredThrough(queue_id, consumer_group);
-        return is_requested && has_consumed && this.#options.isFor(queue_id, consumer_group, pub_ids);
+        return is_requested && has_consumed && this.#options.isFor(queue_id, consumer_group, request);
       })
       .map(([consumer_group]) => consumer_group);
   }
@@ -228,17 +227,20 @@ function addedAt(value: Uint8Array, offset: number): number {
 }
 
 /** Identifies a configuration entry by a hash of its content, so equal entries run only once. */
-function identityOf({ consumer_group_ids, pub_ids, cursor_id, timestamp }: ReplayInfo): string {
+function identityOf({ consumer_group_ids, pub_ids, queue_ids, cursor_id, timestamp }: ReplayInfo): string {
   const sorted = (ids: readonly number[]): number[] => [...new Set(ids)].sort((one, other) => one - other);
   const fields = [sorted(consumer_group_ids), sorted(pub_ids), String(cursor_id), String(timestamp)];
+  // An entry without queues keeps the hash that older releases recorded, or it would run again after an upgrade.
+  if (queue_ids.length > 0) fields.push(sorted(queue_ids));
   return createHash('sha256').update(JSON.stringify(fields)).digest('hex').slice(0, 16);
 }
 
-function requestOf({ consumer_group_ids, pub_ids, cursor_id, timestamp }: ReplayInfo): ReplayRequest {
+function requestOf({ consumer_group_ids, pub_ids, queue_ids, cursor_id, timestamp }: ReplayInfo): ReplayRequest {
   const cursor = cursorFromWire(BigInt(cursor_id));
   return {
     consumer_group_ids,
     pub_ids,
+    queue_ids,
     cursor: cursor === CURSOR_NONE ? null : cursor,
     timestamp_s: Number(timestamp),
   };

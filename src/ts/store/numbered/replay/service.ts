@@ -3,6 +3,7 @@
  *
  *   {"cursor": 5, "consumer_group_ids": [1], "pub_ids": []}     replays the items after a cursor
  *   {"timestamp_s": 1700000000, "consumer_group_ids": [1]}      replays the items added at or after a time
+ *   {"cursor": 5, "queue_ids": [100]}                           replays only these queues, which may be retry queues
  *   {}                                                          only reports the progress of earlier replays
  */
 import type { Replayer, ReplayProgress } from './replayer.js';
@@ -17,20 +18,23 @@ export interface ReplayAnswer {
   /** The cursors that were moved back. */
   readonly replayed: readonly ReplayRecord[];
   readonly progress: readonly ReplayProgress[];
+  /** Repeats the `queue_ids` of a progress request, so that a client can detect an older store, which ignores them. */
+  readonly queue_ids?: readonly number[] | undefined;
 }
 
 /** Handles a `Replay` request. Resolves to null if it is malformed, and rejects if a proposal fails. */
 export async function answerReplay(value: string, replayer: Replayer): Promise<ReplayAnswer | null> {
   const json = parse(value === '' ? '{}' : value);
   if (json === null) return null;
-  const { cursor, timestamp_s, consumer_group_ids = [], pub_ids = [] } = json;
-  const ids = [consumer_group_ids, pub_ids];
+  const { cursor, timestamp_s, consumer_group_ids = [], pub_ids = [], queue_ids = [] } = json;
+  const ids = [consumer_group_ids, pub_ids, queue_ids];
   if (!ids.every((list) => Array.isArray(list) && list.every((id) => Number.isSafeInteger(id)))) return null;
   if (cursor === undefined && timestamp_s === undefined) {
-    return { led_group_ids: [], groups: replayer.groups, replayed: [], progress: replayer.progress() };
+    const progress = replayer.progress();
+    return { led_group_ids: [], groups: replayer.groups, replayed: [], progress, queue_ids: json.queue_ids };
   }
   if (!isNonNegativeInteger(cursor ?? 0) || !isNonNegativeInteger(timestamp_s ?? 0)) return null;
-  const request = { consumer_group_ids, pub_ids, cursor: cursor ?? null, timestamp_s: timestamp_s ?? 0 };
+  const request = { consumer_group_ids, pub_ids, queue_ids, cursor: cursor ?? null, timestamp_s: timestamp_s ?? 0 };
   const { led_group_ids, entries } = await replayer.replay(request);
   const replayed = entries.map(({ queue_id, consumer_group, target, through }) => {
     return { queue_id, consumer_group, target, through };
@@ -43,6 +47,7 @@ interface ReplayJson {
   readonly timestamp_s?: number;
   readonly consumer_group_ids?: readonly number[];
   readonly pub_ids?: readonly number[];
+  readonly queue_ids?: readonly number[];
 }
 
 function parse(value: string): ReplayJson | null {
