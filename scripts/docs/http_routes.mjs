@@ -20,6 +20,8 @@ function typeOf(schema) {
   if (schema.anyOf !== undefined) return schema.anyOf.map(typeOf).join(' or ');
   if (schema.enum !== undefined) return schema.enum.map((value) => `\`${value}\``).join(', ');
   if (schema.items !== undefined) return `array of ${typeOf(schema.items)}`;
+  // A map is nullable only so that generated clients can leave it unset.
+  if (schema.additionalProperties) return 'object';
   if (schema.format === 'date-time') return schema.type.includes('null') ? 'time or null' : 'time';
   const [minimum, maximum] = [schema.minimum, schema.maximum].map((bound) => bound?.toLocaleString('en-US'));
   const range = minimum === undefined ? '' : maximum === undefined ? `, from ${minimum}` : `, ${minimum} to ${maximum}`;
@@ -40,8 +42,7 @@ function fieldRows({ properties = {}, required = [] }, prefix = '') {
   return Object.entries(properties).flatMap(([name, schema]) => {
     const rule = schema.pattern === Name.pattern && 'A [name](queues.md#limits).';
     const description = schema.description !== Name.description && schema.description;
-    // A default of null only tells code generators to leave the field unset.
-    const fallback = (schema.default ?? null) === null ? '' : `Default: \`${JSON.stringify(schema.default)}\`.`;
+    const fallback = schema.default === undefined ? '' : `Default: \`${JSON.stringify(schema.default)}\`.`;
     const notes = [required.includes(name) && 'Required.', rule, description, fallback].filter(Boolean).join(' ');
     const inner = fieldRows(schema.items ?? schema, `${prefix}${name}${schema.items ? '[]' : ''}.`);
     return [`| \`${prefix}${name}\` | ${typeOf(schema)} | ${notes} |\n`, ...inner];

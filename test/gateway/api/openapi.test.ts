@@ -113,8 +113,15 @@ test('Java sends an unset list or map as an empty one only where that means the 
   const headers = messages.flatMap((name) => [`${name}.headers`, `${name}.headers_base64`]);
   const harmless = ['Ack.send', 'Group.removed_overrides', ...headers].sort();
   t.deepEqual(
-    where(optional, (schema) => isCollection(schema) && schema.default !== null),
+    where(optional, (schema) => isCollection(schema) && !is(schema, 'null')),
     harmless,
+  );
+});
+
+test('no list or map has a default, which Java may fail to compile', (t) => {
+  t.deepEqual(
+    where(all, (schema) => isCollection(schema) && 'default' in schema),
+    [],
   );
 });
 
@@ -122,7 +129,7 @@ test('no field of a PATCH has a default, which Java would send', (t) => {
   const bodies = Object.values<Json>(paths).flatMap(({ patch }) => contentsOf(patch?.requestBody));
   const fields = bodies.flatMap(({ schema }) => usesOf(schema, 'PATCH'));
   t.deepEqual(
-    where(fields, (schema) => (schema.default ?? null) !== null),
+    where(fields, (schema) => 'default' in schema),
     [],
   );
 });

@@ -13,7 +13,6 @@ interface Schema {
   readonly properties?: Readonly<Record<string, Schema>>;
   readonly required?: readonly string[];
   format?: string;
-  default?: unknown;
   'x-omitempty'?: boolean;
 }
 
@@ -119,13 +118,15 @@ function forGenerators(operation: FastifySchema, shared: Map<string, object>): F
 }
 
 /**
- * Java sends an unset list or map as an empty one, unless its default is null. In a request, an empty one can have its
- * own meaning: `tags: {}` removes all tags. In the shared objects, it means the same as an absent one.
+ * Java sends an unset list or map as an empty one, unless it is nullable. In a request, an empty one can have its own
+ * meaning: `tags: {}` removes all tags. In the shared objects, it means the same as an absent one. The server reads null
+ * as an absent field, or refuses it where that could widen an action.
  */
 function leaveCollectionsUnset(body: Schema): void {
   for (const field of optionalFields(body)) {
     if (field.properties !== undefined) leaveCollectionsUnset(field);
-    else if (hasType(field, 'array') || hasType(field, 'object')) field.default = null;
+    else if (field.type === 'array' || field.type === 'object')
+      Object.assign(field, { type: [field.type, 'null'], 'x-omitempty': true });
   }
 }
 
