@@ -138,3 +138,25 @@ test('the load follows the moving average, but ignores small fluctuations', (t) 
   t.is(loadOf({ cpu: 40, proc_used_ratio: 50 }, 1), 60);
   t.is(loadOf({ cpu: 33, proc_used_ratio: 50 }, 0), 33);
 });
+
+test('a consumer loses its weight when it stops and regains it when it returns, despite late requests', (t) => {
+  const balance = new Balance(listed([1, 2]), SETTINGS, 0);
+  balance.report(addrOf(1), IDLE, 0, 7n);
+  balance.leave(addrOf(1), 7n, 0);
+  t.deepEqual(scales(balance), [0, 1000]);
+  balance.report(addrOf(1), IDLE, 0, 7n);
+  run(balance, 0, 5, [2]);
+  t.deepEqual(scales(balance), [0, 1000]);
+  balance.report(addrOf(1), IDLE, 5_000, 8n);
+  balance.leave(addrOf(1), 7n, 5_000);
+  t.deepEqual(scales(balance), [1000, 1000]);
+});
+
+test('a consumer keeps its weight while another process reports from its address', (t) => {
+  const balance = new Balance(listed([1, 2]), SETTINGS, 0);
+  for (const process_id of [8n, 7n]) balance.report(addrOf(1), IDLE, 0, process_id);
+  balance.leave(addrOf(1), 7n, 1_000);
+  t.deepEqual(scales(balance), [1000, 1000]);
+  balance.leave(addrOf(1), 8n, 1_000);
+  t.deepEqual(scales(balance), [0, 1000]);
+});

@@ -4,7 +4,7 @@
  * (rate_limit/), runs handlers (dispatch/) and forwards failed items (retry/). server/ is the program consumer_main.
  */
 
-import { once } from 'node:events';
+import { once, setMaxListeners } from 'node:events';
 import type { Logger } from '../common/logger.js';
 import { formatAddress } from '../common/net/address.js';
 import { Credentials } from '../common/net/credentials.js';
@@ -38,13 +38,15 @@ import {
   OPTION_NAMES,
   TIME_LIMIT_MS_MAX,
 } from './options.js';
-import { ConsumerRuntime, type ServingSettings } from './runtime.js';
+import { ConsumerRuntime, type ServingSettings, STOP_MARGIN_MS } from './runtime.js';
 import { type ConsumerStats, StatsCollector } from './stats.js';
 import { WorkerPool } from './workers/worker_pool.js';
 
 export type { ConsumerOptions };
 
 const GRACE_MS = 10_000;
+/** How long a consumer that has stopped tries to tell the scheduler and the stores. */
+const LEAVE_MS = 1_000;
 const HANDLERS_CONCURRENT_MAX = 100;
 /** How often the queues are checked for stalls. */
 const QUEUE_WATCH_MS = 250;
@@ -386,9 +388,19 @@ export class Consumer {
     // after this await.
     await Promise.all([this.#weights.close(), this.#takeover.close()]);
     clearInterval(this.#queue_watch_timer);
-    await this.#client.close();
+    const deadline_ms = performance.now() + this.#grace_ms + STOP_MARGIN_MS;
     if (this.#runner?.kind === 'in_process') await this.#runner.runtime.stop(this.#grace_ms);
     else await this.#runner?.pool.stop(this.#grace_ms);
+    // The queues must not move earlier, because older stores would serve the next consumer while handlers still run.
+    await this.#leave(Math.min(LEAVE_MS, Math.floor(deadline_ms - performance.now())));
+    await this.#client.close();
+  }
+
+  async #leave(timeout_ms: number): Promise<void> {
+    if (timeout_ms <= 0) return;
+    const signal = AbortSignal.timeout(timeout_ms);
+    setMaxListeners(0, signal);
+    await Promise.all([this.#weights.leave(signal), this.#takeover.leave(signal)]);
   }
 
   get #grace_ms(): number {

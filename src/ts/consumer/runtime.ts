@@ -34,8 +34,10 @@ import type { StatsCollector } from './stats.js';
 
 /** How long one attempt to forward failed items waits for the retry queue to have a master. */
 const FAILOVER_WAIT_MS = 5_000;
-/** How long the running handlers of a queue may take to finish when it is reassigned to another consumer. */
-const REASSIGN_GRACE_MS = 10_000;
+/** How long a reassigned queue may take to store its retries and acknowledgements, beyond its handlers' deadline. */
+const REASSIGN_MARGIN_MS = 10_000;
+/** How long a reassigned queue waits for running handlers that have no deadline. */
+const REASSIGN_DEADLINE_MS = 300_000;
 
 /** How long `stop` waits for the lock servers to release the remaining locks. */
 const LOCK_RELEASE_MS = 1_000;
@@ -155,7 +157,9 @@ export class ConsumerRuntime {
       if (next !== undefined && is_same && locked === this.#isLocked(next)) continue;
       this.#served.delete(key);
       this.#draining.set(key, queue);
-      void queue.stop(REASSIGN_GRACE_MS).finally(() => {
+      // Aborting a slow handler would repeat its item, and this process is in no hurry to exit.
+      const deadline_ms = this.#options.settings.handler_limits.deadline_ms || REASSIGN_DEADLINE_MS;
+      void queue.stop(deadline_ms + REASSIGN_MARGIN_MS).finally(() => {
         this.#draining.delete(key);
         // The queue may have been assigned to this process again while it drained.
         this.#startMissing();

@@ -18,6 +18,8 @@ const GAIN_RECOVERY_MS = 300_000;
  * report is harmless.
  */
 const REPORTS_MISSED = 3;
+/** Processes that are remembered for one consumer; the oldest one is dropped first. */
+const PROCESSES_MAX = 16;
 
 /** The topic settings that balancing depends on. */
 export type BalanceSettings = WeightSettings &
@@ -62,6 +64,10 @@ interface Member {
   /** When tracking of this consumer began. Until the consumer's first report, its timeout counts from this time. */
   expected_ms: number;
   reported_ms: number | null;
+  /** When each process with this address last reported, by process id. Null once that process has stopped. */
+  readonly processes: Map<bigint, number | null>;
+  /** The consumer has stopped gracefully, and has not reported since. */
+  has_left: boolean;
 }
 
 /**
@@ -123,14 +129,34 @@ export class Balance {
   }
 
   /** Records a consumer's load. Returns false if the consumer is not configured for the topic. */
-  report(addr: Endpoint, load: ReportedLoad, now_ms: number): boolean {
+  report(addr: Endpoint, load: ReportedLoad, now_ms: number, process_id = 0n): boolean {
     const member = this.#members.get(encodeAddr({ ip: addr.ip, port: addr.port }));
     if (member === undefined) return false;
+    if (member.processes.get(process_id) === null) return true;
+    recordProcess(member, process_id, now_ms);
+    // Waiting for the next round would make a restarted consumer drop the queues that it has just begun to serve.
+    if (member.has_left) this.#setAlive(member, true);
+    member.has_left = false;
     const { scheduler_load_sticky, scheduler_load_use_proc_used_ratio } = this.#settings;
     // The consumer's load follows its moving average only once the two differ by more than `scheduler_load_sticky`.
     member.load.add(loadOf(load, scheduler_load_use_proc_used_ratio), scheduler_load_sticky);
     member.reported_ms = now_ms;
     this.#ready ||= [...this.#members.values()].every(({ reported_ms }) => reported_ms !== null);
+    return true;
+  }
+
+  /**
+   * Records that a process has stopped gracefully. Its consumer gets weight 0, unless another process reports from the
+   * same address. Returns whether the weights have changed.
+   */
+  leave(addr: Endpoint, process_id: bigint, now_ms: number): boolean {
+    const member = this.#members.get(encodeAddr({ ip: addr.ip, port: addr.port }));
+    if (member === undefined || member.has_left || process_id === 0n) return false;
+    recordProcess(member, process_id, null);
+    const since_ms = now_ms - REPORTS_MISSED * this.#settings.scheduler_get_scale_interval_s * 1_000;
+    if ([...member.processes.values()].some((at_ms) => at_ms !== null && at_ms > since_ms)) return false;
+    member.has_left = true;
+    this.#setAlive(member, false);
     return true;
   }
 
@@ -200,15 +226,19 @@ export class Balance {
     const died: Endpoint[] = [];
     const revived: Endpoint[] = [];
     for (const member of this.#members.values()) {
-      const alive = this.#reportedRecently(member, now_ms);
+      const alive = !member.has_left && this.#reportedRecently(member, now_ms);
       if (alive === member.alive) continue;
       (alive ? revived : died).push(member.addr);
-      member.alive = alive;
-      member.weight = alive ? member.initial : 0;
-      member.load = new LoadWindow();
+      this.#setAlive(member, alive);
     }
-    if (died.length + revived.length > 0) this.#startOver();
     return { died, revived };
+  }
+
+  #setAlive(member: Member, alive: boolean): void {
+    member.alive = alive;
+    member.weight = alive ? member.initial : 0;
+    member.load = new LoadWindow();
+    this.#startOver();
   }
 
   #reweigh(now_ms: number): number {
@@ -253,6 +283,12 @@ export class Balance {
   }
 }
 
+function recordProcess({ processes }: Member, process_id: bigint, reported_ms: number | null): void {
+  processes.set(process_id, reported_ms);
+  const [oldest] = processes.keys();
+  if (oldest !== undefined && processes.size > PROCESSES_MAX) processes.delete(oldest);
+}
+
 function newMember(addr: Endpoint, initial: number, now_ms: number): Member {
   return {
     addr: { ip: addr.ip, port: addr.port },
@@ -262,5 +298,7 @@ function newMember(addr: Endpoint, initial: number, now_ms: number): Member {
     load: new LoadWindow(),
     expected_ms: now_ms,
     reported_ms: null,
+    processes: new Map(),
+    has_left: false,
   };
 }

@@ -10,7 +10,7 @@ import type { Balance } from './balance.js';
 /** Options of `SchedulerService`. */
 export interface SchedulerServiceOptions {
   readonly leads: () => boolean;
-  readonly find: (topic_id: number) => Pick<Balance, 'report' | 'ready' | 'scales'> | undefined;
+  readonly find: (topic_id: number) => Pick<Balance, 'report' | 'leave' | 'ready' | 'scales'> | undefined;
   readonly now_ms: () => number;
   readonly logger: Logger;
   /** Called after each request, for metrics. */
@@ -44,15 +44,21 @@ export class SchedulerService {
   }
 
   #getAddrScale(body: Uint8Array): RpcAnswer {
-    const { leads, find, now_ms } = this.#options;
-    const { topic_id, addr, load_info } = decode('GetAddrScaleRequest', body);
+    const { leads, find, now_ms, logger } = this.#options;
+    const { topic_id, addr, load_info, process_id, leaving } = decode('GetAddrScaleRequest', body);
     if (!leads()) return { result: RetCode.NOT_MASTER, body: [] };
     const balance = find(topic_id);
     if (balance === undefined) return this.#refuse(RetCode.RANGE_TOPIC, { topic_id });
     const from = addr ?? { ip: '', port: 0, paxos_port: 0 };
     const load = load_info ?? { cpu: 0, proc_used_ratio: 0 };
-    if (from.ip === '' || !balance.report(from, load, now_ms())) {
+    if (from.ip === '' || !balance.report(from, load, now_ms(), process_id)) {
       return this.#refuse(RetCode.RANGE_CONSUMER, { topic_id, consumer: formatAddress(from.ip, from.port) });
+    }
+    if (leaving && balance.leave(from, process_id, now_ms())) {
+      logger.info(
+        { topic_id, consumer: formatAddress(from.ip, from.port) },
+        'consumer shut down; reassigning its queues',
+      );
     }
     if (!balance.ready) return { result: RetCode.NOT_READY, body: [] };
     const addr_scales = balance.scales().map(({ addr: { ip, port }, scale }) => ({

@@ -84,7 +84,7 @@ async function serve(t: ExecutionContext, scenario: Scenario) {
         seen.heartbeats += 1;
         seen.acknowledged = prev_cursor_id ?? 0n;
         seen.next = next_cursor_id ?? 0n;
-        return { ret: -1, response: undefined };
+        return { ret: 0, response: undefined };
       },
       delivery: {
         deliver: (fetched, _keyless, onDone) => {

@@ -7,6 +7,7 @@ import type { TopicConfig } from '../../../src/ts/config/topic.js';
 import { PullLoop } from '../../../src/ts/consumer/fetch/pull_loop.js';
 import { QueueSession } from '../../../src/ts/consumer/fetch/session.js';
 import { decode, type GetRequest, type Init } from '../../../src/ts/protocol/messages.js';
+import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { Replayer } from '../../../src/ts/store/numbered/replay/replayer.js';
 import { getReply } from '../../../src/ts/store/numbered/reply.js';
 import type { GetOutcome } from '../../../src/ts/store_client/store_client.js';
@@ -47,6 +48,8 @@ async function queueOf(topic: TopicConfig, keys: readonly number[]) {
   });
   const handled: number[] = [];
   const last_gets: Init<GetRequest>[] = [];
+  /** The outcomes of the next acknowledgements, which then do not reach the store. */
+  const failures: GetOutcome[] = [];
   /** The delivered items that have not finished, by cursor. */
   const waiting = new Map<number, () => void>();
   let parked: { readonly request: Init<GetRequest>; readonly answer: (outcome: GetOutcome) => void } | undefined;
@@ -66,9 +69,9 @@ async function queueOf(topic: TopicConfig, keys: readonly number[]) {
           new Promise((resolve) => {
             parked = { request, answer: (outcome) => resolve({ waited: true, ...outcome }) };
           }),
-        get: (request) => {
+        get: async (request) => {
           last_gets.push(request);
-          return send(request);
+          return failures.shift() ?? send(request);
         },
         delivery: {
           deliver: (items, _keyless, onDone) => {
@@ -102,8 +105,8 @@ async function queueOf(topic: TopicConfig, keys: readonly number[]) {
       if (waiting.delete(cursor)) handled.push(cursor);
     }
   };
-  const stop = async (): Promise<void> => {
-    const stopped = loop?.stop(0);
+  const stop = async (grace_ms = 0): Promise<void> => {
+    const stopped = loop?.stop(grace_ms);
     parked?.answer(NO_REPLY);
     await stopped;
     // A loop that never had a reply does not end its session, which then expires.
@@ -119,7 +122,7 @@ async function queueOf(topic: TopicConfig, keys: readonly number[]) {
     return cursors;
   };
   const replay = (cursor: number) => replayer.replay({ consumer_group_ids: [], pub_ids: [], cursor, timestamp_s: 0 });
-  return { master, handled, waiting, last_gets, send, fetch, finish, stop, drain, replay };
+  return { master, handled, waiting, last_gets, failures, send, fetch, finish, stop, drain, replay };
 }
 
 /** A running loop that has acknowledged item 1, holds item 2, and has finished items 3 and 4. */
@@ -208,4 +211,11 @@ test('with random stops, holds and lost or late Gets, each item is handled after
     const last_of_keys = [1, 2, 3].map((key) => queue.handled.findLast((cursor) => keys[cursor - 1] === key));
     t.deepEqual(last_of_keys, [7, 8, 6], `seed ${seed}`);
   }
+});
+
+test('a stop repeats its last acknowledgement while the store has no master', async (t) => {
+  const queue = await behindHeldItem(t);
+  queue.failures.push(NO_REPLY, { ret: RetCode.NO_MASTER, response: undefined });
+  await queue.stop(60_000);
+  t.deepEqual(await queue.drain(), [2]);
 });

@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import { pause } from '../../common/backoff.js';
 import type { Logger } from '../../common/logger.js';
 import type { TopicFiles } from '../../config/global_config.js';
@@ -40,6 +41,8 @@ export class DynamicWeights {
   readonly #options: DynamicWeightsOptions;
   readonly #now_ms: () => number;
   readonly #stop = new AbortController();
+  readonly #process_id = randomBytes(8).readBigUInt64LE() | 1n;
+  #has_polled = false;
   #running: Promise<void> | null = null;
   #weights: ReadonlyMap<string, number> | null = null;
   #answered_ms = 0;
@@ -61,6 +64,11 @@ export class DynamicWeights {
     await this.#running;
   }
 
+  /** Tells the scheduler that this consumer has stopped. If that fails, the scheduler notices the missing reports. */
+  async leave(signal: AbortSignal): Promise<void> {
+    if (this.#has_polled) await this.#request({ leaving: true, signal });
+  }
+
   /** Why the last poll failed, or null if it succeeded. */
   get error(): string | null {
     return this.#error;
@@ -73,7 +81,8 @@ export class DynamicWeights {
 
   /** Polls the scheduler once. */
   async poll(): Promise<void> {
-    const answer = await this.#request();
+    this.#has_polled = true;
+    const answer = await this.#request({ leaving: false, signal: this.#stop.signal });
     const now_ms = this.#now_ms();
     if (typeof answer !== 'string') {
       this.#answered_ms = now_ms;
@@ -102,12 +111,13 @@ export class DynamicWeights {
   }
 
   /** Resolves to the weights, to null if the leading scheduler has none yet, or to an error message. */
-  async #request(): Promise<AddrScale[] | string | null> {
+  async #request({ leaving, signal }: { leaving: boolean; signal: AbortSignal }): Promise<AddrScale[] | string | null> {
     const { own, files, load, schedulers } = this.#options;
     const { info, scheduler } = files();
     const { topic_id } = info;
     if (scheduler.addrs.length === 0) return 'no scheduler is configured';
-    const request = { topic_id, addr: { ip: own.ip, port: own.port, paxos_port: 0 }, load_info: load() };
+    const addr = { ip: own.ip, port: own.port, paxos_port: 0 };
+    const request = { topic_id, addr, load_info: load(), process_id: this.#process_id, leaving };
     try {
       const { result, body } = await schedulers.call({
         route: `${topic_id}`,
@@ -117,7 +127,7 @@ export class DynamicWeights {
         idempotent: true,
         redirectOf: () => null,
         timeout_ms: CALL_TIMEOUT_MS,
-        signal: this.#stop.signal,
+        signal,
         encodeFor: ({ ip, port, paxos_port }) =>
           encode('GetAddrScaleRequest', { ...request, master_addr: { ip, port, paxos_port } }),
       });

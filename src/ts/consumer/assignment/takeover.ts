@@ -73,18 +73,18 @@ export class Takeover {
     await this.#running;
   }
 
+  /** Tells the stores that this consumer has stopped, so that they choose other substitutes at once. */
+  async leave(signal: AbortSignal): Promise<void> {
+    this.#taken_over.clear();
+    if (this.#running !== null && this.#groups().length > 0) await this.#pollReplicas([], signal);
+  }
+
   /** Polls every replica of every store once. */
   async poll(): Promise<void> {
     const before = this.#fingerprint();
     const groups = this.#groups();
     if (groups.length === 0) this.#taken_over.clear();
-    else {
-      const willing = this.#options.canServe() ? groups : [];
-      const polls = this.#options.files().stores.flatMap(({ store_id, addrs }) => {
-        return addrs.map((addr) => this.#pollReplica(store_id, addr, willing));
-      });
-      await Promise.all(polls);
-    }
+    else await this.#pollReplicas(this.#options.canServe() ? groups : [], this.#stop.signal);
     if (this.#fingerprint() !== before && !this.#stop.signal.aborted) this.#options.onChange();
   }
 
@@ -106,7 +106,19 @@ export class Takeover {
     return groupsServed(files.topic, own).filter((group) => !needsLocks(files, group) && !hasScheduler(files, group));
   }
 
-  async #pollReplica(store_id: number, addr: RpcAddress, consumer_group_ids: readonly number[]): Promise<void> {
+  async #pollReplicas(consumer_group_ids: readonly number[], signal: AbortSignal): Promise<void> {
+    const polls = this.#options.files().stores.flatMap(({ store_id, addrs }) => {
+      return addrs.map((addr) => this.#pollReplica(store_id, addr, consumer_group_ids, signal));
+    });
+    await Promise.all(polls);
+  }
+
+  async #pollReplica(
+    store_id: number,
+    addr: RpcAddress,
+    consumer_group_ids: readonly number[],
+    signal: AbortSignal,
+  ): Promise<void> {
     const address = formatAddress(addr.ip, addr.port);
     if ((this.#unsupported_until_ms.get(address) ?? 0) > this.#now_ms()) return;
     const { own, files, client } = this.#options;
@@ -122,7 +134,7 @@ export class Takeover {
         .map(({ queue_id, consumer_group_id }) => ({ queue_id, consumer_group_id })),
     });
     try {
-      const options = { signal: this.#stop.signal, timeout_ms: CALL_TIMEOUT_MS };
+      const options = { signal, timeout_ms: CALL_TIMEOUT_MS };
       const { result, body } = await client.call(addr, 'store', 'TakeOver', request, options);
       if (result === RetCode.OK) this.#use(store_id, decode('TakeOverResponse', body));
       else if (result === TransportResult.BROKEN)

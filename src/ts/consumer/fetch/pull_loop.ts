@@ -50,6 +50,8 @@ const BEFORE_ALL = -1n;
  * not know the store's cursors, and the store would ignore its last acknowledgement.
  */
 const LAST_GET_MS = 500;
+/** A loop that has a session extends that wait up to this limit, as far as its grace lasts. */
+const LAST_GET_MS_MAX = 2_000;
 /**
  * Wait before the first heartbeat of a stopping loop. Stopping aborts the waiting Gets, which can close the connection
  * that this queue used last. The store would take that for the death of this process, and give the queue to a standby
@@ -59,6 +61,9 @@ const FIRST_DRAIN_HEARTBEAT_MS = 20;
 
 /** Timeout of a stopping loop's last acknowledgement. */
 const LAST_ACK_MS = 2_000;
+/** How often a failed last acknowledgement is repeated, as far as the grace lasts. The pauses cover an election. */
+const LAST_ACK_RETRIES_MAX = 20;
+const LAST_ACK_PAUSE_MS = 500;
 
 /** Pause of a loop whose queue is not in the configuration. */
 const UNKNOWN_QUEUE_US = 1_000_000;
@@ -117,6 +122,7 @@ export class PullLoop implements ServedQueue {
   #evicted_cursor_id = BEFORE_ALL;
   #done: Promise<void> | undefined;
   #stopped: Promise<void> | undefined;
+  #grace_ends_ms = Number.POSITIVE_INFINITY;
   /** The first item of a full window, once it has stayed unfinished for a whole heartbeat interval. */
   #stuck_cursor_id: bigint | null = null;
   #acknowledged_cursor_id = WIRE_CURSOR_NONE;
@@ -174,6 +180,7 @@ export class PullLoop implements ServedQueue {
    * Resolves when the loop has ended. A further call can shorten the grace.
    */
   stop(grace_ms: number): Promise<void> {
+    this.#grace_ends_ms = Math.min(this.#grace_ends_ms, this.#now_ms() + grace_ms);
     if (this.#stopped !== undefined) void this.#options.delivery.stop(grace_ms);
     this.#stopped ??= this.#drain(grace_ms);
     return this.#stopped;
@@ -185,7 +192,8 @@ export class PullLoop implements ServedQueue {
     let timer: NodeJS.Timeout | undefined;
     const drained = this.#options.delivery.stop(grace_ms);
     void drained.then(() => {
-      timer = setTimeout(() => this.#abort_get.abort(), LAST_GET_MS);
+      const spare_ms = this.#options.session.serving ? this.#grace_ends_ms - this.#now_ms() : 0;
+      timer = setTimeout(() => this.#abort_get.abort(), Math.max(LAST_GET_MS, Math.min(spare_ms, LAST_GET_MS_MAX)));
     });
     await Promise.all([drained, this.#done?.then(() => this.#heartbeatUntil(drained))]);
     clearTimeout(timer);
@@ -212,6 +220,7 @@ export class PullLoop implements ServedQueue {
 
   /** Stops at once and aborts the handlers. Acknowledges nothing, because another consumer may own the queue. */
   async abandon(): Promise<void> {
+    this.#grace_ends_ms = this.#now_ms();
     this.#stop.abort();
     this.#abort_get.abort();
     this.#options.session.close();
@@ -464,17 +473,23 @@ export class PullLoop implements ServedQueue {
   /** Acknowledges the finished items and ends the session, so that the store does not take this stop for a crash. */
   async #acknowledgeLast(): Promise<void> {
     const { topic_id } = this.#options.topic.topic;
-    const { may_hold_session } = this.#options.session;
+    const { may_hold_session, serving } = this.#options.session;
     const session_state = this.#options.stopIsCrash?.() === true ? SessionState.SERVING : SessionState.LEAVING;
     // No later Get could repeat this acknowledgement to a new master, so it must be replicated.
     const request = { ...this.#makeGet(topic_id, 0, 0), session_state, durable: true };
     const acknowledged = this.#finished_cursor_id;
+    const is_ahead = acknowledged !== WIRE_CURSOR_NONE && acknowledged !== this.#acknowledged_cursor_id;
     // Skip the Get if the store cannot have a session of this process to end, and nothing new is to be acknowledged.
-    if (!may_hold_session && (acknowledged === WIRE_CURSOR_NONE || acknowledged === this.#acknowledged_cursor_id))
-      return;
+    if (!may_hold_session && !is_ahead) return;
     const progress = progressOf(this.#window, comparable(this.#next_cursor_id));
-    const { ret, response } = await this.#options.get({ ...request, progress }, AbortSignal.timeout(LAST_ACK_MS));
-    this.#logGet(topic_id, ret, response);
+    const would_repeat = is_ahead || (progress?.finished.length ?? 0) > 0;
+    for (let retries = serving && would_repeat ? LAST_ACK_RETRIES_MAX : 0; ; retries -= 1) {
+      const { ret, response } = await this.#options.get({ ...request, progress }, AbortSignal.timeout(LAST_ACK_MS));
+      this.#logGet(topic_id, ret, response);
+      if (ret === RetCode.OK || ret === RetCode.ACQUIRE_LOCK_FAIL) return;
+      if (retries === 0 || this.#now_ms() >= this.#grace_ends_ms) return;
+      await pause(LAST_ACK_PAUSE_MS);
+    }
   }
 
   /** Pauses, but wakes early to acknowledge the last item in flight or to send an announcement. */

@@ -43,7 +43,7 @@ class Fixture {
   }
 
   poll(queue_id: number, taken_over_by = ''): number {
-    const get = { queue_id, consumer_group_id: 1, taken_over_by };
+    const get = { queue_id, consumer_group_id: 1, taken_over_by, process_id: 0n, session_state: 0, limit: 1 };
     return this.takeovers.admit(get, this.view, this.now_ms)?.code ?? RetCode.OK;
   }
 }
@@ -63,7 +63,7 @@ test('unpolled queues are divided among the candidates after the takeover time',
   t.deepEqual(store.assignedTo(1), one, 'the assignment is repeated, in case a reply was lost');
 });
 
-test('a queue returns to its owner as soon as the owner polls, and the substitute is refused', (t) => {
+test('without sessions, a queue returns to its owner as soon as the owner polls', (t) => {
   const store = new Fixture();
   store.watch(QUEUES.slice(1));
   const [port, other] = store.assignedTo(1).length > 0 ? [1, 2] : [2, 1];

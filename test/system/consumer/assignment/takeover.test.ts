@@ -15,6 +15,7 @@ import {
 import { CONSUMER_PORT, type DeploymentOptions, deploy } from '../../../support/deployment.js';
 import { like } from '../../../support/like.js';
 import { LENIENT_PROPOSE_LIMITS } from '../../../support/topic_settings.js';
+import { untilFound } from '../../../support/waiting.js';
 import { realStores } from '../real_stores.js';
 
 const OWN = { ip: '127.0.0.1', port: CONSUMER_PORT };
@@ -111,4 +112,22 @@ test('logs that it is idle when its only queue goes back to the owner', async (t
   startConsumer({ port: portWith(1), handlers: {} });
   await lines.match(/^info: no queue is assigned to this consumer cause=takeover$/);
   t.deepEqual(consumer.queues, []);
+});
+
+test('a queue passes from each consumer that stops to the next, long before the takeover time', async (t) => {
+  const topic = { ...LENIENT_PROPOSE_LIMITS, consumer_takeover_s: 3_600 };
+  const { cluster, enqueue, startConsumer } = await realStores(t, { topic });
+  const served_by: number[] = [];
+  const consumers = [0, 1, 2].map((index) => {
+    const handler = async (): Promise<'OK'> => {
+      served_by.push(index);
+      return 'OK';
+    };
+    return startConsumer({ handlers: { 1: handler }, ...cluster.consumerIdentity(index) }).consumer;
+  });
+  for (const round of consumers.keys()) {
+    await enqueue('item');
+    await consumers[await untilFound('the item is handled', () => served_by[round])]?.stop();
+  }
+  t.deepEqual(served_by.toSorted(), [0, 1, 2]);
 });

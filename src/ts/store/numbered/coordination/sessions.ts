@@ -21,6 +21,8 @@ export const RECONNECT_GRACE_MS = 250;
 export const FAILOVER_GRACE_MS = 5_000;
 /** Crashes that are remembered for one queue and consumer group; the oldest one is dropped first. */
 export const CRASHES_MAX = 32;
+/** Processes whose latest connection is remembered; the oldest one is dropped first. */
+const PROCESSES_MAX = 4_096;
 
 type SessionKey = Pick<GetRequest, 'queue_id' | 'consumer_group_id'>;
 
@@ -28,7 +30,19 @@ type SessionKey = Pick<GetRequest, 'queue_id' | 'consumer_group_id'>;
 export type SessionRequest = SessionKey &
   Pick<GetRequest, 'process_id' | 'session_state' | 'isolated_cursor_id' | 'fence_token' | 'taken_over_by'>;
 
+/**
+ * What takeovers.ts knows about the sender of a Get. `before_owner`: it is the substitute of an owner that has stopped
+ * polling. `after_substitute`: it is the owner, and a substitute may still serve the queue.
+ */
+export type Precedence = 'before_owner' | 'after_substitute' | 'equal';
+
+/** The connection of a process's latest Get for any queue. */
+interface Process {
+  connection: Pick<RpcCaller, 'gone'>;
+}
+
 interface Holder {
+  readonly process: Process;
   /** The holder's latest Get, with its connection and arrival time. */
   readonly request: SessionRequest;
   readonly connection: Pick<RpcCaller, 'gone'>;
@@ -48,9 +62,17 @@ interface Session {
 /** Decides which process serves a queue for a consumer group. Each queue and consumer group has at most one session. */
 export class Sessions {
   readonly #sessions = new Map<number, Session>();
+  readonly #processes = new Map<bigint, Process>();
 
   /** Grants or renews the session of the process that sent `request`. Returns false if that process must stand by. */
-  admit(request: SessionRequest, connection: Pick<RpcCaller, 'gone'>, cursor: GroupCursor, now_ms: number): boolean {
+  admit(
+    request: SessionRequest,
+    connection: Pick<RpcCaller, 'gone'>,
+    cursor: GroupCursor,
+    now_ms: number,
+    precedence: Precedence,
+  ): boolean {
+    const process = this.#recordConnection(request.process_id, connection);
     const session = this.#sessionOf(request);
     const { holder, crashes } = session;
     if (crashes.length > 0) {
@@ -61,14 +83,14 @@ export class Sessions {
       );
     }
     if (holder?.request.process_id !== request.process_id) {
-      if (!mayTake(request, session, now_ms)) return false;
+      if (!mayTake(request, session, now_ms, precedence)) return false;
       // If this process was served by another master in the meantime, the holder known here is out of date, and its
       // absence is not a crash.
       const is_failover = session.in_doubt && request.session_state === SessionState.SERVING;
       if (holder !== null && isGone(holder, now_ms) && !is_failover) recordCrash(session, holder.request, cursor);
     }
     session.in_doubt = false;
-    session.holder = { request, connection, seen_ms: now_ms };
+    session.holder = { process, request, connection, seen_ms: now_ms };
     session.contested_ms = null;
     return true;
   }
@@ -100,6 +122,19 @@ export class Sessions {
     return this.#sessionOf(key).crashes;
   }
 
+  #recordConnection(process_id: bigint, connection: Process['connection']): Process {
+    let process = this.#processes.get(process_id);
+    if (process === undefined) {
+      for (const [id, other] of this.#processes) {
+        if (other.connection.gone || this.#processes.size >= PROCESSES_MAX) this.#processes.delete(id);
+      }
+      process = { connection };
+      this.#processes.set(process_id, process);
+    }
+    process.connection = connection;
+    return process;
+  }
+
   #sessionOf(key: SessionKey): Session {
     let session = this.#sessions.get(keyOf(key));
     if (session === undefined) {
@@ -114,17 +149,19 @@ function keyOf({ queue_id, consumer_group_id }: SessionKey): number {
   return queue_id * (CONSUMER_GROUP_MAX + 1) + consumer_group_id;
 }
 
-function isGone({ connection, seen_ms }: Holder, now_ms: number): boolean {
-  return connection.gone || now_ms - seen_ms >= SESSION_TIMEOUT_MS;
+function isGone({ process, connection, seen_ms }: Holder, now_ms: number): boolean {
+  // Queues share connections, and a live process closes one when it aborts the long poll of another queue.
+  return (connection.gone && process.connection.gone) || now_ms - seen_ms >= SESSION_TIMEOUT_MS;
 }
 
 /** Whether a process other than the holder gets the session now. */
-function mayTake(request: SessionRequest, session: Session, now_ms: number): boolean {
+function mayTake(request: SessionRequest, session: Session, now_ms: number, precedence: Precedence): boolean {
   const { holder, in_doubt } = session;
   const state = request.session_state;
-  if (holder !== null && state !== SessionState.LEAVING && preempts(request, holder.request)) return true;
+  if (holder !== null && state !== SessionState.LEAVING && preempts(request, holder.request, precedence)) return true;
   if (in_doubt) {
-    if (state === SessionState.STANDBY) return contestedMs(session, now_ms) >= FAILOVER_GRACE_MS;
+    const is_returning = state === SessionState.JOINING && precedence === 'after_substitute';
+    if (state === SessionState.STANDBY || is_returning) return contestedMs(session, now_ms) >= FAILOVER_GRACE_MS;
     return state !== SessionState.JOINING || holder === null || isGone(holder, now_ms);
   }
   if (holder === null) return true;
@@ -138,12 +175,12 @@ function contestedMs(session: Session, now_ms: number): number {
 }
 
 /**
- * Whether a Get replaces the holder at once. That is the case if it has a newer fencing token, or if a takeover has
- * begun or ended: the lock service or takeovers.ts has then already chosen its sender as the queue's consumer.
+ * Whether a Get replaces the holder at once. That is the case if it has a newer fencing token, or if it takes over
+ * from a silent owner. A substitute is not replaced like this, because it hands the queue over itself.
  */
-function preempts(request: SessionRequest, holder: SessionRequest): boolean {
+function preempts(request: SessionRequest, holder: SessionRequest, precedence: Precedence): boolean {
   // `taken_over_by` is the sender's address if it serves the queue in place of the owner, and empty otherwise.
-  return request.fence_token > holder.fence_token || request.taken_over_by !== holder.taken_over_by;
+  return request.fence_token > holder.fence_token || (precedence === 'before_owner' && holder.taken_over_by === '');
 }
 
 function recordCrash(session: Session, { process_id, isolated_cursor_id }: SessionRequest, cursor: GroupCursor): void {

@@ -1,12 +1,19 @@
 import { formatAddress, isHost } from '../../../common/net/address.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
-import type { AddrScale, GetRequest, GroupQueue, TakeOverRequest } from '../../../protocol/messages.js';
+import {
+  type AddrScale,
+  type GetRequest,
+  type GroupQueue,
+  SessionState,
+  type TakeOverRequest,
+} from '../../../protocol/messages.js';
 import { RetCode } from '../../../protocol/ret_code.js';
 import { ConsumerRing } from '../../../protocol/ring.js';
 import type { StoreView } from '../../config/store_view.js';
 import { type Refusal, refusal } from '../../shared/admission.js';
 import { groupOfQueue } from '../../shared/paxos_group.js';
 import { CONSUMER_GROUP_MAX } from '../queue/cursors.js';
+import type { Precedence } from './sessions.js';
 
 /**
  * Maximum number of candidates, which are consumers that offer to take over the queues of an absent consumer. Further
@@ -15,11 +22,25 @@ import { CONSUMER_GROUP_MAX } from '../queue/cursors.js';
 const CANDIDATES_MAX = 1_000;
 /** Maximum weight of a candidate on the hash ring that picks the substitute. Higher weights are capped. */
 const SCALE_MAX = 1_000;
+/** How long a queue waits for a standby or a new worker of its owner, after the owner has ended its session. */
+export const SUCCESSOR_WAIT_MS = 1_000;
+/** How long a substitute may still fetch from a queue that it must give back. TakeOver tells it within 2.5 s. */
+export const RECALL_MS = 10_000;
+
+type Poll = Pick<GetRequest, keyof GroupQueue | 'taken_over_by' | 'process_id' | 'session_state' | 'limit'>;
 
 /** The polling state of one queue and consumer group. */
 interface Polls {
   /** When the owner last polled, or when its current long poll ends. */
   owner_polled_ms: number;
+  /** The owner's Gets have no process id, so no session keeps it apart from a substitute. */
+  owner_lacks_session: boolean;
+  /** Set from the graceful end of the owner's session until the owner polls again. */
+  owner_left: { readonly process_id: bigint; readonly at_ms: number } | null;
+  /** When a consumer last listed the queue as taken over. Followers record this too. */
+  claimed_ms: number;
+  /** The last substitute that polled although it must give the queue back, and when it first did so. */
+  recalled: { readonly name: string; readonly at_ms: number } | null;
   /** The address of the substitute, or null if the queue is not taken over. */
   taken_over_by: string | null;
 }
@@ -51,8 +72,8 @@ type Log = Pick<ReplicatedLog, 'groups' | 'mastership'>;
 /**
  * Assigns a substitute consumer to each queue whose owner (its configured consumer) has stopped polling. The master of
  * a queue remembers when the owner last polled. Consumers send TakeOver to every replica periodically, and learn which
- * queues to take over and which to give back. Once the owner polls again, the substitute's Gets are refused, so only
- * one of the two receives items.
+ * queues to take over and which to give back. A substitute keeps its session (sessions.ts) until it has finished its
+ * running items and acknowledged them, so an owner that returns stands by until then.
  */
 export class Takeovers {
   /** By queue and consumer group. */
@@ -65,22 +86,30 @@ export class Takeovers {
    * Records a Get, whose long poll may last until `until_ms`. Returns a refusal if the Get comes from a substitute that
    * must stop serving the queue.
    */
-  admit(
-    { queue_id, consumer_group_id, taken_over_by }: Pick<GetRequest, keyof GroupQueue | 'taken_over_by'>,
-    { takeover_ms }: Pick<View, 'takeover_ms'>,
-    now_ms: number,
-    until_ms = now_ms,
-  ): Refusal | null {
-    const polls = this.#pollsOf(queue_id, consumer_group_id);
-    if (taken_over_by === '') {
-      polls.owner_polled_ms = until_ms;
-      polls.taken_over_by = null;
+  admit(get: Poll, { takeover_ms }: Pick<View, 'takeover_ms'>, now_ms: number, until_ms = now_ms): Refusal | null {
+    const { taken_over_by: name, process_id, limit } = get;
+    const polls = this.#pollsOf(get.queue_id, get.consumer_group_id);
+    if (name === '') {
+      recordOwnerPoll(polls, get, until_ms);
       return null;
     }
-    if (now_ms - polls.owner_polled_ms < takeover_ms) return refusal(RetCode.ACQUIRE_LOCK_FAIL);
-    // A new master does not know which substitute the previous master chose, so it accepts the first one.
-    polls.taken_over_by ??= taken_over_by;
-    return polls.taken_over_by === taken_over_by ? null : refusal(RetCode.ACQUIRE_LOCK_FAIL);
+    if (confirmSubstitute(polls, name, takeover_ms, now_ms)) return null;
+    if (polls.recalled?.name !== name) polls.recalled = { name, at_ms: now_ms };
+    const has_sessions = process_id !== 0n && !polls.owner_lacks_session;
+    const is_handing_over = limit <= 0 || now_ms - polls.recalled.at_ms < RECALL_MS;
+    return has_sessions && is_handing_over ? null : refusal(RetCode.ACQUIRE_LOCK_FAIL);
+  }
+
+  /** How an admitted Get competes for the queue's session. */
+  precedenceOf(get: Poll, { takeover_ms }: Pick<View, 'takeover_ms'>, now_ms: number): Precedence {
+    const { taken_over_by, owner_polled_ms, claimed_ms } = this.#pollsOf(get.queue_id, get.consumer_group_id);
+    if (get.taken_over_by === '') return now_ms - claimed_ms < takeover_ms ? 'after_substitute' : 'equal';
+    return get.taken_over_by === taken_over_by && now_ms - owner_polled_ms >= takeover_ms ? 'before_owner' : 'equal';
+  }
+
+  /** Records that a Get has ended its session. The queue of an owner then need not wait for the takeover time. */
+  release({ queue_id, consumer_group_id, taken_over_by, process_id }: Poll, now_ms: number): void {
+    if (taken_over_by === '') this.#pollsOf(queue_id, consumer_group_id).owner_left ??= { process_id, at_ms: now_ms };
   }
 
   /** Handles a TakeOver request. Returns null if it has no valid consumer address, or there are too many candidates. */
@@ -104,36 +133,43 @@ export class Takeovers {
     }
     const given_back = request.taken_over.filter(({ queue_id, consumer_group_id }) => {
       if (!view.groupsOf(queue_id).includes(consumer_group_id)) return true;
+      const polls = this.#pollsOf(queue_id, consumer_group_id);
+      polls.claimed_ms = now_ms;
       if (!led.has(groupOfQueue(queue_id, log.groups))) return false;
-      const get = { queue_id, consumer_group_id, taken_over_by: candidate.name };
-      return takeover_ms === 0 || this.admit(get, view, now_ms) !== null;
+      return takeover_ms === 0 || !confirmSubstitute(polls, candidate.name, takeover_ms, now_ms);
     });
-    const queue_ids = view.queue_ids.filter((queue_id) => watched.has(groupOfQueue(queue_id, log.groups)));
-    return { taken_over: this.#takeOver(candidate, request.store_id, queue_ids, view, now_ms), given_back };
+    const isVacant = (queue_id: number, polls: Polls): boolean => {
+      const group = groupOfQueue(queue_id, log.groups);
+      const is_known = watched.has(group) || (led.has(group) && polls.owner_left !== null);
+      return takeover_ms > 0 && is_known && isOwnerAbsent(polls, takeover_ms, now_ms);
+    };
+    return { taken_over: this.#takeOver(candidate, request.store_id, view, isVacant), given_back };
   }
 
   /** Forgets the substitutes in a Paxos group that another replica leads. */
   #forgetSubstitutes(group: number, groups: number): void {
     for (const [key, polls] of this.#polls) {
       const queue_id = Math.floor(key / (CONSUMER_GROUP_MAX + 1));
-      if (groupOfQueue(queue_id, groups) === group) polls.taken_over_by = null;
+      if (groupOfQueue(queue_id, groups) !== group) continue;
+      polls.taken_over_by = null;
+      polls.owner_left = null;
+      polls.recalled = null;
     }
   }
 
-  /** Assigns substitutes to the unpolled queues among `queue_ids`, and returns the queues of this candidate. */
+  /** Assigns substitutes to the vacant queues, and returns the queues of this candidate. */
   #takeOver(
     { name, groups }: Candidate,
     store_id: number,
-    queue_ids: readonly number[],
     view: View,
-    now_ms: number,
+    isVacant: (queue_id: number, polls: Polls) => boolean,
   ): GroupQueue[] {
     const rings = new Map<number, ConsumerRing<Candidate>>();
     const taken_over: GroupQueue[] = [];
-    for (const queue_id of queue_ids) {
+    for (const queue_id of view.queue_ids) {
       for (const consumer_group_id of view.groupsOf(queue_id)) {
         const polls = this.#pollsOf(queue_id, consumer_group_id);
-        if (!groups.includes(consumer_group_id) || now_ms - polls.owner_polled_ms < view.takeover_ms) continue;
+        if (!groups.includes(consumer_group_id) || !isVacant(queue_id, polls)) continue;
         const substitute = this.#candidates.get(polls.taken_over_by ?? '');
         if (substitute?.groups.includes(consumer_group_id) !== true) {
           const ring = rings.get(consumer_group_id) ?? this.#ringOf(consumer_group_id);
@@ -168,11 +204,42 @@ export class Takeovers {
     const key = queue_id * (CONSUMER_GROUP_MAX + 1) + consumer_group_id;
     let polls = this.#polls.get(key);
     if (polls === undefined) {
-      polls = { owner_polled_ms: Number.NEGATIVE_INFINITY, taken_over_by: null };
+      polls = {
+        owner_polled_ms: Number.NEGATIVE_INFINITY,
+        owner_lacks_session: false,
+        owner_left: null,
+        claimed_ms: Number.NEGATIVE_INFINITY,
+        recalled: null,
+        taken_over_by: null,
+      };
       this.#polls.set(key, polls);
     }
     return polls;
   }
+}
+
+function recordOwnerPoll(polls: Polls, { process_id, session_state }: Poll, until_ms: number): void {
+  polls.owner_polled_ms = until_ms;
+  polls.owner_lacks_session = process_id === 0n;
+  // A late or repeated Get of the session that has ended does not show that the owner is back.
+  const had_session = session_state === SessionState.SERVING || session_state === SessionState.LEAVING;
+  if (had_session && polls.owner_left?.process_id === process_id) return;
+  polls.owner_left = null;
+  polls.taken_over_by = null;
+}
+
+function isOwnerAbsent({ owner_left, owner_polled_ms }: Polls, takeover_ms: number, now_ms: number): boolean {
+  return owner_left === null ? now_ms - owner_polled_ms >= takeover_ms : now_ms - owner_left.at_ms >= SUCCESSOR_WAIT_MS;
+}
+
+/** Returns whether the consumer `name`, which acts as the queue's substitute, may keep the queue. */
+function confirmSubstitute(polls: Polls, name: string, takeover_ms: number, now_ms: number): boolean {
+  if (!isOwnerAbsent(polls, takeover_ms, now_ms)) return false;
+  // A new master does not know which substitute the previous master chose, so it accepts the first one.
+  polls.taken_over_by ??= name;
+  if (polls.taken_over_by !== name) return false;
+  if (polls.recalled?.name === name) polls.recalled = null;
+  return true;
 }
 
 function candidateOf({ consumer, consumer_group_ids }: TakeOverRequest, asked_ms: number): Candidate | null {

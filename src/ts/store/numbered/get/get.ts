@@ -43,7 +43,7 @@ export interface GetDependencies {
   readonly log: ReplicatedLog;
   readonly machine: StoreStateMachine;
   readonly long_polls: LongPolls;
-  readonly takeovers: Pick<Takeovers, 'admit'>;
+  readonly takeovers: Pick<Takeovers, 'admit' | 'precedenceOf' | 'release'>;
   readonly sessions: Sessions;
   readonly caller: GetCaller;
   readonly budget: ReplyBudget;
@@ -94,7 +94,7 @@ export type RefusedGet = Refusal & Partial<Pick<GetResult, 'waited_ms'>>;
 
 /** Answers a Get. Cursors move only if it succeeds. */
 export async function getItems(request: GetRequest, dependencies: GetDependencies): Promise<GetResult | RefusedGet> {
-  const { view, log, machine, sessions, caller, now_ms } = dependencies;
+  const { view, log, machine, sessions, takeovers, caller, now_ms } = dependencies;
   const refused = checkDestination(view, request);
   if (refused !== null) return refused;
   const elsewhere = checkLeadership(request, dependencies);
@@ -106,16 +106,21 @@ export async function getItems(request: GetRequest, dependencies: GetDependencie
   // A random Get moves no cursor, so it needs no lock and does not show that the queue's consumer is alive
   // (coordination/takeovers.ts).
   if (request.random) return operation.run();
-  const displaced = dependencies.takeovers.admit(request, view, now_ms());
+  const displaced = takeovers.admit(request, view, now_ms());
   const fenced = displaced ?? (await passFence(request, log, machine, () => checkLeadership(request, dependencies)));
   if (fenced !== null) return fenced;
   if (!hasSession(request)) return operation.run();
   const cursor = machine.ensureQueue(request.queue_id).cursors.of(request.consumer_group_id);
-  if (!sessions.admit(request, caller.connection ?? caller, cursor, now_ms())) return STANDBY;
+  const now = now_ms();
+  const precedence = takeovers.precedenceOf(request, view, now);
+  if (!sessions.admit(request, caller.connection ?? caller, cursor, now, precedence)) return STANDBY;
   const got = await operation.run();
   // A process that shuts down gives up its session (its exclusive right to read the queue) only after this Get has
   // recorded its last acknowledgement. Otherwise the next process would get those items again.
-  if (request.session_state === SessionState.LEAVING) sessions.release(request);
+  if (request.session_state === SessionState.LEAVING && sessions.holds(request)) {
+    sessions.release(request);
+    takeovers.release(request, now_ms());
+  }
   return got;
 }
 
@@ -352,7 +357,7 @@ class GetOperation {
 
   /**
    * Returns a refusal if another replica leads, if another consumer holds the queue's lock, or if the sender is a
-   * substitute and the queue's configured consumer has resumed polling.
+   * substitute that may no longer serve the queue.
    */
   #checkAuthority(): Refusal | null {
     const { view, log, machine, takeovers, now_ms } = this.#dependencies;
