@@ -91,7 +91,10 @@ export class Takeover {
   async #run(): Promise<void> {
     const { signal } = this.#stop;
     while (!signal.aborted) {
+      const before = this.#taken_over.size;
       await this.poll();
+      // Tell the followers about new queues at once, so that a new master makes their owner wait for this consumer.
+      if (this.#taken_over.size > before) await this.poll();
       const { consumer_takeover_s } = this.#options.files().topic.topic;
       const poll_ms = consumer_takeover_s === 0 ? POLL_MS_MAX : (consumer_takeover_s * 1_000) / POLLS_PER_TIMEOUT;
       await pause(Math.min(POLL_MS_MAX, poll_ms), signal);

@@ -116,7 +116,7 @@ test('logs that it is idle when its only queue goes back to the owner', async (t
 
 test('a queue passes from each consumer that stops to the next, long before the takeover time', async (t) => {
   const topic = { ...LENIENT_PROPOSE_LIMITS, consumer_takeover_s: 3_600 };
-  const { cluster, enqueue, startConsumer } = await realStores(t, { topic });
+  const { cluster, enqueue, startConsumer } = await realStores(t, { consumers: 3, topic });
   const served_by: number[] = [];
   const consumers = [0, 1, 2].map((index) => {
     const handler = async (): Promise<'OK'> => {
