@@ -20,6 +20,8 @@ const SEND_PAUSE_MS = 500;
 const ROUNDS_MAX = 3_000;
 /** Longer than a session's timeout plus the time in which a substitute learns that the owner is back. */
 const SLOW_WORK_MS = 25_000;
+/** The load continues for this long after the last start, while that consumer regains its queues. */
+const HAND_BACK_MS = 5_000;
 const POLL_MS = 250;
 
 /** Copies a sample to `folder`, with free ports and the tracing handler. */
@@ -110,32 +112,35 @@ async function startSample(t: ExecutionContext, sample: string, kinds: readonly 
   return { consumers, start, send, probe, assertOnceInOrder };
 }
 
-test.serial('no item repeats or overtakes while each consumer in turn stops for 1, 15 and 40 s', (t) =>
-  inBothSamples(t, async ({ consumers, start, send, assertOnceInOrder }) => {
-    let is_restarting = true;
-    const load = async (key: number): Promise<void> => {
-      for (let round = 0; is_restarting && round < ROUNDS_MAX; round += 1) {
-        // The keys have different speeds, so that a stop finds finished items behind unfinished ones.
-        await send(key, 20 * key);
-        await delay(SEND_PAUSE_MS);
-      }
-    };
-    const restart = async (): Promise<void> => {
-      for (const away_s of [40, 15, 1]) {
-        for (const consumer of consumers) {
-          await consumer.stop();
-          await delay(away_s * 1_000);
-          await start(consumer);
+for (const absences_s of [[1, 15], [40]]) {
+  test.serial(`no item repeats or overtakes while each consumer in turn stops for ${absences_s.join(' and ')} s`, (t) =>
+    inBothSamples(t, async ({ consumers, start, send, assertOnceInOrder }) => {
+      let is_restarting = true;
+      const load = async (key: number): Promise<void> => {
+        for (let round = 0; is_restarting && round < ROUNDS_MAX; round += 1) {
+          // The keys have different speeds, so that a stop finds finished items behind unfinished ones.
+          await send(key, 20 * key);
+          await delay(SEND_PAUSE_MS);
         }
-      }
-    };
-    const endLoad = (): void => {
-      is_restarting = false;
-    };
-    await Promise.all([restart().finally(endLoad), ...KEYS.map(load)]);
-    await assertOnceInOrder();
-  }),
-);
+      };
+      const restart = async (): Promise<void> => {
+        for (const away_s of absences_s) {
+          for (const consumer of consumers) {
+            await consumer.stop();
+            await delay(away_s * 1_000);
+            await start(consumer);
+          }
+        }
+        await delay(HAND_BACK_MS);
+      };
+      const endLoad = (): void => {
+        is_restarting = false;
+      };
+      await Promise.all([restart().finally(endLoad), ...KEYS.map(load)]);
+      await assertOnceInOrder();
+    }),
+  );
+}
 
 test.serial('a slow substitute finishes its item, and a frozen or killed one loses its queue', (t) =>
   inBothSamples(t, async ({ start, probe, assertOnceInOrder }) => {
