@@ -10,10 +10,11 @@ import { POSTGRES } from '../../../harness/postgres.js';
 import { HAS_PYTHON } from '../../../harness/python.js';
 import { createOverlay } from '../released_tests/overlay.js';
 import { type Runner, runAva, runPytest } from '../released_tests/runners.js';
-import { CLI, INBOX, PREVIOUS, PYTHON_CLIENT, SDK, type Suite } from '../released_tests/suites.js';
+import { CLI, INBOX, PARTS, PREVIOUS, PYTHON_CLIENT, SDK, type Suite, testsIn } from '../released_tests/suites.js';
 import { countOf, problemsOf } from '../released_tests/verdict.js';
 
 const SUITE_MS_MAX = 45 * 60_000;
+const ADVICE = 'Fix the code, or see test/compat/released_tests/changes.ts.';
 
 const root = mkdtempSync(join(tmpdir(), 'phxqueue-released-'));
 const env = await createOverlay(PREVIOUS, root);
@@ -22,22 +23,25 @@ test.after.always(() => rmSync(root, { recursive: true, force: true }));
 /** The suites of one runner take turns, so that pytest runs beside one pool, as in the release's `npm test`. */
 const turns = new Map<Runner, Promise<unknown>>();
 
-function suiteTest(name: string, suite: Suite, run: Runner, missing?: string): void {
-  const title = `${name} passes the tests of release ${PREVIOUS}${missing ? ` (${missing} is not installed)` : ''}`;
-  (missing ? test.skip : test)(title, async (t) => {
-    t.timeout(SUITE_MS_MAX);
-    const running = Promise.allSettled([turns.get(run)]).then(() => run(root, suite.folders, env));
-    turns.set(run, running);
-    const report = await running;
-    t.log((['passed', 'failed', 'skipped'] as const).map((kind) => `${countOf(report, kind)} ${kind}`).join(', '));
-    const problems = problemsOf(report, suite);
-    t.is(problems.length, 0, [...problems, 'The lists are in test/compat/released_tests/suites.ts.'].join('\n\n'));
-  });
+function suiteTests(name: string, suite: Suite, run: Runner, missing?: string): void {
+  const note = missing ? ` (${missing} is not installed)` : '';
+  for (const part of PARTS) {
+    const { folder, passed_min } = suite[part];
+    (missing ? test.skip : test)(`${name} passes the ${part} tests of release ${PREVIOUS}${note}`, async (t) => {
+      t.timeout(SUITE_MS_MAX);
+      const running = Promise.allSettled([turns.get(run)]).then(() => run(root, testsIn(root, folder), env));
+      turns.set(run, running);
+      const report = await running;
+      t.log((['passed', 'failed', 'skipped'] as const).map((kind) => `${countOf(report, kind)} ${kind}`).join(', '));
+      const problems = problemsOf(report, passed_min);
+      t.is(problems.length, 0, [...problems, ADVICE].join('\n\n'));
+    });
+  }
 }
 
 const missing_postgres = POSTGRES === undefined ? 'PostgreSQL' : undefined;
 
-suiteTest('the SDK', SDK, runAva);
-suiteTest('the inbox', INBOX, runAva, missing_postgres);
-suiteTest('the Python client', PYTHON_CLIENT, runPytest, HAS_PYTHON ? missing_postgres : 'Python');
-suiteTest('the command line', CLI, runAva);
+suiteTests('the SDK', SDK, runAva);
+suiteTests('the inbox', INBOX, runAva, missing_postgres);
+suiteTests('the Python client', PYTHON_CLIENT, runPytest, HAS_PYTHON ? missing_postgres : 'Python');
+suiteTests('the command line', CLI, runAva);

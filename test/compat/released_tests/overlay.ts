@@ -1,14 +1,16 @@
 /** Lays the tests of a release over the current build. */
-import { cpSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
 import { CURRENT } from '../deployment.js';
 import { extractRelease, type Version } from '../release_build.js';
+import { MOVES, PATCHES } from './changes.js';
+import { rewrite } from './rewrite.js';
 
 /** What an upgrade replaces. The guides and examples remain those of the release, because they are its programs. */
 const PRODUCT = ['package.json', 'bin', 'src', 'dist/src', 'native', 'proto', 'clients/python/src'];
-const PROGRAMS = ['test', 'harness', 'examples', 'demo', 'bench'];
+const PROGRAMS = ['test', 'harness', 'examples', 'demo', 'bench', 'clients/python/tests'];
 
 /** Lists the matching files below some folders of `root`, by their paths in `root`. */
 export function filesIn(root: string, folders: readonly string[], pattern: RegExp): string[] {
@@ -23,12 +25,18 @@ export function filesIn(root: string, folders: readonly string[], pattern: RegEx
  */
 export async function createOverlay(version: Version, root: string): Promise<NodeJS.ProcessEnv> {
   await extractRelease(version, root);
+  const released_modules = filesIn(root, ['src/ts'], /\.ts$/);
   for (const path of [...PRODUCT, 'scripts/test']) {
     rmSync(join(root, path), { recursive: true, force: true });
     // Node.js resolves links, so a linked module would not be where the tests expect it.
     cpSync(join(CURRENT, path), join(root, path), { recursive: true });
   }
   for (const path of ['node_modules', '.venv']) symlinkSync(join(CURRENT, path), join(root, path));
+  // The compiler leaves the output of a moved module behind, and the tests would pass with that old code.
+  for (const path of released_modules) {
+    if (!existsSync(join(root, path))) rmSync(join(root, 'dist', path.replace(/ts$/, 'js')), { force: true });
+  }
+  rewrite(root, filesIn(root, PROGRAMS, /\.(?:ts|[cm]?js|py)$/), PATCHES, MOVES);
   // The types are not checked, because the tests also use private ones.
   await build({
     absWorkingDir: root,

@@ -1,15 +1,14 @@
-/** Runs the tests in a folder with AVA or pytest, and reads their results. */
-import { existsSync, readFileSync } from 'node:fs';
+/** Runs test files with AVA or pytest, and reads their results. */
+import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { PYTHON } from '../../../harness/python.js';
 import { Run } from '../../support/processes.js';
 import { CURRENT } from '../deployment.js';
-import { filesIn } from './overlay.js';
 import type { Report, Result } from './verdict.js';
 
-/** Runs the test files below some folders of `root`. */
-export type Runner = (root: string, folders: readonly string[], env?: NodeJS.ProcessEnv) => Promise<Report>;
+/** Runs some test files, given by their paths in `root`. */
+export type Runner = (root: string, files: readonly string[], env?: NodeJS.ProcessEnv) => Promise<Report>;
 
 const OUTCOMES: Record<string, Result['outcome']> = { '✔': 'passed', '✘': 'failed', '-': 'skipped' };
 const UNFINISHED = 'did not load or did not finish';
@@ -21,12 +20,12 @@ function describeEnd(name: string, { status, stdout, stderr }: Run): string {
 }
 
 /** Runs the compiled files in the pool of `npm test`, of which `root` must have a copy. */
-export const runAva: Runner = async (root, folders, env = {}) => {
+export const runAva: Runner = async (root, files, env = {}) => {
   const { runFiles } = await import(pathToFileURL(join(root, 'scripts/test/pool.mjs')).href);
-  const files = filesIn(root, folders, /\.test\.ts$/).map((file) => join(root, 'dist', file.replace(/ts$/, 'js')));
+  const compiled = files.map((file) => join(root, 'dist', file.replace(/ts$/, 'js')));
   const printed: string[] = [];
   const options = { env: { ...process.env, ...env }, silence_ms: SILENCE_MS, print: printed.push.bind(printed) };
-  const { titles }: { titles: string[] } = await runFiles(files, options);
+  const { titles }: { titles: string[] } = await runFiles(compiled, options);
   const [results, errors]: [Result[], string[]] = [[], []];
   for (const details of printed) {
     const [, mark = '', name, title = ''] = /^ {2}(\S) (?:\[skip\] )?(\S+) › (.*)/.exec(details) ?? [];
@@ -39,10 +38,11 @@ export const runAva: Runner = async (root, folders, env = {}) => {
 };
 
 /** Runs pytest with the Python client in `root`. */
-export const runPytest: Runner = async (root, folders, env = {}) => {
+export const runPytest: Runner = async (root, files, env = {}) => {
   const path = join(root, 'results.jsonl');
+  rmSync(path, { force: true });
   const modules = [join(root, 'clients/python/src'), join(CURRENT, 'test/compat/released_tests')];
-  const args = ['-m', 'pytest', '--quiet', '-p', 'record_results', `--rootdir=${root}`, ...folders];
+  const args = ['-m', 'pytest', '--quiet', '-p', 'record_results', `--rootdir=${root}`, ...files];
   const run = await new Run(PYTHON, args, {
     cwd: root,
     env: { ...env, PYTHONPATH: modules.join(delimiter), RESULTS_FILE: path },
@@ -52,7 +52,6 @@ export const runPytest: Runner = async (root, folders, env = {}) => {
   const is_explained = run.status === 0 || (run.status === 1 && results.some(({ outcome }) => outcome === 'failed'));
   const has_summary = /^\d+ \w+.* in [\d.]+s/m.test(run.stdout);
   if (!is_explained || !has_summary) return { results, errors: [describeEnd('pytest', run)] };
-  const files = filesIn(root, folders, /\btest_\w+\.py$/);
   const silent = files.filter((file) => !results.some(({ test }) => test.startsWith(`${file}: `)));
   return { results, errors: silent.map((file) => `${file} did not load any test`) };
 };
