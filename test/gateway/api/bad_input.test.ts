@@ -172,7 +172,7 @@ test('a body that is not a reasonable JSON object is refused before it is parsed
   const cases: [body: string | Buffer, code: string, detail: RegExp, headers?: Record<string, string>][] = [
     ['{"messages":', 'invalid_json', /not valid JSON/],
     [Buffer.from('{"\xff":1}', 'latin1'), 'invalid_json', /not valid UTF-8/],
-    ['null', INVALID, /must be a JSON object/],
+    ['0', INVALID, /must be a JSON object/],
     ['[]', INVALID, /must be a JSON object/],
     ['{"__proto__":{"messages":[]}}', INVALID, /__proto__ is not a known field/],
     ['['.repeat(MIB), 'invalid_json', /nested more than 16/],

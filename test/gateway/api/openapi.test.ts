@@ -163,3 +163,10 @@ test('an empty list keeps its own meaning, and never selects everything', async 
   like(t, await call('POST', 'cluster/moves/cancel', { ids: [], all: true }), { field: 'ids' });
   like(t, await call('GET', 'queues/dead/groups/default'), { dead: 1 });
 });
+
+test('null counts as a missing body, except in an administrative action', async (t) => {
+  like(t, await call('PUT', 'queues/nothing', null as never), { name: 'nothing' });
+  await call('POST', 'queues/nothing/messages', { messages: [{ body: 'kept' }] });
+  like(t, await call('POST', 'queues/nothing/groups/default/purge', null as never), { code: 'invalid_argument' });
+  like(t, await call('POST', 'queues/nothing/receive', null as never), { messages: [{ body: 'kept' }] });
+});

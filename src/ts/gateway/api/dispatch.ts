@@ -66,7 +66,8 @@ export async function runRoute(
   if (waiting !== undefined) await waiting;
   // Node.js drops a connection whose body is longer than its Content-Length. The first part must not be used.
   if (request.socket.destroyed) throw new ApiError('invalid_request', 'the connection has ended');
-  const body = decoded?.value ?? (await parseJsonBody(bytes));
+  // A generated Java client sends null for a body that the program has left out.
+  const body = decoded?.value ?? (await parseJsonBody(bytes)) ?? (isAdminAction(route) ? null : {});
   if (route.body !== undefined || bytes.length > 0) {
     validateLoosely(request, route.body ?? NO_FIELDS, body, 'field', !isAdminAction(route));
   }
