@@ -36,6 +36,8 @@ const TOOLS = {
     ...['Django==5.2.20', 'h11==0.16.0', 'psycopg[binary]==3.3.11', 'tzdata==2025.2'],
   ),
   fastapi: pip('fastapi==0.170.9', 'uvicorn==0.58.0', 'sqlalchemy[asyncio]==2.0.59', 'psycopg[binary]==3.3.11'),
+  protoc: conda('libprotobuf=7.35.1'),
+  python_protobuf: pip('protobuf==7.37.1'),
   node22: conda('nodejs=22'),
   node24: conda('nodejs=24'),
   node26: conda('nodejs=26'),

@@ -27,6 +27,10 @@ export const OWN_TESTS: Readonly<Record<string, OwnTests>> = {
   },
   'docs/guide/nextjs.md': { blocks: 'ts ts ts ts ts ts sh sh', tests: ['test/system/guide/long/nextjs.test.ts'] },
   'docs/guide/nestjs.md': { blocks: 'ts ts ts sh ts', tests: ['test/system/guide/long/frameworks.test.ts'] },
+  'docs/guide/other-languages.md': {
+    blocks: 'sh text sh sh',
+    tests: ['test/system/guide/long/other_languages.test.ts'],
+  },
   'docs/guide/payments.md': {
     blocks: 'console ts console ts ts ts ts ts ts ts',
     tests: ['test/system/postgres/shop_cases.ts'],
