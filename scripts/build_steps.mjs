@@ -12,7 +12,8 @@ const began_ms = performance.now();
 const stamp = sourceStamp();
 // Another process may have built the package while this one waited. The stamp says nothing about the tests.
 if (!tests && isBuilt(stamp)) process.exit(0);
-writeStamp('');
+// A server that restarts during a build of the same sources must not wait for it, or depend on its success.
+if (!isBuilt(stamp)) writeStamp('');
 // Cargo needs nothing of the other steps, and takes about as long as all of them.
 const native = spawn(process.execPath, [join('scripts', 'build_native.mjs')], { cwd: root, stdio: 'inherit' });
 const native_built = once(native, 'exit');

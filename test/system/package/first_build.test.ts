@@ -93,13 +93,12 @@ for (const signal of ['SIGKILL', 'SIGINT'] as const) {
   });
 }
 
-test('a failed build starts no program, and does not count as built even if the sources are unchanged', async (t) => {
+test('a failed build starts no program, and leaves an earlier build of the same sources in use', async (t) => {
   const clone = newClone(t);
   for (const [script, status] of [
     ['store', 1],
     ['store', 0],
     ['build', 1],
-    ['store', 0],
   ] as const) {
     const run = clone.run(script);
     await run.prints('Installing', 'stderr');
@@ -107,4 +106,6 @@ test('a failed build starts no program, and does not count as built even if the 
     await run.ended();
     t.deepEqual([run.status, run.stdout], [status, status === 0 ? `${run.child.pid}\n` : '']);
   }
+  clone.remove('node_modules/typescript');
+  t.is((await clone.run('store').succeeded()).stderr, '');
 });
