@@ -6,15 +6,18 @@ import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import type { TopicConfig } from '../../../src/ts/config/topic.js';
 import { PullLoop } from '../../../src/ts/consumer/fetch/pull_loop.js';
 import { QueueSession } from '../../../src/ts/consumer/fetch/session.js';
+import { PhxError } from '../../../src/ts/errors.js';
 import { decode, type GetRequest, type Init } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { Replayer } from '../../../src/ts/store/numbered/replay/replayer.js';
 import { getReply } from '../../../src/ts/store/numbered/reply.js';
 import type { GetOutcome } from '../../../src/ts/store_client/store_client.js';
+import { gate } from '../../sdk/client/fixture.js';
 import { GetFixture } from '../../store/numbered/get/get_fixture.js';
 import { STORE_ID, TOPIC_ID, testItem, testView } from '../../store/requests.js';
 import { deploy, fastPollingQueue } from '../../support/deployment.js';
 import { Random } from '../../support/random.js';
+import { until } from '../../support/waiting.js';
 
 const NO_REPLY: GetOutcome = { ret: -1, response: undefined };
 
@@ -31,7 +34,11 @@ async function loadTopic(t: ExecutionContext): Promise<TopicConfig> {
 }
 
 /** A queue with one item for each of `keys`. The cursors count from 1, and so do the items' `handle_id`s. */
-async function queueOf(topic: TopicConfig, keys: readonly number[]) {
+async function queueOf(
+  topic: TopicConfig,
+  keys: readonly number[],
+  drainHandlers?: (grace_ms: number) => Promise<void>,
+) {
   const master = new GetFixture();
   await master.add(
     ...keys.map((key, index) =>
@@ -78,7 +85,7 @@ async function queueOf(topic: TopicConfig, keys: readonly number[]) {
             for (const item of items) waiting.set(Number(item.cursor_id), () => onDone(item, 'handled'));
           },
           startOver: () => waiting.clear(),
-          stop: async () => waiting.clear(),
+          stop: drainHandlers ?? (async () => waiting.clear()),
           idle: async () => undefined,
           saturated: false,
         },
@@ -218,4 +225,40 @@ test('a stop repeats its last acknowledgement while the store has no master', as
   queue.failures.push(NO_REPLY, { ret: RetCode.NO_MASTER, response: undefined });
   await queue.stop(60_000);
   t.deepEqual(await queue.drain(), [2]);
+});
+
+test('a stop also repeats an acknowledgement that the old master may not have replicated', async (t) => {
+  const queue = await queueOf(await loadTopic(t), [1]);
+  await queue.fetch();
+  queue.finish(1);
+  await queue.fetch();
+  await queue.fetch();
+  queue.failures.push(NO_REPLY);
+  await queue.stop(60_000);
+  t.is(queue.last_gets.filter(({ durable }) => durable).length, 2);
+});
+
+test('a process keeps its session if its last acknowledgement cannot be replicated', async (t) => {
+  const { master, send } = await queueOf(await loadTopic(t), [1]);
+  await send({ process_id: 1n });
+  master.log.failure = new PhxError('PROPOSE_FAST_REJECT', 'injected failure');
+  const last = { process_id: 1n, session_state: 3, durable: true, prev_cursor_id: 1n, next_cursor_id: 1n };
+  t.is((await master.get(last)).code, RetCode.PROPOSE_FAST_REJECT);
+  t.true((await send({ process_id: 2n })).response?.session?.standby);
+});
+
+test('a stopping loop shortens its grace once another consumer has its queue', async (t) => {
+  const graces: number[] = [];
+  const drained = gate();
+  const queue = await queueOf(await loadTopic(t), [1], (grace_ms) => {
+    graces.push(grace_ms);
+    return drained.opened;
+  });
+  await queue.fetch();
+  queue.failures.push({ ret: RetCode.ACQUIRE_LOCK_FAIL, response: undefined });
+  const stopped = queue.stop(300_000);
+  await until('the heartbeat is refused', () => queue.failures.length === 0);
+  drained.open();
+  await stopped;
+  t.deepEqual(graces, [300_000, 10_000]);
 });

@@ -64,6 +64,10 @@ const LAST_ACK_MS = 2_000;
 /** How often a failed last acknowledgement is repeated, as far as the grace lasts. The pauses cover an election. */
 const LAST_ACK_RETRIES_MAX = 20;
 const LAST_ACK_PAUSE_MS = 500;
+/** A master replicates acknowledgements in the background, so a failover can lose one that is younger than this. */
+const UNREPLICATED_ACK_MS = 2_000;
+/** The longest grace of a stopping loop whose queue another consumer already serves. */
+const LOST_QUEUE_GRACE_MS = 10_000;
 
 /** Pause of a loop whose queue is not in the configuration. */
 const UNKNOWN_QUEUE_US = 1_000_000;
@@ -126,6 +130,7 @@ export class PullLoop implements ServedQueue {
   /** The first item of a full window, once it has stayed unfinished for a whole heartbeat interval. */
   #stuck_cursor_id: bigint | null = null;
   #acknowledged_cursor_id = WIRE_CURSOR_NONE;
+  #acknowledged_at_ms = Number.NEGATIVE_INFINITY;
   #finished_cursor_id = WIRE_CURSOR_NONE;
   #next_cursor_id = WIRE_CURSOR_NONE;
   /** Proves to a new master which items `#next_cursor_id` stands for. */
@@ -207,15 +212,17 @@ export class PullLoop implements ServedQueue {
     for (let wait_ms = FIRST_DRAIN_HEARTBEAT_MS; ; wait_ms = HEARTBEAT_MS) {
       await pause(wait_ms, over.signal);
       if (over.signal.aborted) return;
-      await this.#heartbeat(over.signal);
+      const ret = await this.#heartbeat(over.signal);
+      if (ret === RetCode.ACQUIRE_LOCK_FAIL || this.#options.session.standby) void this.stop(LOST_QUEUE_GRACE_MS);
     }
   }
 
-  /** Sends a Get that only acknowledges. */
-  async #heartbeat(signal: AbortSignal): Promise<void> {
+  /** Sends a Get that only acknowledges, and resolves to its return code. */
+  async #heartbeat(signal: AbortSignal): Promise<number> {
     const outcome = await this.#options.get(this.#makeGet(this.#options.topic.topic.topic_id, 0, 0), signal);
     this.#options.session.endGet(outcome, signal.aborted);
     if (outcome.response !== undefined) this.#adopt(outcome.response);
+    return outcome.ret;
   }
 
   /** Stops at once and aborts the handlers. Acknowledges nothing, because another consumer may own the queue. */
@@ -354,6 +361,7 @@ export class PullLoop implements ServedQueue {
     // them.
     if (session.standby && !this.#window.empty) this.#startOver(BEFORE_ALL);
     session.isolation.acknowledged(comparable(prev_cursor_id));
+    if (prev_cursor_id !== this.#acknowledged_cursor_id) this.#acknowledged_at_ms = this.#now_ms();
     this.#acknowledged_cursor_id = prev_cursor_id;
     this.#handled.restart(prev_cursor_id);
     this.#next_cursor_id = next_cursor_id;
@@ -482,7 +490,8 @@ export class PullLoop implements ServedQueue {
     // Skip the Get if the store cannot have a session of this process to end, and nothing new is to be acknowledged.
     if (!may_hold_session && !is_ahead) return;
     const progress = progressOf(this.#window, comparable(this.#next_cursor_id));
-    const would_repeat = is_ahead || (progress?.finished.length ?? 0) > 0;
+    const is_recent = this.#now_ms() - this.#acknowledged_at_ms < UNREPLICATED_ACK_MS;
+    const would_repeat = is_ahead || is_recent || (progress?.finished.length ?? 0) > 0;
     for (let retries = serving && would_repeat ? LAST_ACK_RETRIES_MAX : 0; ; retries -= 1) {
       const { ret, response } = await this.#options.get({ ...request, progress }, AbortSignal.timeout(LAST_ACK_MS));
       this.#logGet(topic_id, ret, response);

@@ -36,7 +36,7 @@ export function describeUnserved(progress: readonly QueueStatus[]): string | nul
 
 const WARNINGS: Readonly<Record<Stall, string>> = {
   unserved: 'queues are not served',
-  standby: 'standing by until another process, a substitute or one with the same address, stops serving these queues',
+  standby: 'standing by until another process stops serving these queues; it is a substitute, or has the same address',
   blocked: 'queues are blocked by a slow item and have reached in_flight_items_max or in_flight_bytes_max',
 };
 

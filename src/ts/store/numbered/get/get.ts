@@ -117,7 +117,7 @@ export async function getItems(request: GetRequest, dependencies: GetDependencie
   const got = await operation.run();
   // A process that shuts down gives up its session (its exclusive right to read the queue) only after this Get has
   // recorded its last acknowledgement. Otherwise the next process would get those items again.
-  if (request.session_state === SessionState.LEAVING && sessions.holds(request)) {
+  if (request.session_state === SessionState.LEAVING && got.code === RetCode.OK && sessions.holds(request)) {
     sessions.release(request);
     takeovers.release(request, now_ms());
   }
