@@ -30,7 +30,7 @@ export function codecsSource(messages) {
   }
   const names = [...wanted].map(({ name }) => name);
   return `import type { Init } from '../messages.js';
-import { NO_BYTES, type WireReader } from '../../common/wire_reader.js';
+import { NO_BYTES, type WireReader } from '../../common/encoding/wire_reader.js';
 import { SIZE_OF, type WireWriter } from '../wire_writer.js';
 import type { ${names.join(', ')} } from './types.js';
 ${[...wanted].map((message) => readerSource(message) + sizeSource(message) + writerSource(message)).join('')}

@@ -48,6 +48,11 @@ const EXCEPTIONS: Readonly<Record<string, string>> = {
  * subsystem wire its sub-folders together or are shared by them, so they are not restricted.
  */
 const SUBFOLDERS: Readonly<Record<string, string>> = {
+  'common/diagnostics': 'text',
+  'common/net': 'diagnostics files throttling time',
+  'common/options': 'text time',
+  'common/queue_api': 'options text',
+  'common/stream': 'encoding queue_api',
   'config/server': 'syntax',
   'console/views': 'components',
   'consumer/dispatch': 'retry',
@@ -198,16 +203,16 @@ test('no file imports its own code through a cycle', (t) => {
 
 test('the modules that the console shares with the server import nothing but each other', (t) => {
   const shared = new Set([
-    'common/api_limits.ts',
-    'common/duration.ts',
-    'common/error_text.ts',
-    'common/queue_settings.ts',
-    'common/rights.ts',
-    'common/search_scan.ts',
+    'common/queue_api/api_limits.ts',
+    'common/time/duration.ts',
+    'common/text/error_text.ts',
+    'common/queue_api/queue_settings.ts',
+    'common/queue_api/rights.ts',
+    'common/queue_api/search_scan.ts',
   ]);
   const used = CODE_IMPORTS.filter(({ from, to }) => from.startsWith('console/') && shared.has(to));
   t.is(new Set(used.map(({ to }) => to)).size, shared.size);
-  const reachable = new Set([...shared, 'common/feature_levels.ts']);
+  const reachable = new Set([...shared, 'common/queue_api/feature_levels.ts']);
   t.deepEqual(
     IMPORTS.filter(({ from, to }) => reachable.has(from) && !reachable.has(to ?? '')),
     [],
@@ -215,7 +220,7 @@ test('the modules that the console shares with the server import nothing but eac
 });
 
 test('the Paxos core imports nothing but itself, errors.ts and the coding of integers', (t) => {
-  const allowed = ['errors.ts', 'common/little_endian.ts'];
+  const allowed = ['errors.ts', 'common/encoding/little_endian.ts'];
   const outside = IMPORTS.filter(
     ({ from, to }) => from.startsWith('paxos/core/') && !allowed.includes(to ?? '') && !to?.startsWith('paxos/core/'),
   );

@@ -5,7 +5,7 @@
  */
 
 import test from 'ava';
-import { SILENT_LOGGER } from '../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../src/ts/common/diagnostics/logger.js';
 import { consumedItem } from '../src/ts/consumer/dispatch/consumed_item.js';
 import { SingleContext } from '../src/ts/consumer/dispatch/contexts.js';
 import { HandlerDeadlines } from '../src/ts/consumer/dispatch/handler_deadlines.js';

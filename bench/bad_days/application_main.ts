@@ -1,7 +1,7 @@
 /** The program of an `Application`. It gets its task from its parent, and ends with the parent. */
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
 import { type Client, type ConnectOptions, connect, type Message, textCodec } from '../../src/ts/client.js';
-import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
 import type { Access, Notice, Task, WorkerPlan } from './application.js';
 import { failureOf, type SendOutcome } from './flow.js';
 

@@ -1,7 +1,7 @@
 /** The setting of one event: a new cluster, its steady load, and all further clients, queues and processes. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Client, connect, textCodec } from '../../src/ts/client.js';
-import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
 import { withCleanup } from '../common/cleanup.js';
 import { Application, type Task, type WorkerPlan } from './application.js';
 import { Cluster, type ClusterSetup } from './cluster.js';

@@ -1,6 +1,6 @@
 /** A `serve` cluster used through the internal `QueueClient`, which calls the masters directly. It is the SDK's limit. */
 import type { ServeCluster } from '../../harness/serve_cluster.js';
-import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
 import { watchPeerTopology } from '../../src/ts/gateway/process/peer_topology.js';
 import { BATCH_MESSAGES_MAX, RECEIVE_WAIT_MS_MAX } from '../../src/ts/protocol/queues/limits.js';
 import { rpcAddressOf } from '../../src/ts/store_client/operator/member_list.js';

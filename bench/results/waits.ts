@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { ServeCluster } from '../../harness/serve_cluster.js';
 import { connect } from '../../src/ts/client.js';
-import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
 import { withCleanup } from '../common/cleanup.js';
 import type { Engine, Options } from '../common/options.js';
 import { progress, whole } from '../common/output.js';

@@ -34,7 +34,7 @@ const load = (module) => import(`../../dist/src/ts/${module}.js`);
 
 /** Returns the page of `phxqueue`, and that of the other programs. */
 export async function render() {
-  const help = await load('common/command_line');
+  const help = await load('common/options/command_line');
   const { SERVERS, serverCommand } = await load('ops/server_commands');
   const tools = await Promise.all(TOOL_MODULES.map(load));
   // A server prints its summary in the first line of its help, so its description does not repeat it.

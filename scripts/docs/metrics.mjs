@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Registry } from 'prom-client';
 import { LocalCluster } from '../../dist/harness/local_cluster.js';
-import { SILENT_LOGGER } from '../../dist/src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../dist/src/ts/common/diagnostics/logger.js';
 import * as conf from '../../dist/src/ts/config/server/server_conf.js';
 import { Consumer } from '../../dist/src/ts/consumer/consumer.js';
 import { consumerMetrics } from '../../dist/src/ts/consumer/server/metrics.js';

@@ -1,7 +1,7 @@
 // Writes the table of settings into the hand-written page about queues.
 import { readFileSync } from 'node:fs';
-import { formatDuration } from '../../dist/src/ts/common/duration.js';
-import { SETTINGS } from '../../dist/src/ts/common/queue_settings.js';
+import { SETTINGS } from '../../dist/src/ts/common/queue_api/queue_settings.js';
+import { formatDuration } from '../../dist/src/ts/common/time/duration.js';
 
 const PAGE = 'docs/reference/queues.md';
 const TABLE = /^\| Setting \|.*\n(?:\|.*\n)+/m;

@@ -1,6 +1,6 @@
 /** The entry point `phxqueue/client`: the SDK for named queues alone. `phxqueue` exports all of it too. */
 
-export type { LogFields, Logger, LogMethod } from './common/logger.js';
+export type { LogFields, Logger, LogMethod } from './common/diagnostics/logger.js';
 export { type BodyCodec, type BodyOptions, type BodySchema, bytesCodec, textCodec } from './sdk/body.js';
 export { Client, type ConnectOptions, connect, createClient } from './sdk/client.js';
 export type { CreateQueueOptions } from './sdk/create_queue.js';

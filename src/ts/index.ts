@@ -1,7 +1,7 @@
 /** The public API: the SDK for named queues, the producer, the consumer, and the clients for locks and dead letters. */
 
 export * from './client.js';
-export { EventChannel } from './common/event_channel.js';
+export { EventChannel } from './common/diagnostics/event_channel.js';
 export type { TlsFiles } from './common/net/tls_settings.js';
 export type { ConfigState } from './config/watch.js';
 export { config_events } from './config/watch.js';

@@ -14,7 +14,7 @@ import {
   trace,
 } from '@opentelemetry/api';
 import { shared } from './common/copies.js';
-import { describeError } from './common/describe.js';
+import { describeError } from './common/text/describe.js';
 import { PhxQueueError } from './sdk/errors.js';
 import { type HandleBatchEvent, type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
 

@@ -2,7 +2,7 @@
 
 import { Readable } from 'node:stream';
 import test from 'ava';
-import { FEATURE_LEVEL_MAX } from '../../src/ts/common/feature_levels.js';
+import { FEATURE_LEVEL_MAX } from '../../src/ts/common/queue_api/feature_levels.js';
 import { assert } from '../../src/ts/errors.js';
 import { NO_BALLOT } from '../../src/ts/paxos/core/ballot.js';
 import { batchValue } from '../../src/ts/paxos/core/value.js';

@@ -1,6 +1,6 @@
 /** Tests how long a replica holds its log for a backup, with a real log and checkpoints. */
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
 import { Checkpointer, DEFAULT_CHECKPOINT_OPTIONS } from '../../src/ts/paxos/checkpoint/checkpointer.js';
 import { initialConfigurationOf } from '../../src/ts/paxos/checkpoint/members_format.js';
 import { CheckpointStore } from '../../src/ts/paxos/checkpoint/store.js';

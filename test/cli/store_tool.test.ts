@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type MembersReply, membersJson, membersView, newestGroups } from '../../src/ts/cli/store_tool/members_view.js';
 import { storeTool } from '../../src/ts/cli/store_tool.js';
-import { lineLogger } from '../../src/ts/common/logger.js';
+import { lineLogger } from '../../src/ts/common/diagnostics/logger.js';
 import type { GroupMembers, MembersResponse } from '../../src/ts/protocol/messages.js';
 import { RpcServer } from '../../src/ts/rpc/server/server.js';
 

@@ -3,8 +3,8 @@ import { open, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
+import { readPrivateFile, writePrivateFile } from '../../src/ts/common/files/private_file.js';
 import { renamePath } from '../../src/ts/common/platform.js';
-import { readPrivateFile, writePrivateFile } from '../../src/ts/common/private_file.js';
 import { scratchFolder } from '../support/folders.js';
 
 test('a rename replaces a file that a reader has open for a moment', async (t) => {

@@ -1,7 +1,7 @@
 import { mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { lineLogger, SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { lineLogger, SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
 import { type GlobalConfig, loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { configError } from '../../src/ts/config/report.js';
 import { type ConfigState, ConfigWatch, config_events } from '../../src/ts/config/watch.js';

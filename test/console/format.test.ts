@@ -1,5 +1,5 @@
 import test from 'ava';
-import { formatDuration, formatElapsed } from '../../src/ts/common/duration.js';
+import { formatDuration, formatElapsed } from '../../src/ts/common/time/duration.js';
 import { bytesOf, formatHex, formatJson } from '../../src/ts/console/body_format.js';
 import { groupByError } from '../../src/ts/console/error_groups.js';
 import { formatAge, nodeName, parseDurationField, parseError } from '../../src/ts/console/format.js';

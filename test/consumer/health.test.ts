@@ -1,7 +1,7 @@
 /** A consumer reports why it makes no progress, and why an item became a dead letter. */
 import { readFileSync } from 'node:fs';
 import test from 'ava';
-import { lineLogger } from '../../src/ts/common/logger.js';
+import { lineLogger } from '../../src/ts/common/diagnostics/logger.js';
 import type { QueueStatus } from '../../src/ts/consumer/assigned_queue.js';
 import { QueueWatch, REPEAT_MS, WARN_AFTER_MS } from '../../src/ts/consumer/fetch/queue_watch.js';
 import { QueueSession, UNSERVED_MS } from '../../src/ts/consumer/fetch/session.js';

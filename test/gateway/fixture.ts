@@ -1,7 +1,7 @@
 /** An in-process store with a gateway in front of it. */
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { lineLogger } from '../../src/ts/common/logger.js';
+import { lineLogger } from '../../src/ts/common/diagnostics/logger.js';
 import { type GatewayOptions, startGateway } from '../../src/ts/gateway/gateway.js';
 import { STORE_ID, TOPIC_ID } from '../store/requests.js';
 import { StoreCluster, type StoreClusterOptions } from '../store/store_fixture.js';

@@ -1,6 +1,6 @@
 import test from 'ava';
-import { Table } from '../../src/ts/common/table_codec.js';
-import { WireReader } from '../../src/ts/common/wire_reader.js';
+import { Table } from '../../src/ts/common/encoding/table_codec.js';
+import { WireReader } from '../../src/ts/common/encoding/wire_reader.js';
 import { encode } from '../../src/ts/protocol/messages.js';
 import { mapRecords } from '../../src/ts/protocol/queues/many_headers.js';
 import { WireWriter } from '../../src/ts/protocol/wire_writer.js';

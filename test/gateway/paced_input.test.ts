@@ -4,7 +4,7 @@ import { type AddressInfo, connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { TurnBudget } from '../../src/ts/common/turn_budget.js';
+import { TurnBudget } from '../../src/ts/common/throttling/turn_budget.js';
 import { PacedInput } from '../../src/ts/gateway/http/paced_input.js';
 import { like } from '../support/like.js';
 

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
-import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
 import { CommandKind, encodeCommand } from '../../src/ts/lock/command.js';
 import { LockStateMachine } from '../../src/ts/lock/state_machine.js';
 import { logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
-import { lineLogger } from '../../src/ts/common/logger.js';
+import { lineLogger } from '../../src/ts/common/diagnostics/logger.js';
 import { loadLockConf } from '../../src/ts/config/server/server_conf.js';
 import { type LockServer, startLockServer } from '../../src/ts/lock/lock_server.js';
 import { HOST } from '../paxos/transport/sockets.js';

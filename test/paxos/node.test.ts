@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { mock } from 'node:test';
 import test from 'ava';
-import { LONG_TASKS } from '../../src/ts/common/turn_budget.js';
+import { LONG_TASKS } from '../../src/ts/common/throttling/turn_budget.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
 import { paxos_events } from '../../src/ts/paxos/events.js';

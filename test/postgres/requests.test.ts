@@ -3,7 +3,7 @@ import { EventEmitter } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
 import type { Pool, PoolClient } from 'pg';
-import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
 import { isAboutRows, postBatch } from '../../src/ts/postgres/batch.js';
 import { clusterNumber, clusterOfQueue } from '../../src/ts/postgres/clusters.js';
 import type { Queryable } from '../../src/ts/postgres/database.js';

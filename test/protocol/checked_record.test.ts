@@ -1,8 +1,8 @@
 /** The check of the records that clients encode themselves, and the SDK's codec for them. */
 import test from 'ava';
 import protobuf from 'protobufjs';
-import { BinaryBody } from '../../src/ts/common/binary_body.js';
-import { SEND_RECORDS } from '../../src/ts/common/stream_records.js';
+import { BinaryBody } from '../../src/ts/common/encoding/binary_body.js';
+import { SEND_RECORDS } from '../../src/ts/common/stream/stream_records.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { decode, encode, type Init, type QueueMessage } from '../../src/ts/protocol/messages.js';
 import { CheckedRecord, hasOnlyClientFields } from '../../src/ts/protocol/queues/checked_record.js';

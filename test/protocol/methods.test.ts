@@ -1,7 +1,7 @@
 /** Compares the table of RPC methods with the protobuf definitions, the manual and the released codes. */
 import { readFileSync } from 'node:fs';
 import test from 'ava';
-import { FrameKind, STREAM_ROUTES } from '../../src/ts/common/stream_frames.js';
+import { FrameKind, STREAM_ROUTES } from '../../src/ts/common/stream/stream_frames.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { METHOD_ENTRIES } from '../../src/ts/protocol/queues/methods.js';
 import { LINK_METHODS } from '../../src/ts/rpc/link_frames.js';

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { varintBytes, writeVarint } from '../../src/ts/common/varint.js';
+import { varintBytes, writeVarint } from '../../src/ts/common/encoding/varint.js';
 import { encode } from '../../src/ts/protocol/messages.js';
 import { fc } from '../support/seeded.js';
 

@@ -1,7 +1,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { LockConfiguration } from '../../src/ts/lock/configuration.js';
 import { REPLICAS_MAX } from '../../src/ts/paxos/core/member_ids.js';

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { lineLogger } from '../../src/ts/common/logger.js';
+import { lineLogger } from '../../src/ts/common/diagnostics/logger.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { Leadership } from '../../src/ts/scheduler/leadership.js';
 

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { FrameKind } from '../../src/ts/common/stream_frames.js';
+import { FrameKind } from '../../src/ts/common/stream/stream_frames.js';
 import { type PendingSend, type SendTarget, sendRequest } from '../../src/ts/sdk/sending/send_request.js';
 import { like } from '../support/like.js';
 

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import test from 'ava';
-import { SETTINGS } from '../../src/ts/common/queue_settings.js';
+import { SETTINGS } from '../../src/ts/common/queue_api/queue_settings.js';
 import { toCamelCase } from '../../src/ts/sdk/wire.js';
 
 test("the SDK's doc comments state the server's default of each setting", (t) => {

@@ -1,5 +1,5 @@
 /** Holds the SDK's types of settings to the table of settings. */
-import type { GroupSettingName, SettingsJson } from '../../src/ts/common/queue_settings.js';
+import type { GroupSettingName, SettingsJson } from '../../src/ts/common/queue_api/queue_settings.js';
 import type { GroupSettings, NewQueueSettings } from '../../src/ts/sdk/settings.js';
 
 type Camel<Name> = Name extends `${infer Head}_${infer Rest}` ? `${Head}${Capitalize<Camel<Rest>>}` : Name;

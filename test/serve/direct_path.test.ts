@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { mock } from 'node:test';
 import { MessagePort, Worker } from 'node:worker_threads';
 import test from 'ava';
-import { lineLogger } from '../../src/ts/common/logger.js';
+import { lineLogger } from '../../src/ts/common/diagnostics/logger.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { ClientLink } from '../../src/ts/rpc/client/link.js';
 import { rpc_events } from '../../src/ts/rpc/events.js';

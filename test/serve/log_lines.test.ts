@@ -1,7 +1,7 @@
 /** Compares the log lines that the monitoring page names with those that a node writes. */
 import { readdirSync, readFileSync } from 'node:fs';
 import test from 'ava';
-import { lineLogger } from '../../src/ts/common/logger.js';
+import { lineLogger } from '../../src/ts/common/diagnostics/logger.js';
 import { storeLogger } from '../../src/ts/serve/node_store.js';
 
 const [, table = ''] = readFileSync('docs/operations/monitoring.md', 'utf8').split('| Search for | Meaning |');

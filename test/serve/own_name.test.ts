@@ -1,7 +1,7 @@
 /** Tests a node whose own host name does not resolve. */
 import test from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
-import { lineLogger } from '../../src/ts/common/logger.js';
+import { lineLogger } from '../../src/ts/common/diagnostics/logger.js';
 import { startNode } from '../../src/ts/serve/node.js';
 import { scratchFolder } from '../support/folders.js';
 import { NAMES } from '../support/resolver.js';

@@ -1,7 +1,7 @@
 /** Which members count as ready: second addresses from release 0.4.0, and nodes that lag. Peers and Paxos are fakes. */
 import { mock } from 'node:test';
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
 import { ClusterLists } from '../../src/ts/gateway/api/cluster_lists.js';
 import { mapOfList } from '../../src/ts/protocol/cluster_map.js';
 import {

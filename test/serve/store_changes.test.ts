@@ -1,6 +1,6 @@
 import { mock } from 'node:test';
 import test from 'ava';
-import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
 import { SettingsError } from '../../src/ts/errors.js';
 import { ClusterLists } from '../../src/ts/gateway/api/cluster_lists.js';
 import type { NodeJson } from '../../src/ts/gateway/cluster/schemas.js';

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import test from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
-import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
 import { loadStoreConf } from '../../src/ts/config/server/server_conf.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';

@@ -1,6 +1,6 @@
 // Subscribes to the event channels of an in-process cluster, and triggers each event until it is published.
 import test, { type ExecutionContext } from 'ava';
-import type { EventChannel } from '../../src/ts/common/event_channel.js';
+import type { EventChannel } from '../../src/ts/common/diagnostics/event_channel.js';
 import { paxos_events } from '../../src/ts/paxos/events.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { rpc_events } from '../../src/ts/rpc/events.js';

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { Registry } from 'prom-client';
-import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { StoreMetrics } from '../../src/ts/store/metrics.js';
 import { StoreService } from '../../src/ts/store/service.js';

@@ -5,7 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { Registry } from 'prom-client';
 import { freePorts } from '../../harness/free_ports.js';
-import { lineLogger } from '../../src/ts/common/logger.js';
+import { lineLogger } from '../../src/ts/common/diagnostics/logger.js';
 import { loadStoreConf } from '../../src/ts/config/server/server_conf.js';
 import { type Store, type StoreOptions, startStore } from '../../src/ts/store/store.js';
 import { openFastLog } from '../support/fast_log.js';

@@ -1,7 +1,7 @@
 // Brings an empty replica up to date step by step: a peer writes a checkpoint and sends it, the replica fetches the log
 // entries that hold the retained items, and then restores its state machine.
 import test from 'ava';
-import { lineLogger } from '../../src/ts/common/logger.js';
+import { lineLogger } from '../../src/ts/common/diagnostics/logger.js';
 import { Checkpointer } from '../../src/ts/paxos/checkpoint/checkpointer.js';
 import { CheckpointStore } from '../../src/ts/paxos/checkpoint/store.js';
 import { ballotFrom } from '../../src/ts/paxos/core/ballot.js';

@@ -1,6 +1,6 @@
 /** Priorities hold while a gateway shares a burst with others. */
 import test from 'ava';
-import { sleep } from '../../src/ts/common/environment.js';
+import { sleep } from '../../src/ts/common/time/environment.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { QueueConnection } from '../../src/ts/store_client/queues/connection.js';
 import { Readiness } from '../../src/ts/store_client/queues/readiness.js';

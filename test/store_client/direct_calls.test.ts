@@ -1,6 +1,6 @@
 import test from 'ava';
-import { PROCESS_ENVIRONMENT } from '../../src/ts/common/environment.js';
-import { TurnBudget } from '../../src/ts/common/turn_budget.js';
+import { TurnBudget } from '../../src/ts/common/throttling/turn_budget.js';
+import { PROCESS_ENVIRONMENT } from '../../src/ts/common/time/environment.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { QueueConnection, TIMEOUT_MS } from '../../src/ts/store_client/queues/connection.js';

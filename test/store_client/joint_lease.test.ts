@@ -1,6 +1,6 @@
 /** Receives that lease from several partitions at once, in virtual time. */
 import test, { type ExecutionContext } from 'ava';
-import { sleep } from '../../src/ts/common/environment.js';
+import { sleep } from '../../src/ts/common/time/environment.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { decode } from '../../src/ts/protocol/messages.js';
 import type { RpcReply } from '../../src/ts/rpc/client/call.js';

@@ -1,6 +1,6 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
-import { PROCESS_ENVIRONMENT } from '../../src/ts/common/environment.js';
+import { PROCESS_ENVIRONMENT } from '../../src/ts/common/time/environment.js';
 import { SEQUENCE_LIMITS } from '../../src/ts/store/shared/producer_sequences.js';
 import { SendWindow } from '../../src/ts/store_client/queues/send_window.js';
 import { like } from '../support/like.js';

@@ -1,5 +1,5 @@
 /** An in-memory store that serves the wire protocol on real sockets, with injectable faults. */
-import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
 import {
   type AddRequest,
   type Addr,

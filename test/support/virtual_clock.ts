@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { Environment } from '../../src/ts/common/environment.js';
+import type { Environment } from '../../src/ts/common/time/environment.js';
 
 /** The longest virtual time that `finish` and `until` wait. */
 const RECEIVE_WAIT_MS_MAX = 120_000;

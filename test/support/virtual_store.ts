@@ -1,9 +1,9 @@
 /** Stores with one replica and one Paxos group each, on logs in memory and in virtual time. */
 
 import type { ExecutionContext } from 'ava';
-import { sleep } from '../../src/ts/common/environment.js';
-import { FEATURE_LEVEL_MAX } from '../../src/ts/common/feature_levels.js';
-import { lineLogger } from '../../src/ts/common/logger.js';
+import { lineLogger } from '../../src/ts/common/diagnostics/logger.js';
+import { FEATURE_LEVEL_MAX } from '../../src/ts/common/queue_api/feature_levels.js';
+import { sleep } from '../../src/ts/common/time/environment.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { commandsIn } from '../../src/ts/paxos/driver/recovery.js';
 import { decode, type Init, type QItem } from '../../src/ts/protocol/messages.js';

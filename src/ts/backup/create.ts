@@ -2,8 +2,8 @@
  * This folder takes a backup of a running cluster, and reads backup files (docs/internals/backup.md). This file takes
  * the two cuts and streams the file. It runs in a gateway, or in the command line for a deployment from files.
  */
-import { allEnded } from '../common/all_ended.js';
-import { pause } from '../common/backoff.js';
+import { allEnded } from '../common/promises/all_ended.js';
+import { pause } from '../common/time/backoff.js';
 import { assert, PhxError } from '../errors.js';
 import { SESSION_IDLE_MS_MAX } from '../protocol/backup.js';
 import { encodeJson } from '../protocol/member_list.js';

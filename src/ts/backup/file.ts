@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { createReadStream, existsSync } from 'node:fs';
 import { open, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { fileProblem, syncFolder } from '../common/disk.js';
+import { fileProblem, syncFolder } from '../common/files/disk.js';
 import { renamePath } from '../common/platform.js';
 import { PhxError } from '../errors.js';
 import { type Progress, type VerifiedBackup, verifyBackup } from './reader.js';

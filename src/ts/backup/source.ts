@@ -1,5 +1,5 @@
-import { pause } from '../common/backoff.js';
 import { formatAddress } from '../common/net/address.js';
+import { pause } from '../common/time/backoff.js';
 import { assert, PhxError } from '../errors.js';
 import type { BackupStep, CapturedGroup, Cut, Positions, Session } from '../protocol/backup.js';
 import { decodeJson, encodeJson } from '../protocol/member_list.js';

@@ -7,7 +7,7 @@ import {
   printHelp,
   reportFailure,
   UsageError,
-} from '../common/command_line.js';
+} from '../common/options/command_line.js';
 import { type CheckResult, checkConfig } from '../config/check.js';
 import { problemLine } from '../config/report.js';
 import { assignedQueuesMax, unevenSplitWarnings } from './queue_split.js';

@@ -1,7 +1,14 @@
 /** Options and output helpers that several tools share. */
-import { type CommandOutput, type Option, type Options, type Parsed, UsageError } from '../common/command_line.js';
+
 import type { TlsFiles } from '../common/net/tls_settings.js';
-import { cleanPath } from '../common/typed_values.js';
+import {
+  type CommandOutput,
+  type Option,
+  type Options,
+  type Parsed,
+  UsageError,
+} from '../common/options/command_line.js';
+import { cleanPath } from '../common/options/typed_values.js';
 
 /** The `-f` option of every tool that reads the global configuration. */
 export const CONFIG_OPTION = {

@@ -10,7 +10,7 @@ import {
   printHelp,
   reportFailure,
   splitArguments,
-} from '../common/command_line.js';
+} from '../common/options/command_line.js';
 import { EXIT_USAGE, TARGET_OPTIONS, USAGE_EXIT_CODES } from './store_tool/command.js';
 import { DEAD_LETTERS_COMMAND } from './store_tool/dead_letters.js';
 import { ECHO_COMMAND } from './store_tool/echo.js';

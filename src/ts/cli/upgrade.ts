@@ -1,5 +1,5 @@
 /** The options and the output of the commands that raise the feature level. */
-import type { CommandOutput, Options } from '../common/command_line.js';
+import type { CommandOutput, Options } from '../common/options/command_line.js';
 import type { UpgradeResult } from '../store_client/operator/upgrade.js';
 
 /** The command-line options of an upgrade. */

@@ -4,7 +4,13 @@
  * describes the files.
  */
 import type { Writable } from 'node:stream';
-import { type Command, defineCommand, findSubcommand, printHelp, reportFailure } from '../common/command_line.js';
+import {
+  type Command,
+  defineCommand,
+  findSubcommand,
+  printHelp,
+  reportFailure,
+} from '../common/options/command_line.js';
 import { PhxError } from '../errors.js';
 import { BufferedOutput } from './wal_tool/buffered_output.js';
 import { ERROR_EXIT_CODES, EXIT_ERROR } from './wal_tool/command.js';

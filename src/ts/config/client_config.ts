@@ -1,9 +1,9 @@
 /** Loads and reloads the configuration for the client library, and selects a client's topic. */
 
-import { type Logger, lineLogger } from '../common/logger.js';
+import { type Logger, lineLogger } from '../common/diagnostics/logger.js';
 import { Credentials } from '../common/net/credentials.js';
 import type { TlsFiles } from '../common/net/tls_settings.js';
-import { type NamesOf, timeoutOption, warnOf } from '../common/option_check.js';
+import { type NamesOf, timeoutOption, warnOf } from '../common/options/option_check.js';
 import { PhxError } from '../errors.js';
 import { CONNECT_TIMEOUT_MS } from '../protocol/limits.js';
 import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from './global_config.js';

@@ -11,9 +11,9 @@
  */
 
 import { isIPv4 } from 'node:net';
-import { cutToLength } from '../common/error_text.js';
-import { nearestName } from '../common/nearest.js';
 import { canonicalHost } from '../common/net/address.js';
+import { nearestName } from '../common/options/nearest.js';
+import { cutToLength } from '../common/text/error_text.js';
 import { UINT64_MAX } from '../protocol/limits.js';
 import type { ConfigLocation, Reporter } from './report.js';
 import { PERCENT_UNITS, sizeUnits, timeUnits, type Units, wholeNumberOf } from './syntax/quantity.js';

@@ -3,7 +3,7 @@
  * This file loads the global file together with the five files that it names for each topic.
  */
 
-import { nearestName } from '../common/nearest.js';
+import { nearestName } from '../common/options/nearest.js';
 import { checkSharedEndpoints, checkTopic } from './check_topic.js';
 import type { Field } from './fields.js';
 import { type ConfigLocation, configError, type LoadOptions, type Reporter, reporterOf } from './report.js';

@@ -1,5 +1,5 @@
 /** Parses the queue id ranges of a queue_info. */
-import { cutToLength } from '../common/error_text.js';
+import { cutToLength } from '../common/text/error_text.js';
 import { type Field, list, rawText } from './fields.js';
 import type { ConfigLocation, Reporter } from './report.js';
 

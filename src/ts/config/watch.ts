@@ -2,8 +2,8 @@
 
 import { type FSWatcher, statSync, watch } from 'node:fs';
 import { dirname, resolve } from 'node:path';
-import { EventChannel } from '../common/event_channel.js';
-import type { Logger } from '../common/logger.js';
+import { EventChannel } from '../common/diagnostics/event_channel.js';
+import type { Logger } from '../common/diagnostics/logger.js';
 import { errorMessage, PhxError } from '../errors.js';
 import { type GlobalConfig, loadGlobalConfig } from './global_config.js';
 

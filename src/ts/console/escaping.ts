@@ -1,6 +1,6 @@
 /** Keeps the text of senders from hiding or reordering what an operator reads. */
 import { options, type VNode } from 'preact';
-import { printableLines } from '../common/printable.js';
+import { printableLines } from '../common/text/printable.js';
 
 /** The attributes that people see or hear. The values of form fields and links stay exact. */
 const TEXT_ATTRIBUTES = ['title', 'aria-label'];

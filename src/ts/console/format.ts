@@ -1,7 +1,7 @@
 /** Formats numbers, times and messages for people. */
 
-import { parseDuration, TIME_UNITS } from '../common/duration.js';
-import { STACK_HEADING, withoutStack } from '../common/error_text.js';
+import { STACK_HEADING, withoutStack } from '../common/text/error_text.js';
+import { parseDuration, TIME_UNITS } from '../common/time/duration.js';
 import { clusterNow } from './change_stamp.js';
 
 /** Stands for a value that is unknown or does not apply. */

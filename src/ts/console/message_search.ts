@@ -1,5 +1,5 @@
 /** Searches the messages of a queue, each time with a bounded number of requests. */
-import { BATCH_MESSAGES_MAX } from '../common/api_limits.js';
+import { BATCH_MESSAGES_MAX } from '../common/queue_api/api_limits.js';
 import { queuePath, RequestError, request, withQuery } from './api.js';
 import type { ListedMessage, Message, MessagePage, Queue } from './api_types.js';
 import { formatNumber } from './format.js';

@@ -1,6 +1,6 @@
 /** The API key of this browser tab, and what it may do. The server enforces the rights; the console only hides actions. */
 
-import { includesRight, type Right } from '../common/rights.js';
+import { includesRight, type Right } from '../common/queue_api/rights.js';
 import type { Grant, Identity, Queue } from './api_types.js';
 import { noteClusterTime } from './change_stamp.js';
 import { SharedState } from './shared_state.js';

@@ -1,6 +1,6 @@
 /** Searches all states of a group for a text. The server scans a part with each request, and has no index. */
-import { KEY_BYTES_MAX } from '../common/api_limits.js';
-import { SCAN_ORDER, scanStates } from '../common/search_scan.js';
+import { KEY_BYTES_MAX } from '../common/queue_api/api_limits.js';
+import { SCAN_ORDER, scanStates } from '../common/queue_api/search_scan.js';
 import { queuePath, request, withQuery } from './api.js';
 import type { ListedMessage, MessagePage } from './api_types.js';
 import { formatNumber } from './format.js';

@@ -1,4 +1,4 @@
-import type { LogLevel } from '../common/logger.js';
+import type { LogLevel } from '../common/diagnostics/logger.js';
 
 /** One queue of one store, as read by one consumer group. It is the unit of work that is assigned to consumers. */
 export interface AssignedQueue {

@@ -5,10 +5,10 @@
  */
 
 import { once, setMaxListeners } from 'node:events';
-import type { Logger } from '../common/logger.js';
+import type { Logger } from '../common/diagnostics/logger.js';
 import { formatAddress } from '../common/net/address.js';
 import { Credentials } from '../common/net/credentials.js';
-import { NameCheck } from '../common/option_check.js';
+import { NameCheck } from '../common/options/option_check.js';
 import { type ConsumerConfig, type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../config/global_config.js';
 import { findConsumer, ownConsumer } from '../config/server/own_address.js';
 import { type ConfigState, ConfigWatch } from '../config/watch.js';

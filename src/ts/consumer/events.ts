@@ -3,7 +3,7 @@
  * Channels are local to a process. With worker processes, subscribe to queue and handler events in a handler module,
  * and to `assign` and `worker_exit` in the parent.
  */
-import { EventChannel } from '../common/event_channel.js';
+import { EventChannel } from '../common/diagnostics/event_channel.js';
 import type { AssignedQueue } from './assigned_queue.js';
 import { attemptOf, type DeliveredItem } from './dispatch/consumed_item.js';
 import type { HandlerResult } from './handler.js';

@@ -2,9 +2,9 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { type Logger, lineLogger } from '../common/logger.js';
+import { type Logger, lineLogger } from '../common/diagnostics/logger.js';
 import type { TlsFiles } from '../common/net/tls_settings.js';
-import type { NamesOf } from '../common/option_check.js';
+import type { NamesOf } from '../common/options/option_check.js';
 import { PhxError } from '../errors.js';
 import type { Compressor } from '../protocol/compression.js';
 import type { Log } from './assigned_queue.js';

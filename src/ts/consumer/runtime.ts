@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
-import { pause } from '../common/backoff.js';
-import type { Logger } from '../common/logger.js';
+import type { Logger } from '../common/diagnostics/logger.js';
 import type { TlsFiles } from '../common/net/tls_settings.js';
-import { startTimer } from '../common/timers.js';
+import { pause } from '../common/time/backoff.js';
+import { startTimer } from '../common/time/timers.js';
 import type { TopicFiles } from '../config/global_config.js';
 import type { TopicConfig } from '../config/topic.js';
 import { LockCalls } from '../lock_client/lock_calls.js';

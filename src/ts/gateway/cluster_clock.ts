@@ -1,4 +1,4 @@
-import { type Environment, PROCESS_ENVIRONMENT } from '../common/environment.js';
+import { type Environment, PROCESS_ENVIRONMENT } from '../common/time/environment.js';
 
 /** A gateway uses its own wall clock while that is this close to the cluster's time. */
 const TOLERANCE_MS = 1_000;

@@ -1,4 +1,4 @@
-import { EventChannel } from '../common/event_channel.js';
+import { EventChannel } from '../common/diagnostics/event_channel.js';
 
 /** The node:diagnostics_channel events of a lock server. */
 export const lock_events = {

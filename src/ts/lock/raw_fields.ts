@@ -4,7 +4,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 import protobuf from 'protobufjs/minimal.js';
-import { WireReader, WireType } from '../common/wire_reader.js';
+import { WireReader, WireType } from '../common/encoding/wire_reader.js';
 import { encode } from '../protocol/messages.js';
 import { toWire } from './command.js';
 import type { LockRecord } from './record.js';

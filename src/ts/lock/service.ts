@@ -1,8 +1,8 @@
 /** The lock server's RPC methods: decoding, encoding, request metrics and logging of refusals. */
 
 import { performance } from 'node:perf_hooks';
-import type { Logger } from '../common/logger.js';
-import { ThrottledLogger } from '../common/throttled_logger.js';
+import type { Logger } from '../common/diagnostics/logger.js';
+import { ThrottledLogger } from '../common/diagnostics/throttled_logger.js';
 import { PhxError } from '../errors.js';
 import { UINT64_MAX } from '../protocol/limits.js';
 import { decode, encode } from '../protocol/messages.js';

@@ -1,4 +1,4 @@
-import { pause } from '../common/backoff.js';
+import { pause } from '../common/time/backoff.js';
 import { RetCode } from '../protocol/ret_code.js';
 import { isExpired } from '../rpc/client/master_client.js';
 import type { LockCalls } from './lock_calls.js';

@@ -4,7 +4,7 @@
  */
 
 import protobuf from 'protobufjs/minimal.js';
-import { Backoff, type BackoffLimits, pause } from '../common/backoff.js';
+import { Backoff, type BackoffLimits, pause } from '../common/time/backoff.js';
 import { PhxError } from '../errors.js';
 import { UINT64_MAX } from '../protocol/limits.js';
 import { type Addr, decode, encode, type LockInfo, type StringInfo } from '../protocol/messages.js';

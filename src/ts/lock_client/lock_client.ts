@@ -5,9 +5,9 @@
 import { randomUUID } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { hostname } from 'node:os';
-import { Backoff, pause } from '../common/backoff.js';
-import { NameCheck, type NamesOf, timeoutOption, warnOf } from '../common/option_check.js';
-import { startTimer, TIMER_MS_MAX } from '../common/timers.js';
+import { NameCheck, type NamesOf, timeoutOption, warnOf } from '../common/options/option_check.js';
+import { Backoff, pause } from '../common/time/backoff.js';
+import { startTimer, TIMER_MS_MAX } from '../common/time/timers.js';
 import {
   CLIENT_OPTIONS,
   type ClientOptions,

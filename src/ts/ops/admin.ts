@@ -4,7 +4,7 @@ import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream/promises';
 import type { Registry } from 'prom-client';
 import { bind } from '../common/net/bind.js';
-import { node_http } from '../common/node_http.js';
+import { node_http } from '../common/net/node_http.js';
 import { assert, errorMessage, PhxError } from '../errors.js';
 import { MetricsPage } from './metrics_page.js';
 

@@ -8,7 +8,7 @@ import { closeSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Registry } from 'prom-client';
-import type { Logger } from '../common/logger.js';
+import type { Logger } from '../common/diagnostics/logger.js';
 import { assert, errorMessage, errorStack, PhxError } from '../errors.js';
 import type { Condition } from './admin.js';
 import { type LogOptions, type OpenLog, openLogger } from './logger.js';

@@ -7,8 +7,8 @@ import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import pino from 'pino';
 import pretty from 'pino-pretty';
-import { formatLine, withPlainValues } from '../common/logger.js';
-import { printableLines } from '../common/printable.js';
+import { formatLine, withPlainValues } from '../common/diagnostics/logger.js';
+import { printableLines } from '../common/text/printable.js';
 import { errorMessage, PhxError } from '../errors.js';
 import { LogFile } from './log_file.js';
 

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Registry } from 'prom-client';
-import { LONG_TASKS } from '../common/turn_budget.js';
+import { LONG_TASKS } from '../common/throttling/turn_budget.js';
 import { StreamedMetric } from './streamed_metric.js';
 
 /** Once rendering has run for this long, it finishes the current metric and yields to the event loop. */

@@ -11,7 +11,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { isDiskFull } from '../common/disk.js';
+import { isDiskFull } from '../common/files/disk.js';
 import { PhxError } from '../errors.js';
 
 /** How long `ps` may take on a system without /proc. */

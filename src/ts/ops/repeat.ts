@@ -1,4 +1,4 @@
-import { every, type Periodic } from '../common/periodic.js';
+import { every, type Periodic } from '../common/time/periodic.js';
 
 /** How often `repeat` calls `interval_ms` and checks whether `run` is due. This is also the precision of its timing. */
 const CHECK_MS = 1_000;

@@ -9,7 +9,7 @@ import {
   printHelp,
   reportFailure,
   UsageError,
-} from '../common/command_line.js';
+} from '../common/options/command_line.js';
 import { packageVersion } from '../common/version.js';
 
 /**

@@ -1,6 +1,6 @@
 /** Paxos events, published on node:diagnostics_channel. All nodes of a process share the channels. */
 
-import { EventChannel } from '../common/event_channel.js';
+import { EventChannel } from '../common/diagnostics/event_channel.js';
 import type { ErrorCode } from '../errors.js';
 import type { Mastership } from './replicated_log.js';
 

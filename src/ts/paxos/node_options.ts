@@ -1,5 +1,5 @@
 /** Options and limits of a Paxos node. */
-import type { Logger } from '../common/logger.js';
+import type { Logger } from '../common/diagnostics/logger.js';
 import type { LogEngine } from '../wal/engine.js';
 import type { LogRepair } from '../wal/repair/log_repair.js';
 import type { ScrubOptions } from '../wal/repair/scrubber.js';

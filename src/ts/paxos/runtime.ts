@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
-import { type Environment, PROCESS_ENVIRONMENT } from '../common/environment.js';
-import { every } from '../common/periodic.js';
-import { LONG_TASKS } from '../common/turn_budget.js';
+import { LONG_TASKS } from '../common/throttling/turn_budget.js';
+import { type Environment, PROCESS_ENVIRONMENT } from '../common/time/environment.js';
+import { every } from '../common/time/periodic.js';
 import { type Connections, Transport, type TransportOptions } from './transport/transport.js';
 
 /** A node's access to clocks, timers, randomness and the network. The simulator supplies a deterministic one. */

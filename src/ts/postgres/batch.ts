@@ -1,6 +1,6 @@
 /** Sends numbered rows to a queue, for the relay and for the inbox's follow-ups. */
-import { DELAY_MS_MAX } from '../common/api_limits.js';
-import { FrameKind } from '../common/stream_frames.js';
+import { DELAY_MS_MAX } from '../common/queue_api/api_limits.js';
+import { FrameKind } from '../common/stream/stream_frames.js';
 import { argumentError, fromProblem, PhxQueueError } from '../sdk/errors.js';
 import type { Session } from '../sdk/session.js';
 import type { ResultJson } from '../sdk/wire.js';

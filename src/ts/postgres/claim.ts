@@ -1,8 +1,8 @@
 /** `inbox.claim`: records a message in a transaction that the application owns. */
 
 import { shared } from '../common/copies.js';
-import { describeValue } from '../common/describe.js';
-import { OUTBOX_ID_HEADER } from '../common/message_fields.js';
+import { OUTBOX_ID_HEADER } from '../common/queue_api/message_fields.js';
+import { describeValue } from '../common/text/describe.js';
 import { now } from '../sdk/clock.js';
 import { argumentError, PhxQueueError } from '../sdk/errors.js';
 import { checkRange } from '../sdk/limits.js';

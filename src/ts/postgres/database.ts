@@ -1,6 +1,6 @@
 /** What the outbox and the inbox need of the application's `pg` objects. Nothing here loads `pg`. */
 import type { Pool, PoolClient, QueryResult } from 'pg';
-import { describeValue } from '../common/describe.js';
+import { describeValue } from '../common/text/describe.js';
 import { argumentError } from '../sdk/errors.js';
 import {
   codeOf,

@@ -1,5 +1,5 @@
 /** The table of the inbox's follow-ups, and the step that numbers them. docs/internals/outbox.md explains both. */
-import { BATCH_MESSAGES_MAX } from '../common/api_limits.js';
+import { BATCH_MESSAGES_MAX } from '../common/queue_api/api_limits.js';
 import { BATCH_JSON_BYTES_MAX, BY_INDEX, LOCK_CLASS } from './relay_functions.js';
 
 /**

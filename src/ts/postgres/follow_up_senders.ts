@@ -1,7 +1,7 @@
 /** Finds the sender for a message's follow-ups, and looks regularly for follow-ups that a failure has left unsent. */
 import type { Pool } from 'pg';
 import { shared } from '../common/copies.js';
-import { describeError } from '../common/describe.js';
+import { describeError } from '../common/text/describe.js';
 import { now, startTimer } from '../sdk/clock.js';
 import type { Session } from '../sdk/session.js';
 import { clusterNumber, clusterOfQueue, clusterOfReceipt } from './clusters.js';

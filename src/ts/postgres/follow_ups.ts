@@ -1,5 +1,5 @@
 /** Stores the `sendOnAck` messages of the inbox's handlers in their transactions, and sends them after the commit. */
-import { BATCH_MESSAGES_MAX } from '../common/api_limits.js';
+import { BATCH_MESSAGES_MAX } from '../common/queue_api/api_limits.js';
 import { isFull, PhxQueueError } from '../sdk/errors.js';
 import { Source } from '../sdk/sending/source.js';
 import type { Session } from '../sdk/session.js';

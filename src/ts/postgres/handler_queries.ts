@@ -1,7 +1,7 @@
 /** The `tx` of an inbox's handler: it takes every form of query that `pg` takes, and sends one statement at a time. */
 import type { PoolClient, QueryResult } from 'pg';
 import { shared } from '../common/copies.js';
-import { TIMER_MS_MAX } from '../common/timers.js';
+import { TIMER_MS_MAX } from '../common/time/timers.js';
 import { endOfTurn } from '../sdk/waiting.js';
 import { codeOf, ignoreError, internalsOf, lastResult } from './connections.js';
 import { effectOf, NestedTransactions } from './nested_transactions.js';

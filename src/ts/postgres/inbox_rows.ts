@@ -1,5 +1,5 @@
 /** The keys of a message's rows in the inbox, which `once` and `claim` share. */
-import { inboxIdOf } from '../common/inbox_id.js';
+import { inboxIdOf } from '../common/queue_api/inbox_id.js';
 import { Message } from '../sdk/working/message.js';
 
 /** The primary keys of a message's rows in the inbox. The first one is that of its own id. */

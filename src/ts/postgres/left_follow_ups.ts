@@ -1,5 +1,5 @@
 /** Lets the relay look after the follow-ups of `inbox.once`, whose workers may all have changed to `inbox.claim`. */
-import { describeError } from '../common/describe.js';
+import { describeError } from '../common/text/describe.js';
 import { now } from '../sdk/clock.js';
 import { clusterNumber, clusterOfQueue } from './clusters.js';
 import { selectRows } from './database.js';

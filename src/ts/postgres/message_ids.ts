@@ -1,6 +1,7 @@
 /** Remembers which id a queue has given to each row of the outbox. */
-import { describeValue } from '../common/describe.js';
-import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../common/message_fields.js';
+
+import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../common/queue_api/message_fields.js';
+import { describeValue } from '../common/text/describe.js';
 import { Client } from '../sdk/client.js';
 import { argumentError } from '../sdk/errors.js';
 import { outbox_lookups } from '../sdk/outbox_ids.js';

@@ -1,8 +1,8 @@
 /** The outbox: messages that an application stores in its own PostgreSQL transaction, and a relay sends on. */
 
-import { describeValue } from '../common/describe.js';
-import { OUTBOX_ID_HEADER } from '../common/message_fields.js';
-import { NameCheck } from '../common/option_check.js';
+import { NameCheck } from '../common/options/option_check.js';
+import { OUTBOX_ID_HEADER } from '../common/queue_api/message_fields.js';
+import { describeValue } from '../common/text/describe.js';
 import { BodyFormat } from '../sdk/body.js';
 import type { Client } from '../sdk/client.js';
 import { argumentError } from '../sdk/errors.js';

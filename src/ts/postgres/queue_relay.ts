@@ -1,5 +1,5 @@
 /** Sends the outbox rows of one queue, one batch at a time. */
-import { BATCH_MESSAGES_MAX } from '../common/api_limits.js';
+import { BATCH_MESSAGES_MAX } from '../common/queue_api/api_limits.js';
 import { isFull, PhxQueueError } from '../sdk/errors.js';
 import type { Session } from '../sdk/session.js';
 import { pathOf } from '../sdk/wire.js';

@@ -1,8 +1,8 @@
 /** The relay: holds the lease of the active relay, finds the queues that have rows, and schedules their steps. */
 
 import type { Pool } from 'pg';
-import { Backoff, type BackoffLimits } from '../common/backoff.js';
-import { describeError, describeValue } from '../common/describe.js';
+import { describeError, describeValue } from '../common/text/describe.js';
+import { Backoff, type BackoffLimits } from '../common/time/backoff.js';
 import { Client } from '../sdk/client.js';
 import { now, startTimer, stopTimer } from '../sdk/clock.js';
 import { argumentError, isFull } from '../sdk/errors.js';

@@ -6,9 +6,9 @@ import {
   HEADERS_BYTES_MAX,
   KEY_BYTES_MAX,
   NAME_LENGTH_MAX,
-} from '../common/api_limits.js';
-import { describeValue } from '../common/describe.js';
-import { DedupMode, OUTBOX_ID_HEADER, RETRY_FIELDS } from '../common/message_fields.js';
+} from '../common/queue_api/api_limits.js';
+import { DedupMode, OUTBOX_ID_HEADER, RETRY_FIELDS } from '../common/queue_api/message_fields.js';
+import { describeValue } from '../common/text/describe.js';
 import { argumentError } from '../sdk/errors.js';
 import { LOCK_CLASS } from './relay_functions.js';
 
@@ -132,7 +132,7 @@ function sizeChecks(bytesOf: (text: string) => string): string {
 
 /**
  * The function that checks and stores a message. The last three arguments extend those of schema version 1. Its rules are
- * those of `common/message_check.ts`, and test/fixtures/message_options.json holds both to the same outcomes.
+ * those of `common/queue_api/message_check.ts`, and test/fixtures/message_options.json holds both to the same outcomes.
  */
 function insertFunction(name: string, parameters = '', checks = '', fields = ''): string {
   return `

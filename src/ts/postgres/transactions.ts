@@ -1,5 +1,5 @@
 /** Runs a statement in the transaction of `pg` or of an ORM. Each library is known by its shape, and none is loaded. */
-import { describeValue } from '../common/describe.js';
+import { describeValue } from '../common/text/describe.js';
 import { argumentError, warnOnce } from '../sdk/errors.js';
 import { IDLE } from './connections.js';
 import { type Queryable, rethrowWithRemedy } from './database.js';

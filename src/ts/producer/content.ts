@@ -1,5 +1,5 @@
 /** Encodes an item's payload: objects go through the codec, and the bytes are compressed if that shrinks them. */
-import { emitWarning, type Warn } from '../common/option_check.js';
+import { emitWarning, type Warn } from '../common/options/option_check.js';
 import { errorMessage } from '../errors.js';
 import { type Compressor, identity } from '../protocol/compression.js';
 import { type Codec, json } from '../protocol/content_codec.js';

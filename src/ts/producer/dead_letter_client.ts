@@ -1,7 +1,8 @@
 /** The admin client for dead letters. It lives with the producer because a redrive enqueues the item again. */
-import { Backoff } from '../common/backoff.js';
+
 import { formatAddress } from '../common/net/address.js';
-import { NameCheck, type NamesOf, timeoutOption, warnOf } from '../common/option_check.js';
+import { NameCheck, type NamesOf, timeoutOption, warnOf } from '../common/options/option_check.js';
+import { Backoff } from '../common/time/backoff.js';
 import {
   CLIENT_OPTIONS,
   type ClientOptions,

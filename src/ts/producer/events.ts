@@ -2,7 +2,7 @@
  * The producer's event channels (node:diagnostics_channel), for metrics and tracing. See
  * docs/from-files/errors.md#events.
  */
-import { EventChannel } from '../common/event_channel.js';
+import { EventChannel } from '../common/diagnostics/event_channel.js';
 import { ADD_EVENTS, type AddEvents } from '../store_client/add_events.js';
 import type { EnqueueItem } from './item.js';
 

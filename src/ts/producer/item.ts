@@ -1,5 +1,5 @@
 /** Validates and encodes the items that applications enqueue. */
-import type { NamesOf } from '../common/option_check.js';
+import type { NamesOf } from '../common/options/option_check.js';
 import type { TopicConfig } from '../config/topic.js';
 import { itemHash, uinOfKey } from '../protocol/hash.js';
 import { writeItem } from '../protocol/item_writer.js';

@@ -2,8 +2,8 @@
  * The producer. This file is the public API and admission control; routing/ chooses a store and a queue for each item,
  * and send/ batches, sends and retries.
  */
-import { NameCheck, type NamesOf, timeoutOption, warnOf } from '../common/option_check.js';
-import { limitMs, TIMER_MS_MAX } from '../common/timers.js';
+import { NameCheck, type NamesOf, timeoutOption, warnOf } from '../common/options/option_check.js';
+import { limitMs, TIMER_MS_MAX } from '../common/time/timers.js';
 import {
   CLIENT_OPTIONS,
   type ClientOptions,

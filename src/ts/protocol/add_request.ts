@@ -3,7 +3,7 @@
  * decoder accepts all input that these functions accept, and reads the same values.
  */
 
-import { bigintOf, WireReader } from '../common/wire_reader.js';
+import { bigintOf, WireReader } from '../common/encoding/wire_reader.js';
 import { AddRequestTag, CookiesTag, MetaTag, QItemTag } from './generated/types.js';
 
 /** The byte ranges of the items within an Add request. One flat array avoids an object per item. */

@@ -1,6 +1,6 @@
 /** Reads the sequence numbers by which a store deduplicates resent items. See docs/from-files/wire-protocol.md. */
 
-import { WireReader } from '../common/wire_reader.js';
+import { WireReader } from '../common/encoding/wire_reader.js';
 import { PhxError } from '../errors.js';
 import { AddRequestTag, SequenceRunTag } from './generated/types.js';
 

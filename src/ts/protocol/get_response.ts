@@ -4,7 +4,7 @@
  * values.
  */
 
-import { WireReader } from '../common/wire_reader.js';
+import { WireReader } from '../common/encoding/wire_reader.js';
 import {
   type Addr,
   AddrTag,

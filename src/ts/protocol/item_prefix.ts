@@ -1,6 +1,6 @@
 /** Wraps already encoded items and requests in length-delimited fields, so that their bytes stay unchanged. */
 
-import { varintBytes, writeVarint } from '../common/varint.js';
+import { varintBytes, writeVarint } from '../common/encoding/varint.js';
 import { AddManyRequestTag, AddRequestTag } from './generated/types.js';
 
 /** The tags of the two fields whose content is passed through already encoded. */

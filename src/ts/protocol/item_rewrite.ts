@@ -3,7 +3,7 @@
  * this release does not know.
  */
 
-import { WireReader } from '../common/wire_reader.js';
+import { WireReader } from '../common/encoding/wire_reader.js';
 import { QItemTag } from './generated/types.js';
 import { encode, type FetchedItem, type QItem } from './messages.js';
 

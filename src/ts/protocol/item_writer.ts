@@ -3,7 +3,7 @@
  * intermediate objects.
  */
 
-import { varintBytes, writeVarint } from '../common/varint.js';
+import { varintBytes, writeVarint } from '../common/encoding/varint.js';
 import { MetaTag, QItemTag } from './generated/types.js';
 import { WIRE_CURSOR_NONE } from './limits.js';
 

@@ -1,6 +1,6 @@
 /** Limits and sentinel values that clients and servers share. */
 
-export { DELAY_MS_MAX } from '../common/api_limits.js';
+export { DELAY_MS_MAX } from '../common/queue_api/api_limits.js';
 
 /** The largest value of a protobuf `uint64`. */
 export const UINT64_MAX = 0xffff_ffff_ffff_ffffn;

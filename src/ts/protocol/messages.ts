@@ -8,7 +8,7 @@
 
 import Long from 'long';
 import protobuf from 'protobufjs/minimal.js';
-import { bigintOf, WireReader } from '../common/wire_reader.js';
+import { bigintOf, WireReader } from '../common/encoding/wire_reader.js';
 import { assert, PhxError } from '../errors.js';
 import { BATCH_CODECS } from './generated/batch_codecs.js';
 import { SCHEMAS } from './generated/schemas.js';

@@ -1,5 +1,5 @@
 /** Writes protobuf values for the generated codecs of batches, which compute the size of a message first. */
-import { varintBytes, writeVarint } from '../common/varint.js';
+import { varintBytes, writeVarint } from '../common/encoding/varint.js';
 
 /** Up to this length, which covers most keys, a loop over a text is faster than the calls into Node.js. */
 const SHORT_TEXT_LENGTH_MAX = 36;

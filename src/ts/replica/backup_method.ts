@@ -1,7 +1,7 @@
 /** The RPC method `Backup` of stores and lock servers (docs/internals/backup.md). It changes no replicated state. */
 import { randomUUID } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { Logger } from '../common/logger.js';
+import type { Logger } from '../common/diagnostics/logger.js';
 import { PhxError } from '../errors.js';
 import { isCount } from '../paxos/bootstrap/node_report.js';
 import type { LogHold } from '../paxos/checkpoint/store.js';

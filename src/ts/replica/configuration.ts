@@ -1,5 +1,5 @@
 /** Tracks a running replica's configuration across reloads. */
-import type { LogFields, Logger } from '../common/logger.js';
+import type { LogFields, Logger } from '../common/diagnostics/logger.js';
 import { formatAddress } from '../common/net/address.js';
 import type { GlobalConfig, TopicFiles } from '../config/global_config.js';
 import type { Topic } from '../config/schema.js';

@@ -4,7 +4,7 @@
  * release must keep working after an upgrade, even if a skipped line holds an unusable value.
  */
 
-import type { Logger } from '../common/logger.js';
+import type { Logger } from '../common/diagnostics/logger.js';
 import { dial } from '../common/net/dial.js';
 import type { TlsSettings } from '../common/net/tls_settings.js';
 import { problemLine } from '../config/report.js';

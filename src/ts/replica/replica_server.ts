@@ -5,13 +5,13 @@
 
 import { join, resolve } from 'node:path';
 import { performance } from 'node:perf_hooks';
-import { diskSpace } from '../common/disk.js';
-import { PROCESS_ENVIRONMENT } from '../common/environment.js';
-import { FEATURE_LEVEL_MAX } from '../common/feature_levels.js';
-import type { LogFields, Logger } from '../common/logger.js';
+import type { LogFields, Logger } from '../common/diagnostics/logger.js';
+import { diskSpace } from '../common/files/disk.js';
 import { formatAddress } from '../common/net/address.js';
 import { Credentials } from '../common/net/credentials.js';
-import { every } from '../common/periodic.js';
+import { FEATURE_LEVEL_MAX } from '../common/queue_api/feature_levels.js';
+import { PROCESS_ENVIRONMENT } from '../common/time/environment.js';
+import { every } from '../common/time/periodic.js';
 import { type ReplicaConf, sharesPort } from '../config/server/server_conf.js';
 import { errorStack, ignoreFailure, isCorruption, PhxError } from '../errors.js';
 import { AdminServer, type Condition } from '../ops/admin.js';

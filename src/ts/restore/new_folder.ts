@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { syncFolder, syncFolderAndAncestors } from '../common/disk.js';
+import { syncFolder, syncFolderAndAncestors } from '../common/files/disk.js';
 import { assert } from '../errors.js';
 import { INCOMPLETE_MARKER, logIdentity, writeIdentity } from '../paxos/bootstrap/identity.js';
 import { encodeNodeRecords, newOwnRecord } from '../paxos/bootstrap/node_records.js';

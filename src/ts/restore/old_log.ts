@@ -4,7 +4,7 @@
  */
 import { closeSync, openSync, readSync } from 'node:fs';
 import { join } from 'node:path';
-import { systemCode } from '../common/disk.js';
+import { systemCode } from '../common/files/disk.js';
 import { isCorruption, PhxError } from '../errors.js';
 import { type Identity, logIdentity } from '../paxos/bootstrap/identity.js';
 import { decodeOwnRecord, NODE_GROUP, SLOT_OWN } from '../paxos/bootstrap/node_records.js';

@@ -1,5 +1,5 @@
 /** Replays the Paxos groups of an old cluster in memory, and turns their states into checkpoints for a new one. */
-import { FEATURE_LEVEL_MAX } from '../common/feature_levels.js';
+import { FEATURE_LEVEL_MAX } from '../common/queue_api/feature_levels.js';
 import { PhxError } from '../errors.js';
 import { LockStateMachine } from '../lock/state_machine.js';
 import type { NewCheckpoint } from '../paxos/checkpoint/store.js';

@@ -1,8 +1,8 @@
 /** Describes the data folder that a restore or a recovery writes, and the new cluster to which it belongs. */
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { fileProblem } from '../common/disk.js';
-import { decodeText } from '../common/text_encoding.js';
+import { fileProblem } from '../common/files/disk.js';
+import { decodeText } from '../common/files/text_encoding.js';
 import { type EngineChoice, loadLockConf, loadStoreConf } from '../config/server/server_conf.js';
 import { assert, PhxError } from '../errors.js';
 import { findIdentity } from '../lock/identity.js';

@@ -1,4 +1,4 @@
-import { EventChannel } from '../common/event_channel.js';
+import { EventChannel } from '../common/diagnostics/event_channel.js';
 
 /** The events of an RPC server, as channels of node:diagnostics_channel. */
 export const rpc_events = {

@@ -1,5 +1,5 @@
-import { pause } from '../common/backoff.js';
-import type { Logger } from '../common/logger.js';
+import type { Logger } from '../common/diagnostics/logger.js';
+import { pause } from '../common/time/backoff.js';
 import { PhxError } from '../errors.js';
 import type { HeldLock } from '../lock_client/held_lock.js';
 import type { LockClient } from '../lock_client/lock_client.js';

@@ -6,7 +6,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import type { Registry } from 'prom-client';
-import type { Logger } from '../common/logger.js';
+import type { Logger } from '../common/diagnostics/logger.js';
 import { formatAddress } from '../common/net/address.js';
 import { type GlobalConfig, loadGlobalConfig } from '../config/global_config.js';
 import { isScheduler } from '../config/server/own_address.js';

@@ -1,6 +1,6 @@
-import type { LogFields, Logger } from '../common/logger.js';
+import type { LogFields, Logger } from '../common/diagnostics/logger.js';
+import { ThrottledLogger } from '../common/diagnostics/throttled_logger.js';
 import { formatAddress } from '../common/net/address.js';
-import { ThrottledLogger } from '../common/throttled_logger.js';
 import { PhxError } from '../errors.js';
 import { decode, encode } from '../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';

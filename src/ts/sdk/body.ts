@@ -2,8 +2,8 @@
 
 import { isUtf8 } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
-import { BinaryBody } from '../common/binary_body.js';
-import { describeValue } from '../common/describe.js';
+import { BinaryBody } from '../common/encoding/binary_body.js';
+import { describeValue } from '../common/text/describe.js';
 import { errorMessage } from '../errors.js';
 import { argumentError, PhxQueueError, warnOnce } from './errors.js';
 import { toJsonBody } from './json_body.js';

@@ -1,7 +1,7 @@
 /** The SDK: a client of the HTTP API. It imports nothing of the server. docs/guide/sdk.md is its guide. */
 
 import { foreignClass, shareClass } from '../common/copies.js';
-import type { Logger } from '../common/logger.js';
+import type { Logger } from '../common/diagnostics/logger.js';
 import type { BodyOptions } from './body.js';
 import { type CreateQueueOptions, createQueue } from './create_queue.js';
 import { PhxQueueError } from './errors.js';

@@ -1,7 +1,7 @@
 /** The SDK's clock and timers. They are Node's own, so they keep running when a test installs fake global ones. */
 import { performance } from 'node:perf_hooks';
 import * as timers from 'node:timers';
-import { TIMER_MS_MAX } from '../common/timers.js';
+import { TIMER_MS_MAX } from '../common/time/timers.js';
 
 // Some fake timers also replace the functions of the module.
 const { setTimeout, clearTimeout } = timers;

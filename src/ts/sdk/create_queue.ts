@@ -1,9 +1,9 @@
 /** `Client.createQueue`, which any number of processes may call at the same time. */
 
-import { Backoff } from '../common/backoff.js';
-import { describeValue } from '../common/describe.js';
-import { asChoice, asNumber } from '../common/option_values.js';
-import { OVERRIDABLE_SETTINGS } from '../common/queue_settings.js';
+import { asChoice, asNumber } from '../common/options/option_values.js';
+import { OVERRIDABLE_SETTINGS } from '../common/queue_api/queue_settings.js';
+import { describeValue } from '../common/text/describe.js';
+import { Backoff } from '../common/time/backoff.js';
 import { argumentError, PhxQueueError } from './errors.js';
 import type { Session } from './session.js';
 import type { NewQueueSettings } from './settings.js';

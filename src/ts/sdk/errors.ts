@@ -1,7 +1,7 @@
 /** The errors of the SDK. docs/reference/errors.md lists their codes. */
 
 import { shared, shareErrorClass } from '../common/copies.js';
-import { emitWarning, NameCheck, type NamesOf } from '../common/option_check.js';
+import { emitWarning, NameCheck, type NamesOf } from '../common/options/option_check.js';
 
 /** The facts about a failure, besides its code and message. */
 export interface ErrorDetails {

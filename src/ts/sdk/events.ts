@@ -1,5 +1,5 @@
 /** The diagnostics channels of the SDK. `phxqueue/opentelemetry` makes spans from them. */
-import { EventChannel } from '../common/event_channel.js';
+import { EventChannel } from '../common/diagnostics/event_channel.js';
 import type { SentMessage } from './sending/send_request.js';
 import type { Message } from './working/message.js';
 

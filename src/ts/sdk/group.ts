@@ -1,6 +1,6 @@
 import { shareClass } from '../common/copies.js';
-import { readField } from '../common/message_check.js';
-import { asChoice } from '../common/option_values.js';
+import { asChoice } from '../common/options/option_values.js';
+import { readField } from '../common/queue_api/message_check.js';
 import { argumentError, PhxQueueError } from './errors.js';
 import { OptionReader, optionsObject } from './options.js';
 import type { PushInfo, PushOptions } from './push.js';

@@ -3,7 +3,7 @@
  * share them, or the server would drop the request of one copy as a repetition of the other's.
  */
 import { randomUUID } from 'node:crypto';
-import { RestoreWatch } from '../common/restore_watch.js';
+import { RestoreWatch } from '../common/time/restore_watch.js';
 import { now } from './clock.js';
 
 /** Returns a UUID. It depends on both clocks, because a snapshot also copies the state of Node's random generator. */

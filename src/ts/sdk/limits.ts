@@ -1,8 +1,8 @@
 /** The limits of the HTTP API that the SDK checks itself. */
-import { describeValue } from '../common/describe.js';
+import { describeValue } from '../common/text/describe.js';
 import { argumentError } from './errors.js';
 
-export * from '../common/api_limits.js';
+export * from '../common/queue_api/api_limits.js';
 
 /** How long a `close` whose `timeoutMs` has passed still waits for the server to confirm releases and sends. */
 export const CLOSE_GRACE_MS = 3_000;

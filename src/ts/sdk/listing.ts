@@ -1,5 +1,5 @@
 /** Reads the pages of a listing of messages or dead letters. */
-import { describeValue } from '../common/describe.js';
+import { describeValue } from '../common/text/describe.js';
 import { abortError, PhxQueueError } from './errors.js';
 import { optionsObject, readSignal } from './options.js';
 import type { Session } from './session.js';

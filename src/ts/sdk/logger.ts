@@ -1,5 +1,5 @@
 /** The logger of a client. */
-import { type Logger, type LogLevel, lineLogger, SILENT_LOGGER } from '../common/logger.js';
+import { type Logger, type LogLevel, lineLogger, SILENT_LOGGER } from '../common/diagnostics/logger.js';
 import { ignoreOption } from './options.js';
 
 /** A worker that fails silently, for example on a misspelled queue, would be hard to debug. */

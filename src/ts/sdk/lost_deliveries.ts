@@ -1,6 +1,7 @@
 /** Gives back the messages of receives whose replies may have been lost. */
-import { Backoff, type BackoffLimits } from '../common/backoff.js';
-import { nextRequestId } from '../common/stream_versions.js';
+
+import { nextRequestId } from '../common/stream/stream_versions.js';
+import { Backoff, type BackoffLimits } from '../common/time/backoff.js';
 import { now, startTimer } from './clock.js';
 import { asPhxQueueError, mayLackField } from './errors.js';
 import type { Lease } from './working/lease.js';

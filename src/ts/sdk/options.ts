@@ -2,9 +2,10 @@
  * Reads the options of a call. A value that plainly means something applies, and a wrong one is refused, here or by the
  * check of its range. docs/reference/sdk.md#options states the rules.
  */
-import { describeValue } from '../common/describe.js';
-import { NameCheck, timeoutOption } from '../common/option_check.js';
-import { asBoolean, asChoice, asNumber, asRecord, isRecord } from '../common/option_values.js';
+
+import { NameCheck, timeoutOption } from '../common/options/option_check.js';
+import { asBoolean, asChoice, asNumber, asRecord, isRecord } from '../common/options/option_values.js';
+import { describeValue } from '../common/text/describe.js';
 import { argumentError, strictOptions, warnOnce } from './errors.js';
 
 /**

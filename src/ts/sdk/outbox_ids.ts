@@ -1,7 +1,7 @@
 /** The ids of outbox rows. Calls that name a message take one, which only the database can translate. */
 
 import { shared } from '../common/copies.js';
-import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../common/message_fields.js';
+import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../common/queue_api/message_fields.js';
 import { PhxQueueError } from './errors.js';
 import type { Session } from './session.js';
 

@@ -1,7 +1,7 @@
 /** The state that all queues and workers of one client share. */
 import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
-import type { Logger } from '../common/logger.js';
+import type { Logger } from '../common/diagnostics/logger.js';
 import { now, startTimeLimit, startTimer, stopTimer } from './clock.js';
 import { abortError, closedError, PhxQueueError } from './errors.js';
 import { CLOSE_GRACE_MS } from './limits.js';

@@ -1,6 +1,6 @@
 /**
  * The settings and counts of queues and groups. The settings are spelled out, because a mapped type would have no doc
- * comments. The build fails if their names or types differ from those in `common/queue_settings.ts`.
+ * comments. The build fails if their names or types differ from those in `common/queue_api/queue_settings.ts`.
  */
 import type { StatusDetails } from './status.js';
 import type { StoredMessage } from './working/message.js';

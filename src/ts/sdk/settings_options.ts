@@ -1,7 +1,7 @@
 /** Converts the settings that an application passes to the fields of the HTTP API. */
 
-import { asBoolean, asNumber, isRecord } from '../common/option_values.js';
-import { OVERRIDABLE_SETTINGS, SETTINGS, type Setting } from '../common/queue_settings.js';
+import { asBoolean, asNumber, isRecord } from '../common/options/option_values.js';
+import { OVERRIDABLE_SETTINGS, SETTINGS, type Setting } from '../common/queue_api/queue_settings.js';
 import { checkFinite, readRecord } from './options.js';
 import { toCamelName, toSnakeCase } from './wire.js';
 

@@ -1,8 +1,9 @@
 /** What has happened to a message: its status in each group, and the wait for its result. */
-import { describeValue } from '../common/describe.js';
-import { withoutStack } from '../common/error_text.js';
-import { OUTBOX_ID } from '../common/message_fields.js';
-import { NameCheck } from '../common/option_check.js';
+
+import { NameCheck } from '../common/options/option_check.js';
+import { OUTBOX_ID } from '../common/queue_api/message_fields.js';
+import { describeValue } from '../common/text/describe.js';
+import { withoutStack } from '../common/text/error_text.js';
 import { now, startTimeLimit } from './clock.js';
 import { abortError, argumentError, asPhxQueueError, PhxQueueError } from './errors.js';
 import { OptionReader, readTimeoutOrDefault } from './options.js';

@@ -1,5 +1,5 @@
 /** The calls of `phxqueue/testing` with which a test neither polls nor sleeps. */
-import { describeValue } from '../common/describe.js';
+import { describeValue } from '../common/text/describe.js';
 import { Client } from './client.js';
 import { now } from './clock.js';
 import { abortError, argumentError, PhxQueueError } from './errors.js';

@@ -1,8 +1,8 @@
 /** The paths and JSON forms of the HTTP API. */
 
-import type { BinaryBody } from '../common/binary_body.js';
-import { describeValue } from '../common/describe.js';
-import type { MessageJson as ApiMessage } from '../common/message_fields.js';
+import type { BinaryBody } from '../common/encoding/binary_body.js';
+import type { MessageJson as ApiMessage } from '../common/queue_api/message_fields.js';
+import { describeValue } from '../common/text/describe.js';
 import { argumentError, PhxQueueError, type Problem, warnOnce } from './errors.js';
 import type { GroupStatus, RecordedStep } from './status.js';
 

@@ -8,8 +8,8 @@ import {
   type LogMethod,
   stringifyBigint,
   withPlainValues,
-} from '../common/logger.js';
-import { printable } from '../common/printable.js';
+} from '../common/diagnostics/logger.js';
+import { printable } from '../common/text/printable.js';
 
 const LEVELS: readonly LogLevel[] = ['debug', 'info', 'warn', 'error'];
 /** Once this much output waits for its reader, further lines are dropped until the reader has caught up. */

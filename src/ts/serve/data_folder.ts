@@ -1,13 +1,13 @@
 /** The files that a node keeps beside its store's log. */
 import { chmod, mkdir, open, readdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { decodeChecked, encodeChecked } from '../common/checked_json.js';
-import { fileProblem, isDiskFull, systemCode } from '../common/disk.js';
-import { type Logger, SILENT_LOGGER } from '../common/logger.js';
+import { type Logger, SILENT_LOGGER } from '../common/diagnostics/logger.js';
+import { decodeChecked, encodeChecked } from '../common/files/checked_json.js';
+import { fileProblem, isDiskFull, systemCode } from '../common/files/disk.js';
+import { writePrivateFile } from '../common/files/private_file.js';
 import { SOCKET_PATH_BYTES_MAX } from '../common/net/address.js';
 import { createSocketFolder } from '../common/net/socket_folder.js';
 import { IS_WINDOWS, newPipePath } from '../common/platform.js';
-import { writePrivateFile } from '../common/private_file.js';
 import { errorMessage, PhxError } from '../errors.js';
 import { checkComplete, readIdentity } from '../paxos/bootstrap/identity.js';
 import { type ClusterMap, isClusterMap, mapOfList, mergeMaps } from '../protocol/cluster_map.js';

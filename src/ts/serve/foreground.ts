@@ -1,5 +1,5 @@
 /** Runs a server as the process's main job: handles signals, reports progress and sets the exit status. */
-import type { LogFields, Logger, LogLevel } from '../common/logger.js';
+import type { LogFields, Logger, LogLevel } from '../common/diagnostics/logger.js';
 import { IS_WINDOWS } from '../common/platform.js';
 import { errorStack, PhxError, SettingsError } from '../errors.js';
 import type { ForegroundServer } from '../gateway/process/standalone.js';

@@ -1,7 +1,7 @@
 /** Keeps a running node's cluster map current, by exchanging it with other nodes. */
 
 import { randomInt } from 'node:crypto';
-import { every, type Periodic } from '../common/periodic.js';
+import { every, type Periodic } from '../common/time/periodic.js';
 import {
   type ClusterMap,
   digestOfMap,

@@ -4,8 +4,8 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Registry } from 'prom-client';
-import { PROCESS_ENVIRONMENT } from '../common/environment.js';
 import { Credentials } from '../common/net/credentials.js';
+import { PROCESS_ENVIRONMENT } from '../common/time/environment.js';
 import { PhxError } from '../errors.js';
 import type { EmbeddedGateway } from '../gateway/process/embedded.js';
 import type { Condition } from '../ops/admin.js';

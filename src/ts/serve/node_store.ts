@@ -1,8 +1,8 @@
 /** Runs the store of a node whose cluster is known. */
 
 import type { Registry } from 'prom-client';
-import { hasFeature } from '../common/feature_levels.js';
-import type { LogFields, Logger, LogMethod } from '../common/logger.js';
+import type { LogFields, Logger, LogMethod } from '../common/diagnostics/logger.js';
+import { hasFeature } from '../common/queue_api/feature_levels.js';
 import { assert, errorMessage } from '../errors.js';
 import type { Condition } from '../ops/admin.js';
 import type { PaxosNode } from '../paxos/node.js';

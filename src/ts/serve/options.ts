@@ -1,7 +1,7 @@
 /** The options of a node, and the checks that need neither the disk nor the network. */
 import { resolve } from 'node:path';
 import type { Registry } from 'prom-client';
-import { type Logger, SILENT_LOGGER } from '../common/logger.js';
+import { type Logger, SILENT_LOGGER } from '../common/diagnostics/logger.js';
 import { parseAddress } from '../common/net/address.js';
 import {
   refusesPlainText,

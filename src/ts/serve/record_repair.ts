@@ -1,6 +1,6 @@
 /** Repairs a node's record of its cluster with the member lists of its peers. */
 import { isDeepStrictEqual } from 'node:util';
-import type { Logger } from '../common/logger.js';
+import type { Logger } from '../common/diagnostics/logger.js';
 import { canonicalNodeAddress, type MemberList } from '../protocol/member_list.js';
 import type { RpcClient } from '../rpc/client/client.js';
 import { askMembers, newestList } from '../store_client/operator/member_list.js';

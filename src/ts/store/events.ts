@@ -1,4 +1,4 @@
-import { EventChannel } from '../common/event_channel.js';
+import { EventChannel } from '../common/diagnostics/event_channel.js';
 import type { Finding } from './shared/findings.js';
 
 interface GroupQueue {

@@ -1,7 +1,7 @@
 /** The entry point of store_main, which runs one store replica as a server process. */
 
 import { refusesPlainText } from '../common/net/tls_settings.js';
-import { readVariable } from '../common/typed_values.js';
+import { readVariable } from '../common/options/typed_values.js';
 import { type ApiSettings, loadStoreConf, type StoreConf } from '../config/server/server_conf.js';
 import { protectApi } from '../gateway/auth/protect_api.js';
 import { checkKeysProtect } from '../gateway/process/exposure.js';

@@ -1,8 +1,8 @@
 /** The store's data-plane RPC methods. Operator methods are in admin/. */
 
 import { performance } from 'node:perf_hooks';
-import type { LogFields, Logger } from '../common/logger.js';
-import { ThrottledLogger } from '../common/throttled_logger.js';
+import type { LogFields, Logger } from '../common/diagnostics/logger.js';
+import { ThrottledLogger } from '../common/diagnostics/throttled_logger.js';
 import { PhxError } from '../errors.js';
 import type { ReplicatedLog } from '../paxos/replicated_log.js';
 import { scanAddRequest } from '../protocol/add_request.js';

@@ -1,9 +1,9 @@
 import { performance } from 'node:perf_hooks';
 import { getHeapStatistics } from 'node:v8';
-import { diskSpace } from '../common/disk.js';
-import { PROCESS_ENVIRONMENT } from '../common/environment.js';
-import type { Logger } from '../common/logger.js';
-import { every } from '../common/periodic.js';
+import type { Logger } from '../common/diagnostics/logger.js';
+import { diskSpace } from '../common/files/disk.js';
+import { PROCESS_ENVIRONMENT } from '../common/time/environment.js';
+import { every } from '../common/time/periodic.js';
 import type { ServerSettings } from '../config/server/server_conf.js';
 import { assert } from '../errors.js';
 import { EarlyOptimization, OPTIMIZATION_POLL_MS } from '../ops/early_optimization.js';

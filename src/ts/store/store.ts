@@ -3,9 +3,9 @@
  * (state/), its RPC methods (service.ts, admin/) and its background work (serving.ts).
  */
 import { Registry } from 'prom-client';
-import type { Logger } from '../common/logger.js';
+import type { Logger } from '../common/diagnostics/logger.js';
 import { formatAddress } from '../common/net/address.js';
-import { LONG_TASKS } from '../common/turn_budget.js';
+import { LONG_TASKS } from '../common/throttling/turn_budget.js';
 import type { StoreConf } from '../config/server/server_conf.js';
 import type { Condition } from '../ops/admin.js';
 import { configMetrics } from '../ops/config_metrics.js';

@@ -1,5 +1,5 @@
 /** The event channels of Add requests. They are public as part of `producer_events`. */
-import { EventChannel } from '../common/event_channel.js';
+import { EventChannel } from '../common/diagnostics/event_channel.js';
 
 /** Describes one Add: a request to append items to a queue. */
 export interface AddEvent {

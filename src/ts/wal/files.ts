@@ -1,4 +1,4 @@
-import { isDiskFull, systemCode } from '../common/disk.js';
+import { isDiskFull, systemCode } from '../common/files/disk.js';
 
 /**
  * The file operations that the portable (TypeScript) log engine uses. `node_files.ts` implements them on the real disk,

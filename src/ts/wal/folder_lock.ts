@@ -12,7 +12,7 @@ import { closeSync, constants, openSync } from 'node:fs';
 import { chmod, open, readdir, rm, stat, symlink, unlink } from 'node:fs/promises';
 import { connect, createServer, type Server } from 'node:net';
 import { join, resolve as resolvePath } from 'node:path';
-import { systemCode } from '../common/disk.js';
+import { systemCode } from '../common/files/disk.js';
 import { createSocketFolder } from '../common/net/socket_folder.js';
 import { HAS_DESCRIPTOR_PATHS, IS_WINDOWS, openUnshared } from '../common/platform.js';
 import { PhxError } from '../errors.js';

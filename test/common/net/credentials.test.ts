@@ -2,7 +2,7 @@
 import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import test from 'ava';
 import { Registry } from 'prom-client';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { Credentials } from '../../../src/ts/common/net/credentials.js';
 import { type TlsChoices, type TlsFiles, tlsSettingsOf } from '../../../src/ts/common/net/tls_settings.js';
 import { tlsMetrics } from '../../../src/ts/ops/tls_metrics.js';

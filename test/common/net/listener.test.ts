@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { canonicalHost, formatAddress, isLoopback, parseAddress } from '../../../src/ts/common/net/address.js';
 import { Listener, type ListenerOptions } from '../../../src/ts/common/net/listener.js';
-import { readSocket } from '../../../src/ts/common/socket_reader.js';
+import { readSocket } from '../../../src/ts/common/net/socket_reader.js';
 import { RawConnection } from '../../support/raw_connection.js';
 
 /** Starts a listener whose handlers answer a line with their protocol and that line. */

@@ -5,7 +5,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import * as x509 from '@peculiar/x509';
 import test, { type ExecutionContext } from 'ava';
 import { issueCertificate } from '../../../src/ts/cli/phxqueue/authority.js';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { Credentials } from '../../../src/ts/common/net/credentials.js';
 import type { ApiTlsSettings } from '../../../src/ts/common/net/tls_settings.js';
 import { settingsOf } from '../../../src/ts/serve/options.js';

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import type * as Codec from '../../../src/ts/common/stream_frames.js';
+import type * as Codec from '../../../src/ts/common/stream/stream_frames.js';
 import { type ByteStream, FRAMES_FILE, openByteStream, QUEUE, type RecordedFrame } from './recorded_frames.js';
 import { withReleasedNode } from './released_cluster.js';
 

@@ -7,7 +7,7 @@ import { hash } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { FrameKind } from '../../../src/ts/common/stream_frames.js';
+import { FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
 import { levelOfRelease, versionOf } from '../names/releases.js';
 import { importModule } from '../names/sdk.js';
 import { loadProto } from '../wire.js';

@@ -1,6 +1,6 @@
 /** Writes the states that feature level 5 adds. The release's own SDK writes those of workflows. */
 import type * as Sdk from '../../../src/ts/client.js';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { ackWithResult, create, ids, receiveOne, sendNamed } from './level_4_states.js';
 import { ADMIN_SECRET, type Api, type FixtureCluster } from './released_cluster.js';

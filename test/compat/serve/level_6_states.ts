@@ -1,6 +1,6 @@
 /** Writes the states that feature level 6 adds, and the details of a step's error, which came with the same release. */
 import type * as Sdk from '../../../src/ts/client.js';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { create, moveToStore2, receiveOne, sendNamed } from './level_4_states.js';
 import { untilStatus } from './level_5_states.js';

@@ -2,7 +2,7 @@
 import { on, once } from 'node:events';
 import { join } from 'node:path';
 import { WebSocket } from 'ws';
-import type { Frame } from '../../../src/ts/common/stream_frames.js';
+import type { Frame } from '../../../src/ts/common/stream/stream_frames.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { fixtureFolder } from '../names/releases.js';
 import { Api } from './released_cluster.js';

@@ -1,6 +1,6 @@
 /** This checkout opens the data folders that `phxqueue serve` of release 0.2.0 wrote, and finds all their data. */
 import test from 'ava';
-import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/feature_levels.js';
+import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/queue_api/feature_levels.js';
 import { like } from '../../support/like.js';
 import { unpack } from '../archive.js';
 import { assertDelivers, assertLevel, consume } from './check_states.js';

@@ -3,7 +3,7 @@ import { createHmac } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { ExecutionContext } from 'ava';
 import { PHXQUEUE } from '../../../harness/serve_cluster.js';
-import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/feature_levels.js';
+import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/queue_api/feature_levels.js';
 import { like } from '../../support/like.js';
 import { assertEventually, until } from '../../support/waiting.js';
 import { unpack } from '../archive.js';

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
-import { decodeFrame, encodeFrame } from '../../../src/ts/common/stream_frames.js';
-import { versionOf } from '../../../src/ts/common/stream_versions.js';
+import { decodeFrame, encodeFrame } from '../../../src/ts/common/stream/stream_frames.js';
+import { versionOf } from '../../../src/ts/common/stream/stream_versions.js';
 import { like } from '../../support/like.js';
 import { startCluster } from '../../support/processes.js';
 import { levelOfRelease } from '../names/releases.js';

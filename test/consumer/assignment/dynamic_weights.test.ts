@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
 import { Registry } from 'prom-client';
 import { freePorts } from '../../../harness/free_ports.js';
-import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import type { TopicFiles } from '../../../src/ts/config/global_config.js';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import { loadSchedulerConf } from '../../../src/ts/config/server/server_conf.js';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { Registry } from 'prom-client';
 import { freePorts } from '../../../harness/free_ports.js';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { loadSchedulerConf } from '../../../src/ts/config/server/server_conf.js';
 import { busyPercent } from '../../../src/ts/consumer/assignment/assignment.js';
 import { Consumer } from '../../../src/ts/consumer/consumer.js';

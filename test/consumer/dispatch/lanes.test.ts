@@ -1,6 +1,6 @@
 /** A lane is a FIFO queue of tasks that must not overlap, such as the items of one key. */
 import test from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import { Delivery } from '../../../src/ts/consumer/dispatch/delivery.js';
 import { Isolation } from '../../../src/ts/consumer/dispatch/isolation.js';

@@ -3,7 +3,7 @@
  * time. If a new master moves the fetch cursor back during this search, fetching must resume.
  */
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import { Isolation } from '../../../src/ts/consumer/dispatch/isolation.js';
 import { PullLoop } from '../../../src/ts/consumer/fetch/pull_loop.js';

@@ -1,6 +1,6 @@
 /** A `LockedQueue` runs the loop that fetches a queue's items only while it holds the queue's lock. */
 import test from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { consumer_events } from '../../../src/ts/consumer/events.js';
 import {
   LockedQueue,

@@ -2,7 +2,7 @@
 // over half an hour long, so a test times out if the loop waits when it should not.
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import { consumer_events } from '../../../src/ts/consumer/events.js';
 import { PullLoop } from '../../../src/ts/consumer/fetch/pull_loop.js';

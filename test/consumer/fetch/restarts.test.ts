@@ -1,7 +1,7 @@
 /** Pull loops that stop behind unfinished items. The tests decide when each Get arrives and each handler finishes. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import type { TopicConfig } from '../../../src/ts/config/topic.js';
 import { PullLoop } from '../../../src/ts/consumer/fetch/pull_loop.js';

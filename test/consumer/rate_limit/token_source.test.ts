@@ -4,8 +4,8 @@
  */
 import { setMaxListeners } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
-import { sleep } from '../../../src/ts/common/environment.js';
-import { TokenBucket } from '../../../src/ts/common/token_bucket.js';
+import { TokenBucket } from '../../../src/ts/common/throttling/token_bucket.js';
+import { sleep } from '../../../src/ts/common/time/environment.js';
 import { type TokenAnswer, TokenSource } from '../../../src/ts/consumer/rate_limit/token_source.js';
 import { VirtualClock } from '../../support/virtual_clock.js';
 

@@ -4,7 +4,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import test from 'ava';
-import { REQUESTS_MS_MAX } from '../../../src/ts/common/turn_budget.js';
+import { REQUESTS_MS_MAX } from '../../../src/ts/common/throttling/turn_budget.js';
 import { like } from '../../support/like.js';
 import { shareGateway } from '../fixture.js';
 

@@ -1,7 +1,7 @@
 /** Sends the same random requests to one queue in JSON and to another in protobuf, and compares all replies. */
 import test from 'ava';
 import { type ProtobufRoute, postProtobuf } from '../../../harness/protobuf_http.js';
-import { OUTBOX_ID_HEADER } from '../../../src/ts/common/message_fields.js';
+import { OUTBOX_ID_HEADER } from '../../../src/ts/common/queue_api/message_fields.js';
 import { fc } from '../../support/seeded.js';
 import { IS_SOAK } from '../../support/tiers.js';
 import { HOUR_MS, shareGateway } from '../fixture.js';

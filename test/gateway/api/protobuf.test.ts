@@ -2,7 +2,7 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import test from 'ava';
 import { encodeRequest, postProtobuf } from '../../../harness/protobuf_http.js';
-import { OUTBOX_ID_HEADER } from '../../../src/ts/common/message_fields.js';
+import { OUTBOX_ID_HEADER } from '../../../src/ts/common/queue_api/message_fields.js';
 import { like } from '../../support/like.js';
 import { ADMIN, addKeyedGateway, startStore } from '../auth/fixture.js';
 import { shareGateway } from '../fixture.js';

@@ -2,8 +2,8 @@
 
 import { mock } from 'node:test';
 import test, { type ExecutionContext } from 'ava';
-import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/environment.js';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
+import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/time/environment.js';
 import { BACKUP_ROUTE } from '../../../src/ts/gateway/api/backup_route.js';
 import { ClusterLists } from '../../../src/ts/gateway/api/cluster_lists.js';
 import type { ChangeOptions } from '../../../src/ts/gateway/api/exchange.js';

@@ -1,6 +1,6 @@
 /** The gateway's admission of sends, in front of a simulated disk and in virtual time. */
 import test from 'ava';
-import { sleep } from '../../../src/ts/common/environment.js';
+import { sleep } from '../../../src/ts/common/time/environment.js';
 import { SendAdmission } from '../../../src/ts/gateway/api/send_admission.js';
 import { like } from '../../support/like.js';
 import { VirtualClock } from '../../support/virtual_clock.js';

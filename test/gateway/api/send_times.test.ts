@@ -1,6 +1,6 @@
 /** What a gateway does with the time limit and the age that a send states, over HTTP and on the stream. */
 import test, { type ExecutionContext } from 'ava';
-import { FrameKind } from '../../../src/ts/common/stream_frames.js';
+import { FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
 import { ASSUMED_AGE_MS } from '../../../src/ts/protocol/queues/change_stamp.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { connect } from '../../../src/ts/sdk/client.js';

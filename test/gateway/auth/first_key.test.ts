@@ -17,7 +17,7 @@ import {
 import { join } from 'node:path';
 import { mock } from 'node:test';
 import test from 'ava';
-import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { type FirstKeyContext, type KeyOptions, offerFirstKey } from '../../../src/ts/gateway/auth/first_key.js';
 import { protectApi } from '../../../src/ts/gateway/auth/protect_api.js';
 import { newSecret } from '../../../src/ts/protocol/queues/keys.js';

@@ -1,8 +1,8 @@
 /** The key cache against a catalog whose replies the test orders. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { PROCESS_ENVIRONMENT, sleep } from '../../../src/ts/common/environment.js';
-import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
+import { PROCESS_ENVIRONMENT, sleep } from '../../../src/ts/common/time/environment.js';
 import { KEYS_STALE_MS, KeyCache } from '../../../src/ts/gateway/auth/key_cache.js';
 import type { QueueConnection } from '../../../src/ts/store_client/queues/connection.js';
 import { VirtualClock } from '../../support/virtual_clock.js';

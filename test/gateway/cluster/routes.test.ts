@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
-import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/feature_levels.js';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
+import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/queue_api/feature_levels.js';
 import { packageVersion } from '../../../src/ts/common/version.js';
 import { Sampler } from '../../../src/ts/gateway/cluster/sampler.js';
 import type { ClusterJson, StatsJson } from '../../../src/ts/gateway/cluster/schemas.js';

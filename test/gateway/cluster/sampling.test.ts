@@ -1,9 +1,9 @@
 import test from 'ava';
-import { sharedCall } from '../../../src/ts/common/shared_call.js';
 import { Counts, UNATTENDED_MS } from '../../../src/ts/gateway/cluster/counts.js';
 import { healthOf, LAG_MAX } from '../../../src/ts/gateway/cluster/health.js';
 import { History, IDLE, SAMPLES_MAX } from '../../../src/ts/gateway/cluster/history.js';
 import type { NodeJson } from '../../../src/ts/gateway/cluster/schemas.js';
+import { sharedCall } from '../../../src/ts/gateway/cluster/shared_call.js';
 import { decode, encode, type GroupStats, type PartitionTotals } from '../../../src/ts/protocol/messages.js';
 
 function partition(queue: string, queue_uid: number, sent: number, stats: Partial<GroupStats> = {}): PartitionTotals {

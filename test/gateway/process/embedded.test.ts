@@ -1,6 +1,6 @@
 import test from 'ava';
 import { Gauge, Registry } from 'prom-client';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import type { TlsSettings } from '../../../src/ts/common/net/tls_settings.js';
 import type { ClusterKeys } from '../../../src/ts/gateway/auth/cluster_keys.js';
 import { type GatewayHooks, startEmbeddedGateway } from '../../../src/ts/gateway/process/embedded.js';

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { watchFileTopology } from '../../../src/ts/gateway/process/file_topology.js';
 import { temporaryFolder, topicFile, topicFiles, writeFiles } from '../../config/files.js';
 

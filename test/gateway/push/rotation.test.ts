@@ -1,7 +1,7 @@
 /** Which secrets sign after several rotations. Nothing here connects to a URL. */
 import { createHmac } from 'node:crypto';
 import test from 'ava';
-import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/environment.js';
+import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/time/environment.js';
 import { hiddenTextsOf } from '../../../src/ts/gateway/push/webhook_reply.js';
 import { WebhookHeaders } from '../../../src/ts/gateway/push/webhook_request.js';
 import { complete } from '../../../src/ts/protocol/complete.js';

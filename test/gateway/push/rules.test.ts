@@ -6,7 +6,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import net from 'node:net';
 import { mock } from 'node:test';
 import test from 'ava';
-import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/environment.js';
+import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/time/environment.js';
 import { AddressFilter, type AddressRules, checkAllowList } from '../../../src/ts/gateway/push/address_filter.js';
 import { ClusterAddresses } from '../../../src/ts/gateway/push/cluster_addresses.js';
 import { Prefetch } from '../../../src/ts/gateway/push/prefetch.js';

@@ -1,6 +1,6 @@
 import type { SQS, SQSClientConfig } from '@aws-sdk/client-sqs';
 import test from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { ACTIONS } from '../../../src/ts/gateway/sqs/endpoint.js';
 import { CLOCK_SKEW_MS_MAX } from '../../../src/ts/gateway/sqs/signature.js';
 import { digestOf, keyIdOf, newSecret, RIGHTS, type Right } from '../../../src/ts/protocol/queues/keys.js';

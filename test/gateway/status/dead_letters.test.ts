@@ -1,5 +1,5 @@
 import test from 'ava';
-import { STACK_HEADING } from '../../../src/ts/common/error_text.js';
+import { STACK_HEADING } from '../../../src/ts/common/text/error_text.js';
 import { like } from '../../support/like.js';
 import { assertEventually } from '../../support/waiting.js';
 import { shareGateway } from '../fixture.js';

@@ -1,7 +1,7 @@
 /** Workflows through the HTTP API. The rules of the replicated state have their own tests. */
 import { mock } from 'node:test';
 import test from 'ava';
-import { LONG_TASKS } from '../../../src/ts/common/turn_budget.js';
+import { LONG_TASKS } from '../../../src/ts/common/throttling/turn_budget.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';

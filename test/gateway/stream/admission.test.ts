@@ -2,10 +2,10 @@
 import { mock } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
-import { FrameKind } from '../../../src/ts/common/stream_frames.js';
-import { ACK_RECORDS, SEND_RECORDS } from '../../../src/ts/common/stream_records.js';
-import { versionOf } from '../../../src/ts/common/stream_versions.js';
-import { LONG_TASKS } from '../../../src/ts/common/turn_budget.js';
+import { FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
+import { ACK_RECORDS, SEND_RECORDS } from '../../../src/ts/common/stream/stream_records.js';
+import { versionOf } from '../../../src/ts/common/stream/stream_versions.js';
+import { LONG_TASKS } from '../../../src/ts/common/throttling/turn_budget.js';
 import { VALUE_BYTES } from '../../../src/ts/gateway/api/json_body.js';
 import { ApiError, RateLimitError } from '../../../src/ts/gateway/api/problem.js';
 import { decodeProtobuf } from '../../../src/ts/gateway/api/protobuf.js';

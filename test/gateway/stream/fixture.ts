@@ -2,9 +2,9 @@
 import { once } from 'node:events';
 import type { ExecutionContext } from 'ava';
 import { type ClientOptions, WebSocket } from 'ws';
-import { decodeFrame, encodeFrame, type Frame, FrameKind } from '../../../src/ts/common/stream_frames.js';
-import { PAYLOADS, PROBLEM } from '../../../src/ts/common/stream_payloads.js';
-import { type FramePart, PARTS, versionOf } from '../../../src/ts/common/stream_versions.js';
+import { decodeFrame, encodeFrame, type Frame, FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
+import { PAYLOADS, PROBLEM } from '../../../src/ts/common/stream/stream_payloads.js';
+import { type FramePart, PARTS, versionOf } from '../../../src/ts/common/stream/stream_versions.js';
 
 /** A reply with its JSON parsed. */
 export interface Reply extends Frame {

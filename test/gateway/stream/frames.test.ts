@@ -1,7 +1,7 @@
 /** Compares the codec of the stream with protobufjs reading proto/stream.proto, and fuzzes its decoder. */
 import test from 'ava';
 import protobuf from 'protobufjs';
-import { decodeFrame, encodeFrame, FrameKind } from '../../../src/ts/common/stream_frames.js';
+import { decodeFrame, encodeFrame, FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
 import { fc } from '../../support/seeded.js';
 
 const schema = new protobuf.Root().loadSync('proto/stream.proto', { keepCase: true });

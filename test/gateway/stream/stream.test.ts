@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { type IncomingMessage, request } from 'node:http';
 import test from 'ava';
-import { encodeFrame, FrameKind, STREAM_JSON_BYTES_MAX } from '../../../src/ts/common/stream_frames.js';
+import { encodeFrame, FrameKind, STREAM_JSON_BYTES_MAX } from '../../../src/ts/common/stream/stream_frames.js';
 import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { ADMIN, addKeyedGateway, send, startStore } from '../auth/fixture.js';

@@ -1,6 +1,6 @@
 /** The driver of a single replica, on a log in memory. */
 import test from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { BootstrapDriver } from '../../../src/ts/paxos/bootstrap/driver.js';
 import { DurableProgress } from '../../../src/ts/paxos/bootstrap/durable_progress.js';
 import type { HelloReply } from '../../../src/ts/paxos/transport/handshake.js';

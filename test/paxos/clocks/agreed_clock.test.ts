@@ -1,5 +1,5 @@
 import test from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { AgreedClock } from '../../../src/ts/paxos/clocks/agreed_clock.js';
 
 const START_MS = 1_800_000_000_000;

@@ -3,7 +3,7 @@
  * suspended, so that a lease has expired unnoticed.
  */
 import test from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { ClockWatch } from '../../../src/ts/paxos/driver/clock_watch.js';
 
 /** Fake clocks. `pauses_ms` lists how long the process is descheduled before each of the next reads. */

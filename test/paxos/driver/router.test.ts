@@ -1,6 +1,6 @@
 /** The messages of valid peers that the router keeps from a Paxos group. */
 import test from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import type { BootstrapDriver } from '../../../src/ts/paxos/bootstrap/driver.js';
 import type { Message } from '../../../src/ts/paxos/core/types.js';
 import { PeerRouter, type PeerRouterOptions } from '../../../src/ts/paxos/driver/router.js';

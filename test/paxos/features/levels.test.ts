@@ -5,7 +5,7 @@
 
 import { rmSync } from 'node:fs';
 import test from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { encodeLevelRecord, LeveledStateMachine } from '../../../src/ts/paxos/features/levels.js';
 import { FeatureUpgrade } from '../../../src/ts/paxos/features/upgrade.js';
 import { until } from '../../support/waiting.js';

@@ -4,7 +4,7 @@
  */
 
 import test from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { catchUpReason, REPLICAS_MAX, replicaNumberOf, voterIds } from '../../../src/ts/paxos/core/member_ids.js';
 import type { Configuration } from '../../../src/ts/paxos/core/members.js';

@@ -4,7 +4,7 @@
  */
 
 import test from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { REPLICAS_MAX } from '../../../src/ts/paxos/core/member_ids.js';
 import type { Configuration } from '../../../src/ts/paxos/core/members.js';

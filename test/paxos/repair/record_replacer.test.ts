@@ -3,7 +3,7 @@
  * rewrites the state records, such as the promised ballot, from memory.
  */
 import test, { type ExecutionContext } from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { DEFAULT_CHECKPOINT_OPTIONS } from '../../../src/ts/paxos/checkpoint/checkpointer.js';
 import { shadowGroupOf } from '../../../src/ts/paxos/checkpoint/format.js';

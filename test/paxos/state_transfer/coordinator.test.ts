@@ -1,7 +1,7 @@
 /** When a group is suspended and resumed around the installation of a checkpoint. The test plays its restores. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { CheckpointStore } from '../../../src/ts/paxos/checkpoint/store.js';
 import type { LocalGroups } from '../../../src/ts/paxos/driver/recovery.js';

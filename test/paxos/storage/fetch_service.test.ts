@@ -1,7 +1,7 @@
 /** How a replica serves chosen entries to a peer that is catching up. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import type { CheckpointStore } from '../../../src/ts/paxos/checkpoint/store.js';
 import { FetchService } from '../../../src/ts/paxos/storage/fetch_service.js';

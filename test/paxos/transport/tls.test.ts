@@ -5,7 +5,7 @@ import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import test, { type ExecutionContext } from 'ava';
 import { freePorts } from '../../../harness/free_ports.js';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { ALPN_NAMES, Listener } from '../../../src/ts/common/net/listener.js';
 import type { TlsFiles, TlsSettings } from '../../../src/ts/common/net/tls_settings.js';
 import { NO_BALLOT, nextBallot } from '../../../src/ts/paxos/core/ballot.js';

@@ -8,7 +8,7 @@ import { connect, createServer, Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { freePorts } from '../../../harness/free_ports.js';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import type { NodeReport } from '../../../src/ts/paxos/bootstrap/node_report.js';
 import { NO_BALLOT, nextBallot } from '../../../src/ts/paxos/core/ballot.js';

@@ -1,7 +1,7 @@
 /** What transport.test.ts shares with its long cases. */
 import type { ExecutionContext } from 'ava';
 import { freePorts } from '../../../harness/free_ports.js';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import type { Replica } from '../../../src/ts/paxos/replicated_log.js';
 import type { GroupMessage } from '../../../src/ts/paxos/transport/codec.js';
 import { type HandshakeHandler, Transport } from '../../../src/ts/paxos/transport/transport.js';

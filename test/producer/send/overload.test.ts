@@ -1,6 +1,6 @@
 /** Batches in front of a simulated disk. This file needs a process of its own, because it replaces `performance.now`. */
 import test, { type ExecutionContext } from 'ava';
-import { sleep } from '../../../src/ts/common/environment.js';
+import { sleep } from '../../../src/ts/common/time/environment.js';
 import { Accumulator } from '../../../src/ts/producer/send/accumulator.js';
 import { CallDeadline } from '../../../src/ts/producer/send/call_deadline.js';
 import { BatchEntry } from '../../../src/ts/producer/send/open_batch.js';

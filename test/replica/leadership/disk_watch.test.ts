@@ -1,5 +1,5 @@
 import test from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { AppendTimer } from '../../../src/ts/paxos/storage/append_timer.js';
 import { DiskWatch } from '../../../src/ts/replica/leadership/disk_watch.js';
 import { VirtualClock } from '../../support/virtual_clock.js';

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { DistanceWatch } from '../../../src/ts/replica/leadership/distance_watch.js';
 
 function watching(round_trips: Map<number, number>): { readonly watch: DistanceWatch; readonly lines: string[] } {

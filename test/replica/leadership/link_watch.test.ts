@@ -1,6 +1,6 @@
 /** Tests where leadership moves when links between replicas are cut. Replica N begins as the leader of group N - 1. */
 import test from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { LinkWatch } from '../../../src/ts/replica/leadership/link_watch.js';

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import type { Mastership } from '../../../src/ts/paxos/replicated_log.js';
 import { groupList, MasterWatch } from '../../../src/ts/replica/leadership/master_watch.js';
 import { TEST_REPLICAS } from '../../store/requests.js';

@@ -4,7 +4,7 @@
  * eligible as a target while it is responsive and nearly caught up.
  */
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import { findStore } from '../../../src/ts/config/server/own_address.js';
 import { LeaderBalancer } from '../../../src/ts/replica/leadership/balancer.js';

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { type NoMaster, NoMasterLog } from '../../../src/ts/replica/leadership/no_master.js';
 
 const ALONE: NoMaster = {

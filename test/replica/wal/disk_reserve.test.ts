@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { DiskReserve } from '../../../src/ts/replica/wal/disk_reserve.js';
 import { SEGMENT_BYTES_DEFAULT as SEGMENT } from '../../../src/ts/wal/format/format.js';
 import { fakeLog } from '../../paxos/storage/fake_log.js';

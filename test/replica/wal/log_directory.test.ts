@@ -7,7 +7,7 @@ import { readdir, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { logIdentity } from '../../../src/ts/paxos/bootstrap/identity.js';
 import { readNodeRecords } from '../../../src/ts/paxos/bootstrap/node_records.js';

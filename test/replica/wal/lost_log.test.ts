@@ -5,7 +5,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { mock } from 'node:test';
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { readNodeRecords } from '../../../src/ts/paxos/bootstrap/node_records.js';
 import { INITIALIZED_FILE, LogDirectory } from '../../../src/ts/replica/wal/log_directory.js';
 import { LogPresence } from '../../../src/ts/replica/wal/log_presence.js';

@@ -3,7 +3,7 @@
 import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { type RpcAddress, RpcClient, type RpcClientOptions } from '../../../src/ts/rpc/client/client.js';
 import { type RpcAnswer, RpcServer } from '../../../src/ts/rpc/server/server.js';

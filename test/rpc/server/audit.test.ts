@@ -1,6 +1,6 @@
 /** Tests the audit lines of the RPC server. */
 import test, { type ExecutionContext } from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { encodeJson } from '../../../src/ts/protocol/member_list.js';
 import { encode } from '../../../src/ts/protocol/messages.js';

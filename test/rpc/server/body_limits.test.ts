@@ -1,5 +1,5 @@
 import test from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { RpcServer } from '../../../src/ts/rpc/server/server.js';
 import { like } from '../../support/like.js';

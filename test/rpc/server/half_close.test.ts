@@ -1,5 +1,5 @@
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { type RpcMethod, RpcServer } from '../../../src/ts/rpc/server/server.js';
 import { like } from '../../support/like.js';
 import { RawConnection, request } from '../../support/raw_connection.js';

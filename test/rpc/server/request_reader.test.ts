@@ -1,7 +1,7 @@
 import { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
-import { FairBudget } from '../../../src/ts/common/fair_budget.js';
+import { FairBudget } from '../../../src/ts/common/throttling/fair_budget.js';
 import { LARGE_REPLY_LIMITS, RPC_LIMITS_DEFAULT } from '../../../src/ts/rpc/limits.js';
 import { ByteBudget } from '../../../src/ts/rpc/server/byte_budget.js';
 import { Connection } from '../../../src/ts/rpc/server/connection.js';

@@ -1,7 +1,7 @@
 /** Tests the server when its requests need more time than one event loop turn allows. */
 
 import test from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { RpcServer } from '../../../src/ts/rpc/server/server.js';

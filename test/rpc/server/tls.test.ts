@@ -5,7 +5,7 @@ import { type AddressInfo, connect } from 'node:net';
 import { createServer } from 'node:tls';
 import test, { type ExecutionContext } from 'ava';
 import { freePorts } from '../../../harness/free_ports.js';
-import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { Credentials } from '../../../src/ts/common/net/credentials.js';
 import { Listener } from '../../../src/ts/common/net/listener.js';
 import type { TlsSettings } from '../../../src/ts/common/net/tls_settings.js';

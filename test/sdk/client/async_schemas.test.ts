@@ -1,7 +1,7 @@
 /** Queues whose schemas return promises, against scripted servers. */
 import { setImmediate as turn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import type { BodySchema } from '../../../src/ts/sdk/body.js';
 import { Queue } from '../../../src/ts/sdk/queue.js';
 import { Session } from '../../../src/ts/sdk/session.js';

@@ -4,7 +4,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import test from 'ava';
 import { RELEASE } from '../../../src/ts/common/copies.js';
-import { FrameKind } from '../../../src/ts/common/stream_frames.js';
+import { FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
 import { POLLS_MAX, REQUESTS_MAX } from '../../../src/ts/sdk/transport/slots.js';
 import { Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { like } from '../../support/like.js';

@@ -2,7 +2,7 @@
 import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base';
 import test, { type ExecutionContext } from 'ava';
 import { RELEASE } from '../../../src/ts/common/copies.js';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { packageVersion } from '../../../src/ts/common/version.js';
 import * as own from '../../../src/ts/index.js';
 import { instrument } from '../../../src/ts/opentelemetry.js';

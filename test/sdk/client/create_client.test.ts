@@ -2,7 +2,7 @@
 import { createHook } from 'node:async_hooks';
 import { once } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { type Client, type ConnectOptions, createClient } from '../../../src/ts/index.js';
 import { outbox } from '../../../src/ts/postgres.js';
 import { untilIdle } from '../../../src/ts/testing.js';

@@ -1,7 +1,7 @@
 /** What a worker does with its `onDeadLetter`. The conformance suite checks which failures reach the hook. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { untilIdle } from '../../../src/ts/testing.js';
 import { nodeInProcess } from '../../support/node.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';

@@ -1,6 +1,6 @@
 /** One real server for each test file, and a client and a queue for each test. */
 import type { ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { type Client, type ConnectOptions, connect, type Queue } from '../../../src/ts/index.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 

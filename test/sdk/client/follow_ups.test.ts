@@ -1,6 +1,6 @@
 /** `sendOnAck` and sources, through the SDK and a real server. */
 import test, { type ExecutionContext } from 'ava';
-import { ACK_SENDS_MAX, WAITING_SEND_LIMITS } from '../../../src/ts/common/api_limits.js';
+import { ACK_SENDS_MAX, WAITING_SEND_LIMITS } from '../../../src/ts/common/queue_api/api_limits.js';
 import { type Message, type PhxQueueError, type Queue, queue_events } from '../../../src/ts/index.js';
 import { like } from '../../support/like.js';
 import { nodeInProcess } from '../../support/node.js';

@@ -1,6 +1,6 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
-import { FrameKind } from '../../../src/ts/common/stream_frames.js';
+import { FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
 import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
 import { Lease } from '../../../src/ts/sdk/working/lease.js';
 import { LeaseKeeper } from '../../../src/ts/sdk/working/lease_keeper.js';

@@ -1,8 +1,8 @@
 /** The options of the calls other than sends, the settings of groups, and replies that are passed back. */
 import test from 'ava';
 import { Client, Queue } from '../../../src/ts/client.js';
-import { cutToLength, decodeStart } from '../../../src/ts/common/error_text.js';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
+import { cutToLength, decodeStart } from '../../../src/ts/common/text/error_text.js';
 import { HeldLock } from '../../../src/ts/index.js';
 import { abortError } from '../../../src/ts/sdk/errors.js';
 import { QueueLink } from '../../../src/ts/sdk/link.js';

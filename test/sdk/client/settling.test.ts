@@ -2,8 +2,8 @@
 
 import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
-import { withoutStack } from '../../../src/ts/common/error_text.js';
-import { FrameKind } from '../../../src/ts/common/stream_frames.js';
+import { FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
+import { withoutStack } from '../../../src/ts/common/text/error_text.js';
 import type { Message, NackOptions } from '../../../src/ts/index.js';
 import { Client } from '../../../src/ts/sdk/client.js';
 import { PhxQueueError } from '../../../src/ts/sdk/errors.js';

@@ -3,7 +3,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
 import { diagnose } from '../../../src/ts/sdk/transport/connector.js';
 import { readReply } from '../../../src/ts/sdk/transport/reply.js';

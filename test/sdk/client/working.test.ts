@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import { type Message, NonRetryableError, type PhxQueueError, type Queue, textCodec } from '../../../src/ts/index.js';
 import { inbox } from '../../../src/ts/postgres.js';
 import { like } from '../../support/like.js';

@@ -5,8 +5,8 @@ import type { AddressInfo } from 'node:net';
 import { mock } from 'node:test';
 import test, { type ExecutionContext } from 'ava';
 import { WebSocketServer } from 'ws';
-import { FrameKind } from '../../../src/ts/common/stream_frames.js';
-import { STREAM_PROTOCOLS, versionOf } from '../../../src/ts/common/stream_versions.js';
+import { FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
+import { STREAM_PROTOCOLS, versionOf } from '../../../src/ts/common/stream/stream_versions.js';
 import { Transport } from '../../../src/ts/sdk/transport/transport.js';
 
 const OPENING_MS = 3_600_000;

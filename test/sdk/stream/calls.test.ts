@@ -2,9 +2,9 @@
 import { EventEmitter } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { FrameKind, STREAM_CALLS_MAX } from '../../../src/ts/common/stream_frames.js';
-import { HANDLE_CLOSED_STATUS, HANDLES_MAX, OUTCOMES } from '../../../src/ts/common/stream_records.js';
-import { type FramePart, versionOf } from '../../../src/ts/common/stream_versions.js';
+import { FrameKind, STREAM_CALLS_MAX } from '../../../src/ts/common/stream/stream_frames.js';
+import { HANDLE_CLOSED_STATUS, HANDLES_MAX, OUTCOMES } from '../../../src/ts/common/stream/stream_records.js';
+import { type FramePart, versionOf } from '../../../src/ts/common/stream/stream_versions.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { CheckedSends, PlainAcks } from '../../../src/ts/sdk/transport/calls.js';
 import type { Attempt, Endpoint, Subscription } from '../../../src/ts/sdk/transport/endpoint.js';

@@ -1,6 +1,6 @@
 /** When a stream is opened, against a connector that never connects. */
 import test from 'ava';
-import { FrameKind } from '../../../src/ts/common/stream_frames.js';
+import { FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
 import type { Attempt } from '../../../src/ts/sdk/transport/endpoint.js';
 import { StreamOpener } from '../../../src/ts/sdk/transport/stream_opener.js';
 

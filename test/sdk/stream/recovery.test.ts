@@ -1,7 +1,7 @@
 /** A worker whose stream breaks, or whose group disappears. The leases outlast the tests, so no extension helps. */
 import { once } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
-import { FrameKind } from '../../../src/ts/common/stream_frames.js';
+import { FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
 import { PhxQueueError, type Worker } from '../../../src/ts/index.js';
 import { QueueLink, type ReceiveRequest } from '../../../src/ts/sdk/link.js';
 import type { RequestOptions, Transport } from '../../../src/ts/sdk/transport/transport.js';

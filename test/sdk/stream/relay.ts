@@ -5,8 +5,8 @@ import { createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import type { ExecutionContext } from 'ava';
 import { WebSocket, WebSocketServer } from 'ws';
-import { EXTENSIONS_HEADER, RECORDS_EXTENSION } from '../../../src/ts/common/stream_records.js';
-import { type FramePart, versionOf } from '../../../src/ts/common/stream_versions.js';
+import { EXTENSIONS_HEADER, RECORDS_EXTENSION } from '../../../src/ts/common/stream/stream_records.js';
+import { type FramePart, versionOf } from '../../../src/ts/common/stream/stream_versions.js';
 
 /** Starts the proxy. It answers every upgrade with the given subprotocol, and announces `records` unless told not to. */
 export async function relay(

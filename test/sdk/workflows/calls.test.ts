@@ -6,7 +6,7 @@ import { startApprovals } from '../../../examples/workflows/approval.js';
 import { startChats } from '../../../examples/workflows/conversation.js';
 import { startSubscriptions } from '../../../examples/workflows/subscription.js';
 import { startTrips, type Trip } from '../../../examples/workflows/trip.js';
-import { STEP_VALUE_BYTES_MAX } from '../../../src/ts/common/api_limits.js';
+import { STEP_VALUE_BYTES_MAX } from '../../../src/ts/common/queue_api/api_limits.js';
 import { NonRetryableError, type Queue, StepFailedError } from '../../../src/ts/index.js';
 import { skipWaits, untilIdle } from '../../../src/ts/testing.js';
 import { like } from '../../support/like.js';

@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
-import { JOURNAL_BYTES_MAX, JOURNAL_ENTRIES_MAX } from '../../../src/ts/common/api_limits.js';
+import { JOURNAL_BYTES_MAX, JOURNAL_ENTRIES_MAX } from '../../../src/ts/common/queue_api/api_limits.js';
 import {
   type Message,
   NonRetryableError,

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
-import { JOURNAL_ENTRIES_MAX, PENDING_STEPS_MAX } from '../../../src/ts/common/api_limits.js';
+import { JOURNAL_ENTRIES_MAX, PENDING_STEPS_MAX } from '../../../src/ts/common/queue_api/api_limits.js';
 import { assert } from '../../../src/ts/errors.js';
 import { NonRetryableError, type StepContext, StepFailedError } from '../../../src/ts/index.js';
 import { summarize } from '../../../src/ts/sdk/workflows/errors.js';

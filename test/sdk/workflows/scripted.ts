@@ -1,7 +1,7 @@
 /** Runs a handler against a scripted server, which lists its requests as "route name". A nack with `dead` is "dead". */
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import type { Client, Message, Queue, WorkOptions } from '../../../src/ts/index.js';
 import { type Answer, fakeServer, problem, type Seen } from '../client/fake_server.js';
 import { gate, open, SETTINGS } from '../client/fixture.js';

@@ -3,7 +3,7 @@
  * meanwhile. One replica set plays three stores. A move thus goes from one of its Paxos groups to any of them, and each
  * has its own log, clocks and master.
  */
-import type { Environment } from '../../../src/ts/common/environment.js';
+import type { Environment } from '../../../src/ts/common/time/environment.js';
 import type { PaxosNode } from '../../../src/ts/paxos/node.js';
 import type { Command } from '../../../src/ts/paxos/replicated_log.js';
 import { type Client, unlessPassing } from '../queues/clients.js';

@@ -1,5 +1,5 @@
 /** The processes of the clients, which crash and restart. */
-import { type Environment, sleep } from '../../../src/ts/common/environment.js';
+import { type Environment, sleep } from '../../../src/ts/common/time/environment.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { decode } from '../../../src/ts/protocol/messages.js';
 import { hasReason, QueueError, type QueueErrorReason } from '../../../src/ts/protocol/queues/errors.js';

@@ -1,5 +1,5 @@
 /** Adapts the plan of the simulator of whole replicas to short runs with named queues. */
-import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/feature_levels.js';
+import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/queue_api/feature_levels.js';
 import type { Random } from '../../support/random.js';
 import type { Faults, Plan } from '../replica/faults.js';
 

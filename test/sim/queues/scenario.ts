@@ -4,7 +4,7 @@
  * After healing, a client drains all queues, and checker.ts judges the record. This file assembles the parts.
  */
 
-import type { Environment } from '../../../src/ts/common/environment.js';
+import type { Environment } from '../../../src/ts/common/time/environment.js';
 import type { PaxosNode } from '../../../src/ts/paxos/node.js';
 import type { Command } from '../../../src/ts/paxos/replicated_log.js';
 import { Violation } from '../replica/checker.js';

@@ -1,8 +1,8 @@
 /** Runs the production service of named queues in the process of a simulated replica. */
 
-import type { Environment } from '../../../src/ts/common/environment.js';
-import { FairBudget } from '../../../src/ts/common/fair_budget.js';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
+import { FairBudget } from '../../../src/ts/common/throttling/fair_budget.js';
+import type { Environment } from '../../../src/ts/common/time/environment.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import type { PaxosNode } from '../../../src/ts/paxos/node.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';

@@ -3,7 +3,7 @@
  * either beside the master, which then keeps the credit, or as a relay. Limits get lost, delayed and repeated. A lost
  * reply breaks the stream, and the worker resumes with its request id.
  */
-import { nextRequestId } from '../../../src/ts/common/stream_versions.js';
+import { nextRequestId } from '../../../src/ts/common/stream/stream_versions.js';
 import type { QueueTarget } from '../../../src/ts/protocol/messages.js';
 import type { OwnStore } from '../../../src/ts/store_client/queues/direct_calls.js';
 import { type ReceivedMessage, readLeases } from '../../../src/ts/store_client/queues/receiver.js';

@@ -1,6 +1,7 @@
 /** Runs the production log, Paxos node and state machine on a simulated machine. */
-import type { Environment } from '../../../src/ts/common/environment.js';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
+import type { Environment } from '../../../src/ts/common/time/environment.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { logIdentity } from '../../../src/ts/paxos/bootstrap/identity.js';
 import { recordsAfterDamage } from '../../../src/ts/paxos/bootstrap/node_records.js';

@@ -1,5 +1,5 @@
 /** The hooks through which a simulator of a service reuses the machines, the network and the faults of this folder. */
-import type { Environment } from '../../../src/ts/common/environment.js';
+import type { Environment } from '../../../src/ts/common/time/environment.js';
 import type { PaxosNode } from '../../../src/ts/paxos/node.js';
 import type { Command } from '../../../src/ts/paxos/replicated_log.js';
 import type { Random } from '../../support/random.js';

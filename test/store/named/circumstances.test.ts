@@ -3,7 +3,7 @@
  * in circumstances.txt. After an intended change, set PHXQUEUE_TEST_RECORD=1 and review the diff.
  */
 import test from 'ava';
-import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/feature_levels.js';
+import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/queue_api/feature_levels.js';
 import { ignoreFailure, PhxError } from '../../../src/ts/errors.js';
 import { QueueError } from '../../../src/ts/protocol/queues/errors.js';
 import { type QueueMethod, SettleAction } from '../../../src/ts/protocol/queues/methods.js';

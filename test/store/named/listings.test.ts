@@ -1,6 +1,6 @@
 /** For generated queues, every listing gives what a plain filter over all messages gives, whatever the size of its pages. */
 import test, { type ExecutionContext } from 'ava';
-import { sleep } from '../../../src/ts/common/environment.js';
+import { sleep } from '../../../src/ts/common/time/environment.js';
 import { decode, encode } from '../../../src/ts/protocol/messages.js';
 import { parseMessageId } from '../../../src/ts/protocol/queues/ids.js';
 import { LISTED_STATES, OUTCOMES } from '../../../src/ts/protocol/queues/methods.js';

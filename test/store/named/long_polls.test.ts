@@ -1,6 +1,6 @@
 /** The tests are serial, because they count the watches of the store. */
 import test, { type ExecutionContext } from 'ava';
-import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/environment.js';
+import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/time/environment.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
 import { like } from '../../support/like.js';

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { sleep } from '../../../src/ts/common/environment.js';
+import { sleep } from '../../../src/ts/common/time/environment.js';
 import { startVirtual } from '../../support/virtual_store.js';
 import { message, sendAll } from './fixture.js';
 

@@ -1,5 +1,5 @@
 import test, { type ExecutionContext } from 'ava';
-import { BATCH_MESSAGES_MAX, GROUPS_MAX } from '../../../src/ts/common/api_limits.js';
+import { BATCH_MESSAGES_MAX, GROUPS_MAX } from '../../../src/ts/common/queue_api/api_limits.js';
 import { plainWork, SEND_WORK_MAX } from '../../../src/ts/store/named/master/methods/send_throttle.js';
 import { NO_HISTORY, retain } from '../../../src/ts/store/numbered/retention/retention.js';
 import { encodeCursors } from '../../../src/ts/store/state/command.js';

@@ -3,7 +3,7 @@
  * `WalkedItems` compute from the bytes of a Get reply.
  */
 import test from 'ava';
-import { viewOf } from '../../../src/ts/common/data_view.js';
+import { viewOf } from '../../../src/ts/common/encoding/data_view.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { walkFrame } from '../../../src/ts/store/numbered/reconciliation/frame_walk.js';
 import { WalkedItems } from '../../../src/ts/store/numbered/reconciliation/walked_items.js';

@@ -1,6 +1,6 @@
 /** The outbox and the inbox with the clients, queues and messages of another copy of the package. */
 import type { ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { createClient, type Message } from '../../../src/ts/index.js';
 import { inbox, outbox } from '../../../src/ts/postgres.js';
 import { begin, installedPool, postgresTest, receiveOne, startRelay, untilRelayed } from '../../postgres/fixture.js';

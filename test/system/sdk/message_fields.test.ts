@@ -1,8 +1,8 @@
 /** Every field of a message survives every transport, through the master and through the nodes that relay to it. */
 import test, { type ExecutionContext } from 'ava';
 import { ServeCluster } from '../../../harness/serve_cluster.js';
-import { FIELD_NAMES, type FieldName } from '../../../src/ts/common/message_fields.js';
-import { FrameKind } from '../../../src/ts/common/stream_frames.js';
+import { FIELD_NAMES, type FieldName } from '../../../src/ts/common/queue_api/message_fields.js';
+import { FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
 import { bytesCodec, type Message, type MessageOptions, type Queue } from '../../../src/ts/index.js';
 import { FIFO, newQueue, sqsClient } from '../../gateway/sqs/fixture.js';
 import { openStream } from '../../gateway/stream/fixture.js';

@@ -3,7 +3,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import type { ServeProcess } from '../../../harness/serve_cluster.js';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { initialList } from '../../../src/ts/serve/changes.js';
 import { DataFolder } from '../../../src/ts/serve/data_folder.js';
 import { agreedList } from '../../../src/ts/serve/record_repair.js';

@@ -3,8 +3,8 @@ import { randomUUID } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../../harness/serve_cluster.js';
-import { STREAM_JSON_BYTES_MAX } from '../../../src/ts/common/stream_frames.js';
-import { OUTCOMES, type Outcomes, SEND_RECORDS } from '../../../src/ts/common/stream_records.js';
+import { STREAM_JSON_BYTES_MAX } from '../../../src/ts/common/stream/stream_frames.js';
+import { OUTCOMES, type Outcomes, SEND_RECORDS } from '../../../src/ts/common/stream/stream_records.js';
 import { encode, type Init, type QueueMessage } from '../../../src/ts/protocol/messages.js';
 import { openStream2 } from '../../gateway/stream/fixture.js';
 

@@ -3,7 +3,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { crc32c } from '../../../src/ts/wal/format/crc32c.js';
 import { RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, segmentName } from '../../../src/ts/wal/format/format.js';

@@ -4,7 +4,7 @@
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../src/ts/common/diagnostics/logger.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { SEGMENT_HEADER_BYTES, segmentName } from '../../../src/ts/wal/format/format.js';
 import { LogRepair } from '../../../src/ts/wal/repair/log_repair.js';

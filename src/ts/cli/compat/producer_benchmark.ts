@@ -1,6 +1,5 @@
 /** `producer_benchmark_main`: enqueues at a given rate and reports throughput and latency. */
 import { setMaxListeners } from 'node:events';
-import { pause } from '../../common/backoff.js';
 import {
   CONSOLE_OUTPUT,
   defineCommand,
@@ -9,7 +8,8 @@ import {
   printHelp,
   runCommand,
   UsageError,
-} from '../../common/command_line.js';
+} from '../../common/options/command_line.js';
+import { pause } from '../../common/time/backoff.js';
 import { Producer } from '../../producer/producer.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';

@@ -1,6 +1,13 @@
 /** `test_get_main`: fetches from one queue like a consumer, and prints the items. */
-import { pause } from '../../common/backoff.js';
-import { CONSOLE_OUTPUT, defineCommand, type Parsed, runCommand, UsageError } from '../../common/command_line.js';
+
+import {
+  CONSOLE_OUTPUT,
+  defineCommand,
+  type Parsed,
+  runCommand,
+  UsageError,
+} from '../../common/options/command_line.js';
+import { pause } from '../../common/time/backoff.js';
 import { loadGlobalConfig } from '../../config/global_config.js';
 import { WIRE_CURSOR_NONE } from '../../protocol/limits.js';
 import { RetCode, retCodeName } from '../../protocol/ret_code.js';

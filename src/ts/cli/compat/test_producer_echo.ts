@@ -5,8 +5,8 @@
  * options and output.
  */
 import { randomInt } from 'node:crypto';
-import { CONSOLE_OUTPUT, defineCommand, runCommand } from '../../common/command_line.js';
 import type { TlsFiles } from '../../common/net/tls_settings.js';
+import { CONSOLE_OUTPUT, defineCommand, runCommand } from '../../common/options/command_line.js';
 import { Producer } from '../../producer/producer.js';
 import { retCodeName } from '../../protocol/ret_code.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';

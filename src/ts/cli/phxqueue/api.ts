@@ -1,8 +1,8 @@
 /** Calls the public HTTP API for the client commands. */
 import dns from 'node:dns';
-import { UsageError } from '../../common/command_line.js';
-import { type Logger, lineLogger } from '../../common/logger.js';
+import { type Logger, lineLogger } from '../../common/diagnostics/logger.js';
 import { pemOf } from '../../common/net/pem.js';
+import { UsageError } from '../../common/options/command_line.js';
 import { errorMessage } from '../../errors.js';
 import type { Client, ConnectOptions } from '../../sdk/client.js';
 import { PhxQueueError } from '../../sdk/errors.js';

@@ -3,11 +3,11 @@ import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { BODY_BYTES_MAX } from '../../common/api_limits.js';
-import { UsageError } from '../../common/command_line.js';
-import { fileProblem } from '../../common/disk.js';
-import { decodeText, ENCODING_HEAD_BYTES, encodingOf } from '../../common/text_encoding.js';
-import { cleanPath, cleanValue } from '../../common/typed_values.js';
+import { fileProblem } from '../../common/files/disk.js';
+import { decodeText, ENCODING_HEAD_BYTES, encodingOf } from '../../common/files/text_encoding.js';
+import { UsageError } from '../../common/options/command_line.js';
+import { cleanPath, cleanValue } from '../../common/options/typed_values.js';
+import { BODY_BYTES_MAX } from '../../common/queue_api/api_limits.js';
 import { formatBytes } from '../table.js';
 import { printError, printWarning } from './output.js';
 

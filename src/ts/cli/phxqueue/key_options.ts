@@ -1,7 +1,7 @@
 /** The options with which a server command turns API keys on. */
 import { InvalidArgumentError, Option } from 'commander';
-import { parseDuration } from '../../common/duration.js';
-import { readVariable } from '../../common/typed_values.js';
+import { readVariable } from '../../common/options/typed_values.js';
+import { parseDuration } from '../../common/time/duration.js';
 import type { ApiProtection } from '../../gateway/auth/protect_api.js';
 
 /** A shorter time would let an ordinary failover of the catalog's master fail requests. */

@@ -1,6 +1,6 @@
 /** The `phxqueue` program: one command line for the server and for the clients of its HTTP API. */
 import { type Command, CommanderError } from 'commander';
-import { UsageError } from '../../common/command_line.js';
+import { UsageError } from '../../common/options/command_line.js';
 import { AssertionError, errorMessage, errorStack } from '../../errors.js';
 import { printable, printError } from './output.js';
 import { createProgram } from './program.js';

@@ -2,9 +2,9 @@
 
 import { isUtf8 } from 'node:buffer';
 import { type Command, Option } from 'commander';
-import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY } from '../../common/api_limits.js';
-import type { MessageJson } from '../../common/message_fields.js';
-import { currentStep, describeChildren, describeStep, describeStepError } from '../../common/step_text.js';
+import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY } from '../../common/queue_api/api_limits.js';
+import type { MessageJson } from '../../common/queue_api/message_fields.js';
+import { currentStep, describeChildren, describeStep, describeStepError } from '../../common/text/step_text.js';
 import type { StatusJson } from '../../sdk/wire.js';
 import { formatCount } from '../table.js';
 import { type Api, queuePath } from './api.js';

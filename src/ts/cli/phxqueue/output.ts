@@ -1,6 +1,6 @@
 /** Prints results to standard output, and notes and progress to standard error. */
-import { cutToLength } from '../../common/error_text.js';
-import { printable, printableLines } from '../../common/printable.js';
+import { cutToLength } from '../../common/text/error_text.js';
+import { printable, printableLines } from '../../common/text/printable.js';
 import { formatTable } from '../table.js';
 
 export { printable };

@@ -1,13 +1,13 @@
 /** The settings of queues and groups: their flags, their fields in the HTTP API, and how they are printed. */
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { formatDuration } from '../../common/duration.js';
 import {
   EDITABLE_SETTINGS,
   type EditableSetting,
   type Named,
   OVERRIDABLE_SETTINGS,
-} from '../../common/queue_settings.js';
+} from '../../common/queue_api/queue_settings.js';
+import { formatDuration } from '../../common/time/duration.js';
 import { formatBytes } from '../table.js';
 import type { Cell } from './output.js';
 import { integerParser, parseBytes, parseDurationOption } from './values.js';

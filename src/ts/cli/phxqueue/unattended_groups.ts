@@ -1,5 +1,5 @@
 /** Finds the groups that have a backlog and no worker, and words the warnings about them. */
-import { BATCH_MESSAGES_MAX } from '../../common/api_limits.js';
+import { BATCH_MESSAGES_MAX } from '../../common/queue_api/api_limits.js';
 import type { StatsJson } from '../../gateway/cluster/schemas.js';
 import type { Api } from './api.js';
 

@@ -1,9 +1,9 @@
 /** Parses the values of options, and formats them the same way. Commander turns a parser's error into a usage error. */
 
 import { type Command, InvalidArgumentError } from 'commander';
-import { KEY_BYTES_MAX } from '../../common/api_limits.js';
-import { parseDuration, TIME_UNITS } from '../../common/duration.js';
-import { asChoice } from '../../common/option_values.js';
+import { asChoice } from '../../common/options/option_values.js';
+import { KEY_BYTES_MAX } from '../../common/queue_api/api_limits.js';
+import { parseDuration, TIME_UNITS } from '../../common/time/duration.js';
 import { printWarning } from './output.js';
 import { parseInstant } from './times.js';
 

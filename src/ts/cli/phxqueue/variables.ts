@@ -1,6 +1,6 @@
 /** The rules for `PHXQUEUE_*` variables: a flag always beats a variable, and a value is cleaned before it is parsed. */
 import type { Command, Option } from 'commander';
-import { cleanPath, cleanValue } from '../../common/typed_values.js';
+import { cleanPath, cleanValue } from '../../common/options/typed_values.js';
 import { printWarning } from './output.js';
 
 /** If one of these is empty, its default would select another node's data or another cluster. It is refused instead. */

@@ -1,5 +1,11 @@
 /** The options, exit codes and setup that all subcommands of `store_tool_main` share. */
-import { type Command, type CommandOutput, type Options, type Parsed, runCommand } from '../../common/command_line.js';
+import {
+  type Command,
+  type CommandOutput,
+  type Options,
+  type Parsed,
+  runCommand,
+} from '../../common/options/command_line.js';
 import { CONFIG_OPTION, TLS_OPTIONS } from '../options.js';
 import { Target } from './target.js';
 

@@ -1,6 +1,6 @@
-import { parseChoice, parseInteger, UsageError } from '../../common/command_line.js';
-import { decodeStart } from '../../common/error_text.js';
-import { printable } from '../../common/printable.js';
+import { parseChoice, parseInteger, UsageError } from '../../common/options/command_line.js';
+import { decodeStart } from '../../common/text/error_text.js';
+import { printable } from '../../common/text/printable.js';
 import { DeadLetters, type OpenedLetter, type StoredLetter } from '../../producer/dead_letter_client.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
 

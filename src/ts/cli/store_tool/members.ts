@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { type CommandOutput, parseChoice, UsageError } from '../../common/command_line.js';
 import { parseAddress } from '../../common/net/address.js';
+import { type CommandOutput, parseChoice, UsageError } from '../../common/options/command_line.js';
 import { decode, encode } from '../../protocol/messages.js';
 import { formatTable } from '../table.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';

@@ -1,4 +1,4 @@
-import { decodeStart } from '../../common/error_text.js';
+import { decodeStart } from '../../common/text/error_text.js';
 import { WIRE_CURSOR_NONE } from '../../protocol/limits.js';
 import { type Addr, decode, encode, type GetResponse, type QItem } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';

@@ -1,6 +1,6 @@
 /** The one form of `store_tool_main` that the C++ original has too: `-c FILE -f PHXEcho -s TEXT`. */
 import { randomInt } from 'node:crypto';
-import { type CommandOutput, defineCommand, runCommand } from '../../common/command_line.js';
+import { type CommandOutput, defineCommand, runCommand } from '../../common/options/command_line.js';
 import { loadClientConf } from '../../config/client_conf.js';
 import { assert, PhxError } from '../../errors.js';
 import { decode, encode } from '../../protocol/messages.js';

@@ -1,6 +1,7 @@
 /** Selects the store that a subcommand works on, and calls its replicas. */
-import { type CommandOutput, UsageError } from '../../common/command_line.js';
+
 import type { TlsFiles } from '../../common/net/tls_settings.js';
+import { type CommandOutput, UsageError } from '../../common/options/command_line.js';
 import { loadGlobalConfig } from '../../config/global_config.js';
 import type { TopicConfig } from '../../config/topic.js';
 import type { Addr } from '../../protocol/messages.js';

@@ -1,5 +1,5 @@
 import type { Writable } from 'node:stream';
-import { printableLines } from '../../common/printable.js';
+import { printableLines } from '../../common/text/printable.js';
 
 const CHUNK_CHARS = 64 * 1024;
 

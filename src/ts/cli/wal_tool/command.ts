@@ -7,7 +7,7 @@ import {
   parseCommand,
   printHelp,
   UsageError,
-} from '../../common/command_line.js';
+} from '../../common/options/command_line.js';
 import type { BufferedOutput } from './buffered_output.js';
 import type { ProgressLine } from './progress.js';
 

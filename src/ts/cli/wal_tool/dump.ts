@@ -1,5 +1,5 @@
 import { StringDecoder } from 'node:string_decoder';
-import { type Options, type Parsed, UsageError } from '../../common/command_line.js';
+import { type Options, type Parsed, UsageError } from '../../common/options/command_line.js';
 import { type LoadedSegment, WalFolder } from '../../replica/wal/wal_folder.js';
 import { RecordKind } from '../../wal/engine.js';
 import {

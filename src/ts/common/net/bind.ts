@@ -2,9 +2,9 @@ import { once } from 'node:events';
 import { chmod, lstat, unlink } from 'node:fs/promises';
 import { connect, isIP, type Server } from 'node:net';
 import { errorMessage, PhxError } from '../../errors.js';
-import { Backoff, pause } from '../backoff.js';
-import type { Logger } from '../logger.js';
+import type { Logger } from '../diagnostics/logger.js';
 import { IS_WINDOWS } from '../platform.js';
+import { Backoff, pause } from '../time/backoff.js';
 import { formatAddress, isSocketPath, SOCKET_PATH_BYTES_MAX, socketOptions } from './address.js';
 
 /** How long a server waits for its own host name to resolve to an address of this machine. */

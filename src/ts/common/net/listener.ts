@@ -1,8 +1,8 @@
 import { createServer, type Server, type Socket } from 'node:net';
 import type { PeerCertificate, TLSSocket } from 'node:tls';
 import { SettingsError } from '../../errors.js';
-import type { Logger } from '../logger.js';
-import { ThrottledLogger } from '../throttled_logger.js';
+import type { Logger } from '../diagnostics/logger.js';
+import { ThrottledLogger } from '../diagnostics/throttled_logger.js';
 import { isSocketPath } from './address.js';
 import { type BindOptions, bind } from './bind.js';
 import { Credentials, type Role, roleOf, unitOf } from './credentials.js';

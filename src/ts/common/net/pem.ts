@@ -1,7 +1,7 @@
 /** Reads certificate and key files. */
 import { X509Certificate } from 'node:crypto';
 import { errorMessage, PhxError } from '../../errors.js';
-import { decodeText } from '../text_encoding.js';
+import { decodeText } from '../files/text_encoding.js';
 import { canonicalHost } from './address.js';
 
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[\s\S]*?(?:-----END CERTIFICATE-----|$)/g;

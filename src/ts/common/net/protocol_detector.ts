@@ -2,7 +2,7 @@
 import { constants } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket, type TlsOptions } from 'node:tls';
-import { TurnBudget } from '../turn_budget.js';
+import { TurnBudget } from '../throttling/turn_budget.js';
 import type { Credentials, LoadedCredentials } from './credentials.js';
 
 /** The number of bytes that identify every protocol. */

@@ -1,5 +1,5 @@
 /** Splits a .conf file into section headers and `Key = value` lines. */
-import { cutToLength } from '../../common/error_text.js';
+import { cutToLength } from '../../common/text/error_text.js';
 import type { ConfigLocation, Reporter } from '../report.js';
 
 /** A `Key = value` line. */

@@ -1,7 +1,7 @@
 /** Reads the text of a configuration file, in the encodings that editors save. */
 import { readFileSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { decodeText, encodingOf } from '../../common/text_encoding.js';
+import { decodeText, encodingOf } from '../../common/files/text_encoding.js';
 import type { ConfigLocation, Reporter } from '../report.js';
 
 /** The maximum size of a configuration file. */

@@ -1,6 +1,6 @@
 /** The inputs for the content of a message, which a send and a schedule share. */
 import type { JSX } from 'preact';
-import { DEFAULT_PRIORITY, PRIORITY_MAX } from '../../common/api_limits.js';
+import { DEFAULT_PRIORITY, PRIORITY_MAX } from '../../common/queue_api/api_limits.js';
 import type { Content } from '../api_types.js';
 import { Field, type FieldReader, TextArea } from './fields.js';
 

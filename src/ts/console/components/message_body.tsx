@@ -1,6 +1,6 @@
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
-import { cutToLength } from '../../common/error_text.js';
+import { cutToLength } from '../../common/text/error_text.js';
 import type { Message } from '../api_types.js';
 import { bytesOf, formatHex, formatJson } from '../body_format.js';
 import { formatBytes } from '../format.js';

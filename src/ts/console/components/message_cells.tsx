@@ -1,7 +1,7 @@
 /** The parts of a message that the lists of messages and of dead letters both show. */
 
 import type { JSX } from 'preact';
-import { cutToLength } from '../../common/error_text.js';
+import { cutToLength } from '../../common/text/error_text.js';
 import { queuePath } from '../api.js';
 import type { Message } from '../api_types.js';
 import { formatDistance, formatTime } from '../format.js';

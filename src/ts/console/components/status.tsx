@@ -1,6 +1,6 @@
 /** Puts the status of a message in one group into words and colours. */
 import type { JSX } from 'preact';
-import { currentStep } from '../../common/step_text.js';
+import { currentStep } from '../../common/text/step_text.js';
 import type { MessageStatus } from '../api_types.js';
 import { Badge, type Tone } from './feedback.js';
 

@@ -1,8 +1,8 @@
 /** What has happened to a message in one group, from its send to its present status. */
 import { type ComponentChildren, Fragment, type JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
-import { formatElapsed } from '../../common/duration.js';
-import { describeStep, describeStepError } from '../../common/step_text.js';
+import { describeStep, describeStepError } from '../../common/text/step_text.js';
+import { formatElapsed } from '../../common/time/duration.js';
 import type { MessageStatus } from '../api_types.js';
 import { formatJson } from '../body_format.js';
 import { parseError, plural } from '../format.js';

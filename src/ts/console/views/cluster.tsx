@@ -1,7 +1,7 @@
 /** The stores and nodes of the cluster, the masters of its Paxos groups, and the result of reconciliation. */
 
 import type { JSX } from 'preact';
-import { CLOCK_AGREEMENT_MS } from '../../common/clock_limits.js';
+import { CLOCK_AGREEMENT_MS } from '../../common/time/clock_limits.js';
 import type { ClusterJson, NodeJson, ReconciliationJson, StoreJson } from '../api_types.js';
 import { Badge, Empty, Loaded, Notice } from '../components/feedback.js';
 import { Card, Facts, PageTitle } from '../components/layout.js';

@@ -2,10 +2,10 @@
 
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { DEFAULT_PRIORITY } from '../../common/api_limits.js';
-import { formatElapsed } from '../../common/duration.js';
-import { cutToLength } from '../../common/error_text.js';
-import { currentStep } from '../../common/step_text.js';
+import { DEFAULT_PRIORITY } from '../../common/queue_api/api_limits.js';
+import { cutToLength } from '../../common/text/error_text.js';
+import { currentStep } from '../../common/text/step_text.js';
+import { formatElapsed } from '../../common/time/duration.js';
 import { queuePath, withQuery } from '../api.js';
 import type { ListedMessage, Queue } from '../api_types.js';
 import { Empty, Loaded, Notice } from '../components/feedback.js';

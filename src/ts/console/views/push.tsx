@@ -1,6 +1,6 @@
 /** Shows where a group pushes its messages, and how the receiver answers. */
 import type { JSX } from 'preact';
-import { formatDuration } from '../../common/duration.js';
+import { formatDuration } from '../../common/time/duration.js';
 import { queuePath, request } from '../api.js';
 import type { Push } from '../api_types.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';

@@ -1,6 +1,6 @@
 /** The dialogs that set the push of a group and rotate its secret. */
 import type { JSX } from 'preact';
-import { formatDuration } from '../../common/duration.js';
+import { formatDuration } from '../../common/time/duration.js';
 import { queuePath, request } from '../api.js';
 import type { Push } from '../api_types.js';
 import { parseHeaders } from '../components/content_fields.js';

@@ -1,7 +1,7 @@
 /** The tables of queues. The server filters, sorts and pages them, and the URL holds these choices. */
 
 import type { JSX } from 'preact';
-import { NAME_LENGTH_MAX } from '../../common/api_limits.js';
+import { NAME_LENGTH_MAX } from '../../common/queue_api/api_limits.js';
 import { type Query, queuePath, withQuery } from '../api.js';
 import type { GroupCounts, Queue, QueueSummaryJson, StatsJson } from '../api_types.js';
 import { BlockedKeysBadge, countColumns, sumCounts } from '../components/counts.js';

@@ -1,7 +1,7 @@
 /** The dialog that creates or changes a schedule, with a preview of its next runs. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { formatDuration } from '../../common/duration.js';
+import { formatDuration } from '../../common/time/duration.js';
 import { queuePath, RequestError, request, withQuery } from '../api.js';
 import type { Schedule } from '../api_types.js';
 import { ContentFields, readContent } from '../components/content_fields.js';

@@ -1,6 +1,6 @@
 /** Lists the schedules of a queue, and pauses, runs and deletes them. */
 import type { JSX } from 'preact';
-import { formatDuration } from '../../common/duration.js';
+import { formatDuration } from '../../common/time/duration.js';
 import { queuePath, request, withQuery } from '../api.js';
 import type { Queue, Schedule } from '../api_types.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';

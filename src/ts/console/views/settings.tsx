@@ -1,8 +1,12 @@
 /** Shows and changes the settings of a queue, and deletes it. */
 
 import type { JSX } from 'preact';
-import { formatDuration } from '../../common/duration.js';
-import { EDITABLE_SETTINGS, type EditableSetting, OVERRIDABLE_SETTINGS } from '../../common/queue_settings.js';
+import {
+  EDITABLE_SETTINGS,
+  type EditableSetting,
+  OVERRIDABLE_SETTINGS,
+} from '../../common/queue_api/queue_settings.js';
+import { formatDuration } from '../../common/time/duration.js';
 import { queuePath, request } from '../api.js';
 import type { Group, Queue } from '../api_types.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';

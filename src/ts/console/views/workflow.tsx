@@ -1,8 +1,8 @@
 /** The children of a workflow, and the form that sends it a signal. Its steps are part of the message's timeline. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { withoutStack } from '../../common/error_text.js';
-import { describeChildren, describeSignalReply, type SignalReply } from '../../common/step_text.js';
+import { withoutStack } from '../../common/text/error_text.js';
+import { describeChildren, describeSignalReply, type SignalReply } from '../../common/text/step_text.js';
 import { queuePath, request, withQuery } from '../api.js';
 import type { ChildPage, MessageStatus } from '../api_types.js';
 import { FormDialog } from '../components/dialog.js';

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
-import { pause } from '../../common/backoff.js';
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
+import { pause } from '../../common/time/backoff.js';
 import type { TopicFiles } from '../../config/global_config.js';
 import { PhxError } from '../../errors.js';
 import { type AddrScale, decode, encode } from '../../protocol/messages.js';

@@ -1,5 +1,5 @@
-import { pause } from '../../common/backoff.js';
 import { formatAddress } from '../../common/net/address.js';
+import { pause } from '../../common/time/backoff.js';
 import type { TopicFiles } from '../../config/global_config.js';
 import { findConsumer } from '../../config/server/own_address.js';
 import { PhxError } from '../../errors.js';

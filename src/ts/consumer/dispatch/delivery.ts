@@ -5,9 +5,9 @@
  */
 
 import { setMaxListeners } from 'node:events';
-import { Backoff, type BackoffLimits, pause } from '../../common/backoff.js';
-import type { Logger } from '../../common/logger.js';
-import { startTimer } from '../../common/timers.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
+import { Backoff, type BackoffLimits, pause } from '../../common/time/backoff.js';
+import { startTimer } from '../../common/time/timers.js';
 import type { TopicConfig } from '../../config/topic.js';
 import type { QItem } from '../../protocol/messages.js';
 import { type AssignedQueue, queueKey } from '../assigned_queue.js';

@@ -1,5 +1,5 @@
 /** The deadlines of handler calls. Calls that start in the same millisecond share a timer, which saves one per item. */
-import { startTimer } from '../../common/timers.js';
+import { startTimer } from '../../common/time/timers.js';
 
 /** One deadline, and the calls that wait for it. Its timer runs only while a call is watched. */
 export class SharedDeadline {

@@ -1,5 +1,5 @@
 import { setMaxListeners } from 'node:events';
-import { startTimer } from '../../common/timers.js';
+import { startTimer } from '../../common/time/timers.js';
 import { PhxError } from '../../errors.js';
 import type { HandlerLimits } from '../handler.js';
 import type { SharedDeadline } from './handler_deadlines.js';

@@ -3,7 +3,7 @@
  * flight when earlier processes died. Items that were in flight in several crashes are suspects. Suspects run one at a
  * time, and each run is announced to the store first, so that the next crash points at a single item.
  */
-import { pause } from '../../common/backoff.js';
+import { pause } from '../../common/time/backoff.js';
 import type { Crash } from '../../protocol/messages.js';
 import { HANDLER_GATE, type HandlerGate } from './handler_gate.js';
 

@@ -1,5 +1,5 @@
 import { inspect } from 'node:util';
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import { PhxError } from '../../errors.js';
 import type { Decompression } from '../../protocol/compression.js';
 import type { QItem } from '../../protocol/messages.js';

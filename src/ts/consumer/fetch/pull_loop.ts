@@ -23,9 +23,9 @@
  */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { pause } from '../../common/backoff.js';
-import type { Logger } from '../../common/logger.js';
-import { startTimer } from '../../common/timers.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
+import { pause } from '../../common/time/backoff.js';
+import { startTimer } from '../../common/time/timers.js';
 import type { QueueInfo, TopicConfig } from '../../config/topic.js';
 import { WIRE_CURSOR_NONE } from '../../protocol/limits.js';
 import { type GetRequest, type GetResponse, type Init, type Progress, SessionState } from '../../protocol/messages.js';

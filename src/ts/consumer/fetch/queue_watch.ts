@@ -2,7 +2,7 @@
  * Logs why queues make no progress. One line covers all queues that are stalled for the same reason, so that an outage
  * does not flood the log.
  */
-import type { LogFields, Logger } from '../../common/logger.js';
+import type { LogFields, Logger } from '../../common/diagnostics/logger.js';
 import { type QueueStatus, queueKey } from '../assigned_queue.js';
 
 /** A stall is logged once it has lasted this long, so that a failover or a restart causes no warning. */

@@ -1,4 +1,4 @@
-import { printable } from '../../common/printable.js';
+import { printable } from '../../common/text/printable.js';
 import type { ConsumedItem, HandlerContext, HandlerResult } from '../handler.js';
 
 /** Sample handler that prints every item to standard output and to the log. */

@@ -3,7 +3,7 @@
  * a token bucket, and a consumer takes one token per item before it calls the handler.
  */
 
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import type { TopicFiles } from '../../config/global_config.js';
 import type { FreqInfo } from '../../config/topic.js';
 import { servesPub } from '../../config/topic.js';

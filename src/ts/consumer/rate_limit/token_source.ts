@@ -1,5 +1,5 @@
-import { pause } from '../../common/backoff.js';
-import { TokenBucket, type Tokens } from '../../common/token_bucket.js';
+import { TokenBucket, type Tokens } from '../../common/throttling/token_bucket.js';
+import { pause } from '../../common/time/backoff.js';
 
 /** Bounds of the wait between two requests while tokens are scarce. */
 const TOKEN_WAIT_MS_MIN = 20;

@@ -1,6 +1,6 @@
 import { type FileHandle, mkdir, open } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { syncFolderAndAncestors } from '../../common/disk.js';
+import { syncFolderAndAncestors } from '../../common/files/disk.js';
 import { PhxError } from '../../errors.js';
 
 const NEWLINE = 0x0a;

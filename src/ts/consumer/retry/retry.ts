@@ -3,8 +3,8 @@
  * of the chain, to the dead letters. `RetryBuffer` keeps them in order and repeats failed attempts.
  */
 
-import { cutToLength } from '../../common/error_text.js';
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
+import { cutToLength } from '../../common/text/error_text.js';
 import type { TopicFiles } from '../../config/global_config.js';
 import { servesPub } from '../../config/topic.js';
 import { PhxError } from '../../errors.js';

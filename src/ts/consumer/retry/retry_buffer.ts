@@ -1,4 +1,4 @@
-import { Backoff, type BackoffLimits, pause } from '../../common/backoff.js';
+import { Backoff, type BackoffLimits, pause } from '../../common/time/backoff.js';
 import type { QItem } from '../../protocol/messages.js';
 import type { Outcome } from '../fetch/handling_counts.js';
 

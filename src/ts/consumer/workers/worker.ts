@@ -1,5 +1,11 @@
 /** The entry point of a worker process. It serves the queues that its parent assigns, and exits with the parent. */
-import { type LogFields, type Logger, type LogLevel, type LogMethod, withPlainValues } from '../../common/logger.js';
+import {
+  type LogFields,
+  type Logger,
+  type LogLevel,
+  type LogMethod,
+  withPlainValues,
+} from '../../common/diagnostics/logger.js';
 import { loadGlobalConfig, type TopicFiles } from '../../config/global_config.js';
 import type { Topic } from '../../config/schema.js';
 import { errorStack, PhxError } from '../../errors.js';

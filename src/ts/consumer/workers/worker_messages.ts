@@ -1,5 +1,5 @@
 /** The IPC messages between a consumer and its worker processes. */
-import type { LogFields, LogLevel } from '../../common/logger.js';
+import type { LogFields, LogLevel } from '../../common/diagnostics/logger.js';
 import type { AssignedQueue, QueueStatus } from '../assigned_queue.js';
 import type { ServingSettings } from '../runtime.js';
 import type { ConsumerStats } from '../stats.js';

@@ -4,9 +4,9 @@
  */
 
 import { type ChildProcess, fork } from 'node:child_process';
-import { Backoff, type BackoffLimits } from '../../common/backoff.js';
-import type { LogFields, Logger } from '../../common/logger.js';
-import { startTimer } from '../../common/timers.js';
+import type { LogFields, Logger } from '../../common/diagnostics/logger.js';
+import { Backoff, type BackoffLimits } from '../../common/time/backoff.js';
+import { startTimer } from '../../common/time/timers.js';
 import type { AssignedQueue, QueueStatus } from '../assigned_queue.js';
 import { consumer_events } from '../events.js';
 import { STOP_MARGIN_MS } from '../runtime.js';

@@ -1,5 +1,5 @@
-import type { FairBudget } from '../../common/fair_budget.js';
-import type { Payloads } from '../../common/stream_payloads.js';
+import type { Payloads } from '../../common/stream/stream_payloads.js';
+import type { FairBudget } from '../../common/throttling/fair_budget.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { ASSUMED_AGE_MS } from '../../protocol/queues/change_stamp.js';
 import type { Change } from '../../store_client/queues/change.js';

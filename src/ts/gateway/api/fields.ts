@@ -1,5 +1,5 @@
 /** The schemas and conversions of the fields that several routes share. */
-import { FIELD_NAMES, type FieldName, type FieldValues, SENT_FIELDS } from '../../common/message_fields.js';
+import { FIELD_NAMES, type FieldName, type FieldValues, SENT_FIELDS } from '../../common/queue_api/message_fields.js';
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
 import { BATCH_MESSAGES_MAX, KEY_BYTES_MAX, LEASE_MS_MAX } from '../../protocol/queues/limits.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';

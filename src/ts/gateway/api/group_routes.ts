@@ -1,6 +1,6 @@
 /** The routes that manage the groups of a queue. */
 import { isDeepStrictEqual } from 'node:util';
-import { bySetting, type GroupSettingName, OVERRIDABLE_SETTINGS } from '../../common/queue_settings.js';
+import { bySetting, type GroupSettingName, OVERRIDABLE_SETTINGS } from '../../common/queue_api/queue_settings.js';
 import type { GroupEntry, QueueEntry, QueueSettings } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { DEFAULT_GROUP, fromPatch, settingsOf } from '../../protocol/queues/settings.js';

@@ -1,7 +1,7 @@
 /** Parses the JSON body of a request. It refuses what would be slow to parse, and texts that UTF-8 cannot hold. */
 import { isUtf8 } from 'node:buffer';
 import type { IncomingHttpHeaders } from 'node:http';
-import { LONG_TASKS } from '../../common/turn_budget.js';
+import { LONG_TASKS } from '../../common/throttling/turn_budget.js';
 import { errorMessage } from '../../errors.js';
 import { JsonScanner, PIECE_BYTES, PieceParser } from './json_pieces.js';
 import { ApiError, invalidField, memberPath } from './problem.js';

@@ -1,5 +1,5 @@
 /** Scans and parses a large JSON text in pieces, and lets the event loop run between them. */
-import { LONG_TASKS } from '../../common/turn_budget.js';
+import { LONG_TASKS } from '../../common/throttling/turn_budget.js';
 
 /** The most bytes that one step scans or parses. */
 export const PIECE_BYTES = 64 * 1024;

@@ -1,5 +1,5 @@
 /** The routes with which workers receive and settle messages. */
-import { inboxIdOf } from '../../common/inbox_id.js';
+import { inboxIdOf } from '../../common/queue_api/inbox_id.js';
 import { BATCH_MESSAGES_MAX, PROGRESS_BYTES_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import { WATCH_MS } from '../../store_client/queues/lease_watcher.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';

@@ -2,7 +2,7 @@
  * Limits how many listings a gateway builds at once. Each has a limited size, but takes megabytes while it is built,
  * and counts as a reply only afterwards.
  */
-import { FairBudget } from '../../common/fair_budget.js';
+import { FairBudget } from '../../common/throttling/fair_budget.js';
 import { overloaded } from './problem.js';
 
 /** The routes whose replies grow with the number of things in the cluster. Lists of messages have their own budget. */

@@ -8,7 +8,7 @@ import {
   SENT_FIELDS,
   type StoredField,
   type WithAll,
-} from '../../common/message_fields.js';
+} from '../../common/queue_api/message_fields.js';
 import type { MessageHeader } from '../../protocol/messages.js';
 import type { Message } from '../../store_client/queues/receiver.js';
 import { Count, FIELD_SCHEMAS, formatInstant, instant, Priority } from './fields.js';

@@ -1,8 +1,8 @@
 /** Errors as RFC 9457 problem documents. docs/reference/errors.md explains each code. */
 
-import { cutToLength } from '../../common/error_text.js';
-import { node_http } from '../../common/node_http.js';
-import { HANDLE_CLOSED_STATUS } from '../../common/stream_records.js';
+import { node_http } from '../../common/net/node_http.js';
+import { HANDLE_CLOSED_STATUS } from '../../common/stream/stream_records.js';
+import { cutToLength } from '../../common/text/error_text.js';
 import { PhxError } from '../../errors.js';
 import { QueueError, type QueueErrorReason } from '../../protocol/queues/errors.js';
 import { StoreDownError } from '../../store_client/queues/store_outages.js';

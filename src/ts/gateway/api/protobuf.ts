@@ -1,6 +1,6 @@
 /** Protobuf as a second encoding of the routes, over HTTP and on the stream. proto/stream.proto has the payloads. */
-import { type Decoded, type Table, TOO_MANY_VALUES } from '../../common/table_codec.js';
-import { concatInTurns, LONG_TASKS, mapInTurns } from '../../common/turn_budget.js';
+import { type Decoded, type Table, TOO_MANY_VALUES } from '../../common/encoding/table_codec.js';
+import { concatInTurns, LONG_TASKS, mapInTurns } from '../../common/throttling/turn_budget.js';
 import type { Exchange } from './exchange.js';
 import { AT_ONCE_BYTES_MAX } from './json_body.js';
 import { PIECE_BYTES } from './json_pieces.js';

@@ -1,6 +1,6 @@
 /** Sends to the queues that are pubs from the configuration files, through a `Producer`. */
 import { randomUUID } from 'node:crypto';
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
 import type { EnqueueItem } from '../../producer/item.js';
 import type { Producer } from '../../producer/producer.js';

@@ -7,7 +7,7 @@ import {
   SETTINGS,
   type Setting,
   type SettingsJson,
-} from '../../common/queue_settings.js';
+} from '../../common/queue_api/queue_settings.js';
 import type { GroupEntry, QueueEntry, QueueSettings } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { settingsOf } from '../../protocol/queues/settings.js';

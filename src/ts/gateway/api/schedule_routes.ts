@@ -1,5 +1,5 @@
 /** The routes that manage the schedules of a queue. */
-import { mapInTurns } from '../../common/turn_budget.js';
+import { mapInTurns } from '../../common/throttling/turn_budget.js';
 import { Name, Next, PAGE_QUERY, QueueParams } from './fields.js';
 import { type Call, Reply, type Route, route } from './route.js';
 import { definitionFromJson, NewSchedule, SCHEDULE_FIELDS, Schedule, scheduleJson } from './schedule_json.js';

@@ -1,7 +1,7 @@
 /** The operations that send messages. They take and return decoded values. */
 import { createHash } from 'node:crypto';
-import { FIELD_NAMES } from '../../common/message_fields.js';
-import { mapInTurns } from '../../common/turn_budget.js';
+import { FIELD_NAMES } from '../../common/queue_api/message_fields.js';
+import { mapInTurns } from '../../common/throttling/turn_budget.js';
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';

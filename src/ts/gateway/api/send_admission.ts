@@ -2,9 +2,9 @@
  * Lets sends wait in the gateway while their stores are busy, and refuses them by their queueing delay. A send that waits
  * here has a known outcome and delays no worker. Once a master has proposed it, neither holds.
  */
-import { CongestionWindow, type Flight } from '../../common/congestion_window.js';
-import { DrainRate } from '../../common/drain_rate.js';
-import type { Environment } from '../../common/environment.js';
+import { CongestionWindow, type Flight } from '../../common/throttling/congestion_window.js';
+import { DrainRate } from '../../common/throttling/drain_rate.js';
+import type { Environment } from '../../common/time/environment.js';
 import { TIMEOUT_MS, type WaitingCaller } from '../../store_client/queues/connection.js';
 
 /** A queue has about as many bytes in flight as its stores confirm in this time. */

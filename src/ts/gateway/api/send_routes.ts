@@ -1,7 +1,7 @@
 /** The routes that send messages. */
 
-import { readField } from '../../common/message_check.js';
-import { FIELD_NAMES } from '../../common/message_fields.js';
+import { readField } from '../../common/queue_api/message_check.js';
+import { FIELD_NAMES } from '../../common/queue_api/message_fields.js';
 import { ACK_SENDS_MAX, BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
 import type { SendResult } from '../../store_client/queues/sender.js';
 import type { ClusterClock } from '../cluster_clock.js';

@@ -1,6 +1,6 @@
 /** The routes with which the holder of a lease writes to its message's journal. */
-import { cutText } from '../../common/error_text.js';
-import { mapInTurns } from '../../common/turn_budget.js';
+import { cutText } from '../../common/text/error_text.js';
+import { mapInTurns } from '../../common/throttling/turn_budget.js';
 import type { StepResponse } from '../../protocol/messages.js';
 import {
   AWAITED_SIGNALS_MAX,

@@ -1,7 +1,7 @@
 /** Tracks the requests in flight, to bound their memory, to notice clients that hang up, and to close gracefully. */
 
-import { PROCESS_ENVIRONMENT } from '../../common/environment.js';
-import { FairBudget } from '../../common/fair_budget.js';
+import { FairBudget } from '../../common/throttling/fair_budget.js';
+import { PROCESS_ENVIRONMENT } from '../../common/time/environment.js';
 import { ClusterClock } from '../cluster_clock.js';
 import type { Exchange } from './exchange.js';
 import { Listings } from './listings.js';

@@ -1,6 +1,6 @@
 /** Checks the parts of a request against their schemas, and explains the first violation. */
-import { nearestName } from '../../common/nearest.js';
-import { asBoolean, asChoice, asNumber, isRecord } from '../../common/option_values.js';
+import { nearestName } from '../../common/options/nearest.js';
+import { asBoolean, asChoice, asNumber, isRecord } from '../../common/options/option_values.js';
 import { NAME_RULE } from './fields.js';
 import { ApiError, invalidField, memberPath } from './problem.js';
 import { type TObject, Type } from './schema.js';

@@ -1,5 +1,5 @@
-import type { LogFields, Logger } from '../../common/logger.js';
-import { ThrottledLogger } from '../../common/throttled_logger.js';
+import type { LogFields, Logger } from '../../common/diagnostics/logger.js';
+import { ThrottledLogger } from '../../common/diagnostics/throttled_logger.js';
 import type { Problem } from '../api/problem.js';
 import type { KeyCaller } from './caller.js';
 

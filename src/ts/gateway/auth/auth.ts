@@ -4,8 +4,8 @@
  */
 import { timingSafeEqual } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Logger } from '../../common/logger.js';
-import { TokenBucket } from '../../common/token_bucket.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
+import { TokenBucket } from '../../common/throttling/token_bucket.js';
 import { assert, PhxError } from '../../errors.js';
 import type { KeyEntry } from '../../protocol/messages.js';
 import { digestOf, isSecret, keyIdOf, SOME_GROUP } from '../../protocol/queues/keys.js';

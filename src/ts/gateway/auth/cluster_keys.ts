@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { PROCESS_ENVIRONMENT } from '../../common/environment.js';
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
+import { PROCESS_ENVIRONMENT } from '../../common/time/environment.js';
 import { errorMessage, SettingsError } from '../../errors.js';
 import type { KeyEntry } from '../../protocol/messages.js';
 import { hasReason } from '../../protocol/queues/errors.js';

@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs';
 import { readFile, rm } from 'node:fs/promises';
-import type { Environment } from '../../common/environment.js';
-import type { Logger } from '../../common/logger.js';
-import { readPrivateFile, writePrivateFile } from '../../common/private_file.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
+import { readPrivateFile, writePrivateFile } from '../../common/files/private_file.js';
+import type { Environment } from '../../common/time/environment.js';
 import { PhxError } from '../../errors.js';
 import { ADMIN_GRANTS, digestOf, keyIdOf, newSecret, stateOfKey } from '../../protocol/queues/keys.js';
 import type { QueueConnection } from '../../store_client/queues/connection.js';

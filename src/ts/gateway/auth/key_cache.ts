@@ -1,5 +1,5 @@
-import { sleep } from '../../common/environment.js';
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
+import { sleep } from '../../common/time/environment.js';
 import { errorMessage } from '../../errors.js';
 import type { KeyEntry } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';

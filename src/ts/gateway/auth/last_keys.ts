@@ -1,7 +1,7 @@
 import { rm } from 'node:fs/promises';
-import { decodeChecked, encodeChecked } from '../../common/checked_json.js';
-import type { Logger } from '../../common/logger.js';
-import { readPrivateFile, writePrivateFile } from '../../common/private_file.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
+import { decodeChecked, encodeChecked } from '../../common/files/checked_json.js';
+import { readPrivateFile, writePrivateFile } from '../../common/files/private_file.js';
 import { errorMessage } from '../../errors.js';
 import { allows } from '../../protocol/queues/keys.js';
 import type { KeyCache } from './key_cache.js';

@@ -1,7 +1,7 @@
 /** Describes the wrong clocks and times of a store, for the health verdict. */
 
-import { CLOCK_AGREEMENT_MS, TIME_DIFFERENCE_MS_MAX } from '../../common/clock_limits.js';
-import { formatRoughly } from '../../common/duration.js';
+import { CLOCK_AGREEMENT_MS, TIME_DIFFERENCE_MS_MAX } from '../../common/time/clock_limits.js';
+import { formatRoughly } from '../../common/time/duration.js';
 import type { NodeJson, StoreJson } from './schemas.js';
 
 /** Returns one sentence for each problem. `nodes` are those of the store. */

@@ -1,5 +1,5 @@
 /** Turns the masters' replies to GetTotals into the counts and the traffic of each queue. */
-import { LONG_TASKS } from '../../common/turn_budget.js';
+import { LONG_TASKS } from '../../common/throttling/turn_budget.js';
 import type { GroupStats, PartitionTotals } from '../../protocol/messages.js';
 
 /** A group is unattended once messages have waited this long without a worker taking or holding any. */

@@ -1,5 +1,5 @@
 /** Reduces the state of a cluster to one verdict. The most serious problem gives the reason. */
-import { isNearlyFull } from '../../common/disk.js';
+import { isNearlyFull } from '../../common/files/disk.js';
 import type { CheckQueuesResponse, QueueProblem } from '../../protocol/messages.js';
 import type { ClusterJson, NodeJson, StoreJson } from './schemas.js';
 

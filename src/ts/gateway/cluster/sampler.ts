@@ -1,11 +1,11 @@
 /** Samples the counts of all queues in the background, at the cost of a few calls per replica. */
 
-import { sharedCall } from '../../common/shared_call.js';
-import { mapInTurns } from '../../common/turn_budget.js';
+import { mapInTurns } from '../../common/throttling/turn_budget.js';
 import type { StoreTarget } from '../../store_client/operator/status.js';
 import { Counts, type StateCounts, type Traffic } from './counts.js';
 import { History, IDLE, roundRate, SAMPLE_MS, type Sample } from './history.js';
 import type { QueueSummaryJson } from './schemas.js';
+import { sharedCall } from './shared_call.js';
 import { type Stores, storeTargets } from './stores.js';
 import { readTotals } from './totals_reader.js';
 

@@ -1,7 +1,7 @@
 /** Chooses between JSON and protobuf for an HTTP request and its reply. */
 import type { FastifyRequest } from 'fastify';
-import { STREAM_ROUTES } from '../../common/stream_frames.js';
-import { PAYLOADS, type Payloads } from '../../common/stream_payloads.js';
+import { STREAM_ROUTES } from '../../common/stream/stream_frames.js';
+import { PAYLOADS, type Payloads } from '../../common/stream/stream_payloads.js';
 
 /** The media type of a reply in protobuf. */
 export const PROTOBUF_TYPE = 'application/x-protobuf';

@@ -2,8 +2,8 @@
 import type { ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { Logger } from '../../common/logger.js';
-import { PROBLEM } from '../../common/stream_payloads.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
+import { PROBLEM } from '../../common/stream/stream_payloads.js';
 import { errorStack } from '../../errors.js';
 import { ApiError, PROBLEM_TYPE, problemOf, retryAfterS } from '../api/problem.js';
 import { PROTOBUF_TYPE, payloadsOf } from './encodings.js';

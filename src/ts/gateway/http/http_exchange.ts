@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyReply } from 'fastify';
-import { concatInTurns } from '../../common/turn_budget.js';
+import { concatInTurns } from '../../common/throttling/turn_budget.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { type AttemptTimes, type ChangeOptions, Exchange } from '../api/exchange.js';
 import { AT_ONCE_BYTES_MAX } from '../api/json_body.js';

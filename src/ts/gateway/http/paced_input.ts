@@ -3,7 +3,7 @@
  * same thread must renew its leases. It works below HTTP and the stream, and so covers everything that a read starts.
  */
 import type { Socket } from 'node:net';
-import { REQUESTS_MS_MAX, TurnBudget } from '../../common/turn_budget.js';
+import { REQUESTS_MS_MAX, TurnBudget } from '../../common/throttling/turn_budget.js';
 
 /** A read is passed on in slices of this size, because it may hold a thousand small requests. */
 const SLICE_BYTES = 16 * 1024;

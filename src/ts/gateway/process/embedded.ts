@@ -3,7 +3,7 @@
  * file does the latter.
  */
 import type { Registry } from 'prom-client';
-import { type Logger, SILENT_LOGGER } from '../../common/logger.js';
+import { type Logger, SILENT_LOGGER } from '../../common/diagnostics/logger.js';
 import type { Condition } from '../../ops/admin.js';
 import type { Topology } from '../../store_client/queues/connection.js';
 import type { OwnStore } from '../../store_client/queues/direct_calls.js';

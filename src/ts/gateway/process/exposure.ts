@@ -1,4 +1,4 @@
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import { isLoopback, isSocketPath } from '../../common/net/address.js';
 import { refusesPlainText, type TlsSettings } from '../../common/net/tls_settings.js';
 import { SettingsError } from '../../errors.js';

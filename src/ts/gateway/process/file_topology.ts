@@ -1,5 +1,5 @@
 /** Reads the stores of one topic from the configuration files, and follows their changes. */
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../../config/global_config.js';
 import { configError } from '../../config/report.js';
 import { ConfigWatch } from '../../config/watch.js';

@@ -1,7 +1,6 @@
 /** Starts the complete gateway: the queue API, plus push, the cluster routes, the statistics and the probes. */
 import { Registry } from 'prom-client';
-import type { Logger } from '../../common/logger.js';
-import { sharedCall } from '../../common/shared_call.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import { errorStack } from '../../errors.js';
 import type { Condition } from '../../ops/admin.js';
 import { MetricsPage } from '../../ops/metrics_page.js';
@@ -12,6 +11,7 @@ import { SAMPLE_MS } from '../cluster/history.js';
 import { statusMetrics } from '../cluster/metrics.js';
 import { clusterRoutes } from '../cluster/routes.js';
 import { Sampler } from '../cluster/sampler.js';
+import { sharedCall } from '../cluster/shared_call.js';
 import { statsRoutes } from '../cluster/stats_routes.js';
 import { readCluster } from '../cluster/status.js';
 import { type Gateway, type GatewayOptions, type GatewayPlugin, startGateway } from '../gateway.js';

@@ -1,5 +1,5 @@
 /** Finds the stores and members of a `phxqueue serve` cluster from the peer addresses of some of them. */
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
 import { type ClusterMap, mapsOfReply, mergeMaps } from '../../protocol/cluster_map.js';
 import type { Addr } from '../../protocol/messages.js';

@@ -1,6 +1,6 @@
 /** Runs a gateway as the main job of a process, as `phxqueue gateway` does. */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import { Credentials } from '../../common/net/credentials.js';
 import { PhxError } from '../../errors.js';
 import { processMetrics } from '../../ops/metrics.js';

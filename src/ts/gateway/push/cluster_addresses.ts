@@ -1,8 +1,8 @@
 import { lookup } from 'node:dns/promises';
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
-import { pause } from '../../common/backoff.js';
 import { isSocketPath } from '../../common/net/address.js';
+import { pause } from '../../common/time/backoff.js';
 import type { GatewayEndpoint } from '../../protocol/messages.js';
 import type { Topology } from '../../store_client/queues/connection.js';
 import type { AddressRules } from './address_filter.js';

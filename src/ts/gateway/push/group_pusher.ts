@@ -1,7 +1,7 @@
-import { pause } from '../../common/backoff.js';
-import type { Logger } from '../../common/logger.js';
-import { ThrottledLogger } from '../../common/throttled_logger.js';
-import { TurnBudget } from '../../common/turn_budget.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
+import { ThrottledLogger } from '../../common/diagnostics/throttled_logger.js';
+import { TurnBudget } from '../../common/throttling/turn_budget.js';
+import { pause } from '../../common/time/backoff.js';
 import { errorMessage } from '../../errors.js';
 import type { PushAssignment, PushReport, PushSettings } from '../../protocol/messages.js';
 import { hasReason } from '../../protocol/queues/errors.js';

@@ -5,8 +5,8 @@
 import { randomUUID } from 'node:crypto';
 import { isIP } from 'node:net';
 import type { Registry } from 'prom-client';
-import { Backoff, pause } from '../../common/backoff.js';
-import { PROCESS_ENVIRONMENT } from '../../common/environment.js';
+import { Backoff, pause } from '../../common/time/backoff.js';
+import { PROCESS_ENVIRONMENT } from '../../common/time/environment.js';
 import { assert, errorStack, PhxError } from '../../errors.js';
 import type { ClaimPushesResponse } from '../../protocol/messages.js';
 import { groupKey, PUSH_CLAIM_MS } from '../../protocol/queues/push.js';

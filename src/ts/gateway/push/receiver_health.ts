@@ -1,4 +1,4 @@
-import { Backoff } from '../../common/backoff.js';
+import { Backoff } from '../../common/time/backoff.js';
 import type { PushReport } from '../../protocol/messages.js';
 import { isPadded, REPORTED_ERROR_LENGTH_MAX } from '../../protocol/queues/push.js';
 import type { WebhookReply } from './webhook_reply.js';

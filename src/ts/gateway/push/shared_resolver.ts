@@ -1,5 +1,5 @@
 import type { LookupAddress } from 'node:dns';
-import { systemCode } from '../../common/disk.js';
+import { systemCode } from '../../common/files/disk.js';
 
 /** The most hosts that are remembered as unanswered. */
 const UNANSWERED_MAX = 1_000;

@@ -2,8 +2,8 @@
 
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Dispatcher } from 'undici';
-import { cutToLength } from '../../common/error_text.js';
 import { parseHttpDate } from '../../common/net/http_date.js';
+import { cutToLength } from '../../common/text/error_text.js';
 import { errorMessage } from '../../errors.js';
 import type { PushSettings } from '../../protocol/messages.js';
 import { PUSH_HEADERS_BYTES_MAX, replacedSecretsOf, SECRET_PREFIX } from '../../protocol/queues/push.js';

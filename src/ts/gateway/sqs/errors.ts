@@ -1,5 +1,5 @@
 /** The errors of SQS, and their relation to the errors of queues and of the gateway. */
-import { cutToLength } from '../../common/error_text.js';
+import { cutToLength } from '../../common/text/error_text.js';
 import { ApiError, type ProblemCode, problemOf } from '../api/problem.js';
 
 /** The prefix of the older error codes. */

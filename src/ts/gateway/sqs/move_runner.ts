@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { cutToLength } from '../../common/error_text.js';
+import { cutToLength } from '../../common/text/error_text.js';
 import { errorMessage } from '../../errors.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';

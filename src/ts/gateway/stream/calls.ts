@@ -1,8 +1,9 @@
 /** Runs the calls of a stream, and encodes their results. */
-import { FrameKind } from '../../common/stream_frames.js';
-import { PROBLEM } from '../../common/stream_payloads.js';
-import type { FramePart, StreamVersion } from '../../common/stream_versions.js';
-import { tryPromise } from '../../common/try_promise.js';
+
+import { tryPromise } from '../../common/promises/try_promise.js';
+import { FrameKind } from '../../common/stream/stream_frames.js';
+import { PROBLEM } from '../../common/stream/stream_payloads.js';
+import type { FramePart, StreamVersion } from '../../common/stream/stream_versions.js';
 import { errorStack } from '../../errors.js';
 import { runRoute } from '../api/dispatch.js';
 import { encodeReply } from '../api/json_reply.js';

@@ -1,6 +1,6 @@
-import { FrameKind } from '../../common/stream_frames.js';
-import { PAYLOADS } from '../../common/stream_payloads.js';
-import type { FramePart, StreamVersion } from '../../common/stream_versions.js';
+import { FrameKind } from '../../common/stream/stream_frames.js';
+import { PAYLOADS } from '../../common/stream/stream_payloads.js';
+import type { FramePart, StreamVersion } from '../../common/stream/stream_versions.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { checkSameQueue } from '../../protocol/queues/change_stamp.js';
 import type { NewLeases } from '../../store_client/queues/receiver.js';

@@ -1,5 +1,5 @@
 /** The handles of one stream. A handle stands for a queue whose name, group and rights a call has resolved. */
-import { HANDLES_MAX } from '../../common/stream_records.js';
+import { HANDLES_MAX } from '../../common/stream/stream_records.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import type { Caller } from '../api/operation.js';
 import { ApiError, RateLimitError } from '../api/problem.js';

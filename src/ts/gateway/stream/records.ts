@@ -1,9 +1,10 @@
 /** Decodes the calls of the extension `records`, and encodes their replies. Messages keep their stored form. */
-import { checkText } from '../../common/message_check.js';
-import { ACK_RECORDS, OUTCOMES, type Outcomes, SEND_RECORDS } from '../../common/stream_records.js';
-import type { FramePart } from '../../common/stream_versions.js';
-import type { Table } from '../../common/table_codec.js';
-import { mapInTurns } from '../../common/turn_budget.js';
+
+import type { Table } from '../../common/encoding/table_codec.js';
+import { checkText } from '../../common/queue_api/message_check.js';
+import { ACK_RECORDS, OUTCOMES, type Outcomes, SEND_RECORDS } from '../../common/stream/stream_records.js';
+import type { FramePart } from '../../common/stream/stream_versions.js';
+import { mapInTurns } from '../../common/throttling/turn_budget.js';
 import { PhxError } from '../../errors.js';
 import { encode } from '../../protocol/messages.js';
 import { CheckedRecord, hasOnlyClientFields } from '../../protocol/queues/checked_record.js';

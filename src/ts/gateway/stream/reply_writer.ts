@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import type { WebSocket } from 'ws';
-import type { FramePart, StreamVersion } from '../../common/stream_versions.js';
+import type { FramePart, StreamVersion } from '../../common/stream/stream_versions.js';
 import type { Traffic } from '../api/traffic.js';
 import type { StreamExchange } from './exchange.js';
 

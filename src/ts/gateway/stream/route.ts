@@ -8,10 +8,15 @@ import type { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import type { WebSocket, WebSocketServer } from 'ws';
 import ws from '#ws';
-import { node_http } from '../../common/node_http.js';
-import { STREAM_HEADER, STREAM_JSON_BYTES_MAX, STREAM_PATH, STREAM_SILENCE_MS } from '../../common/stream_frames.js';
-import { EXTENSIONS_HEADER, RECORDS_EXTENSION } from '../../common/stream_records.js';
-import { NODE_HEADER, STREAM_PROTOCOLS, versionOf } from '../../common/stream_versions.js';
+import { node_http } from '../../common/net/node_http.js';
+import {
+  STREAM_HEADER,
+  STREAM_JSON_BYTES_MAX,
+  STREAM_PATH,
+  STREAM_SILENCE_MS,
+} from '../../common/stream/stream_frames.js';
+import { EXTENSIONS_HEADER, RECORDS_EXTENSION } from '../../common/stream/stream_records.js';
+import { NODE_HEADER, STREAM_PROTOCOLS, versionOf } from '../../common/stream/stream_versions.js';
 import { assert } from '../../errors.js';
 import { ApiError } from '../api/problem.js';
 import { type Route, route } from '../api/route.js';

@@ -1,5 +1,5 @@
 /** The route that admits each kind of call. A call therefore has the fields, rights and limits of its HTTP route. */
-import { FrameKind } from '../../common/stream_frames.js';
+import { FrameKind } from '../../common/stream/stream_frames.js';
 import { assert } from '../../errors.js';
 import { receivedReply, WATCH_ROUTE } from '../api/lease_routes.js';
 import { withBodiesAsBytes } from '../api/protobuf.js';

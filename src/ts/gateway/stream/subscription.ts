@@ -1,5 +1,5 @@
 /** The stream's side of a subscription. It is admitted once, like a receive, and then writes a reply for each delivery. */
-import { FrameKind } from '../../common/stream_frames.js';
+import { FrameKind } from '../../common/stream/stream_frames.js';
 import type { Delivery, Subscription } from '../../store_client/queues/subscription.js';
 import { receivedReply } from '../api/lease_routes.js';
 import { invalidField } from '../api/problem.js';

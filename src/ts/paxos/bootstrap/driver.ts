@@ -1,4 +1,4 @@
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import { formatAddress } from '../../common/net/address.js';
 import type { LogEngine, LogRecord } from '../../wal/engine.js';
 import { type GroupConfigurations, joinProgressOf } from '../core/member_ids.js';

@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { mkdir, open, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { syncFolder, syncFolderAndAncestors } from '../../common/disk.js';
+import { syncFolder, syncFolderAndAncestors } from '../../common/files/disk.js';
 import { renamePath } from '../../common/platform.js';
 import { PhxError } from '../../errors.js';
 

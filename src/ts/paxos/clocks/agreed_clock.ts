@@ -2,9 +2,10 @@
  * This folder finds the time on which a majority of the voters agrees (docs/internals/clocks.md). The replicas send
  * their clocks in the reports that they exchange anyway. Paxos itself never uses this time.
  */
-import { CLOCK_AGREEMENT_MS } from '../../common/clock_limits.js';
-import type { Environment } from '../../common/environment.js';
-import type { Logger } from '../../common/logger.js';
+
+import type { Logger } from '../../common/diagnostics/logger.js';
+import { CLOCK_AGREEMENT_MS } from '../../common/time/clock_limits.js';
+import type { Environment } from '../../common/time/environment.js';
 import type { ClockReading } from '../bootstrap/node_report.js';
 
 /** A clock that moves by more than this against the local monotonic clock has been set. */

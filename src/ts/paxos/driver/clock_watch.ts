@@ -1,5 +1,5 @@
 /** Detects that the machine slept: the wall clock keeps running during sleep, and the monotonic clock does not. */
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import type { Runtime } from '../runtime.js';
 
 type Clocks = Pick<Runtime, 'monotonic_ms' | 'wall_ms'>;

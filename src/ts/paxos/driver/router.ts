@@ -2,7 +2,7 @@
  * This folder holds the parts that `PaxosNode` uses to drive the protocol cores: message routing and validation, ticks,
  * pending proposals, leadership transfers, recovery at startup and status.
  */
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import { assert } from '../../errors.js';
 import type { BootstrapDriver } from '../bootstrap/driver.js';
 import type { Group } from '../core/group.js';

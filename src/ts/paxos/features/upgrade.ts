@@ -1,4 +1,4 @@
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import { PhxError } from '../../errors.js';
 import { replicaNumberOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';

@@ -1,4 +1,4 @@
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import { errorMessage, PhxError } from '../../errors.js';
 import type { Incarnation } from '../bootstrap/node_report.js';
 import type { Group } from '../core/group.js';

@@ -4,7 +4,7 @@
  * the replica list in the config file, and a `Configuration` is the member list that a Paxos group has chosen.
  */
 
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import type { BootstrapDriver } from '../bootstrap/driver.js';
 import type { Incarnation } from '../bootstrap/node_report.js';
 import { initialConfigurationOf } from '../checkpoint/members_format.js';

@@ -1,4 +1,4 @@
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import { assert, PhxError } from '../../errors.js';
 import type { Group } from '../core/group.js';
 import { membersOfReplica, memberWithIncarnation, replicaNumberOf } from '../core/member_ids.js';

@@ -9,7 +9,7 @@
  * A group with damaged entries is the exception: it stays suspended until peers have supplied them. Meanwhile it still
  * serves its intact entries.
  */
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import { assert, errorMessage, PhxError } from '../../errors.js';
 import type { LogEngine } from '../../wal/engine.js';
 import type { CheckpointHead } from '../checkpoint/format.js';

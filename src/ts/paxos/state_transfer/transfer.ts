@@ -4,7 +4,7 @@
  * Neither side sets timers: the caller passes the time to `tick`.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import { PhxError } from '../../errors.js';
 import { crc32 } from '../../wal/format/checksum.js';
 import { type CheckpointHead, payloadBytes, payloadOf, sameCheckpoint } from '../checkpoint/format.js';

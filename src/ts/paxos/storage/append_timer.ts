@@ -1,4 +1,4 @@
-import type { Environment } from '../../common/environment.js';
+import type { Environment } from '../../common/time/environment.js';
 
 /** At most one append is timed in this interval. */
 const SAMPLE_EVERY_MS = 500;

@@ -1,4 +1,4 @@
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import { errorMessage, isCorruption } from '../../errors.js';
 import type { LogEngine, LogEntry } from '../../wal/engine.js';
 import type { CheckpointStore } from '../checkpoint/store.js';

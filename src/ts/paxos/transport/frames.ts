@@ -2,7 +2,7 @@
  * Framing for peer connections. A frame is a u32 payload length, a u32 CRC-32 of the payload (both little-endian) and
  * the payload.
  */
-import { readU32, writeU32 } from '../../common/little_endian.js';
+import { readU32, writeU32 } from '../../common/encoding/little_endian.js';
 import { assert, PhxError } from '../../errors.js';
 import { crc32 } from '../../wal/format/checksum.js';
 

@@ -1,4 +1,4 @@
-import { Backoff, type BackoffLimits } from '../../common/backoff.js';
+import { Backoff, type BackoffLimits } from '../../common/time/backoff.js';
 import type { EnqueueError } from '../../store_client/enqueue_error.js';
 import { producer_events } from '../events.js';
 

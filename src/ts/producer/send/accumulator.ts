@@ -11,7 +11,7 @@
  *   it could make the store forget that item's number, which deduplication needs (see sequences.ts).
  */
 import { setMaxListeners } from 'node:events';
-import type { Amount } from '../../common/flow_control.js';
+import type { Amount } from '../../common/throttling/flow_control.js';
 import { assert } from '../../errors.js';
 import { ADDS_MAX } from '../../protocol/limits.js';
 import { RetCode } from '../../protocol/ret_code.js';

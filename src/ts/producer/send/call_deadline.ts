@@ -1,4 +1,4 @@
-import { pause } from '../../common/backoff.js';
+import { pause } from '../../common/time/backoff.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';
 

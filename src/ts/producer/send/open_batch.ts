@@ -1,6 +1,6 @@
 /** The accumulator's data structures: a batch (one future Add), its entries (one per call), and send queues. */
 
-import { FlowControl } from '../../common/flow_control.js';
+import { FlowControl } from '../../common/throttling/flow_control.js';
 import type { Addr } from '../../protocol/messages.js';
 import type { Due } from '../../store_client/add_body.js';
 import type { AddedItems, Route } from '../../store_client/store_client.js';

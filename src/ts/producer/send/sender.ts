@@ -8,7 +8,7 @@
  * A sequence number is "settled" once it will never be sent again. An item is "pinned" to a queue if it, or an earlier
  * item of its call, may already be stored there: only that queue can deduplicate the retry.
  */
-import { Backoff, type BackoffLimits } from '../../common/backoff.js';
+import { Backoff, type BackoffLimits } from '../../common/time/backoff.js';
 import type { StoreConfig, TopicFiles } from '../../config/global_config.js';
 import { errorMessage } from '../../errors.js';
 import { WIRE_CURSOR_NONE } from '../../protocol/limits.js';

@@ -4,7 +4,7 @@
  * the store may forget everything below it.
  */
 import { randomBytes } from 'node:crypto';
-import { RestoreWatch } from '../../common/restore_watch.js';
+import { RestoreWatch } from '../../common/time/restore_watch.js';
 import { assert } from '../../errors.js';
 import type { Sequencing } from '../../store_client/add_body.js';
 

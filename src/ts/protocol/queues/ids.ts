@@ -1,5 +1,5 @@
-/** Converts between the numbers of a message or a lease and their textual forms, which common/id_formats.ts defines. */
-import { messageIdFormatter, RECEIPT_RADIX, receiptFormatter } from '../../common/id_formats.js';
+/** Converts between the numbers of a message or a lease and their textual forms, which common/queue_api/id_formats.ts defines. */
+import { messageIdFormatter, RECEIPT_RADIX, receiptFormatter } from '../../common/queue_api/id_formats.js';
 import type { QueueEntry } from '../messages.js';
 
 export { messageIdFormatter, receiptFormatter };

@@ -1,7 +1,7 @@
 /** The secrets, rights and limits of API keys (docs/operations/security.md). Stores and gateways share them. */
 import { createHash, randomBytes } from 'node:crypto';
-import type { LeveledFeature } from '../../common/feature_levels.js';
-import { includesRight, RIGHTS, type Right } from '../../common/rights.js';
+import type { LeveledFeature } from '../../common/queue_api/feature_levels.js';
+import { includesRight, RIGHTS, type Right } from '../../common/queue_api/rights.js';
 import type { Grant, KeyEntry } from '../messages.js';
 import { checkArgument, checkInteger } from './errors.js';
 import { isValidName } from './settings.js';

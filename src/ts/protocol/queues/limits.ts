@@ -1,9 +1,9 @@
 /** The limits of named queues and their checks, which both stores and clients use. */
-import { BATCH_BYTES_MAX, BATCH_MESSAGES_MAX } from '../../common/api_limits.js';
-import { checkText, type ErrorStyle } from '../../common/message_check.js';
+import { BATCH_BYTES_MAX, BATCH_MESSAGES_MAX } from '../../common/queue_api/api_limits.js';
+import { checkText, type ErrorStyle } from '../../common/queue_api/message_check.js';
 import { QueueError } from './errors.js';
 
-export * from '../../common/api_limits.js';
+export * from '../../common/queue_api/api_limits.js';
 
 /** The number of the first partition of a named queue. Lower numbers belong to the queues of pubs. */
 export const FIRST_PARTITION_NUMBER = 2 ** 30;

@@ -3,8 +3,8 @@
  * have 100,000 headers and more. On a busy machine, converting them at once takes longer than a master's lease.
  */
 
-import { concatInTurns, mapInTurns } from '../../common/turn_budget.js';
-import { WireReader, WireType } from '../../common/wire_reader.js';
+import { WireReader, WireType } from '../../common/encoding/wire_reader.js';
+import { concatInTurns, mapInTurns } from '../../common/throttling/turn_budget.js';
 import { decode, encode, type Init, type QueueMessage, type SendRequest } from '../messages.js';
 import { SIZE_OF, WireWriter } from '../wire_writer.js';
 import { CheckedRecord } from './checked_record.js';

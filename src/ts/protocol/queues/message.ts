@@ -1,7 +1,12 @@
 /** Checks and copies the fields of a message by hand, for speed. Each function fails to compile if it lacks a field. */
-import type { LeveledFeature } from '../../common/feature_levels.js';
-import { checkFields, checkSizes, sizeOfHeader } from '../../common/message_check.js';
-import { type FieldsWith, OUTBOX_ID_HEADER, type StoredField, type WithAll } from '../../common/message_fields.js';
+import type { LeveledFeature } from '../../common/queue_api/feature_levels.js';
+import { checkFields, checkSizes, sizeOfHeader } from '../../common/queue_api/message_check.js';
+import {
+  type FieldsWith,
+  OUTBOX_ID_HEADER,
+  type StoredField,
+  type WithAll,
+} from '../../common/queue_api/message_fields.js';
 import { decode, encode, type Init, type LeasedMessage, type MessageOrigin, type QueueMessage } from '../messages.js';
 import { CheckedRecord } from './checked_record.js';
 import { checkInteger } from './errors.js';

@@ -1,5 +1,5 @@
 /** Converts the options of a protobuf message to the form in which they are checked. */
-import type { UncheckedFields } from '../../common/message_check.js';
+import type { UncheckedFields } from '../../common/queue_api/message_check.js';
 import type { Init, QueueMessage } from '../messages.js';
 
 /** In protobuf, an absent field is an empty text, or the number below its range. */

@@ -1,12 +1,12 @@
 /** The stored form of the settings of queues and groups, and its checks. */
-import type { FeatureUse, LeveledFeature } from '../../common/feature_levels.js';
+import type { FeatureUse, LeveledFeature } from '../../common/queue_api/feature_levels.js';
 import {
   bySetting,
   type GroupSettingName,
   OVERRIDABLE_SETTINGS,
   SETTINGS,
   type SettingName,
-} from '../../common/queue_settings.js';
+} from '../../common/queue_api/queue_settings.js';
 import type { GroupEntry, Init, QueueEntry, QueueSettings, SettingsPatch } from '../messages.js';
 import { checkArgument } from './errors.js';
 

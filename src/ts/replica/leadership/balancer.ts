@@ -2,7 +2,7 @@
  * This folder decides which replica should lead each Paxos group, moves leadership there, and reports who leads.
  */
 
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import type { LeaderTransfers } from '../../paxos/driver/leader_transfers.js';
 import type { PeerRouter } from '../../paxos/driver/router.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';

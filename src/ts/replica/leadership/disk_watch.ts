@@ -1,4 +1,4 @@
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { AppendTimer } from '../../paxos/storage/append_timer.js';
 

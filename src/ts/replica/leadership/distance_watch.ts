@@ -1,4 +1,4 @@
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import type { PaxosNode } from '../../paxos/node.js';
 
 /** A lease should last at least this many round trips. */

@@ -1,4 +1,4 @@
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import { PhxError } from '../../errors.js';
 import type { LeaderTransfers } from '../../paxos/driver/leader_transfers.js';
 import type { PeerRouter } from '../../paxos/driver/router.js';

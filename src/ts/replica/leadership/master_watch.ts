@@ -1,4 +1,4 @@
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import { formatAddress } from '../../common/net/address.js';
 import { paxos_events } from '../../paxos/events.js';
 import type { Mastership, Replica, ReplicatedLog } from '../../paxos/replicated_log.js';

@@ -1,5 +1,5 @@
 /** Logs why Paxos groups have no master, and what the operator can do. */
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import { IF_MAJORITY_IS_LOST } from '../../paxos/lost_majority.js';
 import type { PaxosNode } from '../../paxos/node.js';
 import { groupList } from './master_watch.js';

@@ -4,9 +4,9 @@
  * programs, and gives it up one segment at a time when the log finds the disk full.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import { fileProblem, isDiskFull } from '../../common/disk.js';
-import type { Logger } from '../../common/logger.js';
-import { ThrottledLogger } from '../../common/throttled_logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
+import { ThrottledLogger } from '../../common/diagnostics/throttled_logger.js';
+import { fileProblem, isDiskFull } from '../../common/files/disk.js';
 import { PhxError } from '../../errors.js';
 import { type LogEngine, type LogReserve, SMALL_CHECKPOINT_BYTES, type SpaceClaim } from '../../wal/engine.js';
 import { SEGMENT_BYTES_DEFAULT as SEGMENT_BYTES } from '../../wal/format/format.js';

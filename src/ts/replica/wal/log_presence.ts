@@ -1,7 +1,7 @@
 import type { Stats } from 'node:fs';
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { systemCode } from '../../common/disk.js';
+import { systemCode } from '../../common/files/disk.js';
 import { PhxError } from '../../errors.js';
 import { isLockName } from '../../wal/folder_lock.js';
 import { segmentName } from '../../wal/format/format.js';

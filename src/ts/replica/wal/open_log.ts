@@ -1,6 +1,6 @@
 import { join } from 'node:path';
-import { diskSpace } from '../../common/disk.js';
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
+import { diskSpace } from '../../common/files/disk.js';
 import type { ReplicaConf } from '../../config/server/server_conf.js';
 import { type Identity, logIdentity } from '../../paxos/bootstrap/identity.js';
 import { startupCorrectionPolicy } from '../../paxos/repair/entry_repair.js';

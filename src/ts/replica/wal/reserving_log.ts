@@ -1,4 +1,4 @@
-import { every } from '../../common/periodic.js';
+import { every } from '../../common/time/periodic.js';
 import type { LogEngine, LogRecord } from '../../wal/engine.js';
 import { recordBytes } from '../../wal/format/format.js';
 import type { DiskReserve } from './disk_reserve.js';

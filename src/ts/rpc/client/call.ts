@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Dispatcher } from 'undici';
-import { startTimer } from '../../common/timers.js';
+import { startTimer } from '../../common/time/timers.js';
 import { type ErrorCode, PhxError } from '../../errors.js';
 import { TransportResult } from '../../protocol/ret_code.js';
 import { ByteCollector } from '../byte_collector.js';

@@ -3,7 +3,7 @@ import type { buildConnector } from 'undici';
 import { dial, dialProblem, readyEvent } from '../../common/net/dial.js';
 import { HandshakeTimeout } from '../../common/net/handshake_timeout.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
-import { startTimer } from '../../common/timers.js';
+import { startTimer } from '../../common/time/timers.js';
 import { CONNECT_TIMEOUT_MS } from '../../protocol/limits.js';
 
 /** Upper bound of the adaptive connect timeout, and how long a connect that timed out may continue, in milliseconds. */

@@ -1,7 +1,7 @@
 /** The client's end of a link (../link_frames.ts). */
 import type { Socket } from 'node:net';
-import { readSocket } from '../../common/socket_reader.js';
-import { startTimer } from '../../common/timers.js';
+import { readSocket } from '../../common/net/socket_reader.js';
+import { startTimer } from '../../common/time/timers.js';
 import { type ErrorCode, PhxError } from '../../errors.js';
 import { rpcPath } from '../envelope.js';
 import { FrameReader, frameHeader, HANG_UP, HEARTBEAT, LINK_ACCEPTED, LINK_METHOD } from '../link_frames.js';

@@ -1,5 +1,5 @@
 /** Logs the administrative calls that an RPC server answers. docs/operations/security.md describes the lines. */
-import type { LogFields, Logger } from '../../common/logger.js';
+import type { LogFields, Logger } from '../../common/diagnostics/logger.js';
 import { PhxError } from '../../errors.js';
 import { decodeJson } from '../../protocol/member_list.js';
 import { decode, type Messages, type QueueTarget } from '../../protocol/messages.js';

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
-import type { FairBudget } from '../../common/fair_budget.js';
+import type { FairBudget } from '../../common/throttling/fair_budget.js';
 import type { ByteBudget } from './byte_budget.js';
 
 /** Tells a method who its client is, and whether it has disconnected. */

@@ -1,4 +1,4 @@
-import type { FairBudget } from '../../common/fair_budget.js';
+import type { FairBudget } from '../../common/throttling/fair_budget.js';
 import { RESERVATION_WAIT_MS_MAX, type RpcCaller, SMALL_REPLY_BYTES_MAX } from './connection.js';
 
 /** A caller that can give up one call, without closing a connection. */

@@ -11,13 +11,13 @@
  */
 
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
-import { FairBudget } from '../../common/fair_budget.js';
-import type { LogFields, Logger } from '../../common/logger.js';
+import type { LogFields, Logger } from '../../common/diagnostics/logger.js';
+import { ThrottledLogger } from '../../common/diagnostics/throttled_logger.js';
 import { type Accepted, Listener } from '../../common/net/listener.js';
+import { readSocket } from '../../common/net/socket_reader.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
-import { every, type Periodic } from '../../common/periodic.js';
-import { readSocket } from '../../common/socket_reader.js';
-import { ThrottledLogger } from '../../common/throttled_logger.js';
+import { FairBudget } from '../../common/throttling/fair_budget.js';
+import { every, type Periodic } from '../../common/time/periodic.js';
 import { assert, PhxError } from '../../errors.js';
 import { decode, encode } from '../../protocol/messages.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';

@@ -4,7 +4,7 @@
  */
 import type { Worker } from 'node:worker_threads';
 import source from '#lease-thread';
-import { describeError } from '../../common/describe.js';
+import { describeError } from '../../common/text/describe.js';
 import { now, startTimer, stopTimer } from '../clock.js';
 import { warnOnce } from '../errors.js';
 import { BEAT_MS, Beat, type Notice, type Page, uptimeMs, type WorkerFacts } from './memory.js';

@@ -1,7 +1,7 @@
 /** Prepares a message that the server forwards to its queue, after an ack or a spawn. */
 
-import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../../common/message_fields.js';
-import { NameCheck } from '../../common/option_check.js';
+import { NameCheck } from '../../common/options/option_check.js';
+import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../../common/queue_api/message_fields.js';
 import type { EncodedBody } from '../body.js';
 import { queue_events } from '../events.js';
 import { optionsObject } from '../options.js';

@@ -1,6 +1,7 @@
 /** Checks a message before it joins a request, where an invalid one would fail the messages of other callers. */
 
-import { describeValue } from '../../common/describe.js';
+import type { NamesOf } from '../../common/options/option_check.js';
+import { asNumber, asRecord, isRecord } from '../../common/options/option_values.js';
 import {
   checkFields,
   checkSizes,
@@ -8,9 +9,8 @@ import {
   readField,
   sizeOfHeader,
   type UncheckedFields,
-} from '../../common/message_check.js';
-import type { NamesOf } from '../../common/option_check.js';
-import { asNumber, asRecord, isRecord } from '../../common/option_values.js';
+} from '../../common/queue_api/message_check.js';
+import { describeValue } from '../../common/text/describe.js';
 import type { EncodedBody } from '../body.js';
 import { argumentError, PhxQueueError, strictOptions } from '../errors.js';
 import { ignoreOption } from '../options.js';

@@ -1,5 +1,5 @@
 import { shareErrorClass } from '../../common/copies.js';
-import { NameCheck } from '../../common/option_check.js';
+import { NameCheck } from '../../common/options/option_check.js';
 import type { EncodedBody } from '../body.js';
 import { argumentError, PhxQueueError } from '../errors.js';
 import { queue_events } from '../events.js';

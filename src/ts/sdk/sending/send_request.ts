@@ -1,5 +1,5 @@
 /** Repeats one numbered request until each of its messages is stored or has failed for good. */
-import { Backoff } from '../../common/backoff.js';
+import { Backoff } from '../../common/time/backoff.js';
 import { now } from '../clock.js';
 import { asPhxQueueError, fromProblem, isTransient, type PhxQueueError, withOutcome } from '../errors.js';
 import { type CallName, CheckedSends } from '../transport/calls.js';

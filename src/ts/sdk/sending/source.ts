@@ -1,7 +1,7 @@
 import { shareClass } from '../../common/copies.js';
-import { describeValue } from '../../common/describe.js';
-import { NameCheck } from '../../common/option_check.js';
-import { FrameKind } from '../../common/stream_frames.js';
+import { NameCheck } from '../../common/options/option_check.js';
+import { FrameKind } from '../../common/stream/stream_frames.js';
+import { describeValue } from '../../common/text/describe.js';
 import type { EncodedBody } from '../body.js';
 import { argumentError, asPhxQueueError, fromProblem, PhxQueueError } from '../errors.js';
 import { checkRange, KEY_BYTES_MAX } from '../limits.js';

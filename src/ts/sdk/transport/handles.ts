@@ -1,8 +1,8 @@
 /** The SDK's side of the extension `records`: the handles of one stream, and the compact form of its calls. */
-import { messageIdFormatter, receiptFormatter } from '../../common/id_formats.js';
-import { FrameKind } from '../../common/stream_frames.js';
-import { ACK_RECORDS, HANDLES_MAX, OUTCOMES, type Outcomes } from '../../common/stream_records.js';
-import type { FramePart, HandleFields } from '../../common/stream_versions.js';
+import { messageIdFormatter, receiptFormatter } from '../../common/queue_api/id_formats.js';
+import { FrameKind } from '../../common/stream/stream_frames.js';
+import { ACK_RECORDS, HANDLES_MAX, OUTCOMES, type Outcomes } from '../../common/stream/stream_records.js';
+import type { FramePart, HandleFields } from '../../common/stream/stream_versions.js';
 import type { Problem } from '../errors.js';
 import type { ResultJson } from '../wire.js';
 import { type CallName, CheckedSends, PlainAcks } from './calls.js';

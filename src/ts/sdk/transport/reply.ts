@@ -1,8 +1,8 @@
 /** Reads a reply, and tells the errors of a PhxQueue server from those of a proxy in front of it. */
 
 import type { IncomingHttpHeaders } from 'node:http';
-import { cutToLength } from '../../common/error_text.js';
 import { parseHttpDate } from '../../common/net/http_date.js';
+import { cutToLength } from '../../common/text/error_text.js';
 import { fromProblem, PhxQueueError, type Problem } from '../errors.js';
 
 /** The largest reply: 8 MiB of messages, if JSON escapes every byte, and their other fields. */

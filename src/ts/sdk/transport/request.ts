@@ -1,7 +1,7 @@
 /** The attempts of one request: which server gets each, how long it may take, and when to give up. */
 
-import { Backoff, type BackoffLimits } from '../../common/backoff.js';
-import { TIMER_MS_MAX } from '../../common/timers.js';
+import { Backoff, type BackoffLimits } from '../../common/time/backoff.js';
+import { TIMER_MS_MAX } from '../../common/time/timers.js';
 import { now, STALL_MS_MIN, startTimer, stopTimer } from '../clock.js';
 import { abortError, closedError, isTransient, PhxQueueError, withOutcome } from '../errors.js';
 import { newId } from '../ids.js';

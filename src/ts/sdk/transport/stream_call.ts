@@ -1,8 +1,8 @@
 /** One call on a stream, from its first part to its last reply. */
 
-import { FrameKind } from '../../common/stream_frames.js';
-import { PAYLOADS, type Payloads, PROBLEM } from '../../common/stream_payloads.js';
-import type { FramePart, StreamVersion } from '../../common/stream_versions.js';
+import { FrameKind } from '../../common/stream/stream_frames.js';
+import { PAYLOADS, type Payloads, PROBLEM } from '../../common/stream/stream_payloads.js';
+import type { FramePart, StreamVersion } from '../../common/stream/stream_versions.js';
 import { now, stallGraceMs } from '../clock.js';
 import { abortError, PhxQueueError } from '../errors.js';
 import { onAbort } from '../waiting.js';

@@ -1,6 +1,6 @@
 /** Runs the application's code inside a step, and tells from which step a call comes. */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { OUTBOX_ID_HEADER } from '../../common/message_fields.js';
+import { OUTBOX_ID_HEADER } from '../../common/queue_api/message_fields.js';
 import { startTimer, stopTimer } from '../clock.js';
 import { PhxQueueError } from '../errors.js';
 import { handled_messages } from '../outbox_ids.js';

@@ -1,7 +1,7 @@
 /** Spawns the children of a workflow, and lists their outcomes. */
 import { hash } from 'node:crypto';
-import { describeValue } from '../../common/describe.js';
-import { NameCheck } from '../../common/option_check.js';
+import { NameCheck } from '../../common/options/option_check.js';
+import { describeValue } from '../../common/text/describe.js';
 import { bytesOf } from '../body.js';
 import { BATCH_MESSAGES_MAX } from '../limits.js';
 import type { Queue } from '../queue.js';

@@ -1,8 +1,8 @@
 /** The errors of steps: how a journal keeps them, and which ones no retry can fix. */
 
 import { shared, shareErrorClass } from '../../common/copies.js';
-import { describeError } from '../../common/describe.js';
-import { cutText, cutToLength } from '../../common/error_text.js';
+import { describeError } from '../../common/text/describe.js';
+import { cutText, cutToLength } from '../../common/text/error_text.js';
 import { argumentError, NonRetryableError, ORIGINAL_CLASSES, PhxQueueError } from '../errors.js';
 import { ERROR_BYTES_MAX } from '../limits.js';
 import { findClass, identifyClass, mayBeMinified } from './error_classes.js';

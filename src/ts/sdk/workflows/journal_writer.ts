@@ -1,6 +1,7 @@
 /** Sends the requests that change a journal, and repeats them for as long as the lease lasts. */
-import { Backoff, type BackoffLimits } from '../../common/backoff.js';
-import { FrameKind } from '../../common/stream_frames.js';
+
+import { FrameKind } from '../../common/stream/stream_frames.js';
+import { Backoff, type BackoffLimits } from '../../common/time/backoff.js';
 import { now } from '../clock.js';
 import { asPhxQueueError, isFull, PhxQueueError } from '../errors.js';
 import type { Session } from '../session.js';

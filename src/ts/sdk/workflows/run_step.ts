@@ -1,7 +1,7 @@
 /** `step.run`: the attempts of one action, and the record of its value. */
 import { hash } from 'node:crypto';
-import { describeValue } from '../../common/describe.js';
-import { RETRY_FIELDS } from '../../common/message_fields.js';
+import { RETRY_FIELDS } from '../../common/queue_api/message_fields.js';
+import { describeValue } from '../../common/text/describe.js';
 import { errorMessage } from '../../errors.js';
 import { argumentError, isNonRetryable, NonRetryableError, PhxQueueError } from '../errors.js';
 import { checkRange, DELAY_MS_MAX } from '../limits.js';

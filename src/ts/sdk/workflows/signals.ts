@@ -1,5 +1,5 @@
 /** Sends a signal to a workflow, and waits until it is read. */
-import { describeValue } from '../../common/describe.js';
+import { describeValue } from '../../common/text/describe.js';
 import { now, startTimeLimit } from '../clock.js';
 import { abortError, argumentError, asPhxQueueError, PhxQueueError, withOutcome } from '../errors.js';
 import { KEY_BYTES_MAX, SIGNAL_VALUE_BYTES_MAX } from '../limits.js';

@@ -1,6 +1,7 @@
 /** The methods of `message.step`. Each checks its arguments only if its step is not recorded yet. */
-import { describeValue } from '../../common/describe.js';
-import { asNumber } from '../../common/option_values.js';
+
+import { asNumber } from '../../common/options/option_values.js';
+import { describeValue } from '../../common/text/describe.js';
 import { argumentError } from '../errors.js';
 import { AWAITED_SIGNALS_MAX, checkRange, DELAY_MS_MAX } from '../limits.js';
 import { OptionReader } from '../options.js';

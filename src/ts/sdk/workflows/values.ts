@@ -1,5 +1,5 @@
 /** The names and values of steps and signals, as the HTTP API takes them. */
-import { describeValue } from '../../common/describe.js';
+import { describeValue } from '../../common/text/describe.js';
 import { errorMessage } from '../../errors.js';
 import { argumentError, PhxQueueError } from '../errors.js';
 import { toJsonBody } from '../json_body.js';

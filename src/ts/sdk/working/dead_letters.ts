@@ -1,6 +1,6 @@
 /** Calls the `onDeadLetter` of a worker. */
 import type { AsyncResource } from 'node:async_hooks';
-import { describeError } from '../../common/describe.js';
+import { describeError } from '../../common/text/describe.js';
 import { startTimer, stopTimer } from '../clock.js';
 import { PhxQueueError } from '../errors.js';
 import type { Session } from '../session.js';

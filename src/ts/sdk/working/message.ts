@@ -1,9 +1,10 @@
 /** The messages that applications see. */
-import { DEFAULT_PRIORITY } from '../../common/api_limits.js';
+
 import { foreignClass, shareClass } from '../../common/copies.js';
-import { describeValue } from '../../common/describe.js';
-import { inboxIdOf } from '../../common/inbox_id.js';
-import { asNumber } from '../../common/option_values.js';
+import { asNumber } from '../../common/options/option_values.js';
+import { DEFAULT_PRIORITY } from '../../common/queue_api/api_limits.js';
+import { inboxIdOf } from '../../common/queue_api/inbox_id.js';
+import { describeValue } from '../../common/text/describe.js';
 import { bytesOf, type DecodedBody } from '../body.js';
 import { argumentError, NonRetryableError, PhxQueueError } from '../errors.js';
 import { ACK_SENDS_MAX, checkRange, DELAY_MS_MAX, LEASE_MS_MAX } from '../limits.js';

@@ -1,6 +1,6 @@
 /** Converts what a handler has returned, thrown or reported to the fields of a request. */
-import { describeError, describeStacks } from '../../common/describe.js';
-import { cutText, STACK_HEADING } from '../../common/error_text.js';
+import { describeError, describeStacks } from '../../common/text/describe.js';
+import { cutText, STACK_HEADING } from '../../common/text/error_text.js';
 import { errorMessage } from '../../errors.js';
 import { argumentError, PhxQueueError } from '../errors.js';
 import { toJsonBody } from '../json_body.js';

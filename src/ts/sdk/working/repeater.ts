@@ -1,5 +1,5 @@
 /** Decides which failed acks, nacks and releases a worker repeats, and when. */
-import { Backoff, type BackoffLimits } from '../../common/backoff.js';
+import { Backoff, type BackoffLimits } from '../../common/time/backoff.js';
 import { now, startTimer } from '../clock.js';
 import { isTransient, type PhxQueueError } from '../errors.js';
 import { CLOSE_GRACE_MS } from '../limits.js';

@@ -1,4 +1,4 @@
-import { Backoff, type BackoffLimits } from '../../common/backoff.js';
+import { Backoff, type BackoffLimits } from '../../common/time/backoff.js';
 import { now } from '../clock.js';
 import { isFull, PhxQueueError } from '../errors.js';
 import { pause } from '../waiting.js';

@@ -1,7 +1,7 @@
 /** Collects the concurrent acks, nacks, extensions or releases of one queue into requests. */
 
-import { Backoff } from '../../common/backoff.js';
-import { FrameKind } from '../../common/stream_frames.js';
+import { FrameKind } from '../../common/stream/stream_frames.js';
+import { Backoff } from '../../common/time/backoff.js';
 import { now } from '../clock.js';
 import { asPhxQueueError, fromProblem, isTransient, type PhxQueueError, withOutcome } from '../errors.js';
 import { BATCH_MESSAGES_MAX } from '../limits.js';

@@ -1,5 +1,5 @@
 /** This folder holds the RPC methods for operators, which `store_tool_main` calls. */
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import type { LeaderTransfers } from '../../paxos/driver/leader_transfers.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { decode, encode, type HandOverRequest } from '../../protocol/messages.js';

@@ -1,4 +1,4 @@
-import { DedupMode } from '../../common/message_fields.js';
+import { DedupMode } from '../../common/queue_api/message_fields.js';
 import type { Command } from '../../paxos/replicated_log.js';
 import { decode, type SentMessage } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';

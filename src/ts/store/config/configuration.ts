@@ -1,5 +1,5 @@
 /** This folder derives a store's settings from the configuration files, and keeps them current across reloads. */
-import type { Logger } from '../../common/logger.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
 import type { GlobalConfig, TopicFiles } from '../../config/global_config.js';
 import type { StoreConfig, Topic } from '../../config/schema.js';
 import type { ConfigState } from '../../config/watch.js';

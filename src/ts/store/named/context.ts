@@ -1,4 +1,5 @@
-import type { Environment } from '../../common/environment.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
+import { tryPromise } from '../../common/promises/try_promise.js';
 import {
   type FeatureUse,
   hasFeature,
@@ -6,9 +7,8 @@ import {
   levelOf,
   upgradeRequiredMessage,
   useOf,
-} from '../../common/feature_levels.js';
-import type { Logger } from '../../common/logger.js';
-import { tryPromise } from '../../common/try_promise.js';
+} from '../../common/queue_api/feature_levels.js';
+import type { Environment } from '../../common/time/environment.js';
 import { PhxError } from '../../errors.js';
 import { sizeOf } from '../../paxos/checkpoint/store.js';
 import type { Applied, ReplicatedLog } from '../../paxos/replicated_log.js';

@@ -1,5 +1,5 @@
 /** Rebuilds the catalog's entries from the partitions of one store, each of which holds its queue's settings and groups. */
-import type { Environment } from '../../common/environment.js';
+import type { Environment } from '../../common/time/environment.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { placementAt } from '../../protocol/queues/placement.js';
 import type { LocalCatalog } from '../../store_client/queues/catalog_outage.js';

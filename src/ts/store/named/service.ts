@@ -1,6 +1,6 @@
-import { BATCH_BYTES_MAX } from '../../common/api_limits.js';
-import { FairBudget } from '../../common/fair_budget.js';
-import { tryPromise } from '../../common/try_promise.js';
+import { tryPromise } from '../../common/promises/try_promise.js';
+import { BATCH_BYTES_MAX } from '../../common/queue_api/api_limits.js';
+import { FairBudget } from '../../common/throttling/fair_budget.js';
 import { PhxError } from '../../errors.js';
 import { complete } from '../../protocol/complete.js';
 import {

@@ -1,6 +1,6 @@
 import { performance } from 'node:perf_hooks';
-import type { Logger } from '../../common/logger.js';
-import { every } from '../../common/periodic.js';
+import type { Logger } from '../../common/diagnostics/logger.js';
+import { every } from '../../common/time/periodic.js';
 import type { ServerSettings } from '../../config/server/server_conf.js';
 import { repeat } from '../../ops/repeat.js';
 import type { Running } from '../../replica/replica_server.js';

@@ -8,8 +8,8 @@
  * As in the C++ original, every reply has a redirect_addr, which is empty unless the client is redirected.
  */
 
-import { viewOf } from '../../common/data_view.js';
-import { varintBytes, writeVarint } from '../../common/varint.js';
+import { viewOf } from '../../common/encoding/data_view.js';
+import { varintBytes, writeVarint } from '../../common/encoding/varint.js';
 import { PhxError } from '../../errors.js';
 import { type CursorRun, encode, type Init, type PartAnswer, type Session } from '../../protocol/messages.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';

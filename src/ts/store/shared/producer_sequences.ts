@@ -22,7 +22,7 @@
  *   producers u32 | producers x (producer u64, queue i32, seen_ms u64, settled_below u64, owner u32,
  *   forgotten_below u64, forgotten_ms u64, runs u32, runs x (first u64, items u32, cursor u64))
  */
-import { WINDOW_MESSAGES_MAX } from '../../common/api_limits.js';
+import { WINDOW_MESSAGES_MAX } from '../../common/queue_api/api_limits.js';
 import type { AddSequences, SequenceRun } from '../../protocol/add_sequences.js';
 import { CURSOR_NONE } from './cursor.js';
 import { cursorIn, OpenSequences } from './open_sequences.js';

@@ -1,6 +1,6 @@
 /** Tells a master how much memory and disk the replicas of its store have, because each must hold all that it admits. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { isNearlyFull } from '../../common/disk.js';
+import { isNearlyFull } from '../../common/files/disk.js';
 import { PhxError } from '../../errors.js';
 import { formatAddress } from '../../store_client/operator/replica_call.js';
 import { fetchStatus, type ReplicaStatus, type StoreTarget } from '../../store_client/operator/status.js';

@@ -1,5 +1,5 @@
 /** The wall time of a store. Its code reads no other wall clock (docs/internals/clocks.md). */
-import { type Environment, PROCESS_ENVIRONMENT } from '../../common/environment.js';
+import { type Environment, PROCESS_ENVIRONMENT } from '../../common/time/environment.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 
 /** The parts of a store that its time depends on. */

@@ -12,7 +12,7 @@
  *
  * A replica stops at an unknown kind or version, because skipping a command would make it diverge from the others.
  */
-import { hasFeature } from '../../common/feature_levels.js';
+import { hasFeature } from '../../common/queue_api/feature_levels.js';
 import { assert } from '../../errors.js';
 import { CATALOG_KIND } from '../named/replicated/catalog/feature.js';
 import { STORE_LIST_KIND } from '../named/replicated/catalog/store_list.js';

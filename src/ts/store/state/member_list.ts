@@ -4,7 +4,7 @@
  *   command                kind 20 | version 1 | based_on u32 | content
  *   section "member_list"  revision u32 | content
  */
-import { levelOf } from '../../common/feature_levels.js';
+import { levelOf } from '../../common/queue_api/feature_levels.js';
 import { PhxError } from '../../errors.js';
 import type { Feature } from './feature.js';
 

@@ -1,4 +1,4 @@
-import { viewOf } from '../../common/data_view.js';
+import { viewOf } from '../../common/encoding/data_view.js';
 import { PhxError } from '../../errors.js';
 import type { Command } from '../../paxos/replicated_log.js';
 import { scanAddRequest } from '../../protocol/add_request.js';

@@ -3,8 +3,8 @@
  * commands the replicated log may contain. This file is the client side of the RPC method `Upgrade`.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { olderMemberWarnings } from '../../common/feature_levels.js';
 import { formatAddress } from '../../common/net/address.js';
+import { olderMemberWarnings } from '../../common/queue_api/feature_levels.js';
 import { PhxError } from '../../errors.js';
 import { type Addr, decode, encode } from '../../protocol/messages.js';
 import type { ClusterId, UpgradeRequest, UpgradeResponse } from '../../protocol/operator.js';

@@ -1,4 +1,4 @@
-import { checkText } from '../../common/message_check.js';
+import { checkText } from '../../common/queue_api/message_check.js';
 import type { ListTenantsResponse, QueueEntry } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { parseMessageId } from '../../protocol/queues/ids.js';

@@ -1,4 +1,4 @@
-import { SETTINGS } from '../../common/queue_settings.js';
+import { SETTINGS } from '../../common/queue_api/queue_settings.js';
 import type {
   GroupEntry,
   Init,

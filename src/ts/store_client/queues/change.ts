@@ -1,5 +1,5 @@
 /** The sender's side of protocol/queues/change_stamp.ts. */
-import type { Environment } from '../../common/environment.js';
+import type { Environment } from '../../common/time/environment.js';
 import type { ChangeStamp } from '../../protocol/messages.js';
 
 /** An administrative change that takes effect at most once, however many calls and attempts it needs. */

@@ -1,4 +1,4 @@
-import { type Environment, sleep } from '../../common/environment.js';
+import { type Environment, sleep } from '../../common/time/environment.js';
 import { PhxError } from '../../errors.js';
 import { type Addr, decode, encode, type Init, type QueueEntry, type QueueTarget } from '../../protocol/messages.js';
 import { LateAttemptError } from '../../protocol/queues/change_stamp.js';

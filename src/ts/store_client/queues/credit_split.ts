@@ -1,4 +1,4 @@
-import type { Environment } from '../../common/environment.js';
+import type { Environment } from '../../common/time/environment.js';
 import type { LeaseResponse } from '../../protocol/messages.js';
 import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { sizeOfReply } from './joint_lease.js';

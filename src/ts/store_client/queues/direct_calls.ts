@@ -1,7 +1,8 @@
 /** Calls the store of the same process as functions, with the time limits and the cancellation of an RPC call. */
-import type { Environment } from '../../common/environment.js';
-import { TIMER_MS_MAX } from '../../common/timers.js';
-import { REQUESTS_MS_MAX, TurnBudget } from '../../common/turn_budget.js';
+
+import { REQUESTS_MS_MAX, TurnBudget } from '../../common/throttling/turn_budget.js';
+import type { Environment } from '../../common/time/environment.js';
+import { TIMER_MS_MAX } from '../../common/time/timers.js';
 import { assert, PhxError } from '../../errors.js';
 import type { Addr, Init, LeaseRequest, LeaseResponse, QueueTarget, SettleRequest } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';

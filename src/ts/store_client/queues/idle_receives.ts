@@ -1,4 +1,4 @@
-import type { Environment } from '../../common/environment.js';
+import type { Environment } from '../../common/time/environment.js';
 import { IDLE_WAIT_MS } from '../../protocol/queues/limits.js';
 
 /** A burst lasts this long after an idle worker has got fewer messages than it asked for. */

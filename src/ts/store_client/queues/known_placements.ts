@@ -1,5 +1,5 @@
 /** Remembers where partitions have moved, so that a call with an outdated entry of its queue still arrives. */
-import type { Environment } from '../../common/environment.js';
+import type { Environment } from '../../common/time/environment.js';
 import type { PartitionAddress, Placement, QueueEntry } from '../../protocol/messages.js';
 import { hasReason } from '../../protocol/queues/errors.js';
 import { placementOf } from '../../protocol/queues/placement.js';

@@ -1,6 +1,6 @@
 /** The client's side of moving partitions between stores. */
 
-import { sleep } from '../../common/environment.js';
+import { sleep } from '../../common/time/environment.js';
 import type { CancelMoveResponse, MovesResponse } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import type { ArgumentsOf } from '../../protocol/queues/methods.js';

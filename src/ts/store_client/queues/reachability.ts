@@ -2,8 +2,9 @@
  * Notices that a node is cut off from the majority of a store. Its gateway then refuses that store's calls at once, so
  * that clients turn to a node on the other side. During an election the peers still answer, and calls keep waiting.
  */
-import type { Environment } from '../../common/environment.js';
-import type { Logger } from '../../common/logger.js';
+
+import type { Logger } from '../../common/diagnostics/logger.js';
+import type { Environment } from '../../common/time/environment.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import type { RpcAddress } from '../../rpc/client/client.js';
 

@@ -1,5 +1,5 @@
 import { setMaxListeners } from 'node:events';
-import { sleep } from '../../common/environment.js';
+import { sleep } from '../../common/time/environment.js';
 import { PhxError } from '../../errors.js';
 import {
   type Addr,

@@ -1,5 +1,5 @@
-import { Backoff } from '../../common/backoff.js';
-import type { Environment } from '../../common/environment.js';
+import { Backoff } from '../../common/time/backoff.js';
+import type { Environment } from '../../common/time/environment.js';
 import type { QueueError } from '../../protocol/queues/errors.js';
 
 const RETRY_BACKOFF = { first_ms: 10, longest_ms: 200 };

@@ -1,5 +1,5 @@
-import { WINDOW_MESSAGES_MAX } from '../../common/api_limits.js';
-import type { Environment } from '../../common/environment.js';
+import { WINDOW_MESSAGES_MAX } from '../../common/queue_api/api_limits.js';
+import type { Environment } from '../../common/time/environment.js';
 import { PhxError } from '../../errors.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { type CallOptions, TIMEOUT_MS } from './connection.js';

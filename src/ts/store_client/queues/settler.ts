@@ -1,5 +1,5 @@
-import { cutText, withoutStack } from '../../common/error_text.js';
-import type { LeveledFeature } from '../../common/feature_levels.js';
+import type { LeveledFeature } from '../../common/queue_api/feature_levels.js';
+import { cutText, withoutStack } from '../../common/text/error_text.js';
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
 import type { ForwardedMessage, Init, QueueEntry, Settlement, SettleResponse } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';

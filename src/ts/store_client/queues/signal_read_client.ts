@@ -1,5 +1,5 @@
-import { Backoff } from '../../common/backoff.js';
-import { sleep } from '../../common/environment.js';
+import { Backoff } from '../../common/time/backoff.js';
+import { sleep } from '../../common/time/environment.js';
 import type { QueueEntry, SignalTicket } from '../../protocol/messages.js';
 import { checkArgument, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { formatMessageId } from '../../protocol/queues/ids.js';

@@ -1,6 +1,6 @@
-import { Backoff } from '../../common/backoff.js';
-import { sleep } from '../../common/environment.js';
-import { cutText } from '../../common/error_text.js';
+import { cutText } from '../../common/text/error_text.js';
+import { Backoff } from '../../common/time/backoff.js';
+import { sleep } from '../../common/time/environment.js';
 import type { MessagesResponse, QueueEntry, Removal, ScanProgress } from '../../protocol/messages.js';
 import { checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { type MessageAddress, parseMessageId } from '../../protocol/queues/ids.js';

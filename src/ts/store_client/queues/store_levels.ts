@@ -5,7 +5,7 @@ import {
   levelOf,
   upgradeRequiredMessage,
   useOf,
-} from '../../common/feature_levels.js';
+} from '../../common/queue_api/feature_levels.js';
 import type { ListQueuesResponse } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import type { CallOptions, Topology } from './connection.js';

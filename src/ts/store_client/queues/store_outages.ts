@@ -2,7 +2,7 @@
  * Notices that a store is down. A request for a queue in several stores can then report that store's part as failed at
  * once. If it waited instead, it would hold up the messages for the other stores, which share requests with it.
  */
-import { type Environment, sleep } from '../../common/environment.js';
+import { type Environment, sleep } from '../../common/time/environment.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { STORE_DOWN_AFTER_MS } from '../../protocol/store_list.js';
 

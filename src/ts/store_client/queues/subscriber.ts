@@ -1,6 +1,6 @@
 /** The client's side of subscriptions: it waits at a partition's master, and confirms the leases that it gets. */
 import { setMaxListeners } from 'node:events';
-import { sleep } from '../../common/environment.js';
+import { sleep } from '../../common/time/environment.js';
 import { ignoreFailure, PhxError } from '../../errors.js';
 import type { LeaseResponse } from '../../protocol/messages.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';

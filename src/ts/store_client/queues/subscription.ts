@@ -1,4 +1,4 @@
-import { nextRequestId } from '../../common/stream_versions.js';
+import { nextRequestId } from '../../common/stream/stream_versions.js';
 import { PhxError } from '../../errors.js';
 import type { LeaseResponse, QueueTarget } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';

@@ -1,5 +1,5 @@
-import { Backoff } from '../../common/backoff.js';
-import { sleep } from '../../common/environment.js';
+import { Backoff } from '../../common/time/backoff.js';
+import { sleep } from '../../common/time/environment.js';
 import type { Activity, PendingWait, QueueEntry } from '../../protocol/messages.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import type { CatalogClient } from './catalog_client.js';

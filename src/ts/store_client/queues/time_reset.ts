@@ -1,6 +1,6 @@
 /** The client's side of setting the time of the stores back. */
-import { allEnded } from '../../common/all_ended.js';
-import { sleep } from '../../common/environment.js';
+import { allEnded } from '../../common/promises/all_ended.js';
+import { sleep } from '../../common/time/environment.js';
 import type { ResetTimeResponse } from '../../protocol/messages.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 

@@ -1,4 +1,4 @@
-import type { LeveledFeature } from '../../common/feature_levels.js';
+import type { LeveledFeature } from '../../common/queue_api/feature_levels.js';
 import type { ChildOutcome, QueueEntry, RunningStep, StepResponse } from '../../protocol/messages.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { parseReceipt, type Receipt } from '../../protocol/queues/ids.js';

@@ -3,7 +3,7 @@
  * header) are assigned at append time, before the earlier records are on disk. That is safe because batches are written
  * in order, and after a failed batch the log writes nothing more.
  */
-import { viewOf } from '../../common/data_view.js';
+import { viewOf } from '../../common/encoding/data_view.js';
 import { assert, PhxError } from '../../errors.js';
 import type { LogRecord } from '../engine.js';
 import { crc32cOfView } from '../format/crc32c.js';

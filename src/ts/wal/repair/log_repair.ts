@@ -5,8 +5,8 @@
  */
 
 import { join } from 'node:path';
-import { systemCode } from '../../common/disk.js';
-import type { LogFields, Logger } from '../../common/logger.js';
+import type { LogFields, Logger } from '../../common/diagnostics/logger.js';
+import { systemCode } from '../../common/files/disk.js';
 import { AssertionError, assert, errorMessage, PhxError } from '../../errors.js';
 import type { LogEngine } from '../engine.js';
 import { isLackOfDescriptors } from '../files.js';

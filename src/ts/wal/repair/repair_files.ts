@@ -2,7 +2,7 @@
 import { closeSync, constants, fdatasync, openSync, writeSync } from 'node:fs';
 import { type FileHandle, open, readdir, stat } from 'node:fs/promises';
 import { promisify } from 'node:util';
-import { systemCode } from '../../common/disk.js';
+import { systemCode } from '../../common/files/disk.js';
 import type { FolderLock } from '../files.js';
 import { lockFolder } from '../folder_lock.js';
 

@@ -1,4 +1,4 @@
-import { systemCode } from '../../common/disk.js';
+import { systemCode } from '../../common/files/disk.js';
 import { AssertionError, errorMessage, PhxError } from '../../errors.js';
 import { RecordKind } from '../engine.js';
 import type { ListedSegment, LogRepair } from './log_repair.js';

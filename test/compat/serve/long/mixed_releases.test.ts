@@ -5,7 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { PHXQUEUE } from '../../../../harness/serve_cluster.js';
 import { listNewStore, startJoining } from '../../../../harness/serve_stores.js';
-import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/feature_levels.js';
+import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/queue_api/feature_levels.js';
 import { open } from '../../../sdk/client/fixture.js';
 import { Orders, request, untilMembers } from '../../../serve/fixture.js';
 import { cli, untilStores, writeFolder } from '../../../serve/stores_fixture.js';

@@ -1,6 +1,6 @@
 /** This checkout restores the backup that `phxqueue serve` of release 0.2.0 wrote, and finds all its data. */
 import test from 'ava';
-import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/feature_levels.js';
+import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/queue_api/feature_levels.js';
 import { like } from '../../../support/like.js';
 import { assertDelivers, assertLevel, consume } from '../check_states.js';
 import { PLACES } from '../released_cluster.js';

@@ -1,7 +1,7 @@
 /** The protocol of /v1/stream, as a client in another language would use it. */
 
 import test from 'ava';
-import { STREAM_CALLS_MAX } from '../../../../src/ts/common/stream_frames.js';
+import { STREAM_CALLS_MAX } from '../../../../src/ts/common/stream/stream_frames.js';
 import { until } from '../../../support/waiting.js';
 import { ADMIN, addKeyedGateway, startStore } from '../../auth/fixture.js';
 import { shareGateway } from '../../fixture.js';

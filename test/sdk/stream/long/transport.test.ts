@@ -1,7 +1,7 @@
 /** A long subscription on the SDK's stream, against a gateway and a store in this process. */
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
-import { FrameKind } from '../../../../src/ts/common/stream_frames.js';
+import { FrameKind } from '../../../../src/ts/common/stream/stream_frames.js';
 import { Transport } from '../../../../src/ts/sdk/transport/transport.js';
 import { shareGateway } from '../../../gateway/fixture.js';
 import { like } from '../../../support/like.js';

@@ -1,5 +1,5 @@
 /** The actions of operators. Each aims at a job that it can affect, and sometimes at any job. */
-import { sleep } from '../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { definitionOf } from '../../../store/named/schedules/fixture.js';
 import { publicId } from './rules/forwarding.js';
 import { EVERY_MS } from './rules/schedules.js';

@@ -3,7 +3,7 @@
  * checks every command against the manual (docs/internals/simulators.md). This file runs one seed.
  */
 
-import { hasFeature } from '../../../../src/ts/common/feature_levels.js';
+import { hasFeature } from '../../../../src/ts/common/queue_api/feature_levels.js';
 import { describeFinding } from '../../../../src/ts/store/shared/findings.js';
 import { withCostlySteps } from '../../../store/named/costly_steps.js';
 import { checkNothingLeft, drain } from './drain.js';

@@ -1,7 +1,7 @@
 /** What happens to whole stores: restarts, upgrades, backups and restores. */
 
-import { sleep } from '../../../../src/ts/common/environment.js';
-import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/feature_levels.js';
+import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/queue_api/feature_levels.js';
+import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
 import { StoreRenewal } from '../../../../src/ts/store/backup/renewal.js';
 import { TwoCutMachine } from '../../../../src/ts/store/backup/two_cuts.js';

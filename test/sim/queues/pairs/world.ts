@@ -1,6 +1,7 @@
 /** Two virtual stores, an unreliable network, and the random choices that all actions share. */
-import { sleep } from '../../../../src/ts/common/environment.js';
-import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/feature_levels.js';
+
+import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/queue_api/feature_levels.js';
+import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { decode } from '../../../../src/ts/protocol/messages.js';
 import { MASTER_LIMITS } from '../../../../src/ts/store/named/master/limits.js';

@@ -2,7 +2,7 @@
  * Runs trees of workflows on two virtual stores, and restores both or one of them from backups with two cuts. The
  * simulator cannot do that, because its checks of Paxos follow one log for the whole run.
  */
-import { sleep } from '../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
 import { StoreRenewal } from '../../../../src/ts/store/backup/renewal.js';
 import { TwoCutMachine } from '../../../../src/ts/store/backup/two_cuts.js';

@@ -1,5 +1,5 @@
 /** Runs the programs of workflows on two virtual stores, with lost requests but without replication. */
-import { sleep } from '../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { REF_BYTES } from '../../../../src/ts/store/named/replicated/leases/message_ref.js';
 import type { Partition } from '../../../../src/ts/store/named/replicated/leases/partition.js';

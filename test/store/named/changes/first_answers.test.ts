@@ -1,6 +1,6 @@
 /** Repeats changes of several steps, and refused ones, after the queue has changed. Time is virtual. */
 import test, { type ExecutionContext } from 'ava';
-import { FEATURE_LEVEL_MAX, levelOf } from '../../../../src/ts/common/feature_levels.js';
+import { FEATURE_LEVEL_MAX, levelOf } from '../../../../src/ts/common/queue_api/feature_levels.js';
 import { QueueError } from '../../../../src/ts/protocol/queues/errors.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import type { CallOptions } from '../../../../src/ts/store_client/queues/connection.js';

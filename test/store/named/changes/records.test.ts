@@ -1,7 +1,7 @@
 /** Delivers a late copy of each administrative request to a store in virtual time. */
 
 import test from 'ava';
-import { levelOf } from '../../../../src/ts/common/feature_levels.js';
+import { levelOf } from '../../../../src/ts/common/queue_api/feature_levels.js';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { digestOf, keyIdOf } from '../../../../src/ts/protocol/queues/keys.js';
 import type { CallOptions } from '../../../../src/ts/store_client/queues/connection.js';

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { sleep } from '../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { decode, encode } from '../../../../src/ts/protocol/messages.js';
 import { checkRemembered } from '../../../../src/ts/store/named/replicated/changes/repeated_send.js';

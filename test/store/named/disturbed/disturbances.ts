@@ -1,5 +1,5 @@
 /** The table of disturbances. */
-import { sleep } from '../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { ignoreFailure, PhxError } from '../../../../src/ts/errors.js';
 import { hasReason } from '../../../../src/ts/protocol/queues/errors.js';
 import type { VirtualStore } from '../../../support/virtual_store.js';

@@ -1,5 +1,5 @@
 /** The cluster in which every operation begins, and what operations and disturbances can do in it. */
-import { sleep } from '../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../src/ts/common/time/environment.js';
 import type { QueueEntry } from '../../../../src/ts/protocol/messages.js';
 import { hasReason, QueueError } from '../../../../src/ts/protocol/queues/errors.js';
 import type { CallOptions } from '../../../../src/ts/store_client/queues/connection.js';

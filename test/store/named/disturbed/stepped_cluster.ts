@@ -1,5 +1,5 @@
 /** Three virtual stores with tiny limits, which report each step of their work and let a test interfere with it. */
-import { type Environment, sleep } from '../../../../src/ts/common/environment.js';
+import { type Environment, sleep } from '../../../../src/ts/common/time/environment.js';
 import { PhxError } from '../../../../src/ts/errors.js';
 import type { ReplicatedLog } from '../../../../src/ts/paxos/replicated_log.js';
 import { decode } from '../../../../src/ts/protocol/messages.js';

@@ -2,7 +2,7 @@
  * This folder disturbs every operation of several steps between any two of them (docs/internals/testing.md). This file
  * runs one operation with one disturbance, and judges the outcome.
  */
-import { sleep } from '../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { hasReason } from '../../../../src/ts/protocol/queues/errors.js';
 import type { CallOptions } from '../../../../src/ts/store_client/queues/connection.js';
 import { catalogProblems, type Entry } from './census.js';

@@ -1,6 +1,6 @@
 /** Sends messages through chains of dead-letter queues without a history, and back. Time is virtual. */
 import test, { type ExecutionContext } from 'ava';
-import { FEATURE_LEVEL_MAX, levelOf } from '../../../../src/ts/common/feature_levels.js';
+import { FEATURE_LEVEL_MAX, levelOf } from '../../../../src/ts/common/queue_api/feature_levels.js';
 import { decode, encode, type MessageOrigin } from '../../../../src/ts/protocol/messages.js';
 import {
   EARLIER_ORIGINS_BYTES_MAX,

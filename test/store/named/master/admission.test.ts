@@ -1,6 +1,6 @@
 /** The requests that a master refuses, or answers without a command. */
 import test, { type ExecutionContext } from 'ava';
-import { FairBudget } from '../../../../src/ts/common/fair_budget.js';
+import { FairBudget } from '../../../../src/ts/common/throttling/fair_budget.js';
 import { QueueError } from '../../../../src/ts/protocol/queues/errors.js';
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';

@@ -1,6 +1,6 @@
 /** Limits that only a long list or a long backlog reaches. */
 import test from 'ava';
-import { ERROR_BYTES_MAX, PROGRESS_BYTES_MAX } from '../../../../src/ts/common/api_limits.js';
+import { ERROR_BYTES_MAX, PROGRESS_BYTES_MAX } from '../../../../src/ts/common/queue_api/api_limits.js';
 import { FIRST_PARTITION_NUMBER, GROUPS_MAX } from '../../../../src/ts/protocol/queues/limits.js';
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import { roomOf } from '../../../../src/ts/store/named/master/moves/room.js';

@@ -1,6 +1,6 @@
 /** Moves and restores that meet sends, deletions and other attempts between two of their steps. */
 import test from 'ava';
-import { sleep } from '../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { decode, encode } from '../../../../src/ts/protocol/messages.js';
 import { destinationOf } from '../../../../src/ts/protocol/queues/placement.js';
 import { targetOf } from '../../../../src/ts/store/named/context.js';

@@ -1,6 +1,6 @@
 /** A workflow of release 0.4.0 gets the same answers whenever its cluster is raised from feature level 4. */
 import test, { type ExecutionContext } from 'ava';
-import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/feature_levels.js';
+import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/queue_api/feature_levels.js';
 import { HOUR_MS, joined, SUSPENDED, startWorkflows } from './fixture.js';
 
 /** The answer to each action of `play`. */

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { TokenBucket } from '../../../../src/ts/common/token_bucket.js';
+import { TokenBucket } from '../../../../src/ts/common/throttling/token_bucket.js';
 import { TokenBuckets } from '../../../../src/ts/store/numbered/coordination/rate_tokens.js';
 
 test('a bucket starts empty, fills evenly, and holds at most one second of tokens', (t) => {

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { lineLogger } from '../../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../../src/ts/common/diagnostics/logger.js';
 import { encode } from '../../../../src/ts/protocol/messages.js';
 import { encodeDelay } from '../../../../src/ts/store/numbered/delayed/command.js';
 import { Releaser } from '../../../../src/ts/store/numbered/delayed/releaser.js';

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { DELAY_MS_MAX } from '../../../../src/ts/common/api_limits.js';
+import { DELAY_MS_MAX } from '../../../../src/ts/common/queue_api/api_limits.js';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { type AddRequest, type DelayedItem, encode, type Init } from '../../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';

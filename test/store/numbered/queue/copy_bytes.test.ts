@@ -1,5 +1,5 @@
 import test from 'ava';
-import { viewOf } from '../../../../src/ts/common/data_view.js';
+import { viewOf } from '../../../../src/ts/common/encoding/data_view.js';
 import { copyBytes } from '../../../../src/ts/store/numbered/queue/copy_bytes.js';
 
 test('copies ranges of every length without touching the neighbouring bytes', (t) => {

@@ -3,7 +3,7 @@
  * never polled the store. A group that has polled even once keeps its items.
  */
 import test from 'ava';
-import { lineLogger } from '../../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../../src/ts/common/diagnostics/logger.js';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
 import { Replayer } from '../../../../src/ts/store/numbered/replay/replayer.js';

@@ -15,7 +15,7 @@ import { readLines, readOptionFile } from '../../../../src/ts/cli/phxqueue/input
 import { jsonLine, printable } from '../../../../src/ts/cli/phxqueue/output.js';
 import { createProgram } from '../../../../src/ts/cli/phxqueue/program.js';
 import { formatAge, parseBytes, parseDurationOption } from '../../../../src/ts/cli/phxqueue/values.js';
-import { formatDuration } from '../../../../src/ts/common/duration.js';
+import { formatDuration } from '../../../../src/ts/common/time/duration.js';
 import { refusingUrl } from '../../../sdk/client/fake_server.js';
 import { scratchFolder } from '../../../support/folders.js';
 import { like } from '../../../support/like.js';

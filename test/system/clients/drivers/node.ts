@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import * as sdk from '../../../../src/ts/client.js';
-import { SILENT_LOGGER } from '../../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../../src/ts/common/diagnostics/logger.js';
 import { skipWaits } from '../../../../src/ts/sdk/waits_in_tests.js';
 import { toCamelCase, toSnakeCase } from '../../../../src/ts/sdk/wire.js';
 import type { Json } from '../driver.js';

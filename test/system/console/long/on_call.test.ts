@@ -2,7 +2,7 @@
 import type { ExecutionContext } from 'ava';
 import type { BrowserContextOptions } from 'playwright-core';
 import { connect } from '../../../../src/ts/client.js';
-import { SILENT_LOGGER } from '../../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../../src/ts/common/diagnostics/logger.js';
 import { newSecret } from '../../../../src/ts/protocol/queues/keys.js';
 import { like } from '../../../support/like.js';
 import { assertEventually, until } from '../../../support/waiting.js';

@@ -1,6 +1,6 @@
 /** Follows a workflow in Chromium. */
 import { connect } from '../../../../src/ts/client.js';
-import { SILENT_LOGGER } from '../../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../../src/ts/common/diagnostics/logger.js';
 import { untilIdle } from '../../../../src/ts/testing.js';
 import { like } from '../../../support/like.js';
 import { browserTest, HOUR_MS, PHONE, sharedNode, Tab } from '../fixture.js';

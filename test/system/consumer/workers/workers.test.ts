@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import test from 'ava';
-import { type LogFields, SILENT_LOGGER } from '../../../../src/ts/common/logger.js';
+import { type LogFields, SILENT_LOGGER } from '../../../../src/ts/common/diagnostics/logger.js';
 import { queueItem } from '../../../support/items.js';
 import { like } from '../../../support/like.js';
 import { until } from '../../../support/waiting.js';

@@ -2,7 +2,7 @@
 import { mock } from 'node:test';
 import test from 'ava';
 import { connect } from '../../../../src/ts/client.js';
-import { LONG_TASKS } from '../../../../src/ts/common/turn_budget.js';
+import { LONG_TASKS } from '../../../../src/ts/common/throttling/turn_budget.js';
 import { SCHEDULE_MESSAGE_BYTES_MAX } from '../../../../src/ts/protocol/queues/schedules.js';
 import { HOUR_MS, shareGateway } from '../../../gateway/fixture.js';
 import { like } from '../../../support/like.js';

@@ -5,7 +5,7 @@ import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
 import { connect } from '../../../../src/ts/client.js';
-import { SILENT_LOGGER } from '../../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../../src/ts/common/diagnostics/logger.js';
 import { scratchFolder } from '../../../support/folders.js';
 import { Run } from '../../../support/processes.js';
 import { TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';

@@ -8,7 +8,7 @@ import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../../../harness/serve_cluster.js';
-import { STREAM_JSON_BYTES_MAX } from '../../../../src/ts/common/stream_frames.js';
+import { STREAM_JSON_BYTES_MAX } from '../../../../src/ts/common/stream/stream_frames.js';
 import { openStream, openStream2 } from '../../../gateway/stream/fixture.js';
 import { request } from '../../../serve/fixture.js';
 import { like } from '../../../support/like.js';

@@ -2,7 +2,7 @@
 
 import test from 'ava';
 import type { ServeProcess } from '../../../../harness/serve_cluster.js';
-import { SILENT_LOGGER } from '../../../../src/ts/common/logger.js';
+import { SILENT_LOGGER } from '../../../../src/ts/common/diagnostics/logger.js';
 import { connect, type PhxQueueError } from '../../../../src/ts/index.js';
 import { startCluster } from '../../../support/processes.js';
 import { TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';

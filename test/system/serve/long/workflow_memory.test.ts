@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../../../harness/serve_cluster.js';
-import { CHILD_DETAILS_BYTES_MAX, CHILDREN_MAX } from '../../../../src/ts/common/api_limits.js';
+import { CHILD_DETAILS_BYTES_MAX, CHILDREN_MAX } from '../../../../src/ts/common/queue_api/api_limits.js';
 import { connect } from '../../../../src/ts/index.js';
 import { startCluster } from '../../../support/processes.js';
 import { IS_SOAK } from '../../../support/tiers.js';

@@ -2,9 +2,9 @@
 import { type Command, Option } from 'commander';
 import type { Progress, VerifiedBackup } from '../../../backup/reader.js';
 import type { ReplicaSet } from '../../../backup/source.js';
-import { pause } from '../../../common/backoff.js';
-import { UsageError } from '../../../common/command_line.js';
-import { cleanPath, splitList } from '../../../common/typed_values.js';
+import { UsageError } from '../../../common/options/command_line.js';
+import { cleanPath, splitList } from '../../../common/options/typed_values.js';
+import { pause } from '../../../common/time/backoff.js';
 import { errorMessage, PhxError } from '../../../errors.js';
 import type { Target } from '../../../restore/target.js';
 import { tlsFilesOf } from '../../options.js';

@@ -2,9 +2,9 @@
 
 import { randomUUID } from 'node:crypto';
 import { type Command, Option } from 'commander';
-import { BODY_BYTES_MAX, PARTITIONS_MAX } from '../../../common/api_limits.js';
-import { pause } from '../../../common/backoff.js';
-import { UsageError } from '../../../common/command_line.js';
+import { UsageError } from '../../../common/options/command_line.js';
+import { BODY_BYTES_MAX, PARTITIONS_MAX } from '../../../common/queue_api/api_limits.js';
+import { pause } from '../../../common/time/backoff.js';
 import { errorMessage } from '../../../errors.js';
 import { textCodec } from '../../../sdk/body.js';
 import type { Client } from '../../../sdk/client.js';

@@ -1,8 +1,8 @@
 /** `phxqueue cluster status`, `reconcile`, `upgrade` and `reset-time`. */
 
 import type { Command } from 'commander';
-import { formatRoughly } from '../../../common/duration.js';
-import { olderMemberWarnings } from '../../../common/feature_levels.js';
+import { olderMemberWarnings } from '../../../common/queue_api/feature_levels.js';
+import { formatRoughly } from '../../../common/time/duration.js';
 import type {
   ClusterJson,
   NodeJson,

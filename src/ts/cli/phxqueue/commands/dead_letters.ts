@@ -1,8 +1,8 @@
 /** `phxqueue dead-letters`: lists, shows, redrives and drops the messages that have used up their attempts. */
 
 import type { Command } from 'commander';
-import { BATCH_MESSAGES_MAX } from '../../../common/api_limits.js';
-import { UsageError } from '../../../common/command_line.js';
+import { UsageError } from '../../../common/options/command_line.js';
+import { BATCH_MESSAGES_MAX } from '../../../common/queue_api/api_limits.js';
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';

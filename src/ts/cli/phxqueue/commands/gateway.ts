@@ -1,9 +1,9 @@
 /** `phxqueue gateway`: runs the HTTP API alone, in front of existing stores. */
 import { type Command, Option } from 'commander';
-import { UsageError } from '../../../common/command_line.js';
 import { parseAddress } from '../../../common/net/address.js';
 import { refusesPlainText, servingHosts, tlsSettingsOf } from '../../../common/net/tls_settings.js';
-import { splitList } from '../../../common/typed_values.js';
+import { UsageError } from '../../../common/options/command_line.js';
+import { splitList } from '../../../common/options/typed_values.js';
 import { PhxError } from '../../../errors.js';
 import type { GatewaySettings } from '../../../gateway/process/hosted_gateway.js';
 import type { StoreSource } from '../../../gateway/process/standalone.js';

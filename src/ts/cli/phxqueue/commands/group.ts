@@ -1,9 +1,9 @@
 /** `phxqueue group`: manages the groups of a queue. */
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { BATCH_MESSAGES_MAX } from '../../../common/api_limits.js';
-import { UsageError } from '../../../common/command_line.js';
-import { parseDuration } from '../../../common/duration.js';
+import { UsageError } from '../../../common/options/command_line.js';
+import { BATCH_MESSAGES_MAX } from '../../../common/queue_api/api_limits.js';
+import { parseDuration } from '../../../common/time/duration.js';
 import { formatCount } from '../../table.js';
 import { queuePath, withApi } from '../api.js';
 import { clusterTime } from '../cluster_time.js';

@@ -1,8 +1,8 @@
 /** `phxqueue message`: shows one message, waits for its outcome, signals it, moves its time or ends it. */
 import { type Command, Option } from 'commander';
-import { UsageError } from '../../../common/command_line.js';
-import { withoutStack } from '../../../common/error_text.js';
-import { describeSignalReply, type SignalReply } from '../../../common/step_text.js';
+import { UsageError } from '../../../common/options/command_line.js';
+import { withoutStack } from '../../../common/text/error_text.js';
+import { describeSignalReply, type SignalReply } from '../../../common/text/step_text.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';

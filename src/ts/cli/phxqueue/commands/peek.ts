@@ -1,6 +1,6 @@
 /** `phxqueue peek`: shows messages without leasing them. */
 import { type Command, Option } from 'commander';
-import { formatElapsed } from '../../../common/duration.js';
+import { formatElapsed } from '../../../common/time/duration.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
 import { warnIfGiven } from '../ignored_flags.js';

@@ -1,8 +1,8 @@
 /** `phxqueue group push`: manages the push settings of a group. */
 import { type Command, Option } from 'commander';
-import { UsageError } from '../../../common/command_line.js';
-import { formatDuration } from '../../../common/duration.js';
-import { cleanValue } from '../../../common/typed_values.js';
+import { UsageError } from '../../../common/options/command_line.js';
+import { cleanValue } from '../../../common/options/typed_values.js';
+import { formatDuration } from '../../../common/time/duration.js';
 import type { PushJson } from '../../../gateway/push/push_routes.js';
 import { PhxQueueError } from '../../../sdk/errors.js';
 import { type Api, queuePath, withApi } from '../api.js';

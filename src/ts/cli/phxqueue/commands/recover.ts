@@ -1,6 +1,6 @@
 /** `phxqueue recover`: makes a new cluster from the data folders that are left of an old one. */
 import { type Command, Option } from 'commander';
-import { UsageError } from '../../../common/command_line.js';
+import { UsageError } from '../../../common/options/command_line.js';
 import type { RecoveryReport } from '../../../restore/recover.js';
 import type { Target } from '../../../restore/target.js';
 import { addCommand } from '../command.js';

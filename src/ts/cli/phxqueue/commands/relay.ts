@@ -1,10 +1,10 @@
 /** `phxqueue relay`: sends the rows of a PostgreSQL outbox. */
 import { type Command, Option } from 'commander';
 import type { Pool } from 'pg';
-import { UsageError } from '../../../common/command_line.js';
-import { describeError } from '../../../common/describe.js';
-import type { Logger } from '../../../common/logger.js';
+import type { Logger } from '../../../common/diagnostics/logger.js';
 import { parseAddress } from '../../../common/net/address.js';
+import { UsageError } from '../../../common/options/command_line.js';
+import { describeError } from '../../../common/text/describe.js';
 import type { AdminServer } from '../../../ops/admin.js';
 import type { Relay } from '../../../postgres/relay.js';
 import { withClient } from '../api.js';

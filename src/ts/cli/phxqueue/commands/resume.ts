@@ -1,7 +1,7 @@
 /** `phxqueue backup resume`: undoes the `--paused` of a restore or a recovery. */
 import { type Command, Option } from 'commander';
-import { decodeText } from '../../../common/text_encoding.js';
-import { cleanPath } from '../../../common/typed_values.js';
+import { decodeText } from '../../../common/files/text_encoding.js';
+import { cleanPath } from '../../../common/options/typed_values.js';
 import { PhxQueueError } from '../../../sdk/errors.js';
 import type { NameInQueue, PausedList } from '../../../store/backup/pause.js';
 import { formatCount } from '../../table.js';

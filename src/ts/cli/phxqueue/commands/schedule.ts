@@ -1,7 +1,7 @@
 /** `phxqueue schedule`: manages the schedules of a queue. */
 import { type Command, Option } from 'commander';
-import { UsageError } from '../../../common/command_line.js';
-import { formatDuration } from '../../../common/duration.js';
+import { UsageError } from '../../../common/options/command_line.js';
+import { formatDuration } from '../../../common/time/duration.js';
 import type { ScheduleJson } from '../../../sdk/schedules.js';
 import { queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';

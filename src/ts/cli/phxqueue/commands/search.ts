@@ -1,6 +1,6 @@
 /** `phxqueue search`: finds the messages that contain a text, in all states of a group. */
 import type { Command } from 'commander';
-import { scanStates } from '../../../common/search_scan.js';
+import { scanStates } from '../../../common/queue_api/search_scan.js';
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';

@@ -2,17 +2,17 @@
 
 import { isUtf8 } from 'node:buffer';
 import { type Command, Option } from 'commander';
-import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX, PRIORITY_MAX } from '../../../common/api_limits.js';
-import { Backoff, pause } from '../../../common/backoff.js';
-import { UsageError } from '../../../common/command_line.js';
+import { UsageError } from '../../../common/options/command_line.js';
+import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX, PRIORITY_MAX } from '../../../common/queue_api/api_limits.js';
 import {
   checkFields,
   DEDUP_MODES,
   type ErrorStyle,
   readField,
   type UncheckedFields,
-} from '../../../common/message_check.js';
-import { RETRY_FIELDS } from '../../../common/message_fields.js';
+} from '../../../common/queue_api/message_check.js';
+import { RETRY_FIELDS } from '../../../common/queue_api/message_fields.js';
+import { Backoff, pause } from '../../../common/time/backoff.js';
 import { fromProblem, isTransient, type Problem } from '../../../sdk/errors.js';
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';

@@ -1,4 +1,4 @@
-import { node_http } from '../../../common/node_http.js';
+import { node_http } from '../../../common/net/node_http.js';
 import { REFUSAL_HEADER, RESULT_HEADER_WRITTEN } from '../../envelope.js';
 import type { Reply } from '../connection.js';
 

@@ -3,7 +3,7 @@
  * server must never disagree on where a request ends. test/rpc/server/http/http_fuzz.test.ts lists the cases in which
  * this parser is stricter than Node.js.
  */
-import { node_http } from '../../../common/node_http.js';
+import { node_http } from '../../../common/net/node_http.js';
 
 /** The parsed request line and headers of a request. */
 export interface RequestHead {

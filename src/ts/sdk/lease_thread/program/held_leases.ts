@@ -1,5 +1,5 @@
-import { BATCH_MESSAGES_MAX } from '../../../common/api_limits.js';
-import { RECEIPT_RADIX } from '../../../common/id_formats.js';
+import { BATCH_MESSAGES_MAX } from '../../../common/queue_api/api_limits.js';
+import { RECEIPT_RADIX } from '../../../common/queue_api/id_formats.js';
 import { type Page, Row, readText } from '../memory.js';
 import { type Block, USED_SHARE } from './block.js';
 import type { Action, QueueCalls } from './queue_calls.js';

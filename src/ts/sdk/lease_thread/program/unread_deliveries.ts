@@ -1,4 +1,4 @@
-import { BATCH_MESSAGES_MAX } from '../../../common/api_limits.js';
+import { BATCH_MESSAGES_MAX } from '../../../common/queue_api/api_limits.js';
 import { type Page, Receive, readText } from '../memory.js';
 import { type Block, USED_SHARE } from './block.js';
 import type { QueueCalls } from './queue_calls.js';

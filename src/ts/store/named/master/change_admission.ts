@@ -1,5 +1,5 @@
 /** A master's checks of an administrative request, just before it proposes the change. */
-import { cutToLength } from '../../../common/error_text.js';
+import { cutToLength } from '../../../common/text/error_text.js';
 import type { ChangeRecord, ChangeStamp, QueueTarget, Removal, SignalTicket } from '../../../protocol/messages.js';
 import { beganBefore, checkAwaited, FORGOTTEN_CHANGE, mayBeForgotten } from '../../../protocol/queues/change_stamp.js';
 import { hasReason, QueueError } from '../../../protocol/queues/errors.js';

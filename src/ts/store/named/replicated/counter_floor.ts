@@ -4,7 +4,7 @@
  *
  *   section "counter_floor"  floor u64
  */
-import { levelOf } from '../../../common/feature_levels.js';
+import { levelOf } from '../../../common/queue_api/feature_levels.js';
 import { SectionReader, SectionWriter } from '../../shared/sections.js';
 import type { Feature } from '../../state/feature.js';
 import { DeliveryState } from './leases/delivery.js';

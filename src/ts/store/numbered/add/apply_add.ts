@@ -1,6 +1,6 @@
 /** Applies the ADD command. Every replica runs this code, so it may not depend on a clock or on configuration. */
 
-import { viewOf } from '../../../common/data_view.js';
+import { viewOf } from '../../../common/encoding/data_view.js';
 import { assert } from '../../../errors.js';
 import { type ItemRanges, scanAddRequest } from '../../../protocol/add_request.js';
 import { type AddSequences, scanAddSequences } from '../../../protocol/add_sequences.js';

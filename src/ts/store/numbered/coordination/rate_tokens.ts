@@ -3,7 +3,7 @@
  * memory only, so a new master starts with empty ones.
  */
 
-import { TokenBucket, type Tokens } from '../../../common/token_bucket.js';
+import { TokenBucket, type Tokens } from '../../../common/throttling/token_bucket.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import type { TakeTokensRequest } from '../../../protocol/messages.js';
 import { RetCode } from '../../../protocol/ret_code.js';

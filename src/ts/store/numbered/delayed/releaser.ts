@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Logger } from '../../../common/logger.js';
-import { ThrottledLogger } from '../../../common/throttled_logger.js';
+import type { Logger } from '../../../common/diagnostics/logger.js';
+import { ThrottledLogger } from '../../../common/diagnostics/throttled_logger.js';
 import { PhxError } from '../../../errors.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import { itemPrefix } from '../../../protocol/item_prefix.js';

@@ -1,5 +1,5 @@
-import { DELAY_MS_MAX } from '../../../common/api_limits.js';
-import { hasFeature } from '../../../common/feature_levels.js';
+import { DELAY_MS_MAX } from '../../../common/queue_api/api_limits.js';
+import { hasFeature } from '../../../common/queue_api/feature_levels.js';
 import { assert, PhxError } from '../../../errors.js';
 import { ItemScan } from '../../../protocol/add_request.js';
 import { type AddRequest, decode, encode, type DelayedItem as SentItem } from '../../../protocol/messages.js';

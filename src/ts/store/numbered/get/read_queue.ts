@@ -7,7 +7,7 @@
  * log: in which Paxos value (the batch of commands chosen for one instance), and at which offset.
  */
 
-import { WorkBudget } from '../../../common/work_budget.js';
+import { WorkBudget } from '../../../common/throttling/work_budget.js';
 import { assert } from '../../../errors.js';
 import { type ItemFields, ItemScan } from '../../../protocol/add_request.js';
 import type { CursorPair } from '../queue/cursors.js';

@@ -1,4 +1,4 @@
-import { viewOf } from '../../../common/data_view.js';
+import { viewOf } from '../../../common/encoding/data_view.js';
 import { assert } from '../../../errors.js';
 
 /** Maximum number of items that a Get reads before it yields to the event loop, so that leases can be renewed. */

@@ -4,8 +4,8 @@
  * append time, unless the item was damaged between the log and the reply.
  */
 
-import { viewOf } from '../../../common/data_view.js';
-import { WireReader } from '../../../common/wire_reader.js';
+import { viewOf } from '../../../common/encoding/data_view.js';
+import { WireReader } from '../../../common/encoding/wire_reader.js';
 import { PhxError } from '../../../errors.js';
 import { QItemTag } from '../../../protocol/generated/types.js';
 import { itemChecksum } from '../../shared/item_checksum.js';

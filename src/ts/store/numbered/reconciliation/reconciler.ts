@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Logger } from '../../../common/logger.js';
-import { every, type Periodic } from '../../../common/periodic.js';
+import type { Logger } from '../../../common/diagnostics/logger.js';
+import { every, type Periodic } from '../../../common/time/periodic.js';
 import { PhxError } from '../../../errors.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import { formatDigest } from '../../shared/digest.js';

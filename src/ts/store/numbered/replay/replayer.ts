@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
-import type { Logger } from '../../../common/logger.js';
-import { every, type Periodic } from '../../../common/periodic.js';
+import type { Logger } from '../../../common/diagnostics/logger.js';
+import { every, type Periodic } from '../../../common/time/periodic.js';
 import type { ReplayInfo } from '../../../config/schema.js';
 import { PhxError } from '../../../errors.js';
 import { commandsIn } from '../../../paxos/driver/recovery.js';

@@ -9,7 +9,7 @@
  *   the group has polled    a REPLAY without entries whose identity is `polled:<consumer group>`
  *   its items have expired  an entry that moves the cursor forward, with `through` 0 (a real replay moves it back)
  */
-import type { Logger } from '../../../common/logger.js';
+import type { Logger } from '../../../common/diagnostics/logger.js';
 import { PhxError } from '../../../errors.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import { CURSOR_NONE } from '../../shared/cursor.js';

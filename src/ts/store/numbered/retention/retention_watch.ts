@@ -1,5 +1,5 @@
 import { Counter, Gauge, type Registry } from 'prom-client';
-import type { Logger } from '../../../common/logger.js';
+import type { Logger } from '../../../common/diagnostics/logger.js';
 import type { Topic } from '../../../config/schema.js';
 import { mirrorAsCounter } from '../../../ops/metrics.js';
 import type { StoreStateMachine } from '../../state/state_machine.js';

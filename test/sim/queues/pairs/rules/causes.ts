@@ -1,5 +1,5 @@
 /** Nothing ends or repeats without a cause, and every operation has the effect that the manual gives it. */
-import { hasFeature } from '../../../../../src/ts/common/feature_levels.js';
+import { hasFeature } from '../../../../../src/ts/common/queue_api/feature_levels.js';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import type { AckOutcomes } from '../../../../../src/ts/store/named/replicated/forwarding/ack_with_sends.js';
 import { tenantOf } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';

@@ -1,5 +1,5 @@
 /** The operations that change the catalog, or the places of partitions. */
-import { sleep } from '../../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { hasReason } from '../../../../../src/ts/protocol/queues/errors.js';
 import type { CallOptions } from '../../../../../src/ts/store_client/queues/connection.js';
 import { definitionOf } from '../../schedules/fixture.js';

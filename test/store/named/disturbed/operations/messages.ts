@@ -1,5 +1,5 @@
 /** The operations that store, repeat or remove many messages. */
-import { sleep } from '../../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { message, receiptsOf } from '../../fixture.js';
 import { definitionOf } from '../../schedules/fixture.js';
 import type { Entry } from '../census.js';

@@ -1,5 +1,5 @@
 /** The operations in which workers and waiting callers take part. */
-import { sleep } from '../../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { hasReason } from '../../../../../src/ts/protocol/queues/errors.js';
 import type { ReceivedMessage, ReceiveOptions } from '../../../../../src/ts/store_client/queues/receiver.js';
 import { receiptsOf } from '../../fixture.js';

@@ -1,6 +1,6 @@
 /** The background work that the status of messages and the way back from a dead-letter queue depend on. */
 import test from 'ava';
-import { sleep } from '../../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { like } from '../../../../support/like.js';
 import { GARBAGE_BYTES_MIN, MIB, startVirtual } from '../../../../support/virtual_store.js';
 import { message, receiptsOf, receiveAll, sendAll } from '../../fixture.js';

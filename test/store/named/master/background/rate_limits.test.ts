@@ -1,5 +1,5 @@
 import test, { type ExecutionContext } from 'ava';
-import { sleep } from '../../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { partitionOfKey } from '../../../../../src/ts/store_client/queues/partitioning.js';
 import { startVirtual } from '../../../../support/virtual_store.js';
 import { message, receiveAll, sendAll } from '../../fixture.js';

@@ -1,6 +1,6 @@
 /** When a Lease request costs a command, and what its reply says. */
 import test, { type ExecutionContext } from 'ava';
-import { sleep } from '../../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { ArgumentsOf } from '../../../../../src/ts/protocol/queues/methods.js';
 import { SMALL_REPLY_BYTES_MAX } from '../../../../../src/ts/rpc/server/connection.js';

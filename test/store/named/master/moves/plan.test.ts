@@ -1,6 +1,6 @@
 /** Which partitions a request moves, and whether two stores are fit for a move. */
 import test from 'ava';
-import { TIME_DIFFERENCE_MS_MAX } from '../../../../../src/ts/common/clock_limits.js';
+import { TIME_DIFFERENCE_MS_MAX } from '../../../../../src/ts/common/time/clock_limits.js';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { Init, QueueEntry, StartMovesRequest } from '../../../../../src/ts/protocol/messages.js';
 import { EntryState } from '../../../../../src/ts/protocol/queues/methods.js';

@@ -1,6 +1,6 @@
 /** The requests about moves at the catalog's master, and the changes that overtake them. */
 import test, { type ExecutionContext } from 'ava';
-import { sleep } from '../../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { ignoreFailure, PhxError } from '../../../../../src/ts/errors.js';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import { decode } from '../../../../../src/ts/protocol/messages.js';

@@ -1,6 +1,7 @@
 /** A driver of moves whose catalog is a list in memory, and whose stores answer as a test says. */
-import { sleep } from '../../../../../src/ts/common/environment.js';
-import { lineLogger } from '../../../../../src/ts/common/logger.js';
+
+import { lineLogger } from '../../../../../src/ts/common/diagnostics/logger.js';
+import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type {
   CopyRequest,

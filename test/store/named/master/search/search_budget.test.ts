@@ -1,5 +1,5 @@
 import test from 'ava';
-import { PROCESS_ENVIRONMENT } from '../../../../../src/ts/common/environment.js';
+import { PROCESS_ENVIRONMENT } from '../../../../../src/ts/common/time/environment.js';
 import { SearchBudget } from '../../../../../src/ts/store/named/master/search/search_budget.js';
 
 /** Runs five searches of 100 steps of 1 ms on a fake clock. */

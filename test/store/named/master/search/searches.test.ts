@@ -1,6 +1,6 @@
 /** Where the pages of a search end. ../../listings.test.ts checks what all pages contain together. */
 import test from 'ava';
-import { sleep } from '../../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { PhxError } from '../../../../../src/ts/errors.js';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { ArgumentsOf } from '../../../../../src/ts/protocol/queues/methods.js';

@@ -1,6 +1,6 @@
 /** How the workers of one or more gateways share the messages of a queue with several partitions. */
 import test, { type ExecutionContext } from 'ava';
-import { sleep } from '../../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { BurstShares } from '../../../../../src/ts/store/named/master/methods/burst_shares.js';
 import { startVirtual } from '../../../../support/virtual_store.js';
 

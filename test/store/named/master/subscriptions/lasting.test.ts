@@ -1,6 +1,6 @@
 /** A lasting subscription that moves between its own node's master and another one, in virtual time. */
 import test, { type ExecutionContext } from 'ava';
-import { FairBudget } from '../../../../../src/ts/common/fair_budget.js';
+import { FairBudget } from '../../../../../src/ts/common/throttling/fair_budget.js';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import { RetCode } from '../../../../../src/ts/protocol/ret_code.js';
 import { DirectCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';

@@ -1,6 +1,6 @@
 /** A request that waits for one delivery. */
 import test from 'ava';
-import { sleep } from '../../../../../src/ts/common/environment.js';
+import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { Init, LeaseRequest } from '../../../../../src/ts/protocol/messages.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';

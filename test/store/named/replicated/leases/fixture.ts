@@ -1,8 +1,8 @@
 /** Drives the state machine of one Paxos group with encoded commands and explicit times. It starts no timers. */
 
 import { deepStrictEqual, ok } from 'node:assert';
-import { FEATURE_LEVEL_MAX, hasFeature } from '../../../../../src/ts/common/feature_levels.js';
-import { DedupMode } from '../../../../../src/ts/common/message_fields.js';
+import { FEATURE_LEVEL_MAX, hasFeature } from '../../../../../src/ts/common/queue_api/feature_levels.js';
+import { DedupMode } from '../../../../../src/ts/common/queue_api/message_fields.js';
 import type {
   GroupEntry,
   Init,

@@ -4,7 +4,7 @@
  */
 import { deepStrictEqual as equal, ok } from 'node:assert';
 import test from 'ava';
-import { FEATURE_LEVEL_MAX, hasFeature } from '../../../../../src/ts/common/feature_levels.js';
+import { FEATURE_LEVEL_MAX, hasFeature } from '../../../../../src/ts/common/queue_api/feature_levels.js';
 import type { Init, PurgeMatchingCommand } from '../../../../../src/ts/protocol/messages.js';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { DeliveryState } from '../../../../../src/ts/store/named/replicated/leases/delivery.js';

@@ -1,6 +1,6 @@
 /** Commands that are chosen twice, late, or after the state has lost its room for them. */
 import test from 'ava';
-import { BATCH_BYTES_MAX, WAITING_SEND_LIMITS } from '../../../../../src/ts/common/api_limits.js';
+import { BATCH_BYTES_MAX, WAITING_SEND_LIMITS } from '../../../../../src/ts/common/queue_api/api_limits.js';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import type { CommandContext } from '../../../../../src/ts/store/named/replicated/leases/command.js';

@@ -1,6 +1,6 @@
 /** Sends at the edges of their limits, their repetitions, and their replacements. */
 import test from 'ava';
-import { DedupMode } from '../../../../../src/ts/common/message_fields.js';
+import { DedupMode } from '../../../../../src/ts/common/queue_api/message_fields.js';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import { TwoCutMachine } from '../../../../../src/ts/store/backup/two_cuts.js';
 import { digestOf } from '../../../../../src/ts/store/named/replicated/leases/digests.js';

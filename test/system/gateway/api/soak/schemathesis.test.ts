@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { resolve } from 'node:path';
 import test from 'ava';
-import { lineLogger } from '../../../../../src/ts/common/logger.js';
+import { lineLogger } from '../../../../../src/ts/common/diagnostics/logger.js';
 import { startHostedGateway } from '../../../../../src/ts/gateway/process/hosted_gateway.js';
 import { pluck } from '../../../../gateway/api/requests.js';
 import { startApi } from '../../../../gateway/fixture.js';

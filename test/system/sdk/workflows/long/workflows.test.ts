@@ -1,7 +1,7 @@
 // Runs workflows against a real node.
 
 import test from 'ava';
-import { JOURNAL_BYTES_MAX, JOURNAL_ENTRIES_MAX } from '../../../../../src/ts/common/api_limits.js';
+import { JOURNAL_BYTES_MAX, JOURNAL_ENTRIES_MAX } from '../../../../../src/ts/common/queue_api/api_limits.js';
 import { open, range } from '../../../../sdk/client/fixture.js';
 import { receiveOne, setUp, url } from '../workflows_setup.js';
 

@@ -6,7 +6,7 @@ import test from 'ava';
 import { startChats } from '../../../../../examples/workflows/conversation.js';
 import { ServeCluster } from '../../../../../harness/serve_cluster.js';
 import { SupervisedProgram } from '../../../../../harness/shop.js';
-import { SIGNAL_IDS_KEPT } from '../../../../../src/ts/common/api_limits.js';
+import { SIGNAL_IDS_KEPT } from '../../../../../src/ts/common/queue_api/api_limits.js';
 import { ENDED_LEASES_MAX, STATE_WEIGHTS } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import { REF_BYTES } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
 import { installedPool, newDatabase, serialPostgresTest } from '../../../../postgres/fixture.js';

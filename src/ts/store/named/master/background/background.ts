@@ -1,5 +1,5 @@
-import { sleep } from '../../../../common/environment.js';
-import { ThrottledLogger } from '../../../../common/throttled_logger.js';
+import { ThrottledLogger } from '../../../../common/diagnostics/throttled_logger.js';
+import { sleep } from '../../../../common/time/environment.js';
 import { PhxError } from '../../../../errors.js';
 import { hasReason } from '../../../../protocol/queues/errors.js';
 import { MovedError } from '../../../../protocol/queues/placement.js';

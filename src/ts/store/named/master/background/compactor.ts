@@ -1,4 +1,4 @@
-import { sleep } from '../../../../common/environment.js';
+import { sleep } from '../../../../common/time/environment.js';
 import type { CarriedRecord } from '../../../../protocol/messages.js';
 import type { Timeline } from '../../../shared/timeline.js';
 import { type QueueContext, targetOf } from '../../context.js';

@@ -1,6 +1,6 @@
-import { sleep } from '../../../../common/environment.js';
-import { FairBudget } from '../../../../common/fair_budget.js';
-import { ThrottledLogger } from '../../../../common/throttled_logger.js';
+import { ThrottledLogger } from '../../../../common/diagnostics/throttled_logger.js';
+import { FairBudget } from '../../../../common/throttling/fair_budget.js';
+import { sleep } from '../../../../common/time/environment.js';
 import { PhxError } from '../../../../errors.js';
 import type { ForwardingTarget, QueueEntry } from '../../../../protocol/messages.js';
 import { hasReason, QueueError } from '../../../../protocol/queues/errors.js';

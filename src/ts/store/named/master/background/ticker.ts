@@ -1,4 +1,4 @@
-import { allEnded } from '../../../../common/all_ended.js';
+import { allEnded } from '../../../../common/promises/all_ended.js';
 import { hasReason } from '../../../../protocol/queues/errors.js';
 import { type QueueContext, targetOf } from '../../context.js';
 import { historyShares } from '../../memory/history_shares.js';

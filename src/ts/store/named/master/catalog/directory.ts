@@ -1,10 +1,10 @@
-import { smallest } from '../../../../common/smallest.js';
 import type { GroupEntry, QueueEntry } from '../../../../protocol/messages.js';
 import { EntryState } from '../../../../protocol/queues/methods.js';
 import { withoutCredentials } from '../../../../protocol/queues/push.js';
 import { DEFAULT_SETTINGS, pubIdOfName } from '../../../../protocol/queues/settings.js';
 import type { PubView } from '../../../config/queue_view.js';
 import type { Catalog } from '../../replicated/catalog/state.js';
+import { smallest } from '../smallest.js';
 
 /**
  * Looks up queues by name in both the catalog and the files. A pub has a catalog entry only while it has lease groups,

@@ -1,5 +1,5 @@
 /** Finds the entries with which the catalog agrees with its stores again after a restore. None of them drops a message. */
-import { NAME_LENGTH_MAX } from '../../../../common/api_limits.js';
+import { NAME_LENGTH_MAX } from '../../../../common/queue_api/api_limits.js';
 import type {
   GroupEntry,
   PartitionAddress,

@@ -1,6 +1,6 @@
 /** The RPC methods that read and change the catalog. */
 
-import { hasFeature } from '../../../../common/feature_levels.js';
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import type { ReplicatedLog } from '../../../../paxos/replicated_log.js';
 import type {
   GroupEntry,

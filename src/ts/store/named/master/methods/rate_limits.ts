@@ -1,4 +1,4 @@
-import { TokenBucket } from '../../../../common/token_bucket.js';
+import { TokenBucket } from '../../../../common/throttling/token_bucket.js';
 import type { TakeRateResponse } from '../../../../protocol/messages.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection.js';
 import type { QueueContext } from '../../context.js';

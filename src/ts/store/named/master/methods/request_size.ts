@@ -3,7 +3,7 @@
  * so a request within the limit on bodies could otherwise exhaust the heap, or stall the master for many seconds.
  */
 
-import { WireReader, WireType } from '../../../../common/wire_reader.js';
+import { WireReader, WireType } from '../../../../common/encoding/wire_reader.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { ACK_SENDS_MAX, checkBatch, HEADER_OVERHEAD_BYTES } from '../../../../protocol/queues/limits.js';
 import { HEADER_TAG, MESSAGE_TAG, measureFields } from '../../../../protocol/queues/many_headers.js';

@@ -1,6 +1,6 @@
 /** Sets the wall time of a Paxos group back to the store's (docs/internals/clocks.md). */
-import { CLOCK_AGREEMENT_MS } from '../../../../common/clock_limits.js';
-import { sleep } from '../../../../common/environment.js';
+import { CLOCK_AGREEMENT_MS } from '../../../../common/time/clock_limits.js';
+import { sleep } from '../../../../common/time/environment.js';
 import {
   type ChangeRecord,
   decode,

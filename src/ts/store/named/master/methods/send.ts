@@ -1,8 +1,8 @@
 /** The Send method: validates messages, and prepares everything that the replicas need to store them. */
 
-import { DedupMode, isDedupMode, OUTBOX_SOURCE_PREFIX } from '../../../../common/message_fields.js';
-import { tryPromise } from '../../../../common/try_promise.js';
-import { mapInTurns } from '../../../../common/turn_budget.js';
+import { tryPromise } from '../../../../common/promises/try_promise.js';
+import { DedupMode, isDedupMode, OUTBOX_SOURCE_PREFIX } from '../../../../common/queue_api/message_fields.js';
+import { mapInTurns } from '../../../../common/throttling/turn_budget.js';
 import { DELAY_MS_MAX } from '../../../../protocol/limits.js';
 import {
   encode,

@@ -2,7 +2,7 @@
  * Bounds the work of the sends that a master has proposed and not yet applied. The size of a Paxos value does not bound
  * that work, because each group of a queue schedules each message.
  */
-import { tryPromise } from '../../../../common/try_promise.js';
+import { tryPromise } from '../../../../common/promises/try_promise.js';
 import type { QueueMessage } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { DEFAULT_PRIORITY } from '../../../../protocol/queues/limits.js';

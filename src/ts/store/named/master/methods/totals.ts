@@ -1,10 +1,11 @@
 /** The GetTotals method: the counts of all partitions that a replica leads. */
-import { smallest } from '../../../../common/smallest.js';
+
 import type { Init, PartitionTotals, TargetRequest, TotalsResponse } from '../../../../protocol/messages.js';
 import type { PubView } from '../../../config/queue_view.js';
 import { type QueueContext, targetOf } from '../../context.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
 import type { Partition } from '../../replicated/leases/partition.js';
+import { smallest } from '../smallest.js';
 import { cursorStats, groupStats } from './stats.js';
 import type { Watches } from './watches.js';
 

@@ -1,7 +1,7 @@
-import type { Environment } from '../../../../common/environment.js';
-import { smallest } from '../../../../common/smallest.js';
+import type { Environment } from '../../../../common/time/environment.js';
 import type { QueueTarget } from '../../../../protocol/messages.js';
 import { BATCH_MESSAGES_MAX, checkBatch, checkKey } from '../../../../protocol/queues/limits.js';
+import { smallest } from '../smallest.js';
 
 /** How long a worker counts after a client has reported it. */
 const WORKER_KEEP_MS = 30_000;

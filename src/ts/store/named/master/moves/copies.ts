@@ -1,6 +1,6 @@
 /** Reads and changes the copies of partitions: those of this store directly, and those of other stores by RPC. */
-import { TIME_DIFFERENCE_MS_MAX } from '../../../../common/clock_limits.js';
-import { formatRoughly } from '../../../../common/duration.js';
+import { TIME_DIFFERENCE_MS_MAX } from '../../../../common/time/clock_limits.js';
+import { formatRoughly } from '../../../../common/time/duration.js';
 import { errorMessage } from '../../../../errors.js';
 import type {
   CompletedPlacement,

@@ -3,7 +3,7 @@
  * methods. The catalog's master runs driver.ts, and the master of a move's source runs upload.ts.
  */
 
-import { PARTITION_FORMATS } from '../../../../common/feature_levels.js';
+import { PARTITION_FORMATS } from '../../../../common/queue_api/feature_levels.js';
 import type {
   CancelMoveRequest,
   CancelMoveResponse,

@@ -1,7 +1,7 @@
 /** The work of a move on the master of its source: it sends the records, freezes the partition, and sends the state. */
 
-import { sleep } from '../../../../common/environment.js';
-import { PARTITION_FORMATS } from '../../../../common/feature_levels.js';
+import { PARTITION_FORMATS } from '../../../../common/queue_api/feature_levels.js';
+import { sleep } from '../../../../common/time/environment.js';
 import {
   type CopyStatus,
   decode,

@@ -1,6 +1,6 @@
 /** The rules for changing the push settings of a group, in the style of catalog/changes.ts. */
 import { isDeepStrictEqual } from 'node:util';
-import type { Environment } from '../../../../common/environment.js';
+import type { Environment } from '../../../../common/time/environment.js';
 import type { PushSettings, QueueEntry, ReplacedSecret, SetPushRequest } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import {

@@ -1,5 +1,5 @@
 /** Finds, redrives and drops the dead letters whose last error contains a text. */
-import { withoutStack } from '../../../../common/error_text.js';
+import { withoutStack } from '../../../../common/text/error_text.js';
 import type { Init, MatchingDeadRequest, QueueTarget, ScanResponse } from '../../../../protocol/messages.js';
 import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { checkBatch } from '../../../../protocol/queues/limits.js';

@@ -1,6 +1,6 @@
 /** The master's part of the way back from a dead-letter queue. replicated/leases/returns.ts has the rest. */
 
-import { mapInTurns } from '../../../../common/turn_budget.js';
+import { mapInTurns } from '../../../../common/throttling/turn_budget.js';
 import type {
   Init,
   MessageOrigin,

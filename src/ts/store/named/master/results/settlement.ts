@@ -1,5 +1,5 @@
 /** A master's checks of the results, errors and progress in a settlement, and its choice of what to replicate. */
-import { cutText, withoutStack } from '../../../../common/error_text.js';
+import { cutText, withoutStack } from '../../../../common/text/error_text.js';
 import type { Init, QueueTarget, Settlement } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
 import {

@@ -1,4 +1,4 @@
-import { cutText } from '../../../../common/error_text.js';
+import { cutText } from '../../../../common/text/error_text.js';
 import { DELAY_MS_MAX } from '../../../../protocol/limits.js';
 import type {
   AbortRequest,

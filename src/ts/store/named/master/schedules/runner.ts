@@ -1,4 +1,4 @@
-import { ThrottledLogger } from '../../../../common/throttled_logger.js';
+import { ThrottledLogger } from '../../../../common/diagnostics/throttled_logger.js';
 import { PhxError } from '../../../../errors.js';
 import { type QueueContext, targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';

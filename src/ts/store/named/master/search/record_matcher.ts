@@ -1,5 +1,5 @@
-import { RecordTag } from '../../../../common/stream_records.js';
-import { NO_BYTES, WireReader } from '../../../../common/wire_reader.js';
+import { NO_BYTES, WireReader } from '../../../../common/encoding/wire_reader.js';
+import { RecordTag } from '../../../../common/stream/stream_records.js';
 import { gzip, hasZstd, zstd } from '../../../../protocol/compression.js';
 import { BODY_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import { TextMatcher } from './text_matcher.js';

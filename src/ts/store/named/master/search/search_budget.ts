@@ -1,4 +1,4 @@
-import { type Environment, sleep } from '../../../../common/environment.js';
+import { type Environment, sleep } from '../../../../common/time/environment.js';
 
 /** The searches let the event loop run after this much work. */
 const TURN_MS = 3;

@@ -2,7 +2,7 @@
  * This folder serves the listings with `contains`. There is no index: a request reads the records of the next messages
  * in short steps, and builds a status only for those that have the text.
  */
-import { withoutStack } from '../../../../common/error_text.js';
+import { withoutStack } from '../../../../common/text/error_text.js';
 import type { Init, ListMessagesRequest, MessagesResponse, QueueTarget } from '../../../../protocol/messages.js';
 import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { checkKey } from '../../../../protocol/queues/limits.js';

@@ -3,7 +3,7 @@
  * reaches those limits however its messages are spread (docs/internals/named-queues.md#shares-of-a-limit).
  */
 
-import { sleep } from '../../../../common/environment.js';
+import { sleep } from '../../../../common/time/environment.js';
 import { ignoreFailure } from '../../../../errors.js';
 import type { QueueEntry, QueueTarget, ShareRequest, ShareStatus } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';

@@ -1,5 +1,5 @@
-import { nextRequestId } from '../../../../common/stream_versions.js';
-import { tryPromise } from '../../../../common/try_promise.js';
+import { tryPromise } from '../../../../common/promises/try_promise.js';
+import { nextRequestId } from '../../../../common/stream/stream_versions.js';
 import type { LeaseRequest, LeaseResponse, QueueTarget } from '../../../../protocol/messages.js';
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
 import type { RpcCaller } from '../../../../rpc/server/connection.js';

@@ -3,7 +3,7 @@
  * messages that they can start. The master leases for them in the same Paxos instance as the command that makes a
  * message ready (docs/internals/named-queues.md#subscriptions). None of this is replicated.
  */
-import { tryPromise } from '../../../../common/try_promise.js';
+import { tryPromise } from '../../../../common/promises/try_promise.js';
 import { ignoreFailure } from '../../../../errors.js';
 import type {
   ConfirmRequest,

@@ -1,5 +1,5 @@
 /** Turns the names of steps and signals into the hashes by which the replicas know them. */
-import type { LeveledFeature } from '../../../../common/feature_levels.js';
+import type { LeveledFeature } from '../../../../common/queue_api/feature_levels.js';
 import type { QueueTarget } from '../../../../protocol/messages.js';
 import { checkKey } from '../../../../protocol/queues/limits.js';
 import type { QueueContext } from '../../context.js';

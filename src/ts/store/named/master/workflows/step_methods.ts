@@ -1,6 +1,6 @@
 /** Handles the requests with which the holder of a lease writes to a journal. */
 import { hash } from 'node:crypto';
-import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../../../../common/message_fields.js';
+import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../../../../common/queue_api/message_fields.js';
 import {
   type ContinueRequest,
   decode,

@@ -5,7 +5,7 @@
  *
  *   kind 10 | version 1 | a CatalogCommand of proto/queue_commands.proto
  */
-import { levelOf } from '../../../../common/feature_levels.js';
+import { levelOf } from '../../../../common/queue_api/feature_levels.js';
 import { type CatalogCommand, decode, encode, type Init } from '../../../../protocol/messages.js';
 import type { Feature } from '../../../state/feature.js';
 import type { GroupState } from '../../../state/group_state.js';

@@ -5,7 +5,7 @@
  *   command               kind 90 | version 1 | based_on u64 | restored store u32 | a StoreList as JSON
  *   section "store_list"  a StoreList as JSON
  */
-import { levelOf } from '../../../../common/feature_levels.js';
+import { levelOf } from '../../../../common/queue_api/feature_levels.js';
 import { PhxError } from '../../../../errors.js';
 import { encodeJson } from '../../../../protocol/member_list.js';
 import { EntryState } from '../../../../protocol/queues/methods.js';

@@ -5,7 +5,7 @@
  *   section "changes"  forgotten_ms u64 | records u32 | records x (bytes u32, a ChangeRecord), oldest first
  *                      | from feature level 4, if there are any: the same for signals
  */
-import { levelOf } from '../../../../common/feature_levels.js';
+import { levelOf } from '../../../../common/queue_api/feature_levels.js';
 import { type ChangeRecord, decode, encode } from '../../../../protocol/messages.js';
 import { isKnownReason, QueueError } from '../../../../protocol/queues/errors.js';
 import { SectionReader, SectionWriter } from '../../../shared/sections.js';

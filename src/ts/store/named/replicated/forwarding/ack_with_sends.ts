@@ -1,5 +1,5 @@
 /** Applies acks that carry messages. The messages of an ack become waiting sends exactly if the ack applies. */
-import { hasFeature } from '../../../../common/feature_levels.js';
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import { assert } from '../../../../errors.js';
 import type { AckWithSendsCommand, ForwardedMessage, RefusedAck } from '../../../../protocol/messages.js';
 import type { CommandContext } from '../leases/command.js';

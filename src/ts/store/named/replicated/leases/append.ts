@@ -1,7 +1,7 @@
 /** Stores the messages of a send, without duplicates. A send that exceeds a limit stores nothing. */
 
-import { hasFeature } from '../../../../common/feature_levels.js';
-import { DedupMode } from '../../../../common/message_fields.js';
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
+import { DedupMode } from '../../../../common/queue_api/message_fields.js';
 import type { SequenceRun } from '../../../../protocol/add_sequences.js';
 import type { SendCommand, SendResponse, SentMessage } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';

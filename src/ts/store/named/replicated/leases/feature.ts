@@ -4,8 +4,8 @@
  * ../../master/methods/ serves requests and proposes the commands. This file applies them.
  */
 
-import { viewOf } from '../../../../common/data_view.js';
-import { hasFeature, levelOf } from '../../../../common/feature_levels.js';
+import { viewOf } from '../../../../common/encoding/data_view.js';
+import { hasFeature, levelOf } from '../../../../common/queue_api/feature_levels.js';
 import { assert } from '../../../../errors.js';
 import {
   type AbortCommand,

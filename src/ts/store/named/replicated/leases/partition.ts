@@ -1,4 +1,4 @@
-import { hasFeature } from '../../../../common/feature_levels.js';
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import { assert } from '../../../../errors.js';
 import {
   decode,

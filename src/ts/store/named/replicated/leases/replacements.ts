@@ -1,5 +1,5 @@
 /** The mode `replace`: which message a send replaces, and what a command does with the id of a replaced message. */
-import { DedupMode } from '../../../../common/message_fields.js';
+import { DedupMode } from '../../../../common/queue_api/message_fields.js';
 import type { SentMessage } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { formatMessageId } from '../../../../protocol/queues/ids.js';

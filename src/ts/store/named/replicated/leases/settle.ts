@@ -3,7 +3,7 @@
  * its list and come from one receive. When one of them fails, the later ones are withdrawn, which keeps the key in
  * order. The later messages of a key are called the successors of an earlier one.
  */
-import { hasFeature } from '../../../../common/feature_levels.js';
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import type { Settlement } from '../../../../protocol/messages.js';
 import { ResultNote, SettleAction } from '../../../../protocol/queues/methods.js';
 import type { CommandContext } from './command.js';

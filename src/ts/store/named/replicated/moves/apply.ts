@@ -4,7 +4,7 @@
  * repeated step cannot affect a later attempt.
  */
 
-import { hasFeature } from '../../../../common/feature_levels.js';
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import { assert } from '../../../../errors.js';
 import type { Init, MoveCommand } from '../../../../protocol/messages.js';
 import { checkArgument } from '../../../../protocol/queues/errors.js';

@@ -1,4 +1,4 @@
-import { viewOf } from '../../../../common/data_view.js';
+import { viewOf } from '../../../../common/encoding/data_view.js';
 import { PhxError } from '../../../../errors.js';
 import { decode, encode, type Move, type MoveCommand } from '../../../../protocol/messages.js';
 import { checkArgument, QueueError } from '../../../../protocol/queues/errors.js';

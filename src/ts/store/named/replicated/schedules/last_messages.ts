@@ -3,7 +3,7 @@
  * because the schedule's own partition never learns the id of a forwarded message.
  */
 
-import { hasFeature } from '../../../../common/feature_levels.js';
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import type { Times } from '../leases/command.js';
 import type { Partition } from '../leases/partition.js';
 import { statusesOf } from '../leases/status.js';

@@ -1,5 +1,5 @@
 /** What all commands have in common with which the holder of a lease writes to its message's journal. */
-import { hasFeature } from '../../../../common/feature_levels.js';
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import type { StepCommand } from '../../../../protocol/messages.js';
 import { checkArgument, QueueError } from '../../../../protocol/queues/errors.js';
 import { JOURNAL_BYTES_MAX, JOURNAL_ENTRIES_MAX, JOURNAL_SPARE_BYTES } from '../../../../protocol/queues/limits.js';

@@ -1,5 +1,5 @@
 /** Removes entries from a journal: all of them when a workflow continues as new, and some of them in a redrive. */
-import { hasFeature } from '../../../../common/feature_levels.js';
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import type { ContinueCommand } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { isWait, StepKind } from '../../../../protocol/queues/workflows.js';

@@ -1,5 +1,5 @@
 /** Stores signals, and decides whether one is a duplicate, is late or finds no room. */
-import { hasFeature } from '../../../../common/feature_levels.js';
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import type { SignalCommand } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { JOURNAL_ENTRIES_MAX, SIGNAL_IDS_KEPT, UNREAD_SIGNALS_MAX } from '../../../../protocol/queues/limits.js';

@@ -1,5 +1,5 @@
 /** Stores the children of a spawn, counts their outcomes and aborts them. */
-import { hasFeature } from '../../../../common/feature_levels.js';
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import type { AbortChildrenCommand, ChildrenEndedCommand, StepCommand } from '../../../../protocol/messages.js';
 import { StepKind } from '../../../../protocol/queues/workflows.js';
 import type { CommandContext } from '../leases/command.js';

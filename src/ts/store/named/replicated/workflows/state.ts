@@ -3,7 +3,7 @@
  * (docs/internals/workflows.md). A partition has none of it until a command needs it. This file keeps that state in step
  * with what happens to the messages.
  */
-import { hasFeature } from '../../../../common/feature_levels.js';
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import { ResultNote } from '../../../../protocol/queues/methods.js';
 import type { ChildEnding } from '../../../../protocol/queues/workflows.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';

@@ -2,7 +2,7 @@
  * Suspends a message for a wait and for its pending backoffs and invokes, or records the ends of those that are over.
  * Only the worker's command finishes an entry, so a handler learns all entries in the order of the journal.
  */
-import { hasFeature } from '../../../../common/feature_levels.js';
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import type { ChildCounts, StepCommand } from '../../../../protocol/messages.js';
 import { checkArgument, QueueError } from '../../../../protocol/queues/errors.js';
 import { checkLimit, MISSED_SIGNAL, StepKind } from '../../../../protocol/queues/workflows.js';

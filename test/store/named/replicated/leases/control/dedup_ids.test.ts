@@ -1,6 +1,6 @@
 /** The tables that find messages by their `dedup_id`, and when a message enters and leaves them. */
 import test from 'ava';
-import { DedupMode } from '../../../../../../src/ts/common/message_fields.js';
+import { DedupMode } from '../../../../../../src/ts/common/queue_api/message_fields.js';
 import { partsOf } from '../../../../../../src/ts/store/named/replicated/leases/control/digest_columns.js';
 import { EarlierIds } from '../../../../../../src/ts/store/named/replicated/leases/control/earlier_ids.js';
 import { UniqueIds } from '../../../../../../src/ts/store/named/replicated/leases/control/unique_ids.js';

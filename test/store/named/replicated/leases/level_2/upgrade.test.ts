@@ -1,6 +1,6 @@
 /** What the first command of a higher feature level keeps of the groups of level 2. */
 import test from 'ava';
-import { FEATURE_LEVEL_MAX } from '../../../../../../src/ts/common/feature_levels.js';
+import { FEATURE_LEVEL_MAX } from '../../../../../../src/ts/common/queue_api/feature_levels.js';
 import { SettleAction } from '../../../../../../src/ts/protocol/queues/methods.js';
 import { like } from '../../../../../support/like.js';
 import { bodies, LEASE_MS, level2Replica, START_MS } from '../fixture.js';

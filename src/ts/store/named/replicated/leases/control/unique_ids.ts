@@ -1,4 +1,4 @@
-import { DedupMode } from '../../../../../common/message_fields.js';
+import { DedupMode } from '../../../../../common/queue_api/message_fields.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
 import { ENTRY_BYTES, NumberMap } from '../collections/number_map.js';
 import { PositionSet } from '../collections/position_set.js';

@@ -1,4 +1,4 @@
-import { hasFeature } from '../../../../../common/feature_levels.js';
+import { hasFeature } from '../../../../../common/queue_api/feature_levels.js';
 import type { PurgeMatchingCommand } from '../../../../../protocol/messages.js';
 import type { ChangeRecords } from '../../changes/records.js';
 import { PositionSet } from '../collections/position_set.js';

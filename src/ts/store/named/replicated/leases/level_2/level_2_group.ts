@@ -2,7 +2,7 @@
  * This folder holds the backlog of feature level 2, which release 0.2.0 has too. Clusters use it until they are raised to
  * level 3, and old logs need it for good. Its effects and its bytes must never change.
  */
-import { viewOf } from '../../../../../common/data_view.js';
+import { viewOf } from '../../../../../common/encoding/data_view.js';
 import { type SectionReader, SectionWriter } from '../../../../shared/sections.js';
 import type { CommandContext } from '../command.js';
 import type { Delivery, DeliveryState } from '../delivery.js';

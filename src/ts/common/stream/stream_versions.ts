@@ -1,0 +1,141 @@
+/** How each version of the stream puts its calls and replies into WebSocket messages (docs/reference/stream.md). */
+import { createHash } from 'node:crypto';
+import { type Reader, Table } from '../encoding/table_codec.js';
+import { KEY_BYTES_MAX } from '../queue_api/api_limits.js';
+import { decodeFrame, encodeFrame } from './stream_frames.js';
+
+/**
+ * The WebSocket subprotocols, in the order in which a client offers them. Release 0.3.0 accepts whichever comes first,
+ * so that must be version 1.
+ */
+export const STREAM_PROTOCOLS = ['phxqueue.v1', 'phxqueue.v2'] as const;
+/** The header of the reply to an upgrade in which a node gives its name. */
+export const NODE_HEADER = 'phxqueue-node';
+/** Several parts share a WebSocket message up to this size, which is below the limits of common proxies. */
+const SHARED_BYTES_MAX = 16 * 1024;
+/** The estimated size of a part without its payload. */
+const PART_BYTES = 64;
+/** The most parts of one message. A node starts them all at once. */
+const PARTS_MAX = SHARED_BYTES_MAX / PART_BYTES;
+
+/** What a client needs to format the ids and receipts of a handle. */
+export interface HandleFields {
+  readonly nonce?: number;
+  readonly cluster_id?: number;
+  readonly queue_uid?: number;
+  readonly group_id?: number;
+}
+
+/** A call, a reply or a notice. proto/stream.proto explains the fields. */
+export interface FramePart {
+  readonly id?: number | undefined;
+  readonly kind?: number | undefined;
+  readonly queue?: string | undefined;
+  readonly payload?: Buffer | undefined;
+  readonly status?: number | undefined;
+  readonly retry_after_ms?: number | undefined;
+  readonly confirm_id?: number | undefined;
+  readonly waited_ms?: number | undefined;
+  readonly leader?: string | undefined;
+  readonly limit?: number | undefined;
+  readonly continues?: boolean | undefined;
+  readonly age_ms?: number | undefined;
+  readonly handle?: number | undefined;
+  readonly opened?: HandleFields | undefined;
+  readonly partition?: number | undefined;
+  readonly reads_partitions?: boolean | undefined;
+  readonly partitions?: readonly number[] | undefined;
+  readonly timeout_ms?: number | undefined;
+  readonly sent_ms?: number | undefined;
+}
+
+/** One version of the stream. */
+export interface StreamVersion {
+  /** Version 1 has JSON payloads, and its subscriptions end with their first messages. */
+  readonly number: 1 | 2;
+  /** Returns the WebSocket messages that carry these parts. */
+  encode(parts: readonly FramePart[]): Buffer[];
+  /** Returns the parts of a WebSocket message, whose payloads are views of it, or null for malformed input. */
+  decode(bytes: Buffer, reader: Reader): readonly FramePart[] | null;
+}
+
+const HANDLE = new Table({
+  nonce: [1, 'uint'],
+  cluster_id: [2, 'uint'],
+  queue_uid: [3, 'uint'],
+  group_id: [4, 'uint'],
+});
+
+// biome-ignore format: the fields share lines.
+const PART = new Table({
+  id: [1, 'uint'], kind: [2, 'uint'], queue: [3, 'text'], payload: [4, 'bytes'], status: [5, 'uint'],
+  retry_after_ms: [6, 'uint'], confirm_id: [7, 'uint'], waited_ms: [8, 'uint'], leader: [9, 'text'],
+  limit: [10, 'uint'], continues: [11, 'bool'], age_ms: [12, 'uint'], handle: [13, 'uint'], opened: [14, HANDLE],
+  partition: [15, 'uint'], reads_partitions: [16, 'bool'], partitions: [17, 'uint', 'list'], timeout_ms: [18, 'uint'],
+  sent_ms: [19, 'uint'],
+}, [], { is_envelope: true });
+
+/** The content of a WebSocket message of version 2. */
+export const PARTS = new Table({ parts: [1, PART, 'list'] }, ['parts'], { is_envelope: true });
+
+const VERSION_1: StreamVersion = {
+  number: 1,
+  encode: (parts) =>
+    parts.map(({ id = 0, kind = 0, queue = '', payload, status = 0, retry_after_ms = 0, waited_ms = 0, ...rest }) => {
+      const [needs_confirmation, relayed] = [rest.confirm_id !== undefined, rest.leader !== undefined];
+      const json = payload ?? '';
+      return encodeFrame({ id, kind, queue, json, status, retry_after_ms, needs_confirmation, waited_ms, relayed });
+    }),
+  decode(bytes) {
+    const frame = decodeFrame(bytes);
+    if (frame === null) return null;
+    const { id, kind, queue, json: payload, status, retry_after_ms, waited_ms } = frame;
+    const confirm_id = frame.needs_confirmation ? id : undefined;
+    return [{ id, kind, queue, payload, status, retry_after_ms, confirm_id, waited_ms }];
+  },
+};
+
+const VERSION_2: StreamVersion = {
+  number: 2,
+  encode(all) {
+    const groups: FramePart[][] = [];
+    let bytes = Number.POSITIVE_INFINITY;
+    for (const part of all) {
+      // The last part of a message may be large, so that the reply to an ack can travel with any delivery.
+      const size = PART_BYTES + (part.status === undefined ? (part.payload?.length ?? 0) : 0);
+      if (bytes + size > SHARED_BYTES_MAX) {
+        groups.push([]);
+        bytes = 0;
+      }
+      groups.at(-1)?.push(part);
+      bytes += PART_BYTES + (part.payload?.length ?? 0);
+    }
+    return groups.map((parts) => PARTS.encode({ parts }));
+  },
+  decode(bytes, reader) {
+    const decoded = PARTS.decode(bytes, reader);
+    const parts = typeof decoded === 'string' ? null : (decoded.value['parts'] as FramePart[]);
+    return parts !== null && parts.length <= PARTS_MAX && parts.every(hasExactId) ? parts : null;
+  },
+};
+
+/** The codec may have lowered the largest id, and a reply must repeat the id of its call. */
+function hasExactId({ id }: FramePart): boolean {
+  return id !== Number.MAX_SAFE_INTEGER;
+}
+
+/** The version that a WebSocket with this subprotocol uses. */
+export function versionOf(protocol: string): StreamVersion {
+  return protocol === STREAM_PROTOCOLS[1] ? VERSION_2 : VERSION_1;
+}
+
+/**
+ * The `request_id` of a subscription's next delivery: `name` is followed by `name/1`, `name/2` and so on. If that
+ * would exceed the limit of a request id, the SHA-256 of the name replaces the name.
+ */
+export function nextRequestId(request_id: string): string {
+  const [, name = request_id, number = '0'] = /^(.*)\/(\d{1,15})$/s.exec(request_id) ?? [];
+  const suffix = `/${Number(number) + 1}`;
+  const fits = Buffer.byteLength(name) + suffix.length <= KEY_BYTES_MAX;
+  return (fits ? name : createHash('sha256').update(name).digest('hex')) + suffix;
+}
