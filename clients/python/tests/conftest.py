@@ -9,7 +9,7 @@ import pytest
 from support import PATIENT, TIMEOUT_MS
 
 import phxqueue
-from phxqueue import _transport
+from phxqueue._transport import transport as _transport
 
 pytest_plugins = ["flows", "phxqueue.testing"]
 

@@ -6,8 +6,8 @@ import time
 import pytest
 from support import TIMEOUT_MS, TIMEOUT_S, until, until_state
 
-from phxqueue import _aborts
-from phxqueue._http import Connection, Reply
+from phxqueue._transport.http import Connection, Reply
+from phxqueue._working import aborts as _aborts
 
 
 @pytest.fixture

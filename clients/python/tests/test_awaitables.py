@@ -8,7 +8,7 @@ from awaitables import Query, Row
 from support import TIMEOUT_MS, TIMEOUT_S, run_async
 
 from phxqueue import PhxQueueError
-from phxqueue._runners import block_on_call
+from phxqueue._working.runners import block_on_call
 
 
 @pytest.fixture

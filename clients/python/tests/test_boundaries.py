@@ -5,7 +5,8 @@ import threading
 import pytest
 from support import TIMEOUT_MS, stored
 
-from phxqueue import PhxQueueError, _sender
+from phxqueue import PhxQueueError
+from phxqueue._sending import sender as _sender
 
 
 @pytest.mark.parametrize("name", [".", ".."])

@@ -9,8 +9,10 @@ import ssl
 import pytest
 from support import TIMEOUT_S
 
-from phxqueue import PhxQueueError, _http, _io, _transport
-from phxqueue._transport import Settings, Transport, _Attempt, parse_urls
+from phxqueue import PhxQueueError, _io
+from phxqueue._transport import http as _http
+from phxqueue._transport import transport as _transport
+from phxqueue._transport.transport import Settings, Transport, _Attempt, parse_urls
 
 
 @pytest.fixture

@@ -7,10 +7,11 @@ import pytest
 from support import TIMEOUT_MS, TIMEOUT_S, until
 
 import phxqueue
-from phxqueue import NonRetryableError, PhxQueueError, _handling
+from phxqueue import NonRetryableError, PhxQueueError
 from phxqueue._errors import StepLimitError
-from phxqueue._message import to_reason
-from phxqueue._transport import Transport
+from phxqueue._transport.transport import Transport
+from phxqueue._working import handling as _handling
+from phxqueue._working.message import to_reason
 
 DECLINED = RuntimeError("declined")
 

@@ -7,7 +7,7 @@ from support import TIMEOUT_S
 
 from phxqueue._calls import Wakeups
 from phxqueue._io import Mailbox
-from phxqueue._sender import SendCall
+from phxqueue._sending.sender import SendCall
 
 
 def test_a_reply_wakes_the_last_thread_although_all_others_have_stopped_waiting():

@@ -8,8 +8,25 @@ import phxqueue
 
 ROOT = Path(phxqueue.__file__).parent
 # A module reaches none of those that follow it here, even through others.
-LAYERS = ["_errors", "_io", "_transport", "_lease", "_session", "_delivery", "_workflow", "_steps", "_message"]
-LAYERS += ["_handling", "_worker", "_queue", "_client", "_handlers", "__init__", "_command", "__main__"]
+LAYERS = [
+    "_errors",
+    "_io",
+    "_transport.transport",
+    "_working.lease",
+    "_session",
+    "_delivery",
+    "_workflows.workflow",
+    "_workflows.steps",
+    "_working.message",
+    "_working.handling",
+    "_working.worker",
+    "_queue",
+    "_client",
+    "_handlers",
+    "__init__",
+    "_command",
+    "__main__",
+]
 
 
 def name_of(path):

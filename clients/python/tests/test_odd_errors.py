@@ -11,7 +11,7 @@ from support import TIMEOUT_MS, TIMEOUT_S, run_async, until_state
 
 from phxqueue import NonRetryableError, PhxQueueError
 from phxqueue._pool.process import _Enclosure
-from phxqueue._runners import ThreadRunner
+from phxqueue._working.runners import ThreadRunner
 from phxqueue.django import _connections
 
 

@@ -11,7 +11,9 @@ import pytest
 from support import PATIENT, TIMEOUT_MS, status
 
 import phxqueue
-from phxqueue import PhxQueueError, _lease, _transport
+from phxqueue import PhxQueueError
+from phxqueue._transport import transport as _transport
+from phxqueue._working import lease as _lease
 
 # The Node.js SDK, the SQL functions, the command line and the HTTP API run the same table.
 CASES = json.loads((Path(__file__).parents[3] / "test/fixtures/message_options.json").read_bytes())["cases"]

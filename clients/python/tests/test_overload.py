@@ -5,8 +5,9 @@ from collections import Counter
 
 import pytest
 
-from phxqueue import PhxQueueError, _sender
-from phxqueue._sender import SendCall, Sender
+from phxqueue import PhxQueueError
+from phxqueue._sending import sender as _sender
+from phxqueue._sending.sender import SendCall, Sender
 
 MESSAGE = {"body": "x" * 20_000}
 # The disk takes 25 messages in a second.

@@ -17,8 +17,6 @@ import phxqueue
 from phxqueue._command import add_flags, run_pool
 from phxqueue._handlers import Setup
 from phxqueue._io import now
-from phxqueue._lease import Lease
-from phxqueue._message import Message
 from phxqueue._pool import health, parent, supervision
 from phxqueue._pool.calls import Calls
 from phxqueue._pool.child import Child
@@ -28,8 +26,10 @@ from phxqueue._pool.protocol import PoolOptions
 from phxqueue._pool.rescue import Rescue, describe_server
 from phxqueue._pool.table import Entry, Kind, Table, TableReader
 from phxqueue._pool.turns import Turns
-from phxqueue._runners import ThreadRunner
-from phxqueue._settler import Settler
+from phxqueue._working.lease import Lease
+from phxqueue._working.message import Message
+from phxqueue._working.runners import ThreadRunner
+from phxqueue._working.settler import Settler
 
 one, empty = phxqueue.Handlers(), phxqueue.Handlers()
 one.on("orders")(print)
@@ -356,7 +356,7 @@ def test_the_parent_asks_for_a_hook_if_a_pending_abort_has_not_prevented_the_dea
 
 
 def test_below_level_5_the_parent_learns_of_an_abort_from_an_extension(queue, hold, fail, monkeypatch):
-    monkeypatch.setattr("phxqueue._lease.Lease._read_nack", Mock())
+    monkeypatch.setattr("phxqueue._working.lease.Lease._read_nack", Mock())
     monkeypatch.setattr("phxqueue._pool.rescue.has_level_5", AsyncMock(return_value=False), raising=False)
     sent = queue.send(1, retry={"max_attempts": 1})
     entry = hold()

@@ -9,9 +9,10 @@ import pytest
 from support import TIMEOUT_MS, TIMEOUT_S, attempts_of, run_async, status, until, until_state
 
 import phxqueue
-from phxqueue import _lease, _prefetch
-from phxqueue._http import Connection
 from phxqueue._pool.protocol import PoolOptions
+from phxqueue._transport.http import Connection
+from phxqueue._working import lease as _lease
+from phxqueue._working import prefetch as _prefetch
 
 
 @pytest.fixture(autouse=True)

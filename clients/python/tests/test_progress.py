@@ -6,7 +6,7 @@ import pytest
 from support import TIMEOUT_MS
 
 from phxqueue import PhxQueueError
-from phxqueue._transport import Transport
+from phxqueue._transport.transport import Transport
 
 OUTAGE = PhxQueueError("unavailable", "no majority", retryable=True)
 

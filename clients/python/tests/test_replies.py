@@ -12,7 +12,7 @@ from support import PATIENT, TIMEOUT_MS, TIMEOUT_S, run_async, status, stored, u
 
 import phxqueue
 from phxqueue import PhxQueueError
-from phxqueue._http import Connection, Reply
+from phxqueue._transport.http import Connection, Reply
 from phxqueue.testing import until_idle
 
 UNAVAILABLE = {"code": "unavailable", "detail": "no master", "retryable": True, "outcome_unknown": False}
@@ -335,7 +335,7 @@ def test_acks_that_wait_for_room_take_no_slot_and_hold_back_only_their_keys(clie
 
 
 def test_a_message_is_postponed_if_too_many_acks_wait_for_room(queue, intercept, monkeypatch):
-    monkeypatch.setattr(phxqueue._room, "_ACKS_MAX", 1)
+    monkeypatch.setattr(phxqueue._working.room, "_ACKS_MAX", 1)
     intercept("/ack", lambda *_: reply_with(503, json={**UNAVAILABLE, "code": "store_full"}))
     queue.work(lambda message: message.send_on_ack(queue, "next"), on_error=lambda *_: None)
     queue.send_batch([{"body": 1}, {"body": 2}])
@@ -381,14 +381,14 @@ def test_a_delivery_that_is_lost_in_an_outage_longer_than_the_time_limit_is_reco
 
 
 def test_close_searches_again_for_a_lost_delivery_after_a_failed_search(url, queue, lose_reply, monkeypatch):
-    search = phxqueue._recovery.Recovery._search
+    search = phxqueue._working.recovery.Recovery._search
 
     async def search_and_end_outage(*args):
         is_done = await search(*args)
         lose_reply.set()
         return is_done
 
-    monkeypatch.setattr(phxqueue._recovery.Recovery, "_search", search_and_end_outage)
+    monkeypatch.setattr(phxqueue._working.recovery.Recovery, "_search", search_and_end_outage)
     sent = queue.send(1)
     with phxqueue.Client(url, **PATIENT) as client:
         client.queue(queue.name).work(print)
@@ -398,7 +398,7 @@ def test_close_searches_again_for_a_lost_delivery_after_a_failed_search(url, que
 
 
 def test_a_lost_delivery_that_is_aborted_before_its_recovery_does_not_start(queue, lose_reply, monkeypatch):
-    monkeypatch.setattr(phxqueue._lease, "_CONFIRMED_S", TIMEOUT_MS)
+    monkeypatch.setattr(phxqueue._working.lease, "_CONFIRMED_S", TIMEOUT_MS)
     sent, started = queue.send(1), []
     queue.work(started.append)
     until_state(queue, sent, "in_flight")
@@ -442,7 +442,7 @@ def test_a_failed_ack_does_not_end_the_running_handler_of_the_next_message_of_it
             until_state(queue, first, "settled")
         handled.append(message.body)
 
-    monkeypatch.setattr(phxqueue._lease, "_CONFIRMED_S", TIMEOUT_MS)
+    monkeypatch.setattr(phxqueue._working.lease, "_CONFIRMED_S", TIMEOUT_MS)
     handled, is_running, refusals = [], threading.Event(), []
     intercept("/ack", lambda *_: not any(refusals) and (refusals.append(is_running.is_set()) or reply_with(500)))
     first, second = queue.send_batch({"body": body, "key": "k"} for body in (1, 2))
@@ -453,7 +453,7 @@ def test_a_failed_ack_does_not_end_the_running_handler_of_the_next_message_of_it
 
 
 def test_an_ack_is_repeated_although_too_many_wait_to_free_its_slot(queue, intercept, monkeypatch):
-    monkeypatch.setattr(phxqueue._room, "_ACKS_MAX", 0)
+    monkeypatch.setattr(phxqueue._working.room, "_ACKS_MAX", 0)
     intercept("/ack", lambda _, number: number == 1 and reply_with(503, {"retry-after": "3600"}))
     queue.work(lambda message: message.attempt, on_error=lambda *_: None)
     assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == 1
@@ -489,7 +489,7 @@ def test_close_repeats_a_release_that_a_proxy_has_failed(url, queue, intercept):
 def test_an_unexplained_failure_is_repeated_for_one_lease_and_an_outage_until_close(
     lease_ms, is_closing, code, details, is_repeated
 ):
-    repeats = phxqueue._repeats.Repeats(Mock(lease_ms=lease_ms))
+    repeats = phxqueue._working.repeats.Repeats(Mock(lease_ms=lease_ms))
     assert repeats.may_help(PhxQueueError(code, "", **details), is_closing) == is_repeated
 
 
@@ -546,7 +546,7 @@ def run_out(lease):
 def test_an_unstarted_message_is_released_after_an_outage_that_has_outlasted_its_lease(
     client, queue, intercept, monkeypatch, is_waiting
 ):
-    gate, errors, add = threading.Event(), [], phxqueue._settler.Settler.add
+    gate, errors, add = threading.Event(), [], phxqueue._working.settler.Settler.add
 
     def fail_first_release(settler, path, *args):
         if errors or not path.endswith("/release"):
@@ -562,9 +562,9 @@ def test_an_unstarted_message_is_released_after_an_outage_that_has_outlasted_its
                 lease.timer = None if is_waiting else Mock()
                 run_out(lease)
 
-    keep_all = phxqueue._handling.keep_all
-    monkeypatch.setattr(phxqueue._settler.Settler, "add", fail_first_release)
-    monkeypatch.setattr(phxqueue._handling, "keep_all", lose_second)
+    keep_all = phxqueue._working.handling.keep_all
+    monkeypatch.setattr(phxqueue._working.settler.Settler, "add", fail_first_release)
+    monkeypatch.setattr(phxqueue._working.handling, "keep_all", lose_second)
     releases = intercept("/release", lambda *_: None)
     *_, sent = queue.send_batch([{"body": 1, "key": "k"}] * (2 if is_waiting else 1))
     queue.work(lambda _: gate.wait(), concurrency=2, per_key=2, on_error=lambda *_: None)

@@ -14,7 +14,8 @@ import pytest
 from support import PATIENT, TIMEOUT_MS, run_async, status, stored, until
 
 import phxqueue
-from phxqueue import PhxQueueError, _io, _producer_id
+from phxqueue import PhxQueueError, _io
+from phxqueue._sending import producer_id as _producer_id
 
 
 def flush_io():

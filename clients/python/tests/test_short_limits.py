@@ -6,8 +6,9 @@ import ssl
 import pytest
 from support import TIMEOUT_S
 
-from phxqueue import PhxQueueError, _io, _transport
-from phxqueue._transport import Settings, Transport, parse_urls
+from phxqueue import PhxQueueError, _io
+from phxqueue._transport import transport as _transport
+from phxqueue._transport.transport import Settings, Transport, parse_urls
 
 REPLY = {"ok": True}
 SILENT = object()

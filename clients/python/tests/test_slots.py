@@ -7,7 +7,9 @@ import ssl
 import pytest
 from support import TIMEOUT_MS, TIMEOUT_S, run_async
 
-from phxqueue import PhxQueueError, _slots, _transport
+from phxqueue import PhxQueueError
+from phxqueue._transport import slots as _slots
+from phxqueue._transport import transport as _transport
 
 
 @pytest.fixture

@@ -6,7 +6,9 @@ import threading
 import pytest
 from support import TIMEOUT_MS, TIMEOUT_S, run_async, status, until, until_state
 
-from phxqueue import Codec, _lease, _session, _starts
+from phxqueue import Codec, _session
+from phxqueue._working import lease as _lease
+from phxqueue._working import starts as _starts
 
 
 @pytest.fixture(autouse=True)

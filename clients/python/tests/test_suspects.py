@@ -4,7 +4,7 @@ import asyncio
 from unittest.mock import Mock
 
 from phxqueue._io import Changes
-from phxqueue._suspects import SharedSuspects
+from phxqueue._working.suspects import SharedSuspects
 
 
 def test_suspects_that_take_turns_outlast_the_time_limit_but_one_that_hangs_does_not():

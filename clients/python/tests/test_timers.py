@@ -4,8 +4,8 @@ import asyncio
 
 from support import TIMEOUT_S
 
-from phxqueue import _timers
-from phxqueue._timers import RoughTimer
+from phxqueue._working import timers as _timers
+from phxqueue._working.timers import RoughTimer
 
 
 def test_timers_of_one_interval_fire_in_order_unless_they_are_cancelled_and_leave_nothing_behind():

@@ -14,9 +14,9 @@ from support import TIMEOUT_MS, until
 
 from phxqueue import BYTES, JSON, PhxQueueError
 from phxqueue._bodies import choose_codec, decode_body, encode_message
-from phxqueue._journal import encode_value
 from phxqueue._schemas import Converter
-from phxqueue._transport import Transport
+from phxqueue._transport.transport import Transport
+from phxqueue._workflows.journal import encode_value
 
 
 class Patch(BaseModel, frozen=True):

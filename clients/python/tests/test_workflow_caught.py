@@ -9,9 +9,10 @@ import types
 import pytest
 from flows import DAY_MS, both_forms, done, entries, fail
 
-from phxqueue import NonRetryableError, PhxQueueError, _step_scheduler
-from phxqueue._step_errors import from_record, to_record
-from phxqueue._transport import Transport
+from phxqueue import NonRetryableError, PhxQueueError
+from phxqueue._transport.transport import Transport
+from phxqueue._workflows import scheduler as _step_scheduler
+from phxqueue._workflows.errors import from_record, to_record
 
 
 class HttpError(Exception):

@@ -26,9 +26,9 @@ import phxqueue
 from phxqueue import NonRetryableError, PhxQueueError, StepFailedError
 from phxqueue._errors import warn_once
 from phxqueue._schemas import Converter
-from phxqueue._step_errors import abort_error, from_record, to_record
-from phxqueue._step_tasks import Tasks, _has_failed
-from phxqueue._transport import Transport
+from phxqueue._transport.transport import Transport
+from phxqueue._workflows.errors import abort_error, from_record, to_record
+from phxqueue._workflows.tasks import Tasks, _has_failed
 
 
 class CardDeclined(NonRetryableError):
@@ -558,7 +558,7 @@ def test_a_wait_that_has_missed_a_signal_fails_alike_in_every_run(flow):
 
 
 def test_the_status_names_a_step_that_runs_for_long(flow, monkeypatch):
-    monkeypatch.setattr("phxqueue._running_steps._TICK_S", 0.01)
+    monkeypatch.setattr("phxqueue._workflows.running_steps._TICK_S", 0.01)
 
     def handler(message):
         return message.step.run("slow", lambda: until(lambda: status(flow.queue, flow.sent).get("running_step")))
@@ -567,7 +567,7 @@ def test_the_status_names_a_step_that_runs_for_long(flow, monkeypatch):
 
 
 def test_the_report_of_a_long_step_is_repeated_because_a_failover_loses_it(flow, monkeypatch):
-    monkeypatch.setattr("phxqueue._running_steps._TICK_S", 0.005)
+    monkeypatch.setattr("phxqueue._workflows.running_steps._TICK_S", 0.005)
     reports, request = [], Transport.request
 
     async def counting(self, method, path, *args, **options):
@@ -1125,7 +1125,7 @@ def test_a_spawn_encodes_only_a_bounded_size_of_children_at_the_call(flow, monke
         await spawning
         await message.step.join("joined")
 
-    monkeypatch.setattr(phxqueue._step_children, "_EARLY_BYTES_MAX", len('["early"]') + 1)
+    monkeypatch.setattr(phxqueue._workflows.children, "_EARLY_BYTES_MAX", len('["early"]') + 1)
     flow.client.create_queue("children").work(lambda child: bodies.extend(child.body))
     flow.run(handler)
     assert sorted(bodies) == ["early", "early", "late"]

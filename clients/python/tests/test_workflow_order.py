@@ -242,7 +242,7 @@ def test_a_handler_may_leave_the_wait_beside_a_final_failure(flow):
 
 def test_a_race_of_threads_has_the_same_winner_after_a_wake(flow, monkeypatch):
     # On a busy machine, a thread may take long to reach its step or its result.
-    monkeypatch.setattr("phxqueue._step_pace._PAUSE_S", 1)
+    monkeypatch.setattr("phxqueue._workflows.pace._PAUSE_S", 1)
     winners = []
 
     def handler(message):

@@ -10,8 +10,10 @@ import pytest
 from flows import DAY_MS, both_forms, done, entries, fail
 from support import TIMEOUT_MS, TIMEOUT_S, run_async, status, until, until_state
 
-from phxqueue import NonRetryableError, PhxQueueError, _limits, _step_grace, _step_writer
-from phxqueue._transport import Transport
+from phxqueue import NonRetryableError, PhxQueueError, _limits
+from phxqueue._transport.transport import Transport
+from phxqueue._workflows import grace as _step_grace
+from phxqueue._workflows import writer as _step_writer
 from phxqueue.testing import skip_waits, until_idle
 
 
@@ -204,7 +206,7 @@ def test_the_wait_for_a_reaction_to_a_failure_does_not_use_up_a_short_time_limit
 
 @pytest.mark.parametrize("calls_a_step", [False, True])
 def test_the_time_limit_applies_again_after_the_wait_for_a_reaction(flow, monkeypatch, calls_a_step):
-    monkeypatch.setattr("phxqueue._step_grace._GRACE_S", 10 * TIMEOUT_S if calls_a_step else 0.05)
+    monkeypatch.setattr("phxqueue._workflows.grace._GRACE_S", 10 * TIMEOUT_S if calls_a_step else 0.05)
 
     async def handler(message):
         hanging = asyncio.create_task(message.step.run("hang", asyncio.Future))

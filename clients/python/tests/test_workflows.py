@@ -15,8 +15,9 @@ import pytest
 from support import TIMEOUT_MS, TIMEOUT_S, run_async, status, until, until_state
 
 import phxqueue
-from phxqueue import PhxQueueError, _step_writer
+from phxqueue import PhxQueueError
 from phxqueue._errors import is_suspension
+from phxqueue._workflows import writer as _step_writer
 
 DAY_MS = 86_400_000
 MIB = 1024 * 1024
@@ -418,7 +419,7 @@ def test_no_step_runs_after_an_ack(message):
 
 
 def test_a_spawn_continues_after_its_last_recorded_part_and_children_come_in_pages(queue, parcels, monkeypatch):
-    monkeypatch.setattr("phxqueue._step_children._PART_BYTES", 4_000)
+    monkeypatch.setattr("phxqueue._workflows.children._PART_BYTES", 4_000)
     sent, failures = queue.send(1), [OSError()]
 
     def items():

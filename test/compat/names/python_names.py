@@ -9,7 +9,8 @@ from pathlib import Path
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 folder = Path(sys.argv[1])
-statements = [node for file in sorted(folder.glob("*.py")) for node in ast.parse(file.read_bytes()).body]
+files = [file for package in (".", "_sending", "_working", "_workflows") for file in (folder / package).glob("*.py")]
+statements = [node for file in sorted(files) for node in ast.parse(file.read_bytes()).body]
 definitions = {node.name: node for node in statements if isinstance(node, Function | ast.ClassDef)}
 aliases = {ast.unparse(node.targets[0]): node.value for node in statements if isinstance(node, ast.Assign)}
 

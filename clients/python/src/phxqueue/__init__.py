@@ -5,13 +5,13 @@ from ._client import AsyncClient, Client, ConnectOptions, connect, connect_async
 from ._errors import NonRetryableError, PhxQueueError, StepLimitError, Suspended
 from ._group import AsyncGroup, Group
 from ._handlers import Handlers
-from ._message import AsyncMessage, Message
 from ._queue import AsyncQueue, AsyncWorker, Queue, Worker
-from ._sender import SendBatchError, SentMessage
-from ._step_calls import StepContext
-from ._step_children import AsyncJoined, Child, Joined
-from ._step_errors import StepFailedError
-from ._steps import AsyncStep, Signal, Step
+from ._sending.sender import SendBatchError, SentMessage
+from ._workflows.calls import StepContext
+from ._workflows.children import AsyncJoined, Child, Joined
+from ._workflows.errors import StepFailedError
+from ._workflows.steps import AsyncStep, Signal, Step
+from ._working.message import AsyncMessage, Message
 
 __all__ = [
     "BYTES",

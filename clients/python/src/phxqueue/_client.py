@@ -17,8 +17,8 @@ from ._limits import check_name
 from ._options import read_choice, read_settings, to_seconds
 from ._queue import AsyncQueue, BaseQueue, Queue, finished
 from ._session import Session
-from ._transport import Settings, headers_for, parse_urls
-from ._worker import waiting_worker
+from ._transport.transport import Settings, headers_for, parse_urls
+from ._working.worker import waiting_worker
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack

@@ -8,10 +8,10 @@ from typing import Any, Generic, Protocol
 
 from ._bodies import JSON, Body, Codec
 from ._errors import argument_error
-from ._lease import Lease
 from ._limits import check_name
-from ._runners import Runner
 from ._session import Session
+from ._working.lease import Lease
+from ._working.runners import Runner
 
 
 class SessionOwner(Protocol):

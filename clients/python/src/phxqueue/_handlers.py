@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from ._bodies import JSON, Codec, Schema, choose_codec
 from ._client import BaseClient
 from ._errors import argument_error
-from ._job import Batching
 from ._limits import check_group, check_name
 from ._queue import BaseQueue
-from ._runners import Around, AroundAsync
-from ._work_options import WorkOptions, check_batching, check_process_hook, check_work
+from ._working.job import Batching
+from ._working.runners import Around, AroundAsync
+from ._working.work_options import WorkOptions, check_batching, check_process_hook, check_work
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack

@@ -31,13 +31,9 @@ from ._delivery import QueueRef
 from ._errors import PhxQueueError, argument_error, closed_error, is_too_old, needing_level
 from ._group import AsyncGroup, Group
 from ._io import any_done, now, spawn
-from ._job import Batching, Job
-from ._journal import encode_value
 from ._json import Json, to_json, well_formed
-from ._lease import Lease
 from ._limits import check_group, check_name
 from ._marks import MARKS_HEADER
-from ._message import STACK_HEADING, AsyncMessage, BaseMessage, Message
 from ._options import (
     as_boolean,
     as_choice,
@@ -49,15 +45,20 @@ from ._options import (
     to_instant,
     to_seconds,
 )
-from ._runners import LoopRunner, MakeRunner, ThreadRunner
 from ._schemas import Converter
-from ._sender import SendCall, SentMessage
+from ._sending.sender import SendCall, SentMessage
 from ._session import POLL_MS, POLL_S_MIN, release_all
-from ._signal_reads import await_read
-from ._supervisor import Supervisor
 from ._tracing import SendSpans
-from ._transport import Transport
-from ._work_options import (
+from ._transport.transport import Transport
+from ._workflows.journal import encode_value
+from ._workflows.signal_reads import await_read
+from ._workflows.workflow import remove_handled_id
+from ._working.job import Batching, Job
+from ._working.lease import Lease
+from ._working.message import STACK_HEADING, AsyncMessage, BaseMessage, Message
+from ._working.runners import LoopRunner, MakeRunner, ThreadRunner
+from ._working.supervisor import Supervisor
+from ._working.work_options import (
     LeaseOptions,
     WorkOptions,
     check_batching,
@@ -66,8 +67,7 @@ from ._work_options import (
     read_prefetch,
     throws_on_abort,
 )
-from ._worker import WorkerLoop, waiting_worker
-from ._workflow import remove_handled_id
+from ._working.worker import WorkerLoop, waiting_worker
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack

@@ -23,15 +23,15 @@ from ._calls import LightFuture
 from ._errors import PhxQueueError, closed_error, logger
 from ._io import Changes, IoThread, any_done, io_thread, now, spawn
 from ._json import Json, to_json
-from ._lease import Lease, read_leases
 from ._logs import flush_logs
-from ._recovery import Recovery
-from ._repeats import CLOSE_GRACE_S, settle_repeatedly
-from ._running_steps import RunningSteps
-from ._sender import SendCall, Sender
-from ._settler import Settler
-from ._suspects import SharedSuspects
-from ._transport import Settings, Transport
+from ._sending.sender import SendCall, Sender
+from ._transport.transport import Settings, Transport
+from ._workflows.running_steps import RunningSteps
+from ._working.lease import Lease, read_leases
+from ._working.recovery import Recovery
+from ._working.repeats import CLOSE_GRACE_S, settle_repeatedly
+from ._working.settler import Settler
+from ._working.suspects import SharedSuspects
 
 Result = TypeVar("Result")
 

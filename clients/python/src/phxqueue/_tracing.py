@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Protocol
 
 from ._delivery import Delivery
-from ._http import Url
 from ._options import as_mapping
+from ._transport.http import Url
 
 End = Callable[[object], None]
 """Ends a span with an outcome: an exception, a `SentMessage` or None."""

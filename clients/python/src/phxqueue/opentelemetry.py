@@ -10,8 +10,8 @@ from opentelemetry import context, propagate, trace
 from . import _tracing as tracing
 from ._delivery import Delivery
 from ._errors import PhxQueueError
-from ._http import Url
-from ._sender import SentMessage
+from ._sending.sender import SentMessage
+from ._transport.http import Url
 
 __all__ = ["instrument"]
 

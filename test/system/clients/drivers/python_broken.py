@@ -6,7 +6,11 @@ import uuid
 
 import python_async
 
-from phxqueue import _lease, _sender, _session, _transport, _worker
+from phxqueue import _session
+from phxqueue._sending import sender as _sender
+from phxqueue._transport import transport as _transport
+from phxqueue._working import lease as _lease
+from phxqueue._working import worker as _worker
 
 
 def around(owner, name):

@@ -19,7 +19,7 @@ import types
 from datetime import datetime, timedelta, timezone
 
 import phxqueue
-from phxqueue._step_errors import to_record
+from phxqueue._workflows.errors import to_record
 
 CLOSE_MS = 20_000
 form, url, queue_name, children, options = *sys.argv[1:5], json.loads(sys.argv[5])

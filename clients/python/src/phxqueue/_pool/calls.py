@@ -6,7 +6,7 @@ import threading
 from dataclasses import dataclass
 
 from .._io import now
-from .._starts import CallTimer
+from .._working.starts import CallTimer
 from .protocol import HEARTBEAT_S
 from .table import Kind, Table
 

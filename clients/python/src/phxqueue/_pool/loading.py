@@ -17,7 +17,7 @@ from .._errors import argument_error, logger
 from .._handlers import Handlers, Registration, Setup, check_distinct
 from .._limits import check_name
 from .._queue import BaseQueue
-from .._work_options import WorkOptions, check_batching, check_work
+from .._working.work_options import WorkOptions, check_batching, check_work
 from .files import (
     CERTIFICATE_FLAGS,
     CONNECTION_FLAGS,

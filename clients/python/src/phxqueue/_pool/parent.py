@@ -17,7 +17,7 @@ from .._errors import logger
 from .._io import backoff, now, spawn, wake
 from .._json import Json
 from .._platform import EXIT_SIGNALS, STOP_SIGNALS, reap
-from .._repeats import CLOSE_GRACE_S
+from .._working.repeats import CLOSE_GRACE_S
 from .child import Child
 from .files import pass_flags_on
 from .health import serve_health

@@ -23,12 +23,12 @@ from .._handlers import Setup
 from .._io import Channel, complete, io_thread
 from .._json import Json
 from .._limits import check_group
-from .._message import AsyncMessage, Message
 from .._platform import STOP_SIGNALS, from_handle, kill_group, restore_signals_in_forks, start_group, take_channel
 from .._queue import BaseQueue
-from .._runners import NEEDS_LOOP, Abandoned, LoopRunner, ThreadRunner, resolve_without_loop
 from .._session import Session
-from .._worker import current_worker
+from .._working.message import AsyncMessage, Message
+from .._working.runners import NEEDS_LOOP, Abandoned, LoopRunner, ThreadRunner, resolve_without_loop
+from .._working.worker import current_worker
 from .hooks import Hooks
 from .loading import Served, default_client, find_collections, find_handlers, import_application
 from .main_loop import MainLoop

@@ -8,13 +8,13 @@ from collections.abc import Iterable
 from .._errors import PhxQueueError, logger
 from .._io import now, spawn
 from .._json import Json
-from .._lease import Lease, read_leases, renew_all
-from .._message import to_reason
-from .._recovery import cancel_receive
-from .._repeats import settle_repeatedly
 from .._session import has_level_5, release_all, release_unstarted
-from .._settler import Settler
-from .._transport import Settings, Transport, parse_urls
+from .._transport.transport import Settings, Transport, parse_urls
+from .._working.lease import Lease, read_leases, renew_all
+from .._working.message import to_reason
+from .._working.recovery import cancel_receive
+from .._working.repeats import settle_repeatedly
+from .._working.settler import Settler
 from .files import certificate_files_of, read_authorities, with_certificate
 from .protocol import PoolOptions
 from .table import Entry

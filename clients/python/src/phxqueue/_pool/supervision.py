@@ -9,12 +9,12 @@ from concurrent.futures import Future
 from .._errors import PhxQueueError
 from .._io import Changes, any_done, complete, io_thread, now, spawn
 from .._json import Json
-from .._lease import Lease
-from .._message import to_reason
 from .._platform import resident_bytes
 from .._session import Session
-from .._starts import CallTimer
-from .._worker import WorkerLoop
+from .._working.lease import Lease
+from .._working.message import to_reason
+from .._working.starts import CallTimer
+from .._working.worker import WorkerLoop
 from .calls import Calls
 from .protocol import HEARTBEAT_S, PoolOptions
 from .table import Table

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from .._io import Changes
-from .._lease import Lease
+from .._working.lease import Lease
 
 
 class Turns:

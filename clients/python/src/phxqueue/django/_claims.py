@@ -8,8 +8,8 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 
 from .._errors import argument_error
-from .._message import BaseMessage
-from .._step_transactions import is_from_test
+from .._workflows.transactions import is_from_test
+from .._working.message import BaseMessage
 from ..postgres._aborted import aborted_error, is_aborted
 from ..postgres._claims import begin_claim
 from ._outbox import open_cursor

@@ -14,8 +14,8 @@ from .._client import BaseClient
 from .._errors import FULL_CODES, PhxQueueError, logger
 from .._io import backoff, now
 from .._json import Json
-from .._repeats import CLOSE_GRACE_S
 from .._session import Session
+from .._working.repeats import CLOSE_GRACE_S
 from ._outbox import QUEUE_REFUSALS
 from ._queue_relay import QueueRelay, RelayContext, Step
 from ._relay_connection import RelayConnection

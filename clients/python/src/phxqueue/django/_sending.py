@@ -14,7 +14,7 @@ from .._calls import block_on
 from .._errors import PhxQueueError
 from .._json import Json
 from .._queue import BaseQueue
-from .._sender import SendCall
+from .._sending.sender import SendCall
 from .._tracing import SendSpans
 from ..postgres._rows import check_queue_name, encode_row
 from . import _outbox as outbox

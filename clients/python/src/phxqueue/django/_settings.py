@@ -16,11 +16,11 @@ from django.db import DEFAULT_DB_ALIAS, connections
 
 from .._client import AsyncClient, Client, ConnectOptions
 from .._errors import PhxQueueError, argument_error
-from .._http import Url
 from .._json import Json
 from .._options import read_flag, read_integer, read_settings, to_seconds
 from .._pool.files import CERTIFICATE_FLAGS, given_flag, read_authorities, read_key, read_variable, with_certificate
-from .._transport import headers_for, parse_urls
+from .._transport.http import Url
+from .._transport.transport import headers_for, parse_urls
 from ..postgres._rows import check_queue_name
 
 Reader = Callable[[str, Any], object]

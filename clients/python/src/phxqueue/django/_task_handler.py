@@ -10,9 +10,9 @@ from typing import Any
 from .._errors import NonRetryableError, PhxQueueError, is_final, is_transient, is_unexplained
 from .._json import Json, to_json
 from .._limits import DELAY_MS_MAX
-from .._message import Message
 from .._options import to_instant
 from .._queue import Queue
+from .._working.message import Message
 from ._connections import call_and_check_commit
 from ._task_api import TaskContext, normalize_json, signals
 from ._task_results import Run, failure_record, first_start, restore_task, success_record, to_result

@@ -13,7 +13,7 @@ from django.utils.module_loading import import_string
 from .._bodies import decode_result
 from .._json import Json, to_json
 from .._limits import ERROR_BYTES_MAX, RESULT_BYTES_MAX
-from .._message import STACK_HEADING, to_reason
+from .._working.message import STACK_HEADING, to_reason
 from ._task_api import InvalidTask, Status, Task, TaskError, TaskResult
 
 # The last line of a task's error has this heading, and then the JSON of its `Run`.

@@ -23,11 +23,11 @@ from .._errors import argument_error
 from .._handlers import Registration
 from .._io import now
 from .._json import Json
-from .._lease import Lease
 from .._limits import check_group, check_name
-from .._message import AsyncMessage, BaseMessage, Message, result_fields
-from .._runners import await_call
-from .._settler import Settler
+from .._working.lease import Lease
+from .._working.message import AsyncMessage, BaseMessage, Message, result_fields
+from .._working.runners import await_call
+from .._working.settler import Settler
 from . import _outbox as outbox
 from ._project import all_handlers
 from ._sending import DirectSend

@@ -14,9 +14,9 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from .._bodies import JSON, Body, MessageOptions
-from .._message import BaseMessage
 from .._queue import BaseQueue
 from .._tracing import SendSpans
+from .._working.message import BaseMessage
 from ._claims import begin_claim
 from ._handles import AsyncTransaction, Transaction, aexecute, execute
 from ._rows import check_queue_name, encode_row, to_insert

@@ -5,9 +5,9 @@ import json
 from typing import Any
 
 from .._errors import argument_error, mistake
-from .._message import BaseMessage
 from .._options import read_integer
-from .._workflow import last_claimed
+from .._workflows.workflow import last_claimed
+from .._working.message import BaseMessage
 from ._statements import Statement
 
 _KEEP_MS_MAX = 3_660 * 24 * 3_600_000

@@ -9,7 +9,7 @@ import weakref
 from collections.abc import Callable, Generator
 from typing import Any
 
-from .._step_sqlalchemy import is_transaction_open
+from .._workflows.sqlalchemy_watch import is_transaction_open
 from ._aborted import aborted_error, is_aborted
 from ._statements import Statement
 

@@ -16,7 +16,7 @@ from support import TIMEOUT_MS, TIMEOUT_S, until
 
 from phxqueue import PhxQueueError
 from phxqueue._errors import warn_once
-from phxqueue._runners import block_on_call
+from phxqueue._working.runners import block_on_call
 from phxqueue.django import manage_connections
 
 

@@ -48,7 +48,7 @@ def act(message):
         case "fail":
             raise RuntimeError("declined")
         case "fail and hang in the hook":
-            phxqueue._handling._HOOK_S_MIN = 0
+            phxqueue._working.handling._HOOK_S_MIN = 0
             raise RuntimeError("declined")
         case "leak":
             leaked.append(b"x" * 60_000_000)

@@ -20,7 +20,7 @@ from flows import DAY_MS, done, fail
 from support import ROOT, TIMEOUT_S, until
 
 import phxqueue
-from phxqueue._step_sqlalchemy import _log_once
+from phxqueue._workflows.sqlalchemy_watch import _log_once
 from phxqueue.django._relay import running_relay
 from phxqueue.postgres import aclaim, ainstall, claim, install, send
 from phxqueue.postgres._statements import sqlstate_of

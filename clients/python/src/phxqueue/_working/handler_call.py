@@ -1,0 +1,259 @@
+"""One call of a worker's handler, from the decoding of its bodies to the choice of how their leases end."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+from collections.abc import Callable
+from concurrent.futures import Future
+from dataclasses import dataclass
+
+from .. import _tracing as tracing
+from .._errors import PhxQueueError, is_final, is_suspension, members_of
+from .._session import Session
+from .._workflows.workflow import Workflow
+from .job import Held, Job
+from .message import result_fields, to_reason
+from .runners import Abandoned, LoopRunner, Runner
+from .starts import CallTimer, Stall
+
+
+@dataclass(frozen=True)
+class Caller:
+    """What all calls of one worker share."""
+
+    session: Session
+    job: Job
+    runner: Runner
+    context: contextvars.Context
+    stall: Stall
+    may_start: Callable[[Held], bool]
+    # See `Handling.report`.
+    report: Callable[..., None]
+
+
+class HandlerCall(CallTimer):
+    """The public methods run on the I/O thread. `_run` and `_note_return` run where the handler does."""
+
+    def __init__(
+        self, caller: Caller, call: list[Held], held_count: int, on_end: Callable[[list[Held]], object]
+    ) -> None:
+        """`on_end` gets the messages once each of their leases has a choice."""
+        super().__init__([held.lease for held in call], held_count, caller.job.timeout_s, caller.stall)
+        self._caller = caller
+        self._held = call
+        self._on_end = on_end
+        # The messages that the handler has got.
+        self._started: list[Held] = []
+        self._end_span: tracing.End | None = None
+
+    def start(self) -> None:
+        """Passes the call to the worker's runner."""
+        call = self._held
+        for held in call:
+            held.lease.timer, held.stop_waiting = self, self.end
+        if cancel := self._caller.runner.start(self._run, self._note_return, self._caller.context.copy()):
+            if len(call) > 1:
+                cancel = _once_all_have_ended(call, cancel)
+            for held in call:
+                held.lease.on_abort.append(cancel)
+
+    def end(self) -> None:
+        """Stops waiting for the handler. It may be called twice."""
+        if not self.has_ended:
+            self.cancel()
+            for held in self._held:
+                held.stop_waiting = None
+            self._on_end(self._held)
+
+    def _run(self) -> object:
+        caller = self._caller
+        job, supervisor = caller.job, caller.job.supervisor
+        if not self.claim():
+            raise Abandoned
+        if supervisor is not None:
+            supervisor.begin_call(self)
+        started = self._started = self._select()
+        if not started or (supervisor is not None and not supervisor.admit(len(started))):
+            raise Abandoned
+        if tracing.tracer is not None:
+            messages = [held.message for held in started]
+            self._end_span = tracing.tracer.process(messages, caller.session.transport.url, job.batching is not None)
+        if job.batching is not None:
+            return job.handler([held.message for held in started])
+        if isinstance(caller.runner, LoopRunner):
+            started[0].lease.task = asyncio.current_task()
+        return job.handler(started[0].message)
+
+    def _select(self) -> list[Held]:
+        """Decodes the bodies, and returns the messages that the handler gets. A blocked event loop may delay this."""
+        may_start = self._caller.may_start
+        refusals: dict[Held, PhxQueueError] = {}
+        for held in self._held:
+            try:
+                _ = may_start(held) and held.message.body
+            except PhxQueueError as error:
+                refusals[held] = error
+        # A message may have been aborted while a slow codec ran.
+        selected, stopped_keys = [], set()
+        for held in self._held:
+            if held.key not in stopped_keys and may_start(held):
+                if held not in refusals:
+                    held.lease.is_unstarted = False
+                    selected.append(held)
+                    continue
+                held.lease.choose("nack", {"reason": to_reason(refusals[held]), "dead": True}, refusals[held])
+                self._caller.session.io.post(self._caller.report, refusals[held], held.message)
+            held.lease.choose("release")
+            stopped_keys.add(held.key)
+        # The tracebacks refer to this frame, which would form a cycle.
+        refusals.clear()
+        return selected
+
+    def _note_return(self, result: object, error: BaseException | None) -> None:
+        self.leases[0].task = None
+        if error is not None and not self.has_started:
+            # A handler that has not run, for example for lack of a thread, has not failed.
+            if not isinstance(error, Abandoned | asyncio.CancelledError):
+                self._caller.session.io.post(self._stall.begin, error)
+            error = Abandoned()
+        workflows = [held.message._workflow for held in self._started if held.message._workflow is not None]
+        drains = [each.drain() for each in workflows] if workflows and error is None else None
+        if drains is None or all(each.done() for each in drains):
+            self._conclude(workflows, result, error)
+        else:
+            # The steps that the handler has left running may still fail it.
+            self._post_after(drains, self._resume, workflows, result)
+
+    def _resume(self, workflows: list[Workflow], result: object) -> None:
+        caller = self._caller
+        if not self.has_ended:
+            caller.runner.start(lambda: None, lambda *_: self._conclude(workflows, result, None), caller.context.copy())
+        elif caller.job.supervisor is not None:
+            caller.job.supervisor.end_call(self)
+
+    def _conclude(self, workflows: list[Workflow], result: object, error: BaseException | None) -> None:
+        ends: list[Future[None]] = []
+        try:
+            for workflow in workflows:
+                error = workflow.check_return() if error is None else workflow.explain(error)
+            if workflows and error is not None:
+                ends = [workflow.fail(error) for workflow in workflows]
+            has_suspended = is_suspension(error) and any(
+                held.lease.is_suspended or held.lease.is_given_back for held in self._started
+            )
+            self._choose(self._started or self._held, result, Abandoned() if has_suspended else error)
+            if self._end_span is not None:
+                self._end_span(None if has_suspended else error)
+        finally:
+            if (supervisor := self._caller.job.supervisor) is not None:
+                supervisor.end_call(self)
+            self._post_after(ends, self.end)
+
+    def _post_after(self, ends: list[Future[None]], function: Callable[..., object], *args: object) -> None:
+        """Calls a function on the I/O thread once all futures are done."""
+        post = self._caller.session.io.post
+        if ends:
+            ends.pop().add_done_callback(lambda _: post(self._post_after, ends, function, *args))
+        else:
+            post(function, *args)
+
+    def _choose(self, call: list[Held], result: object, error: BaseException | None) -> None:
+        """Chooses how the leases end that the handler has not settled itself."""
+        first = call[0].lease
+        action, fields = "nack", {}
+        if error is None:
+            keeps_result = self._caller.job.batching is None and first.json.get("keep_results") and not first.choice
+            action, fields = "ack", result_fields(result, call[0].message._report_omission) if keeps_result else {}
+            for held in call:
+                held.message._on_late_call = self._caller.report
+        elif isinstance(error, Abandoned):
+            action = "release"
+        elif isinstance(error, asyncio.CancelledError) and (
+            stop_reason := next((held.lease.abort_reason for held in call if held.lease.abort_reason), None)
+        ):
+            error, fields = stop_reason, {"reason": to_reason(stop_reason)}
+        else:
+            members = members_of(error)
+            # The error of a batch does not say which message is at fault.
+            fields = {"reason": to_reason(error), "dead": len(call) == 1 and _is_final(call[0], error)}
+            call = _release_bystanders(call, members)
+            # A handler may raise the reason for which the worker has given up its message, which is no further failure.
+            if failed := [held.message for held in call if not all(_is_own_abort(held, each) for each in members)]:
+                self._caller.session.io.post(self._caller.report, error, *failed)
+        for held in call:
+            held.lease.choose(action, fields, error)
+
+    def time_out(self) -> None:
+        """Fails the messages, and tells the handler to stop."""
+        call = self._started or self._held
+        limit_ms = self._caller.job.timeout_s * 1000
+        problem = f"the handler did not finish within {limit_ms:.0f} ms: raise the worker's timeout_ms"
+        error = PhxQueueError("handler_timeout", problem)
+        messages = [held.message for held in call if held.lease.abort_reason is None]
+        self._caller.session.has_timed_out = True
+        if self._caller.job.supervisor is not None:
+            self._caller.job.supervisor.time_out(self)
+        for held in call:
+            if held.message._workflow is not None and held.lease.choice is None and held.lease.abort_reason is None:
+                held.timed_out_step = held.message._workflow.scheduler.find_running_step()
+        give_up(call, "nack", error)
+        # A report may let other threads run, so it comes after the actions have been told to stop.
+        if messages:
+            self._caller.report(error, *messages)
+
+
+def _is_final(held: Held, error: BaseException) -> bool:
+    if (workflow := held.message._workflow) is None:
+        return is_final(error)
+    # If the server has missed the report of an abort, the next run repeats it.
+    return not workflow.ends_aborted and workflow.is_final(error)
+
+
+def _is_own_abort(held: Held, error: BaseException) -> bool:
+    lease, workflow = held.lease, held.message._workflow
+    if error is lease.abort_request or error is lease.abort_reason:
+        return True
+    return workflow is not None and workflow.is_abort(error)
+
+
+def _release_bystanders(call: list[Held], errors: list[BaseException]) -> list[Held]:
+    """Returns the messages that fail. If only aborts and lost leases have stopped a batch, it releases the others."""
+    owners = {
+        id(reason): held
+        for held in call
+        for reason in (held.lease.abort_request, held.lease.abort_reason, *held.lease.losses)
+        if reason is not None
+    }
+    stopped = {owners.get(id(error)) or owners.get(id(error.__cause__)) for error in errors}
+    if None in stopped:
+        return call
+    for held in call:
+        if held not in stopped:
+            held.lease.choose("release")
+    return [held for held in call if held in stopped]
+
+
+def _once_all_have_ended(call: list[Held], cancel: Callable[[], object]) -> Callable[[], None]:
+    """Delays a cancellation, because one lost lease must not cost the others of its batch an attempt."""
+    open_leases = [held.lease for held in call]
+
+    def check() -> None:
+        while open_leases and (open_leases[-1].abort_reason or open_leases[-1].choice):
+            open_leases.pop()
+            if not open_leases:
+                cancel()
+
+    return check
+
+
+def give_up(call: list[Held], action: str, reason: PhxQueueError) -> None:
+    """Chooses how the leases end, tells their handlers to stop, and stops waiting for those."""
+    fields = {"reason": to_reason(reason)} if action == "nack" else {}
+    # A handler that sees the first abort could otherwise return and acknowledge the other messages.
+    for held in call:
+        held.lease.choose(action, fields, reason)
+    for held in call:
+        held.lease.abort(reason)
+        if held.stop_waiting is not None:
+            asyncio.get_running_loop().call_soon(held.stop_waiting)

@@ -1,0 +1,395 @@
+"""The client's view of one delivery."""
+
+import asyncio
+import math
+import threading
+from collections.abc import Callable, Coroutine
+from typing import Any, Protocol
+
+from .._errors import PhxQueueError, argument_error, is_transient, is_unexplained, warn_of_claims
+from .._io import now, spawn
+from .._json import Json
+from .._limits import ACK_SENDS_MAX, ERROR_BYTES_MAX, LEASE_MS_MAX
+from .settler import Outcome, Settler
+from .timers import RoughTimer
+
+# A lease is extended when this share of it is left, which leaves time for a failover.
+_DUE_SHARE = 2 / 3
+# A handler starts only with this share of its lease left. The default lease outlasts a long poll by more.
+_FRESH_SHARE = 1 / 4
+# The pause after a failed extension, as a share of the lease.
+_RETRY_SHARE = 1 / 6
+# A handler starts only this soon after a reply about its lease, because only a reply tells of an abort or a cancel.
+_CONFIRMED_S = 0.1
+# That time grows with each message that the worker holds, or a busy worker would spend its time on asking.
+_CONFIRMED_S_PER_MESSAGE = 0.001
+_CONFIRMED_MESSAGES_MAX = 900
+# While a handler raises the error of a lost lease, the worker's own extensions may get further ones.
+_LOSSES_MAX = 16
+
+Repeat = Callable[[Callable[[], Outcome]], Coroutine[Any, Any, PhxQueueError | None]]
+"""Sends a settlement through its argument as often as it sees fit, and returns the last outcome."""
+
+
+class TimeLimit(Protocol):
+    """The time limit of a running handler. Its methods run on the I/O thread."""
+
+    def restart(self) -> None:
+        """Gives the handler its whole time again."""
+
+    def pause(self) -> None:
+        """Lifts the limit until `restart`."""
+
+
+class Keeper(Protocol):
+    """The pool, which extends the leases of a process while that is frozen."""
+
+    @property
+    def kept_at(self) -> float:
+        """When it has last extended all of them."""
+
+    def forget(self, lease: "Lease") -> None:
+        """Notes that a lease has ended. It may be called twice."""
+
+
+class Uncommitted(Protocol):
+    """The writes that a finished step has made in a transaction around it."""
+
+    def may_commit(self) -> bool:
+        """Whether that transaction is still open."""
+
+    def explain(self) -> PhxQueueError:
+        """Returns the error for their loss."""
+
+
+class Lease:
+    """Any thread may call `choose` and `add_send`. The other methods run on the I/O thread."""
+
+    def __init__(self, settler: Settler, path: str, json: Json, lease_ms: int, asked_at: float) -> None:
+        self.json = json
+        self.lease_ms = lease_ms
+        # A reply may have waited in the network for long.
+        self._until = asked_at + lease_ms / 1000
+        # When the worker last asked for the state of the lease and got a reply, or gave up on one.
+        self.confirmed_at = now()
+        # The action that ends the lease, and its fields. The first choice wins.
+        self.choice: tuple[str, Json] | None = None
+        # The error behind a nack.
+        self.failure: BaseException | None = None
+        self.sends: list[Json] = []
+        # Those of the sends that threads of the application have added while no step was running.
+        self.thread_sends: list[Json] = []
+        self.uncommitted: list[Uncommitted] = []
+        # Why the worker has given up the message.
+        self.abort_reason: PhxQueueError | None = None
+        self.on_abort: list[Callable[[], object]] = []
+        # Is set once somebody has called `Queue.abort`. The lease stays valid, and the handler decides.
+        self.abort_request: PhxQueueError | None = None
+        # These functions tell the handler of either.
+        self.on_signal: list[Callable[[], object]] = []
+        # The errors of the latest extensions and settlements that the server has refused because the lease is gone.
+        self.losses: tuple[PhxQueueError, ...] = ()
+        # Whether the reply to a nack has said that the message has ended as aborted.
+        self.has_ended_aborted = False
+        self.is_in_batch = False
+        # Whether the handler has claimed the message in a database, outside of steps.
+        self.has_claim = False
+        # Describes those of its new claims in SQLAlchemy that have not committed.
+        self.open_claims: set[str] = set()
+        # Whether the client holds the message, and has not passed it to a handler.
+        self.is_unstarted = False
+        # Whether the application has called `nack`, `release` or `postpone`, even if that request has failed.
+        self.is_given_back = False
+        # Whether a step is asking the server to suspend the message, and whether a step has ended the lease.
+        self.is_suspending = False
+        self.is_suspended = False
+        # The task of a worker's async handler, unless that handles a batch.
+        self.task: asyncio.Task[object] | None = None
+        # Whether the worker is stopping, so that a workflow should begin no further step.
+        self.is_winding_down = False
+        self.timer: TimeLimit | None = None
+        # The handler cannot time out before this time, because the I/O thread has yet to get an action's value.
+        self.value_due = 0.0
+        self.keeper: Keeper | None = None
+        self._settler = settler
+        self._path = path
+        self._lock = threading.Lock()
+        self._settling: Outcome | None = None
+        self._is_settled = False
+        self._extension_lock: asyncio.Lock | None = None
+        self._timer: RoughTimer | None = None
+
+    def choose(
+        self, action: str, fields: Json | None = None, failure: BaseException | None = None, *, goes_on: bool = False
+    ) -> str:
+        """Chooses how the lease ends, unless that is decided. Returns the action that has won.
+
+        A message whose step has lost its writes gets no further run. A handler that `goes_on` may still commit them.
+        """
+        if self.open_claims and action == "ack" and self.choice is None:
+            warn_of_claims(self.open_claims, "the handler")
+        if self.uncommitted and action != "ack":
+            lost = [each for each in self.uncommitted.copy() if not (goes_on and each.may_commit())]
+            if lost:
+                error, cause = lost[0].explain(), (fields or {}).get("reason", "")
+                reason = f"{error}\n{cause}".strip().encode()[:ERROR_BYTES_MAX].decode(errors="ignore")
+                action, fields = "nack", {"reason": reason, "dead": True}
+                failure = error if failure is None else failure
+        with self._lock:
+            if self.choice is None:
+                sends = {"send": self.sends} if action == "ack" and self.sends else {}
+                self.choice = (action, {**(fields or {}), **sends})
+                self.failure = failure
+            return self.choice[0]
+
+    @property
+    def action(self) -> str | None:
+        """The action that has been chosen."""
+        return self.choice[0] if self.choice else None
+
+    @property
+    def has_plain_ack(self) -> bool:
+        """Whether the choice is an ack without follow-ups."""
+        return self.choice is not None and self.choice[0] == "ack" and not self.sends
+
+    @property
+    def _extending(self) -> asyncio.Lock:
+        """Concurrent extensions could reach the server in either order. Most leases never need this lock."""
+        self._extension_lock = self._extension_lock or asyncio.Lock()
+        return self._extension_lock
+
+    @property
+    def until(self) -> float:
+        """The lease cannot expire before this time."""
+        return self._until if self.keeper is None else max(self._until, self.keeper.kept_at + self.lease_ms / 1000)
+
+    @property
+    def is_kept(self) -> bool:
+        """Whether a worker extends the lease."""
+        return self._timer is not None and not self._timer.is_cancelled
+
+    def needs_confirmation(self, held_count: int) -> bool:
+        """Whether the message may have been aborted or cancelled while it has waited among `held_count` messages."""
+        limit_s = _CONFIRMED_S + _CONFIRMED_S_PER_MESSAGE * min(held_count, _CONFIRMED_MESSAGES_MAX)
+        is_stale = now() - self.confirmed_at > limit_s or self.confirmed_at < self._settler.ended_at
+        return is_stale and self.choice is None and self.abort_reason is None
+
+    def withdraw(self) -> None:
+        """Replaces the choice with a release, unless its request has begun."""
+        with self._lock:
+            if self._settling is None and not self.is_suspended:
+                self.choice = ("release", {})
+
+    def end_by_suspension(self) -> None:
+        """Notes that the server has suspended the message, which leaves nothing to settle."""
+        with self._lock:
+            self.is_suspended = True
+            self.choice = ("suspend", {})
+
+    def add_send(self, message: Json) -> None:
+        """Adds a message to the ack."""
+        with self._lock:
+            if self.choice is not None:
+                raise PhxQueueError("lease_lost", "call send_on_ack before the message is acknowledged or given back")
+            if len(self.sends) == ACK_SENDS_MAX:
+                raise argument_error(f"an ack may send at most {ACK_SENDS_MAX} messages")
+            self.sends.append(message)
+
+    def send_ack(self, on_stored: Callable[[Json], None]) -> Outcome | None:
+        """Sends the chosen ack, or returns None if that has begun. After an error, the caller must call `settle`."""
+        if self._settling is not None or self.choice is None:
+            return None
+        self._settling = self._settler.add(f"{self._path}/ack", self.json["receipt"], self.choice[1], on_stored)
+        return self._settling
+
+    async def settle(self, repeat: Repeat | None = None) -> None:
+        """Carries out the choice, or repeats it after a failure. Nobody may cancel this."""
+        action, fields = self.choice or (self.choose("release"), {})
+        if action == "suspend":
+            return
+        if self._settling is None:
+            if self.is_unstarted and action == "release":
+                self._settling = spawn(self._release_unstarted())
+            else:
+                on_result = self._read_nack if action == "nack" else None
+                path, receipt = f"{self._path}/{action}", self.json["receipt"]
+                if repeat is None:
+                    self._settling = self._settler.add(path, receipt, fields, on_result)
+                else:
+                    self._settling = spawn(repeat(lambda: self._settler.add(path, receipt, fields, on_result)))
+        settling = self._settling
+        error = await settling
+        if error is None:
+            self._is_settled = True
+            return
+        if error.code == "lease_lost":
+            self.losses = (*self.losses, error)[-_LOSSES_MAX:]
+        if self._settling is settling:
+            self._settling = None
+            # If only the sends of an ack are at fault, the attempt can still be failed.
+            may_pass = is_transient(error) or is_unexplained(error)
+            if "send" in fields and not (error.outcome_unknown or may_pass or error.code == "lease_lost"):
+                self.choice = None
+        raise error
+
+    def _read_nack(self, result: Json) -> None:
+        self.has_ended_aborted = bool(result.get("aborted"))
+
+    async def _release_unstarted(self) -> PhxQueueError | None:
+        """The message loses no attempt even if a frozen process or an outage has let its lease expire."""
+        path, receipt = f"{self._path}/release", self.json["receipt"]
+        error = await self._settler.add(path, receipt, {})
+        if error is None or error.code != "lease_lost" or now() < self.until:
+            return error
+        refusal = await self._settler.add(path, receipt, {"unstarted": True})
+        # Releases before 0.5.0 lack the field.
+        return error if refusal is not None and refusal.code == "invalid_argument" else refusal
+
+    async def extend(self, lease_ms: int) -> None:
+        """Moves the deadline. The timer of a lease that a worker keeps relies on its not getting shorter."""
+        async with self._extending:
+            wanted_ms = max(lease_ms, self.lease_ms) if self._timer else lease_ms
+            # A request shortens a lease only if it names the deadline, so a late copy cannot undo a later extension.
+            if deadline := await self._set_deadline(wanted_ms):
+                await self._set_deadline(wanted_ms, deadline)
+
+    async def report(self, progress: str) -> None:
+        """Reports progress with an extension."""
+        async with self._extending:
+            try:
+                await self._set_deadline(self._renewal_ms(), progress=progress)
+            except PhxQueueError as error:
+                # An outage must not fail a job whose lease may outlast it. The worker's timer notices an expiry.
+                may_pass = self._is_live() and (error.retryable or is_unexplained(error))
+                # A report that crosses the message's own settlement is no longer needed.
+                if self.choice is None and not may_pass:
+                    raise
+
+    def abort(self, reason: PhxQueueError) -> None:
+        """Gives up the message, and tells the handler to stop."""
+        if self.abort_reason is None:
+            self.abort_reason = reason
+            for notify in [*self.on_signal, *self.on_abort]:
+                notify()
+
+    def drop(self) -> None:
+        """Stops extending the lease, and forgets its handler."""
+        self.on_abort.clear()
+        # The traceback of a failure refers to the message, which would form a cycle.
+        self.timer = self.failure = None
+        self._leave_keeper()
+        self._stop_extending()
+
+    def _leave_keeper(self) -> None:
+        if self.keeper is not None:
+            self.keeper.forget(self)
+
+    def _stop_extending(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _left_share(self) -> float:
+        return (self.until - now()) * 1000 / self.lease_ms
+
+    def _renewal_ms(self) -> int:
+        """The duration of an extension that keeps what is left of a longer one."""
+        return math.ceil(max(self.lease_ms, min((self.until - now()) * 1000, LEASE_MS_MAX)))
+
+    def _watch(self, pause_share: float, left_share: float) -> None:
+        wait_s = max(pause_share, left_share - _DUE_SHARE) * self.lease_ms / 1000
+        self._timer = RoughTimer(wait_s, self._start_tick)
+
+    def _start_tick(self) -> None:
+        spawn(self._tick())
+
+    async def _tick(self) -> None:
+        if not self._is_live():
+            return
+        renewal = spawn(self._renew(needs_reply=False))
+        while not renewal.done() and self._left_share() > 0:
+            await asyncio.wait([renewal], timeout=self.until - now())
+        if self._is_live() and self._left_share() <= 0:
+            self._expire()
+        if self._is_live():
+            left_share = self._left_share()
+            self._watch(min(_RETRY_SHARE, left_share), left_share)
+
+    def _is_live(self) -> bool:
+        return self.abort_reason is None and self.is_kept
+
+    def _expire(self) -> None:
+        if self.choice is None:
+            self.abort(PhxQueueError("lease_lost", "the lease expired before the worker could extend it"))
+        else:
+            # The handler may still be running, and its time limit must be able to cancel it.
+            self._stop_extending()
+            # The pool kills a retiring process without messages, which would end the repetitions of a settlement.
+            if self._is_settled or self.is_suspended:
+                self._leave_keeper()
+
+    async def _renew(self, *, needs_reply: bool) -> None:
+        async with self._extending:
+            try:
+                if needs_reply or self._left_share() < 1:
+                    await self._set_deadline(self._renewal_ms())
+            except PhxQueueError:
+                # The failure shows when the lease is lost. Until then the timer tries again.
+                pass
+            self.confirmed_at = now()
+
+    async def _set_deadline(self, lease_ms: int, if_deadline: int = 0, **fields: str) -> int:
+        """Returns the server's deadline of the lease if it stays longer than `lease_ms`, and otherwise 0."""
+        until = now() + lease_ms / 1000
+        path, receipt, request = f"{self._path}/extend", self.json["receipt"], {"lease_ms": lease_ms, **fields}
+        result: Json = {}
+        error = await self._settler.add(path, receipt, {"if_deadline": if_deadline, **request}, result.update)
+        # Releases before 0.4.0 lack the field, and shorten a lease without it.
+        if error is not None and error.field == "if_deadline":
+            error = await self._settler.add(path, receipt, request)
+        if error is None:
+            self._until = until
+            if result.get("abort_requested") and self.abort_request is None:
+                self.abort_request = PhxQueueError("abort_requested", "the message has been aborted")
+                for notify in list(self.on_signal):
+                    notify()
+            return int(result.get("deadline", 0))
+        if error.code in ("lease_lost", "queue_not_found", "group_not_found"):
+            self.losses = (*self.losses, error)[-_LOSSES_MAX:]
+            # An extension that crosses the message's own ack or suspension also fails, which must not stop the handler.
+            if self.choice is None and not self.is_suspending:
+                self.abort(error if error.code == "lease_lost" else PhxQueueError("lease_lost", error.detail))
+        raise error
+
+
+def read_leases(settler: Settler, path: str, reply: Json, asked_at: float) -> list[Lease]:
+    """Converts the reply to a receive."""
+    match reply:
+        case {"messages": []}:
+            return []
+        case {"messages": [{"receipt": str()}, *_] as messages, "lease_ms": int(lease_ms)}:
+            return [Lease(settler, path, json, lease_ms, asked_at) for json in messages]
+    raise PhxQueueError("bad_reply", "the reply to a receive lacks its messages or their leases", outcome_unknown=True)
+
+
+async def renew_all(leases: list[Lease]) -> None:
+    """Extends leases in one request, whose reply tells of aborts and lost leases. It never fails."""
+    await asyncio.gather(*(lease._renew(needs_reply=True) for lease in leases))
+
+
+async def keep_all(leases: list[Lease]) -> None:
+    """Extends leases until `drop`. It returns once enough of each lease is left, or the lease is lost."""
+    short = []
+    for lease in leases:
+        if lease.is_kept:
+            continue
+        if (left_share := lease._left_share()) < _FRESH_SHARE:
+            short.append(lease)
+        else:
+            lease._watch(0, left_share)
+    if short:
+        await renew_all(short)
+    # A prefetched message may have gone back meanwhile.
+    for lease in (each for each in short if not each._is_settled):
+        lease._watch(0, left_share := lease._left_share())
+        if left_share <= 0:
+            lease._expire()

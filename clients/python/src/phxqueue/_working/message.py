@@ -1,0 +1,325 @@
+"""The messages that applications see."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import hashlib
+import json
+import threading
+import traceback
+from collections.abc import Callable
+from concurrent.futures import Future
+from datetime import datetime
+from functools import cached_property
+from typing import TYPE_CHECKING, Generic, TypeVar
+
+from .. import _limits as limits
+from .._bodies import Body, Codec, MessageOptions, bytes_of, decode_body, encode_forwarded
+from .._calls import Awaiting, Blocking, eager_operation, wait_on
+from .._delivery import Delivery, QueueRef
+from .._errors import PhxQueueError, argument_error, logger, members_of, mistake, warn_once
+from .._io import complete
+from .._json import Json, to_json, well_formed
+from .._marks import to_marked_json, with_suffix
+from .._options import as_boolean, as_choice, read_flag, read_integer
+from .._session import Session
+from .._tracing import SendSpans
+from .._workflows.journal import UNFINISHED_KINDS
+from .._workflows.sends import find_lost_sends
+from .._workflows.steps import AsyncStep, Step
+from .._workflows.workflow import Workflow, is_foreign_thread
+from .lease import Lease
+from .room import ack_in_handler
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+Other = TypeVar("Other")
+
+# The server shows the text before this heading as the reason of a dead letter.
+STACK_HEADING = "\n\nStack trace:\n"
+_SEND_IN_STEP = "call send_on_ack outside of steps: a later run skips them, and would lose the send"
+
+
+class BaseMessage(Delivery, Generic[Body]):
+    """One delivery of a message. Its methods end once the server has stored the action, or raise `lease_lost`."""
+
+    # It exists once the application has used `step`.
+    _workflow: Workflow | None = None
+
+    def __init__(self, queue: QueueRef[Body], session: Session, group: str, lease: Lease) -> None:
+        super().__init__(queue, session, group, lease)
+        self._codec: Codec[Body] = queue._codec
+        self._decoded: tuple[Body] | None = None
+        self._aborted: threading.Event | None = None
+
+    @property
+    def last_attempt(self) -> bool:
+        """Whether a failure now makes the message a dead letter.
+
+        Right after the final failure of a step, it has in every run the value that it had when the step failed.
+        """
+        return self._is_last_attempt if self._workflow is None else self._workflow.last_attempt
+
+    @last_attempt.setter
+    def last_attempt(self, is_last: bool) -> None:
+        self._is_last_attempt = is_last
+
+    @property
+    def body(self) -> Body:
+        """The decoded body. Reading it raises `invalid_body` if the codec refuses it."""
+        if self._decoded is None:
+            self._decoded = (decode_body(self._codec, self._lease.json),)
+        return self._decoded[0]
+
+    @property
+    def data(self) -> bytes:
+        """The body, byte for byte as it was sent."""
+        return bytes_of(self._lease.json)
+
+    @property
+    def binary_headers(self) -> dict[str, bytes]:
+        """The headers whose values are not valid UTF-8."""
+        return {name: base64.b64decode(value) for name, value in self._lease.json.get("headers_base64", {}).items()}
+
+    @property
+    def sent_at(self) -> datetime:
+        """When the queue stored the message."""
+        return datetime.fromisoformat(self._lease.json["sent_at"].replace("Z", "+00:00"))
+
+    @property
+    def origin(self) -> Json | None:
+        """Where the message failed, if it has moved here because this is another queue's `dead_letter_queue`."""
+        return self._lease.json.get("origin")
+
+    @cached_property
+    def inbox_id(self) -> str:
+        """Identifies the message to the SQL function `phxqueue.claim`. It survives an outbox's second send."""
+        delivery = self._lease.json
+        if "inbox_id" in delivery:
+            return str(delivery["inbox_id"])
+        # Servers before release 0.6.0 lack the field. Committed rows depend on this form.
+        identity = self.id
+        if (outbox_id := self.headers.get("outbox-id")) is not None:
+            fields = json.dumps([outbox_id, self.key, self.tenant], ensure_ascii=False, separators=(",", ":"))
+            digest = hashlib.sha256(fields.encode() + self.data).digest()
+            identity = base64.urlsafe_b64encode(digest).decode().rstrip("=")
+        return f"{identity} {delivery['stable_id']}" if "stable_id" in delivery else identity
+
+    @cached_property
+    def parent(self) -> Json | None:
+        """The `queue`, `group` and `id` of the message whose `step.spawn` has sent this one."""
+        return self._lease.json.get("parent")
+
+    @cached_property
+    def steps(self) -> list[Json]:
+        """The steps that were recorded before this delivery, in the form of the HTTP API."""
+        return [entry for entry in self._lease.json.get("steps", []) if entry["kind"] not in UNFINISHED_KINDS]
+
+    @property
+    def aborted(self) -> threading.Event:
+        """Is set when the handler should stop. `abort_reason` says why."""
+        if self._aborted is None:
+            self._aborted = threading.Event()
+            self._watch_abort(self._aborted.set)
+        return self._aborted
+
+    @property
+    def abort_reason(self) -> PhxQueueError | None:
+        """Why the handler should stop: `abort_requested`, `lease_lost`, `handler_timeout` or `closed`.
+
+        After `abort_requested` the lease is still valid. A handler that returns acknowledges the message, and one that
+        raises, for example this error, ends it as `aborted`.
+        """
+        return self._lease.abort_reason or self._lease.abort_request
+
+    def send_on_ack(self, queue: QueueRef[Other] | str, body: Other, **options: Unpack[MessageOptions]) -> None:
+        """Adds a message to the ack. It is stored exactly once if the ack succeeds, and otherwise never.
+
+        `queue` is a queue of the message's client, or the name of a queue whose bodies are JSON.
+        """
+        queue = self._target(queue, "send_on_ack")
+        if self._workflow is not None and self._workflow.is_in_step:
+            raise argument_error(_SEND_IN_STEP)
+        if self._lease.has_claim:
+            # A retry would find the claim committed, and be acknowledged without the follow-up.
+            problem = "send_on_ack after a claim would be lost if the worker died before its ack"
+            raise mistake(argument_error(f"{problem}: send the message to the outbox in the claim's transaction"))
+        self._session.check_process()
+        self._report_if_late("send_on_ack")
+        with SendSpans(queue.name, self._session.transport.url) as spans:
+            send = {"queue": queue.name, **encode_forwarded(queue._codec, body, spans.start(options))}
+            self._lease.add_send(send)
+        spans.end(None)
+        if is_foreign_thread(is_async=isinstance(self, Awaiting)):
+            self._note_thread_send(send)
+
+    @eager_operation
+    def ack(self, result: object = None) -> Future[None]:
+        """Reports that the message is handled. A result is stored as JSON, even if the queue has no `keep_results`.
+
+        In a worker, it waits while the messages of `send_on_ack` have no room.
+        """
+        return self._settle("ack", result_fields(result, self._report_omission))
+
+    @eager_operation
+    def nack(self, reason: object = None, *, delay_ms: int | None = None, dead: bool = False) -> Future[None]:
+        """Reports a failure. The message is retried after `delay_ms` or the group's backoff, unless it is `dead`."""
+        fields: Json = {"dead": _read_dead(dead)}
+        if reason is not None:
+            fields["reason"] = to_reason(reason)
+        if delay_ms is not None:
+            fields["delay_ms"] = read_integer("delay_ms", delay_ms, 0, limits.DELAY_MS_MAX)
+        return self._settle("nack", fields, reason if isinstance(reason, BaseException) else None)
+
+    @eager_operation
+    def release(self) -> Future[None]:
+        """Gives the message back without counting an attempt."""
+        return self._settle("release", {})
+
+    @eager_operation
+    def postpone(self, delay_ms: int) -> Future[None]:
+        """Like `release`, but the message and the later ones of its key wait for `delay_ms`."""
+        return self._settle("release", {"delay_ms": read_integer("delay_ms", delay_ms, 0, limits.DELAY_MS_MAX)})
+
+    @eager_operation
+    def extend(self, lease_ms: int | None = None) -> Future[None]:
+        """Moves the end of the lease to `lease_ms` from now. The default is the lease's first duration."""
+        duration_ms = read_integer("lease_ms", lease_ms, 1, limits.LEASE_MS_MAX, self._lease.lease_ms)
+        return self._session.call(lambda: self._lease.extend(duration_ms))
+
+    @eager_operation
+    def progress(self, value: object) -> Future[None]:
+        """Reports how far the handler has got, as a value of up to 1 KiB of JSON, and extends the lease.
+
+        In a worker that still holds the message, an outage drops the report and raises nothing.
+        """
+        text = to_json(value)
+        if len(text) > limits.PROGRESS_BYTES_MAX:
+            raise argument_error(f"the progress may have {limits.PROGRESS_BYTES_MAX} bytes, but has {len(text)}")
+        return self._session.call(lambda: self._lease.report(text.decode()))
+
+    def _begin_workflow(self) -> Workflow:
+        # Two threads may get here at once.
+        workflow: Workflow = vars(self).setdefault("_workflow", Workflow(self))
+        return workflow
+
+    def _note_thread_send(self, send: Json) -> None:
+        """The thread may work for the handler and not for a step, or the message may never need a later run."""
+        actions = [] if self._workflow is None else self._workflow.scheduler.list_own_actions()
+        for action in actions:
+            action.thread_sends.append(send)
+        if actions:
+            warn_once(f"a thread has called send_on_ack during a step of queue {self.queue}; {_SEND_IN_STEP}")
+        else:
+            self._lease.thread_sends.append(send)
+
+    def _report_omission(self, error: PhxQueueError) -> None:
+        if self._report is None:
+            logger.warning("%r: %s", self, error)
+        else:
+            self._session.io.post(self._report, error, self)
+
+    def _watch_abort(self, notify: Callable[[], object]) -> None:
+        self._lease.on_signal.append(notify)
+        if self.abort_reason is not None:
+            notify()
+
+    def _settle(self, action: str, fields: Json, error: BaseException | None = None) -> Future[None]:
+        self._session.check_process()
+        if action == "ack" and self._workflow is not None and (loss := find_lost_sends(self._lease)):
+            raise loss
+        if (chosen := self._lease.choose(action, fields, error, goes_on=True)) != action:
+            raise PhxQueueError("lease_lost", f"{chosen}() has already ended the lease")
+        self._lease.is_given_back = action != "ack"
+        if action == "ack" and self._lease.sends and (host := self._host) and (report := self._report):
+            return self._session.call(lambda: ack_in_handler(self._lease, host.is_closing, lambda e: report(e, self)))
+        return self._session.call(self._lease.settle)
+
+
+class Message(BaseMessage[Body], Blocking):
+    """One delivery of a message. Its methods block until the server has stored the action."""
+
+    @cached_property
+    def step(self) -> Step:
+        """Makes the handler a workflow, whose steps are recorded and can wait without a worker."""
+        return Step(self._begin_workflow())
+
+
+class AsyncMessage(BaseMessage[Body], Awaiting):
+    """One delivery of a message. Await its methods, except `send_on_ack`."""
+
+    @cached_property
+    def step(self) -> AsyncStep:
+        """Makes the handler a workflow, whose steps are recorded and can wait without a worker."""
+        return AsyncStep(self._begin_workflow())
+
+    async def wait_aborted(self) -> None:
+        """Returns once `aborted` is set. The worker does not cancel a handler because of `Queue.abort`."""
+        future: Future[None] = Future()
+        self._watch_abort(notify := lambda: complete(future, None))
+        try:
+            await wait_on(future)
+        finally:
+            self._lease.on_signal.remove(notify)
+
+
+def result_fields(value: object, on_omitted: Callable[[PhxQueueError], None]) -> Json:
+    """The fields with which an ack stores a result. A value that cannot be stored must not repeat the job."""
+
+    def omit(why: str, problem: str, cause: Exception | None = None) -> Json:
+        error = PhxQueueError("result_omitted", f"the message is acknowledged, but its result {problem}")
+        error.__cause__ = cause
+        on_omitted(error)
+        return {"result_omitted": why}
+
+    if value is None:
+        return {}
+    try:
+        text = to_marked_json(value)
+    except Exception as cause:
+        return omit("not_encodable", f"cannot be encoded: {cause}", cause)
+    if len(text) > limits.RESULT_BYTES_MAX:
+        return omit("too_large", f"exceeds {limits.RESULT_BYTES_MAX} bytes")
+    return {"result": with_suffix(text, limits.RESULT_BYTES_MAX)}
+
+
+def to_reason(error: object) -> str:
+    """Converts a text or an exception to the reason of a nack."""
+    if not isinstance(error, BaseException):
+        return _cut(str(error), limits.ERROR_BYTES_MAX)
+    # A long text must not push out the traceback, whose end matters most.
+    half = limits.ERROR_BYTES_MAX // 2
+    # The text of a group only counts its members.
+    errors = [error, *(member for member in members_of(error) if member is not error)]
+    summary = _cut("".join(map(_summarize, errors)).strip(), half - len(STACK_HEADING))
+    if error.__traceback__ is None:
+        return summary
+    try:
+        parts = traceback.format_exception(error)
+    except Exception:
+        parts = [*traceback.format_tb(error.__traceback__), _summarize(error)]
+    stack = "".join(_cut(part, half // 4) for part in parts)
+    return summary + STACK_HEADING + stack.encode()[-half:].decode(errors="ignore")
+
+
+def _read_dead(dead: object) -> bool:
+    """Release 0.4.0 took any text for true, which was wrong only for a text that denies."""
+    if isinstance(flag := as_boolean(dead), str) and flag and as_choice(flag) not in ("0", "no", "off"):
+        warn_once("dead must be True or False, and a text counts as True")
+        return True
+    return read_flag("dead", dead)
+
+
+def _summarize(error: BaseException) -> str:
+    """The methods of an application's error may raise, such as a `__getattr__` that reads a dictionary."""
+    with contextlib.suppress(Exception):
+        return "".join(traceback.format_exception_only(error))
+    with contextlib.suppress(Exception):
+        return f"{type(error).__qualname__}: {error}\n"
+    return f"{type(error).__qualname__}\n"
+
+
+def _cut(text: str, bytes_max: int) -> str:
+    return well_formed(text).encode()[:bytes_max].decode(errors="ignore")

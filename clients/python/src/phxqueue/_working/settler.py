@@ -1,0 +1,118 @@
+"""Collects concurrent acks, nacks, extensions and releases into requests. It runs on the I/O thread."""
+
+import asyncio
+import re
+import weakref
+from collections import deque
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from .._errors import PhxQueueError, from_problem, is_transient, with_outcome
+from .._io import backoff, now
+from .._json import Json, to_json
+from .._limits import BATCH_MESSAGES_MAX
+from .._transport.transport import Transport
+
+# The most requests in progress on one route. Receipts that arrive meanwhile form the next request.
+_REQUESTS_MAX = 4
+# The size of a request that has more than one ack. It is below the default limit of nginx.
+_REQUEST_BYTES_MAX = 512 * 1024
+
+Outcome = asyncio.Future[PhxQueueError | None]
+
+
+class _Pending:
+    __slots__ = ("is_unknown", "json", "on_result", "outcome")
+
+    def __init__(self, json: bytes) -> None:
+        self.json = json
+        self.is_unknown = False
+        self.on_result: Callable[[Json], None] | None = None
+        self.outcome: Outcome = asyncio.get_running_loop().create_future()
+
+    def fail(self, error: PhxQueueError) -> None:
+        self.outcome.set_result(with_outcome(error, self.is_unknown or error.outcome_unknown))
+
+
+class Settler:
+    """Sends receipts. The server answers a repeated request as it did the first, so retries are safe."""
+
+    def __init__(
+        self, transport: Transport, start: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]
+    ) -> None:
+        self._transport = transport
+        self._start = start
+        # The receipts that can share a request, by its path and by its JSON up to the list of receipts.
+        # Acks with follow-ups stay apart, because a server without room may refuse their whole request.
+        self._waiting: dict[tuple[str, bytes, bool], deque[_Pending]] = {}
+        self._slots: weakref.WeakValueDictionary[str, asyncio.Semaphore] = weakref.WeakValueDictionary()
+
+    @property
+    def ended_at(self) -> float:
+        """When this client has last aborted, cancelled or purged messages."""
+        return self._transport.ended_at
+
+    def add(self, path: str, receipt: str, fields: Json, on_result: Callable[[Json], None] | None = None) -> Outcome:
+        """Returns a future of the error, or of None once the action is durable. Nobody may cancel that future.
+
+        `on_result` gets the server's result if the action succeeds.
+        """
+        if not fields:
+            head, pending = b'{"receipts":[', _Pending(to_json(receipt))
+        elif path.endswith("/ack"):
+            head, pending = b'{"acks":[', _Pending(to_json({"receipt": receipt, **fields}))
+        else:
+            head, pending = to_json(fields)[:-1] + b',"receipts":[', _Pending(to_json(receipt))
+        pending.on_result = on_result
+        if (kind := (path, head, "send" in fields)) not in self._waiting:
+            self._waiting[kind] = deque()
+            self._start(self._drain(kind))
+        self._waiting[kind].append(pending)
+        return pending.outcome
+
+    async def _drain(self, kind: tuple[str, bytes, bool]) -> None:
+        """Makes one request, and starts another task for the receipts that do not fit into it."""
+        (path, head, _), waiting = kind, self._waiting[kind]
+        until = now() + self._transport.timeout_s
+        async with self._slots.setdefault(path, asyncio.Semaphore(_REQUESTS_MAX)):
+            batch = [waiting.popleft()]
+            size = len(batch[0].json)
+            while (
+                waiting
+                and len(batch) < BATCH_MESSAGES_MAX
+                and (size := size + len(waiting[0].json)) <= _REQUEST_BYTES_MAX
+            ):
+                batch.append(waiting.popleft())
+            if waiting:
+                self._start(self._drain(kind))
+            else:
+                del self._waiting[kind]
+            await self._send(path, head, batch, until)
+
+    async def _send(self, path: str, head: bytes, batch: list[_Pending], until: float) -> None:
+        pauses = backoff()
+        while batch := [pending for pending in batch if not pending.outcome.done()]:
+            body = head + b",".join(pending.json for pending in batch) + b"]}"
+            try:
+                results = await self._transport.results(path, body, len(batch), until)
+            except PhxQueueError as error:
+                # One ack, such as one that may not send to a queue, must not fail the others of its request.
+                culprit = re.match(r"acks\[(\d+)]", error.field or "")
+                for pending in batch:
+                    pending.is_unknown |= error.outcome_unknown
+                for pending in (culprit and batch[int(culprit[1]) :][:1]) or batch:
+                    pending.fail(error)
+                continue
+            pause_s = next(pauses)
+            for pending, result in zip(batch, results, strict=True):
+                if "error" not in result:
+                    if pending.on_result is not None:
+                        pending.on_result(result)
+                    pending.outcome.set_result(None)
+                    continue
+                failure = from_problem(result["error"])
+                pending.is_unknown |= failure.outcome_unknown
+                if not is_transient(failure) or now() + pause_s >= until:
+                    pending.fail(failure)
+            if not all(pending.outcome.done() for pending in batch):
+                await self._transport.pause(pause_s)
