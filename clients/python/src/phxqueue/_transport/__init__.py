@@ -1,0 +1,1 @@
+"""Requests to the HTTP API: connections, retries and failover. Start with `transport`."""

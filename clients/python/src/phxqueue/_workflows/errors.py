@@ -23,6 +23,9 @@ _REFUSAL_CODES = ("queue_not_found", "group_not_found", "forbidden", *_MISTAKE_C
 class RecordedError(Exception):
     """An error as a journal keeps it. It is a `StepFailedError` if the first run got a non-retryable one."""
 
+    # The reasons of dead letters contain this path, and applications can select letters by it.
+    __module__ = "phxqueue._step_errors"
+
     # These defaults hide the properties that the original class may have under the same names.
     step: str = ""
     """The name of the step."""

@@ -1,0 +1,1 @@
+"""Receives messages, keeps their leases, runs their handlers and settles them. Start with `worker`."""
