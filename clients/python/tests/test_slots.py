@@ -40,18 +40,27 @@ def test_calls_beyond_the_limit_of_long_polls_get_their_outcomes(url, queue, att
     assert any(each.path.endswith("wait_ms=1") for each in attempts)
 
 
-def test_a_check_learns_that_a_signal_was_read(url, queue, monkeypatch):
+def test_a_check_learns_that_a_signal_was_read(url, queue, attempts, monkeypatch):
     monkeypatch.setattr(_slots, "_POLLS_MAX", 0)
 
     async def handle(message):
         await message.step.wait_for("go")
 
+    def checks():
+        return [each.path for each in attempts if "/signal-reads?" in each.path]
+
     async def use(queue):
-        sent = await queue.send(1, delay_ms=200)
+        sent = await queue.send(1)
+        signal = asyncio.create_task(queue.signal(sent.id, "go", until_read=True, timeout_ms=TIMEOUT_MS))
+        # The second check shows that the first has found the signal unread.
+        while len(checks()) < 2 and not signal.done():
+            await asyncio.sleep(0.01)
+        assert not signal.done()
         queue.work(handle)
-        await queue.signal(sent.id, "go", until_read=True, timeout_ms=TIMEOUT_MS)
+        assert await signal == {"duplicate": False, "late": False}
 
     run_async(url, queue, use)
+    assert {path.rpartition("&")[2] for path in checks()} == {"wait_ms=1"}
 
 
 def test_requests_beyond_the_limit_wait_and_hold_up_no_send_settlement_or_step(monkeypatch):
