@@ -1,4 +1,28 @@
-"""The messages that a worker with the option `prefetch` holds until a slot is free. It runs on the I/O thread."""
+"""The messages that a worker with the option `prefetch` holds until a slot is free. It runs on the I/O thread.
+
+The collections of `Prefetch` that contain a message give its state:
+
+    State      Collections         The message waits for
+    blocked    waiting             `line_up`, which comes when no earlier message of its key holds it up
+    in line    waiting, _line      a free slot
+    reserved   _slots              `line_up`
+    starting   _slots, _starting   the end of all pauses
+    running    _slots              the end of its handler
+
+    From               To         Method        When
+    (received)         reserved   add           a slot is free, and it is the first of its key or must not wait
+    (received)         released   add           no slot is free, and it must not wait
+    (received)         blocked    add           otherwise
+    blocked            in line    line_up
+    reserved           starting   line_up
+    in line            starting   _fill_slots   a slot is free, it is first in line, and the pool is not paused
+    starting           running    advance       no pause is in progress
+    blocked, in line   released   _give_back    it has waited for `_WAIT_S_MAX`, or the worker closes
+    running            (gone)     leave         its handler has ended
+    blocked, reserved  (gone)     leave         its handler will not start
+
+A released message goes back to the server with the later messages of its key, so that the key keeps its order.
+"""
 
 import asyncio
 import heapq
@@ -40,36 +64,47 @@ class Prefetch:
     """Gives out a worker's slots in the order of delivery. A message passes through `add`, `line_up` and `leave`."""
 
     def __init__(self, job: Job, holder: Holder, end_poll: Callable[[], object]) -> None:
-        # How many messages the worker may now hold beyond its slots.
+        # How many messages the worker may now hold beyond its slots, from 0 to `job.prefetch`. It falls to 0 when
+        # a message is overdue or must not wait, and `leave` raises it by one.
         self.limit = job.prefetch
-        # The messages without a slot, each with its place in the order of delivery.
+        # The messages without a slot, each with its place in the order of delivery. The first is due first.
+        # Invariant: none of them is in `_slots`, and `_must_not_wait` was false for each at its delivery.
         self.waiting: OrderedDict[Held, int] = OrderedDict()
         self._job = job
         self._holder = holder
         self._end_poll = end_poll
         self._places = itertools.count()
-        # A heap of the waiting messages that no earlier message of their key holds up.
+        # A heap by place. Invariant: each of its messages is also in `waiting`.
         self._line: list[tuple[int, Held, Start]] = []
+        # It can exceed the concurrency, because a workflow that waits for room lends its slot to another message.
         self._slots: set[Held] = set()
-        # The messages that have a slot, and start as soon as `_pauses` is 0.
+        # Invariant: each of these messages is also in `_slots`. After `advance`, there are none unless a pause lasts.
         self._starting: deque[tuple[Held, Start]] = deque()
+        # The number of unfinished requests of `pause_for`.
         self._pauses = 0
+        # The number of deliveries until `limit` may grow again. Invariant: `limit` is 0 while this is positive.
         self._careful_deliveries = 0
+        # While messages wait, it is set for the time when the first is overdue, or earlier.
         self._timer: asyncio.TimerHandle | None = None
 
     def add(self, messages: list[Held]) -> list[Held]:
         """Takes the messages of a receive, and returns those that it has not given back."""
         self.advance()
-        time, free, firsts = now(), self._count_free_slots(), set(link_keys(messages))
+        time = now()
+        free = self._count_free_slots()
+        firsts_of_keys = set(link_keys(messages))
         refused: dict[Held, None] = {}
         self._careful_deliveries = max(0, self._careful_deliveries - 1)
         for held in messages:
             if held in refused:
                 continue
             held.delivered_at = time
-            if must_not_wait := self._must_not_wait(held):
-                self.limit, self._careful_deliveries = 0, 1 if free > 0 else _CAREFUL_DELIVERIES
-            if free > 0 and (must_not_wait or held in firsts):
+            must_not_wait = self._must_not_wait(held)
+            if must_not_wait:
+                self.limit = 0
+                # A message that finds no slot will come again, and must then find one.
+                self._careful_deliveries = 1 if free > 0 else _CAREFUL_DELIVERIES
+            if free > 0 and (must_not_wait or held in firsts_of_keys):
                 free -= 1
                 self._slots.add(held)
             elif must_not_wait:
@@ -78,8 +113,10 @@ class Prefetch:
                 self.waiting[held] = next(self._places)
                 self._publish_wait(held, time + _WAIT_S_MAX)
         self._set_timer()
-        if not refused:
-            return messages
+        return self._refuse(messages, refused) if refused else messages
+
+    def _refuse(self, messages: list[Held], refused: dict[Held, None]) -> list[Held]:
+        """Releases some messages of a receive, and returns the others."""
         # A handler that crashed the process before the answer would make these messages dead letters.
         self.pause_for(is_answered_soon(self._holder.release_waiting(list(refused))))
         kept = [held for held in messages if held not in refused]
@@ -132,6 +169,7 @@ class Prefetch:
         self._give_back(self.waiting)
 
     def _must_not_wait(self, held: Held) -> bool:
+        """Whether a crash during the wait would make the message a dead letter, or it is suspected of causing one."""
         message, supervisor = held.message, self._job.supervisor
         return message._is_last_attempt or message.isolate or bool(supervisor and supervisor.is_suspect(held.lease))
 
