@@ -128,10 +128,11 @@ class Sender:
         """Sends the backlog until it is empty."""
         while sends := self._take():
             self._producer_id = self._producer_ids.use()
-            began, was_full = now(), bool(self._backlog)
+            began = now()
+            self._flow.begin(len(sends), sum(len(send.json) for send in sends), began)
             await self._store(sends, self._settled_below, began)
             sizes = [len(send.json) for send in sends if send.sent]
-            self._flow.record(len(sizes), sum(sizes), now() - began, was_full=was_full)
+            self._flow.end(len(sizes), sum(sizes), now())
             self._settled_below += len(sends)
             wakeups = Wakeups()
             for send in sends:
@@ -151,6 +152,7 @@ class Sender:
             if send.call.until <= too_late or send.call.future.is_cancelled:
                 problem = "the message waited too long for earlier sends, and was not sent"
                 send.error = PhxQueueError("timeout", problem, retryable=True)
+                self._flow.drop(1, len(send.json))
                 self._finish(self._backlog.popleft())
                 continue
             size += len(send.json)
@@ -160,7 +162,6 @@ class Sender:
         return sends
 
     def _finish(self, send: _Send, wakeups: Wakeups | None = None) -> None:
-        self._flow.remove(len(send.json))
         if send.error is not None and send.error.outcome_unknown:
             self._gave_up_at = now()
         send.call.finish_one(wakeups)
