@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -35,10 +36,12 @@ const [folder] = process.argv.slice(2);
 assert.ok(folder, 'usage: generate_parts.js RELEASE_FOLDER');
 const release = resolve(folder);
 const version = versionOf(release);
-const { PARTS } = await importModule<{ PARTS: Encoder }>(release, 'common/stream_versions.js');
+// The codecs have had their own folder since release 0.7.0.
+const codecs = existsSync(resolve(release, 'dist/src/ts/common/stream')) ? 'common/stream' : 'common';
+const { PARTS } = await importModule<{ PARTS: Encoder }>(release, `${codecs}/stream_versions.js`);
 const { PAYLOADS } = await importModule<{ PAYLOADS: Record<number, { call: Encoder }> }>(
   release,
-  'common/stream_payloads.js',
+  `${codecs}/stream_payloads.js`,
 );
 const exchanges: Exchange[] = [];
 
@@ -113,7 +116,7 @@ async function converse({ part, exchange, call, receive }: Recorder): Promise<vo
 /** Makes the calls that release 0.5.0 added: those with handles and records, and new options of steps. */
 async function converseInRecords({ part, exchange, call, receive }: Recorder): Promise<void> {
   type Tables = Record<'SEND_RECORDS' | 'ACK_RECORDS', Encoder>;
-  const tables = await importModule<Tables>(release, 'common/stream_records.js');
+  const tables = await importModule<Tables>(release, `${codecs}/stream_records.js`);
   const record = loadProto(release, ['queues.proto']).lookupType('QueueMessage');
   const partOf = (name: keyof Tables, body: object, handle?: number): object => ({
     ...part(name, {}),

@@ -1,4 +1,7 @@
-/** Converts between the numbers of a message or a lease and their textual forms, which common/queue_api/id_formats.ts defines. */
+/**
+ * Converts between the numbers of a message or a lease and their textual forms, which common/queue_api/id_formats.ts
+ * defines.
+ */
 import { messageIdFormatter, RECEIPT_RADIX, receiptFormatter } from '../../common/queue_api/id_formats.js';
 import type { QueueEntry } from '../messages.js';
 
