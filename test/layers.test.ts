@@ -188,17 +188,27 @@ test('the operations that send, receive and settle know no JSON', (t) => {
   for (const { path, code } of files) t.notRegex(code, /json|base64|(?:routes?|schema|validation)\.js/i, path);
 });
 
-test('no file imports its own code through a cycle', (t) => {
+function cyclesOf(imports: typeof LOCAL_IMPORTS): string[] {
   const cycles: string[] = [];
   const visited = new Set<string>();
   const visit = (file: string, trail: readonly string[]): void => {
     if (trail.includes(file)) cycles.push([...trail.slice(trail.indexOf(file)), file].join(' -> '));
     if (visited.has(file)) return;
     visited.add(file);
-    for (const { from, to } of CODE_IMPORTS) if (from === file) visit(to, [...trail, file]);
+    for (const { from, to } of imports) if (from === file) visit(to, [...trail, file]);
   };
   for (const { path } of FILES) visit(path, []);
-  t.deepEqual(cycles, []);
+  return cycles;
+}
+
+test('no file imports its own code through a cycle', (t) => {
+  t.deepEqual(cyclesOf(CODE_IMPORTS), []);
+});
+
+test("the files of the gateway's stream form no cycle, not even through types", (t) => {
+  const imports = LOCAL_IMPORTS.filter(({ from }) => from.startsWith('gateway/stream/'));
+  t.true(imports.length > 20, 'the imports were found');
+  t.deepEqual(cyclesOf(imports), []);
 });
 
 test('the modules that the console shares with the server import nothing but each other', (t) => {

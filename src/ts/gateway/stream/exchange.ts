@@ -5,9 +5,10 @@ import type { QueueEntry } from '../../protocol/messages.js';
 import { checkSameQueue } from '../../protocol/queues/change_stamp.js';
 import type { NewLeases } from '../../store_client/queues/receiver.js';
 import { type AttemptTimes, Exchange } from '../api/exchange.js';
+import type { ReceiveInput } from '../api/receive.js';
+import type { Call } from '../api/route.js';
 import type { Traffic } from '../api/traffic.js';
 import type { Handle, Handles } from './handles.js';
-import type { StreamSubscription } from './subscription.js';
 
 const NO_BYTES = Buffer.alloc(0);
 
@@ -19,6 +20,17 @@ export interface ReplyLeases {
   readonly confirm: (() => void) | undefined;
 }
 
+/** A call of the route for SUBSCRIBE. */
+export type SubscribeCall = Call<{ queue: string }, unknown, ReceiveInput> & { readonly exchange: StreamExchange };
+
+/** Serves one SUBSCRIBE. The stream creates it, and the route runs it once the call has been admitted. */
+export interface SubscribeHandler {
+  /** Takes the limit of a CREDIT. */
+  raise(limit: number): void;
+  /** Resolves to the result of the last reply. */
+  run(call: SubscribeCall): Promise<unknown>;
+}
+
 /** One call on a stream, or one delivery of a subscription. It is in flight until its reply has been written or lost. */
 export class StreamExchange extends Exchange {
   readonly part: FramePart;
@@ -26,7 +38,7 @@ export class StreamExchange extends Exchange {
   /** Set for a call on a handle, whose queue the cache of the catalog may have forgotten. */
   queue_entry: QueueEntry | undefined;
   /** Set for a SUBSCRIBE. */
-  subscription: StreamSubscription | undefined;
+  subscription: SubscribeHandler | undefined;
   /** Set once a receive has leased messages. */
   leases: ReplyLeases | undefined;
   /** Is called once the reply has been written or lost. */

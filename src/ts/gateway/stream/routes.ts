@@ -6,9 +6,8 @@ import { withBodiesAsBytes } from '../api/protobuf.js';
 import { readMessages, receiveLeases } from '../api/receive.js';
 import type { Call, Route } from '../api/route.js';
 import { ROUTES } from '../api/routes.js';
-import type { StreamExchange } from './exchange.js';
+import type { StreamExchange, SubscribeCall } from './exchange.js';
 import { recordsReply, sendByName } from './records.js';
-import type { SubscribeCall } from './subscription.js';
 
 const RECEIVE = routeNamed('receive');
 const { body: _is_protobuf, ...SEND_FIELDS } = routeNamed('sendMessages');

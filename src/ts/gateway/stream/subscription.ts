@@ -3,20 +3,16 @@ import { FrameKind } from '../../common/stream/stream_frames.js';
 import type { Delivery, Subscription } from '../../store_client/queues/subscription.js';
 import { receivedReply } from '../api/lease_routes.js';
 import { invalidField } from '../api/problem.js';
-import { admitReceive, type ReceiveInput, readMessages } from '../api/receive.js';
-import type { Call } from '../api/route.js';
+import { admitReceive, readMessages } from '../api/receive.js';
 import type { Answer, StreamCalls } from './calls.js';
-import type { StreamExchange } from './exchange.js';
+import type { StreamExchange, SubscribeCall, SubscribeHandler } from './exchange.js';
 import { HandleReply, recordsReply } from './records.js';
-
-/** A call of the route for SUBSCRIBE. */
-export type SubscribeCall = Call<{ queue: string }, unknown, ReceiveInput> & { readonly exchange: StreamExchange };
 
 /** Writes a reply after which the subscription continues. */
 export type WriteDelivery = (exchange: StreamExchange, answer: Answer) => void;
 
 /** One SUBSCRIBE, from its call to its last reply. */
-export class StreamSubscription {
+export class StreamSubscription implements SubscribeHandler {
   readonly #calls: StreamCalls;
   readonly #write: WriteDelivery | undefined;
   #subscription: Subscription | undefined;
@@ -35,13 +31,11 @@ export class StreamSubscription {
     this.#write = write;
   }
 
-  /** Takes the limit of a CREDIT. */
   raise(limit: number): void {
     if (this.#subscription === undefined) this.#early_limit = Math.max(this.#early_limit, limit);
     else this.#subscription.raise(limit);
   }
 
-  /** Resolves to the result of the last reply. */
   async run(call: SubscribeCall): Promise<unknown> {
     const { client, caller, exchange, params, body } = call;
     const { group, max, per_key, lease_ms, request_id, repeated } = body;
