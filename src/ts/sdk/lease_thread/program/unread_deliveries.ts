@@ -1,3 +1,14 @@
+/**
+ * A master keeps delivering to a worker whose event loop is blocked. Those deliveries wait in a socket that only the event
+ * loop can read, while their leases run out. The lease thread gives them back in three steps:
+ *
+ * 1. Search: it asks the server for the receipts of each delivery. A receive's deliveries have the request ids `ID`,
+ *    `ID/1`, `ID/2` and so on.
+ * 2. Claim: it marks the receive in shared memory, so that no handler starts these messages when the event loop resumes.
+ * 3. Release: it returns the messages to the server.
+ *
+ * docs/internals/lease-thread.md also describes the event loop's side.
+ */
 import { BATCH_MESSAGES_MAX } from '../../../common/queue_api/api_limits.js';
 import { type Page, Receive, readText } from '../memory.js';
 import { type Block, USED_SHARE } from './block.js';
@@ -7,15 +18,15 @@ import type { QueueCalls } from './queue_calls.js';
 const PAUSE_MS_MAX = 2_000;
 /** While a handler computes, a worker that has never had a lease assumes this short one. */
 const ASSUMED_LEASE_MS = 1_500;
-/** A server ends the receives of a silent client within a minute, so a later search is the last of its block. */
+/**
+ * A server ends the receives of a silent client within a minute. Nothing is delivered after the event loop has been
+ * blocked for this long, so the thread completes one more search and then stops searching.
+ */
 const DELIVERING_MS_MAX = 65_000;
 /** The most requests of one search. The next one then follows at once. */
 const LOOKUPS_MAX = 50;
 
-/**
- * Releases the messages that a master delivers to a blocked worker, so that they lose no attempt and another worker can
- * take them. They wait in a socket of the event loop, so the thread asks for them again by their request ids.
- */
+/** Releases one worker's unread deliveries, so that they lose no attempt and another worker can take them. */
 export class UnreadDeliveries {
   readonly #calls: QueueCalls;
   readonly #receive: Page<Int32Array>;
@@ -51,6 +62,7 @@ export class UnreadDeliveries {
   /** Claims unread deliveries. Returns false if there may be more. */
   async #search(block: Block, lease_ms: number): Promise<boolean> {
     const { numbers, texts } = this.#receive;
+    // The version is negative if an earlier search has claimed the receive, and 0 if the worker has no receive.
     const version = Math.abs(Atomics.load(numbers, Receive.VERSION));
     if (version === 0) return true;
     const request_id = readText(texts, 0);
@@ -62,14 +74,24 @@ export class UnreadDeliveries {
       if (!block.lasts() || this.#claimed.length >= BATCH_MESSAGES_MAX) return false;
       const receipts = await this.#calls.lookUp(number === 0 ? request_id : `${request_id}/${number}`, lease_ms);
       if (receipts === undefined) return false;
+      // An id whose messages were already released is empty too, so only two empty ids in a row end the search.
       if (receipts.length === 0 && was_empty) return true;
       was_empty = receipts.length === 0;
       if (was_empty) continue;
-      // If the event loop has taken a delivery meanwhile, a handler may have these messages.
-      if (Math.abs(Atomics.compareExchange(numbers, Receive.VERSION, version, -version)) !== version) return false;
+      if (!this.#claim(version)) return false;
       this.#claimed.push(...receipts);
       this.#found = { request_id, number };
     }
     return false;
+  }
+
+  /**
+   * Claims the receive's unread deliveries by negating its version. The event loop changes the version whenever it takes
+   * a delivery, and starts no handler if it finds a negative one. Returns false if the event loop has changed `version`
+   * first, because a handler may then have the messages.
+   */
+  #claim(version: number): boolean {
+    const previous = Atomics.compareExchange(this.#receive.numbers, Receive.VERSION, version, -version);
+    return previous === version || previous === -version;
   }
 }

@@ -1,6 +1,9 @@
 /**
- * The latest reads of the signals whose senders wait for that. They are kept apart from the journals, because a workflow
- * may continue as new, or end and leave the history, before a sender asks.
+ * Records that a workflow has read a signal, for a sender that waits with `until_read`. The workflow's journal cannot
+ * answer that sender, because the workflow may continue as new, or end and leave the history, before the sender asks.
+ *
+ * A partition numbers these reads from 1, and keeps the latest in a ring. The sender holds a ticket with the count of
+ * reads at which its signal was still unread. A matching read with a higher number is therefore the one that it awaits.
  */
 import type { SignalTicket } from '../../../../protocol/messages.js';
 import type { MessageTable } from '../leases/message_table.js';
@@ -9,11 +12,23 @@ import { type JournalNumber, Section, type Signal } from './journal_rows.js';
 /** A partition remembers this many reads. All replicas must use the same number. */
 export const SIGNAL_READS_KEPT = 1_000;
 
-/** No journal has this number, so its positions are free. */
+/** The reads are rows in the table of journals. They use the keys of journal 0, which no workflow has. */
 const RANGE: JournalNumber = { number: 0 };
+/** The single row that holds the number of the latest read. */
 const COUNT = { count: 'id' } as const;
-/** The rows form a ring, and `number` counts them from 1. */
-const READ = { message_id: 'key_hash', name_hash: 'id', id_hash: 'lane', number: 'time_ms' } as const;
+/**
+ * The columns of a read. A `RowTable` stores each column in a field of a message reference, whose name has no meaning
+ * here. These four fields hold any safe integer. Checkpoints contain the rows, so the assignment must not change.
+ */
+const READ = {
+  /** The workflow's message. It is in `key_hash`, because `Section.list` can filter only by that field. */
+  message_id: 'key_hash',
+  name_hash: 'id',
+  /** 0 for a signal without an id. */
+  id_hash: 'lane',
+  /** The read's number. Its place in the ring is `(number - 1) % SIGNAL_READS_KEPT`. */
+  number: 'time_ms',
+} as const;
 
 /** What tells the signals of a message apart. */
 export type SignalName = Pick<Signal, 'name_hash' | 'id_hash'>;
@@ -49,7 +64,7 @@ export class SignalReads {
     this.#ring.put({ key, message_id, name_hash, id_hash, number });
   }
 
-  /** Whether the signal of a ticket is known to have been read. */
+  /** Whether the signal of a ticket has been read. It is false again once the ring has overwritten that read. */
   has(ticket: SignalTicket): boolean {
     return this.#ring.list(RANGE, ticket.id).some((each) => each.number > ticket.reads && isSameSignal(ticket, each));
   }
