@@ -714,13 +714,28 @@ for (const [title, end] of Object.entries<Handler>({
     refusing('spawn ship', NO_QUEUE),
   );
 }
-check(
-  'a spawn that stops the run lets a running step finish',
-  'spawn ship, steps a, nack',
-  /unauthorized/,
-  ({ step }, queue) => Promise.all([step.spawn('ship', queue, [{ body: 1 }]), step.run('a', slow)]),
-  refusing('spawn ship', NO_KEY),
-);
+test('a spawn that stops the run lets a running step finish', async (t) => {
+  const [running, refused] = [gate(), gate()];
+  const handler: HandlerWithClient = ({ step }, queue, client) => {
+    const action = async () => {
+      running.open();
+      await refused.opened;
+      // The server answers this request after the spawn, so the worker has the refusal before the step ends.
+      await client.listQueues();
+    };
+    return Promise.all([step.spawn('ship', queue, [{ body: 1 }]), step.run('a', action)]);
+  };
+  const { calls, errors } = await handle(t, handler, {
+    async answer(call) {
+      if (call !== 'spawn ship') return undefined;
+      await running.opened;
+      refused.open();
+      return NO_KEY;
+    },
+  });
+  t.deepEqual(calls, ['spawn ship', 'steps a', 'nack']);
+  t.regex(errors.join(), /unauthorized/);
+});
 check(
   'a batch that catches the error of such a spawn runs no further step, and fails',
   'spawn ship, nack',
