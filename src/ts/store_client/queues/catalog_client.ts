@@ -250,7 +250,9 @@ export class CatalogClient {
   /** Deletes a group with its leases and dead letters. */
   async deleteGroup(queue: string, name: string, options?: CallOptions): Promise<void> {
     const entry = await this.getQueue(queue, options);
-    const expected = { queue_uid: entry.queue_uid, group_id: leaseGroup(entry, name).group_id };
+    // The first attempt may have deleted the group. The catalog has its answer, so it must see the repetition.
+    const may_be_deleted = options?.change?.is_repeated && !entry.groups.some((group) => group.name === name);
+    const expected = { queue_uid: entry.queue_uid, group_id: may_be_deleted ? 0 : leaseGroup(entry, name).group_id };
     await this.#connection
       .callCatalog('DeleteGroup', { queue, group: { name } }, options, expected)
       .catch(ignoreMissing);
