@@ -92,7 +92,7 @@ export class Group {
       : filter === undefined || filter === null || typeof filter === 'boolean';
     if (!is_valid) throw argumentError('the filter of a purge needs a tenant or a key, and both must be strings');
     // JSON would leave out inherited fields, and the purge would then discard everything.
-    const options = is_filter ? { body: { ...filter, ...texts } } : {};
+    const options = { body: is_filter ? { ...filter, ...texts } : undefined, changeOf: this.#queue };
     return (await this.#session.request<{ count: number }>('POST', `${this.#path}/purge`, options)).count;
   }
 
@@ -107,8 +107,8 @@ export class Group {
 
   /** Delivers again the messages that became ready at or after `since`. Resolves to their number. */
   async replay(since: Date | number): Promise<number> {
-    const body = { since: formatInstant('since', since) };
-    return (await this.#session.request<{ count: number }>('POST', `${this.#path}/replay`, { body })).count;
+    const options = { body: { since: formatInstant('since', since) }, changeOf: this.#queue };
+    return (await this.#session.request<{ count: number }>('POST', `${this.#path}/replay`, options)).count;
   }
 
   /**
@@ -135,12 +135,12 @@ export class Group {
 
   /** Ends the push and forgets its secret. The group keeps its messages, and workers can receive them. */
   async stopPush(): Promise<void> {
-    await this.#session.request('DELETE', `${this.#path}/push`);
+    await this.#session.request('DELETE', `${this.#path}/push`, { changeOf: this.#queue });
   }
 
   /** Deletes the group with its leases and dead letters. */
   async delete(): Promise<void> {
-    await this.#session.request('DELETE', this.#path);
+    await this.#session.request('DELETE', this.#path, { changeOf: this.#queue });
   }
 }
 shareClass(Group, 'Group');

@@ -113,7 +113,8 @@ export class Source<Input = unknown> {
   async delete(options?: { readonly force?: boolean | undefined }): Promise<void> {
     const { force } = DELETE_OPTIONS.read(options);
     try {
-      await this.#session.request('DELETE', this.#path, force === true ? { query: { force: true } } : {});
+      const query = force === true ? { force } : {};
+      await this.#session.request('DELETE', this.#path, { query, changeOf: this.#queue });
     } catch (error) {
       if (force !== true || asPhxQueueError(error).code !== 'invalid_argument') throw error;
       // A node of 0.3.0 does not know the parameter.

@@ -6,6 +6,7 @@ import { now, STALL_MS_MIN, startTimer, stopTimer } from '../clock.js';
 import { abortError, closedError, isTransient, PhxQueueError, withOutcome } from '../errors.js';
 import { newId } from '../ids.js';
 import { onAbort, pause } from '../waiting.js';
+import { pathOf } from '../wire.js';
 import { diagnose, isTlsFailure } from './connector.js';
 import type { Attempt, Endpoint, Receiving, Target } from './endpoint.js';
 import type { Servers } from './servers.js';
@@ -40,6 +41,11 @@ export interface RequestOptions {
   readonly receiving?: Receiving | undefined;
   /** Whether the request may be sent again after an unknown outcome. By default GET, PUT and PATCH may. */
   readonly repeatable?: boolean | undefined;
+  /**
+   * Marks a change that must not apply twice, such as a purge, with the name of its queue. After an unknown outcome, the
+   * request is repeated only if that queue's stores recognise a repetition by its id.
+   */
+  readonly changeOf?: string | undefined;
   /** Gives up as soon as every server has failed to answer, instead of waiting for one to come back. */
   readonly failFast?: boolean | undefined;
   /** Like `failFast`, for the request that finds out whether the URLs are right. It tries each several times. */
@@ -72,6 +78,8 @@ export class Request {
   /** How long a subscription had lasted at the latest failure. That time does not count. */
   #held_ms = 0;
   #is_unknown = false;
+  /** Set once the cluster is known to apply this change at most once. */
+  #is_recorded = false;
   /** The number of attempts at the usual servers, and the latest failure of each server. */
   #attempts = 0;
   #failures: Map<Endpoint, PhxQueueError> | undefined;
@@ -130,6 +138,8 @@ export class Request {
     const { receiving, onRepeat } = this.#options;
     for (let [sent, error] = [first, first_error]; !this.#is_decided; ) {
       const signals = [this.#signal, this.#servers.closing.signal];
+      if (this.#options.changeOf !== undefined && isLostReply(error))
+        this.#is_recorded ||= await this.#recordsChanges(this.#options.changeOf);
       let slot: Slot | undefined;
       // The wait for a slot is no attempt. The server and the time limit are chosen after it.
       if (error instanceof Slots) slot = await error.take(this.#until_ms - now(), ...signals);
@@ -153,6 +163,24 @@ export class Request {
       }
     }
     return undefined;
+  }
+
+  /**
+   * Whether a queue's stores record every answer to a change, which they do from feature level 5. The route for workflows
+   * checks that level in every release that has it, and needs no right beyond the queue.
+   */
+  async #recordsChanges(queue: string): Promise<boolean> {
+    const { signal, failFast, isFirst } = this.#options;
+    const timeoutMs = this.#until_ms - now();
+    if (timeoutMs <= 0) return false;
+    const target = { method: 'GET', path: pathOf(queue, 'workflow-support') };
+    try {
+      const reply = await new Request(this.#servers, target, undefined, { signal, failFast, isFirst, timeoutMs }).run();
+      return typeof reply === 'object';
+    } catch (error) {
+      // The first attempt may have deleted the queue, and a repetition then finds nothing to change.
+      return error instanceof PhxQueueError && error.code === 'queue_not_found';
+    }
   }
 
   /** Like `#race`, and ends the attempts that are still open once the request has its outcome. */
@@ -292,7 +320,8 @@ export class Request {
     const has_searched = is_searching && this.#attempts >= FIRST_ROUNDS * servers.round_length;
     const fails_fast = this.#options.failFast === true || servers.fails_fast || has_searched;
     const is_hopeless = fails_fast && has_tried_all && failures.every(isSilence);
-    if (is_hopeless || (this.#is_unknown && !this.#is_repeatable) || now() + pause_ms >= this.#until_ms) {
+    const may_apply_twice = this.#is_unknown && !this.#is_repeatable && !this.#is_recorded;
+    if (is_hopeless || may_apply_twice || now() + pause_ms >= this.#until_ms) {
       throw summarize(failures, this.#is_unknown);
     }
     if (isSilence(error) && !(is_searching && this.#attempts >= servers.round_length))
@@ -318,6 +347,11 @@ export class Request {
 /** Whether no other server would change the outcome. */
 function isFinal(error: unknown): error is PhxQueueError {
   return error instanceof PhxQueueError && !isTransient(error) && error.code !== 'bad_reply';
+}
+
+/** Whether an attempt may have taken effect, and another one could get its reply. */
+function isLostReply(error: unknown): boolean {
+  return error instanceof PhxQueueError && error.outcomeUnknown && !isFinal(error);
 }
 
 function isSilence({ status }: PhxQueueError): boolean {

@@ -54,10 +54,7 @@ test.serial('one redrive puts all accounts in order after their bank was down an
       operation % 4 === 0 && killMaster(deployment),
     ]);
   }
-  const redrive = () => queue.redriveDeadLetters({ all: true });
-  // The kill may take the reply with it, and the SDK leaves the repetition of a redrive to its caller.
-  const redriven = redrive().catch((error) => (error.outcomeUnknown ? redrive() : Promise.reject(error)));
-  await Promise.all([redriven, killMaster(deployment)]);
+  await Promise.all([queue.redriveDeadLetters({ all: true }), killMaster(deployment)]);
   await until('all are booked', async () => (await counts()).acknowledged === ACCOUNTS * OPERATIONS, POLL_MS);
 
   t.deepEqual([...new Set(booked.map(String))], [String(range(OPERATIONS))]);

@@ -198,7 +198,8 @@ async function apply(
       ]);
     await withElapsedTime('Waiting for the server', async () => {
       for (const selection of selections) {
-        const request = { body: { group, reason, from_step, ...selection }, waitMs: all ? ALL_MS_MAX : 0 };
+        const body = { group, reason, from_step, ...selection };
+        const request = { body, changeOf: queue, waitMs: all ? ALL_MS_MAX : 0 };
         count += (await api.request<{ count: number }>('POST', path, request)).count;
       }
     }).catch((error: unknown) => {

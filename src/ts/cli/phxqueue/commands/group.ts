@@ -4,6 +4,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import { UsageError } from '../../../common/options/command_line.js';
 import { BATCH_MESSAGES_MAX } from '../../../common/queue_api/api_limits.js';
 import { parseDuration } from '../../../common/time/duration.js';
+import type { RequestOptions } from '../../../sdk/transport/transport.js';
 import { formatCount } from '../../table.js';
 import { queuePath, withApi } from '../api.js';
 import { clusterTime } from '../cluster_time.js';
@@ -95,7 +96,7 @@ export function register(program: Command): void {
     .addOption(yesOption())
     .action(async (queue: string, group: string, options: ClientOptions & ConfirmOptions) => {
       await confirm(options, `Delete the group ${group} of ${queue} with its dead letters?`);
-      await withApi(options, (api) => api.request('DELETE', queuePath(queue, 'groups', group)));
+      await withApi(options, (api) => api.request('DELETE', queuePath(queue, 'groups', group), { changeOf: queue }));
       printResult(options, { name: group, deleted: true }, () => print(`Deleted the group ${group} of ${queue}.`));
     });
 
@@ -130,7 +131,10 @@ export function register(program: Command): void {
       const { history_since = '' } = await withApi(options, (api) =>
         api.request<{ history_since?: string }>('GET', queuePath(queue)),
       );
-      const reply = await post(options, queuePath(queue, 'groups', group, 'replay'), { body: { since } });
+      const reply = await post(options, queuePath(queue, 'groups', group, 'replay'), {
+        body: { since },
+        changeOf: queue,
+      });
       printResult(options, reply, () => print(`Replaying ${formatCount(reply.count, 'message')} to ${group}.`));
       if (!options.json && reply.count > 0) printError(REPLAY_EFFECTS);
       if (Date.parse(history_since) > Date.parse(since))
@@ -157,11 +161,10 @@ export function register(program: Command): void {
           options,
           `Discard the messages${which} ${which === '' ? 'of' : 'in'} the group ${group} of ${queue}?`,
         );
-        const reply = await post(
-          options,
-          queuePath(queue, 'groups', group, 'purge'),
-          which === '' ? {} : { body: { tenant, key } },
-        );
+        const reply = await post(options, queuePath(queue, 'groups', group, 'purge'), {
+          body: which === '' ? undefined : { tenant, key },
+          changeOf: queue,
+        });
         printResult(options, reply, () => print(`Discarded ${formatCount(reply.count, 'message')} of ${group}.`));
         if (reply.count === 0 && !options.json) noteMissingTenant(options);
       },
@@ -197,11 +200,7 @@ export function register(program: Command): void {
   addPushCommands(parent);
 }
 
-function post(
-  options: ClientOptions,
-  path: string,
-  request: { body?: object; repeatable?: boolean },
-): Promise<{ count: number }> {
+function post(options: ClientOptions, path: string, request: RequestOptions): Promise<{ count: number }> {
   return withApi(options, (api) => withElapsedTime('Waiting for the server', () => api.request('POST', path, request)));
 }
 

@@ -298,7 +298,7 @@ function cancel(queue: string, id: string | undefined, options: Selection & Conf
   return withApi(options, async (api) => {
     const path = await pathOf(api, queue, id, options);
     await confirm(options, `Delete the message from all groups of ${queue}?`);
-    await api.request('DELETE', path);
+    await api.request('DELETE', path, { changeOf: queue });
     printResult(options, { deleted: true }, () => print('Deleted the message.'));
   });
 }

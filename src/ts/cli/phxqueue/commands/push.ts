@@ -108,7 +108,7 @@ export function addPushCommands(group_command: Command): void {
     summary: 'Stop pushing, and forget the secret. The group keeps its messages for workers.',
     examples: ['phxqueue group push remove orders billing'],
   }).action(async (queue: string, group: string, options: ClientOptions) => {
-    await withApi(options, (api) => api.request('DELETE', pushPath(queue, group)));
+    await withApi(options, (api) => api.request('DELETE', pushPath(queue, group), { changeOf: queue }));
     printResult(options, { name: group, pushes: false }, () => print(`The group ${group} of ${queue} does not push.`));
   });
 }

@@ -116,7 +116,7 @@ export function register(program: Command): void {
     .addOption(yesOption())
     .action(async (name: string, options: ClientOptions & ConfirmOptions) => {
       await confirm(options, `Delete the queue ${name} with all its messages?`);
-      await withApi(options, (api) => api.request('DELETE', queuePath(name)));
+      await withApi(options, (api) => api.request('DELETE', queuePath(name), { changeOf: name }));
       printResult(options, { name, deleted: true }, () => print(`Deleted the queue ${name}.`));
     });
 }

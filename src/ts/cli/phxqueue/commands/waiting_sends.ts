@@ -74,7 +74,9 @@ async function dropSends(queue: string, ids: string[], options: Selection): Prom
     await confirm(options, `Delete all sends that wait in ${queue}${target === undefined ? '' : ` for ${target}`}?`);
   const body = all ? { all, target } : { ids, target };
   const path = queuePath(queue, 'waiting-sends', 'drop');
-  const { count } = await withApi(options, (api) => api.request<{ count: number }>('POST', path, { body }));
+  const { count } = await withApi(options, (api) =>
+    api.request<{ count: number }>('POST', path, { body, changeOf: queue }),
+  );
   if (count === 0 && !all) throw new Error('none of these ids is a waiting send; see "phxqueue waiting-sends list"');
   printResult(options, { count }, () => print(`Dropped ${formatCount(count, 'waiting send')}.`));
   const given = new Set(ids).size;
