@@ -90,12 +90,13 @@ class BaseGroup:
         # A variable that is None by mistake must not discard the messages of all tenants.
         if not all(name in ("tenant", "key") and isinstance(value, str) for name, value in fields.items()):
             raise argument_error(f"a purge takes a tenant and a key, which must be strings, not {filter!r}")
-        return self._client._session.count(f"{self._path}/purge", fields)
+        return self._client._session.count(f"{self._path}/purge", fields, change_of=self._queue_path)
 
     @operation
     def replay(self, since: datetime) -> Future[int]:
         """Delivers again the messages that became ready at or after `since`. Returns their number."""
-        return self._client._session.count(f"{self._path}/replay", {"since": to_instant("since", since)})
+        body = {"since": to_instant("since", since)}
+        return self._client._session.count(f"{self._path}/replay", body, change_of=self._queue_path)
 
     @operation
     def tenants(self, limit: int = 100) -> Future[list[Json]]:
@@ -131,12 +132,12 @@ class BaseGroup:
     @operation
     def stop_push(self) -> Future[Json]:
         """Ends the push and forgets its secret. The group keeps its messages, and workers can receive them."""
-        return self._client._session.request("DELETE", f"{self._path}/push", repeatable=False)
+        return self._client._session.delete(f"{self._path}/push", change_of=self._queue_path)
 
     @operation
     def delete(self) -> Future[Json]:
         """Deletes the group with its leases and dead letters."""
-        return self._client._session.request("DELETE", self._path, repeatable=False)
+        return self._client._session.delete(self._path, change_of=self._queue_path)
 
 
 class Group(BaseGroup, Blocking):

@@ -379,14 +379,15 @@ class BaseQueue(QueueRef[Body]):
         async def redrive() -> int:
             with needing_level(5, "from_step" if step else None):
                 path = f"{self._path}/dead-letters/redrive"
-                return int((await session.transport.request("POST", path, request, repeatable=False))["count"])
+                return int((await session.transport.request("POST", path, request, change_of=self._path))["count"])
 
         return session.call(redrive)
 
     @operation
     def drop_dead_letters(self, **selection: Unpack[DeadLetterSelection]) -> Future[int]:
         """Deletes dead letters, unblocks their keys, and returns their number."""
-        return self._client._session.count(f"{self._path}/dead-letters/drop", _check_selection(selection))
+        path = f"{self._path}/dead-letters/drop"
+        return self._client._session.count(path, _check_selection(selection), change_of=self._path)
 
     @operation
     def info(self) -> Future[Json]:
@@ -401,7 +402,7 @@ class BaseQueue(QueueRef[Body]):
     @operation
     def delete(self) -> Future[Json]:
         """Deletes the queue with all of its messages."""
-        return self._client._session.request("DELETE", self._path, repeatable=False)
+        return self._client._session.delete(self._path, change_of=self._path)
 
     @operation
     @takes_reply

@@ -150,12 +150,16 @@ class Session:
         content = None if body is None else to_json(body)
         return self.call(lambda: self.transport.request(method, path, content, repeatable=repeatable))
 
-    def count(self, path: str, body: object) -> Future[int]:
-        """Makes a change that must not be repeated, and returns the number of messages that it has affected."""
+    def delete(self, path: str, *, change_of: str) -> Future[Json]:
+        """Deletes something at most once. `change_of` is the path of its queue."""
+        return self.call(lambda: self.transport.request("DELETE", path, change_of=change_of))
+
+    def count(self, path: str, body: object, *, change_of: str) -> Future[int]:
+        """Makes a change at most once, and returns the number of messages that it has affected."""
         content = to_json(body)
 
         async def change() -> int:
-            return int((await self.transport.request("POST", path, content, repeatable=False))["count"])
+            return int((await self.transport.request("POST", path, content, change_of=change_of))["count"])
 
         return self.call(change)
 

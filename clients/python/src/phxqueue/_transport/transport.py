@@ -69,8 +69,11 @@ class _Request:
     fail_fast: bool
     is_first: bool
     earlier: float | None
+    change_of: str | None
     id: uuid.UUID = field(default_factory=uuid.uuid4)
     is_unknown: bool = False
+    # Set once the cluster is known to apply this change at most once.
+    is_recorded: bool = False
     attempts: int = 0
     failures: "dict[_Server, PhxQueueError]" = field(default_factory=dict)
 
@@ -262,6 +265,7 @@ class Transport:
         fail_fast: bool = False,
         is_first: bool = False,
         earlier: float | None = None,
+        change_of: str | None = None,
     ) -> Json:
         """Returns the reply, or raises a PhxQueueError.
 
@@ -269,10 +273,15 @@ class Transport:
         may hold a long poll. With `fail_fast`, the request gives up as soon as every connection has failed. With
         `is_first`, it does so after several rounds without a pause.
         `earlier` is when an earlier request began that this one repeats, and that may have been applied.
+        `change_of` marks a change that must not apply twice with the path of its queue. After an unknown outcome, the
+        request is repeated only if that queue's stores recognise a repetition by its id.
         """
         began = now()
         until = began + wait_s + self.timeout_s if until is None else until
-        request = _Request(method, path, body, began, until, wait_s, repeatable, fail_fast, is_first, earlier)
+        repeatable = repeatable and change_of is None
+        request = _Request(
+            method, path, body, began, until, wait_s, repeatable, fail_fast, is_first, earlier, change_of
+        )
         return await self._repeat(request)
 
     async def _repeat(self, request: _Request, has_slot: bool = False) -> Json:
@@ -337,7 +346,10 @@ class Transport:
             are_all_down &= attempt.address is None or request.attempts >= self._address_count
             has_searched = is_searching and request.attempts >= _FIRST_ROUNDS * len(self._servers)
             is_hopeless = (request.fail_fast or self.fails_fast or has_searched) and has_tried_all and are_all_down
-            if is_hopeless or (request.is_unknown and not request.repeatable) or now() + pause_s >= until:
+            if outcome.outcome_unknown and not request.is_recorded and not is_hopeless:
+                request.is_recorded = await self._records_change(request)
+            may_apply_twice = request.is_unknown and not request.repeatable and not request.is_recorded
+            if is_hopeless or may_apply_twice or now() + pause_s >= until:
                 error = answers[-1] if answers else _unreachable(list(failures.values()))
                 raise with_outcome(error, request.is_unknown)
             if outcome.status is None and not server.is_down and not is_searching:
@@ -349,6 +361,20 @@ class Transport:
                 patience_s *= 2
             await self.pause(pause_s)
         raise closed_error(request.is_unknown)
+
+    async def _records_change(self, request: _Request) -> bool:
+        """Whether the stores record every answer to a change, which they do from feature level 5.
+
+        The route for workflows checks that level in every release that has it, and needs no right beyond the queue.
+        """
+        if request.change_of is None or now() >= request.until:
+            return False
+        try:
+            await self.request("GET", f"{request.change_of}/workflow-support", until=request.until)
+        except PhxQueueError as error:
+            # The first attempt may have deleted the queue, and a repetition then finds nothing to change.
+            return error.code == "queue_not_found"
+        return True
 
     def _without_slot(self, request: _Request) -> PhxQueueError:
         """The error of a request whose time has passed while it waited for a slot."""
