@@ -176,7 +176,8 @@ export function toMessage(
 function bodyOf({ body, body_base64 }: Static<typeof NewMessage>, path: string): Buffer {
   if (body_base64 === undefined) {
     if (body === undefined) throw invalidField(`${path}.body`, 'is required, unless body_base64 is set');
-    return Buffer.from(body);
+    // A body that came as protobuf is bytes already.
+    return typeof body === 'string' ? Buffer.from(body) : body;
   }
   if (body !== undefined) throw invalidField(`${path}.body_base64`, 'must not be set together with body');
   return fromBase64(body_base64, `${path}.body_base64`);
