@@ -164,9 +164,14 @@ test('an empty list keeps its own meaning, and never selects everything', async 
   like(t, await call('GET', 'queues/dead/groups/default'), { dead: 1 });
 });
 
-test('null counts as a missing body, except in an administrative action', async (t) => {
+test('null counts as a missing body, but not as a missing field of an administrative action', async (t) => {
   like(t, await call('PUT', 'queues/nothing', null as never), { name: 'nothing' });
-  await call('POST', 'queues/nothing/messages', { messages: [{ body: 'kept' }] });
-  like(t, await call('POST', 'queues/nothing/groups/default/purge', null as never), { code: 'invalid_argument' });
+  await call('POST', 'queues/nothing/messages', { messages: [{ body: 'kept' }, { body: 'purged' }] });
+  like(t, await call('POST', 'queues/nothing/groups/default/purge', { tenant: null }), {
+    field: 'tenant',
+    code: 'invalid_argument',
+  });
   like(t, await call('POST', 'queues/nothing/receive', null as never), { messages: [{ body: 'kept' }] });
+  await call('POST', 'queues/nothing/groups/default/purge', null as never);
+  like(t, await call('GET', 'queues/nothing/groups/default'), { ready: 0 });
 });

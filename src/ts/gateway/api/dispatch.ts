@@ -67,7 +67,7 @@ export async function runRoute(
   // Node.js drops a connection whose body is longer than its Content-Length. The first part must not be used.
   if (request.socket.destroyed) throw new ApiError('invalid_request', 'the connection has ended');
   // A generated Java client sends null for a body that the program has left out.
-  const body = decoded?.value ?? (await parseJsonBody(bytes)) ?? (isAdminAction(route) ? null : {});
+  const body = decoded?.value ?? (await parseJsonBody(bytes)) ?? {};
   if (route.body !== undefined || bytes.length > 0) {
     validateLoosely(request, route.body ?? NO_FIELDS, body, 'field', !isAdminAction(route));
   }
@@ -83,7 +83,7 @@ export async function runRoute(
   );
 }
 
-/** These routes refuse null. An absent field often means "all", so an unset variable could widen a purge or an abort. */
+/** These routes refuse a null field. An absent one often means "all", so an unset variable could widen a purge. */
 function isAdminAction({ method, access }: Route): boolean {
   return method === 'POST' && access !== 'public' && isAdministrative(access.right);
 }
