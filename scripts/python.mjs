@@ -16,7 +16,7 @@ export const PYTHON = join(venv, is_windows ? 'Scripts/python.exe' : 'bin/python
 
 /**
  * Installs the packages unless they are current. Returns null, or the reason why this machine cannot run Python tests.
- * Exits with a message if the installation fails. PHXQUEUE_PYTHON chooses the interpreter.
+ * Throws if the installation fails. PHXQUEUE_PYTHON chooses the interpreter.
  */
 export function installPython() {
   const base = process.env.PHXQUEUE_PYTHON ?? (is_windows ? 'python' : 'python3');
@@ -38,8 +38,7 @@ export function installPython() {
 function run(command, ...args) {
   const { status, stdout } = spawnSync(command, args, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] });
   if (status === 0) return stdout;
-  console.error(`${stdout ?? ''}${[command, ...args].join(' ')} failed; see above`);
-  process.exit(1);
+  throw new Error(`${stdout ?? ''}${[command, ...args].join(' ')} failed; see above`);
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {

@@ -1,16 +1,20 @@
-// Says when a test runs. The folder of its file decides, in test/ and in the Python client's tests/.
-import { readdirSync } from 'node:fs';
+// Says when a test runs. The folder of its file decides, in test/ and in the Python client's tests/, unless costly.txt
+// lists the file.
+import { readdirSync, readFileSync } from 'node:fs';
 import { join, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 /** The root of the checkout. */
 export const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 
-/** The parts that CI runs. `npm test` runs the first. */
-export const CI_PARTS = ['quick', 'system'];
+/** The parts of the TypeScript tests that CI runs. `npm test` runs the first. */
+export const CI_PARTS = ['quick', 'costly', 'system'];
 
-/** The parts of `npm run test:full`. */
+/** The parts of the TypeScript tests that `npm run test:full` runs. */
 export const PARTS = [...CI_PARTS, 'long'];
+
+/** The files that their folders would put into the part `quick`, but that cost too much CPU time for it. */
+export const COSTLY_FILES = new Set(readFileSync(new URL('costly.txt', import.meta.url), 'utf8').match(/^\w\S*/gm));
 
 /** Returns one of `PARTS`, or `soak`, for a path within a folder of tests. */
 export function partOf(path, platform = process.platform) {
@@ -19,6 +23,7 @@ export function partOf(path, platform = process.platform) {
   const folders = path.split('/').slice(0, -1);
   if (folders.includes('soak')) return 'soak';
   if (folders.includes('long')) return 'long';
+  if (COSTLY_FILES.has(path)) return 'costly';
   if (folders.includes('smoke')) return 'quick';
   return ['system', 'compat'].includes(folders[0]) ? 'system' : 'quick';
 }

@@ -1,7 +1,7 @@
 // Says which test files a system other than Linux skips.
 import { partOf } from './parts.mjs';
 
-/** The quick files that each system cannot run, by what they need. */
+/** The quick and costly files that each system cannot run, by what they need. */
 const NOT_ON_MACOS = {
   '/proc': ['wal/portable/descriptors', 'system/smoke/original'],
   'the address 127.0.0.2': ['store/addresses'],
@@ -19,7 +19,7 @@ const NOT_ON_WINDOWS = {
 /** Returns what a system lacks for a TypeScript or Python test file, or undefined if it can run the file. */
 export function unmetNeed(name, platform = process.platform) {
   if (platform === 'linux') return undefined;
-  if (partOf(name, platform) !== 'quick') return 'Linux';
+  if (!['quick', 'costly'].includes(partOf(name, platform))) return 'Linux';
   const needs = platform === 'win32' ? NOT_ON_WINDOWS : NOT_ON_MACOS;
   return Object.keys(needs).find((need) => needs[need].includes(name));
 }

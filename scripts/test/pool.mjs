@@ -48,8 +48,8 @@ const NEEDS_IDLE_MACHINE = /needs an idle machine/;
 const NEEDS_SHIPPED_PROGRAMS = /needs the shipped programs/;
 
 /**
- * Runs compiled test files and prints each result. Resolves to the counts, the text of each failure, and the time of
- * each file.
+ * Runs compiled test files and prints each result. Resolves to the counts, the text of each failure, and the CPU time
+ * and duration of each file.
  *
  * @param {string[]} files Absolute paths.
  * @param {{env: object, shipped_env?: object, silence_ms: number, other_work?: Promise<unknown>, print?: Function}} options
@@ -82,8 +82,8 @@ export async function runFiles(files, options, resumption = {}) {
     // A process can also end between two files, if the earlier one has left something behind.
     if (worker === undefined || worker.has_failed)
       worker = new Worker(is_shipped ? shipped_env : env, flags, report, print);
-    const rss_bytes = await worker.run({ file, ...resumption }, name, silence_ms);
-    report.times.push({ name, time_ms: performance.now() - began_ms });
+    const { rss_bytes, cpu_ms = 0 } = (await worker.run({ file, ...resumption }, name, silence_ms)) ?? {};
+    report.times.push({ name, cpu_ms, time_ms: performance.now() - began_ms });
     if (is_alone || worker.has_failed || rss_bytes > RSS_BYTES_MAX) await worker.end();
     else spare.push(worker);
   }
@@ -143,7 +143,7 @@ class Worker {
     });
   }
 
-  /** Resolves to the size of the process once the file has ended, or to undefined if the process has ended. */
+  /** Resolves to the file's CPU time and the size of the process afterwards, or to undefined if the process has ended. */
   async run(job, name, silence_ms) {
     this.#names.push(name);
     const pending = new Set();
@@ -156,14 +156,14 @@ class Worker {
       void this.end();
     };
     const idle = new Promise((resolve) => {
-      this.#onEvent = ({ type, title, skip, period = 0, rss_bytes }) => {
+      this.#onEvent = ({ type, title, skip, period = 0, rss_bytes, cpu_ms }) => {
         if (type === 'selected-test' && !skip) pending.add(title);
         if (type === 'test-passed' || type === 'test-failed') {
           pending.delete(title);
           this.#report.titles.push(title);
         }
         if (type === 'finished') is_finished = true;
-        if (type === 'idle') resolve(rss_bytes);
+        if (type === 'idle') resolve({ rss_bytes, cpu_ms });
         deadline_ms = Math.max(is_finished ? 0 : deadline_ms, performance.now() + silence_ms + period);
         clearTimeout(timer);
         timer = setTimeout(giveUp, deadline_ms - performance.now());
@@ -171,11 +171,11 @@ class Worker {
     });
     this.#onEvent({});
     this.#child.send(job);
-    const rss_bytes = await Promise.race([idle, this.#exited]);
+    const usage = await Promise.race([idle, this.#exited]);
     this.#onEvent = () => undefined;
     this.#report.unfinished += pending.size;
     clearTimeout(timer);
-    return rss_bytes;
+    return usage;
   }
 
   async end() {

@@ -11,21 +11,24 @@ const PYTHON_CLIENT = join(ROOT, 'clients', 'python');
 const LONG_RUST_TESTS = ['append', 'rotate', 'compact', 'snapshot', 'mistakes_of_the_file_layer_are_found'];
 const FAILURE_LINES_MAX = 40;
 
-/** Runs Biome, and ruff if Python is installed. */
-export async function lint(has_python) {
-  const biome = join(ROOT, 'node_modules', '@biomejs', 'biome', 'bin', 'biome');
-  const checks = [await run('Biome', process.execPath, [biome, 'check', '.'])];
-  if (has_python) {
-    checks.push(await run('ruff check', PYTHON, ['-m', 'ruff', 'check']));
-    checks.push(await run('ruff format', PYTHON, ['-m', 'ruff', 'format', '--check']));
-  }
-  return checks.map((check) => resultOf(check, Number(check.status === 0)));
+/** Lints the TypeScript and JavaScript. */
+export async function biome() {
+  const program = join(ROOT, 'node_modules', '@biomejs', 'biome', 'bin', 'biome');
+  return [checkResultOf(await run('Biome', process.execPath, [program, 'check', '.']))];
+}
+
+/** Lints the Python code. */
+export async function ruff() {
+  return [
+    checkResultOf(await run('ruff check', PYTHON, ['-m', 'ruff', 'check'])),
+    checkResultOf(await run('ruff format', PYTHON, ['-m', 'ruff', 'format', '--check'])),
+  ];
 }
 
 /** Checks the types of the Python client. */
 export async function mypy(env) {
   const outcome = await run('mypy', PYTHON, ['-m', 'mypy', '--platform=linux'], env, PYTHON_CLIENT);
-  return [resultOf(outcome, Number(outcome.status === 0))];
+  return [checkResultOf(outcome)];
 }
 
 /** Runs the Python client's tests of one part. */
@@ -45,7 +48,6 @@ export async function pytest(part, env) {
 
 /** Runs the Rust tests of one part. The soak recovers from every disk image, and the other parts from a sample. */
 export async function cargo(part, env) {
-  if (part === 'system') return [];
   const reason = missingToolchain();
   if (reason !== null) {
     console.log(`skipped the Rust tests: ${reason}`);
@@ -67,6 +69,11 @@ export async function cargo(part, env) {
     failed += Number(bad);
   }
   return [resultOf(outcome, passed, failed)];
+}
+
+/** A linter or type checker counts as one test. */
+function checkResultOf(outcome) {
+  return resultOf(outcome, Number(outcome.status === 0));
 }
 
 /** A program that exits with an error counts as a failure, even if it names no failed test. */

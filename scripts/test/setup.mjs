@@ -1,20 +1,18 @@
 // Prepares a checkout for its tests.
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from '../build.mjs';
 import { CI_PARTS, ROOT } from './parts.mjs';
 
-/** Installs the packages of both languages, and builds the project. */
+/** The bundles are built once, because the tests of another part may be running them. */
+let bundle_options;
+
+/** Installs the npm packages, and builds the project. */
 export async function installAndBuild() {
-  // pip runs beside npm and the build. If it fails, a later `installPython` tries again and reports the reason.
-  const pip = once(spawn(process.execPath, [join(ROOT, 'scripts', 'python.mjs')], { stdio: 'ignore' }), 'exit');
   // The compiler leaves the output of renamed and deleted tests behind.
   rmSync(join(ROOT, 'dist', 'test'), { recursive: true, force: true });
   // The build installs the packages, so that cargo runs beside npm.
   await build({ installs: true });
-  await pip;
 }
 
 /**
@@ -31,8 +29,8 @@ export async function environmentsOf(part) {
   if (process.platform === 'win32') shipped_env.PYTHONUTF8 = '1';
   if (!CI_PARTS.includes(part)) shipped_env.PHXQUEUE_TEST_REAL_LOG = '1';
   if (part === 'soak') return { env: shipped_env, shipped_env };
-  const { buildBundles } = await import('./bundles.mjs');
-  const env = { ...shipped_env, NODE_OPTIONS: `${process.env.NODE_OPTIONS ?? ''} ${await buildBundles()}`.trim() };
+  bundle_options ??= import('./bundles.mjs').then(({ buildBundles }) => buildBundles());
+  const env = { ...shipped_env, NODE_OPTIONS: `${process.env.NODE_OPTIONS ?? ''} ${await bundle_options}`.trim() };
   // Node.js parses these certificates at every start, for 0.2 s.
   delete env.NODE_EXTRA_CA_CERTS;
   return { env, shipped_env };

@@ -1,5 +1,6 @@
 // A process of pool.mjs. It runs test files one after another with AVA's runner, and reports their events.
 import { once } from 'node:events';
+import { existsSync, readFileSync } from 'node:fs';
 import { createRequire, Module, register } from 'node:module';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { fileURLToPath, pathToFileURL } from 'node:url';
@@ -19,6 +20,7 @@ process.on('disconnect', () => process.exit());
 process.on('message', (job) => run(job).catch(crash));
 
 async function run({ file, done_titles = [], until_ms }) {
+  const cpu_before_ms = runs === 0 ? 0 : cpuMs();
   // An earlier file may have opened a data folder, which changes the umask of the whole process.
   process.umask(umask);
   const match = done_titles.map((title) => `!${title.replaceAll('*', '\\*')}`);
@@ -50,7 +52,16 @@ async function run({ file, done_titles = [], until_ms }) {
   for (const reason of unhandled.values()) {
     process.send({ type: 'error', title: 'unhandled rejection', text: inspect(reason) });
   }
-  process.send({ type: 'idle', rss_bytes: process.memoryUsage.rss() });
+  process.send({ type: 'idle', rss_bytes: process.memoryUsage.rss(), cpu_ms: cpuMs() - cpu_before_ms });
+}
+
+/** The CPU time of this process so far. On Linux, it includes the child processes that have ended. */
+function cpuMs() {
+  const { user, system } = process.cpuUsage();
+  const stat = existsSync('/proc/self/stat') ? readFileSync('/proc/self/stat', 'utf8') : '';
+  // These are the fields cutime and cstime, in ticks of 10 ms.
+  const [child_user = 0, child_system = 0] = stat.split(') ').at(-1).split(' ').slice(13, 15).map(Number);
+  return (user + system) / 1_000 + 10 * (child_user + child_system);
 }
 
 /** Replaces the CommonJS module whose export is the default export of `ava`. */

@@ -1,7 +1,8 @@
+import { dirname } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import test from 'ava';
 
-const { partOf, testNamesIn } = await import(pathToFileURL('scripts/test/parts.mjs').href);
+const { COSTLY_FILES, partOf, testNames, testNamesIn } = await import(pathToFileURL('scripts/test/parts.mjs').href);
 const { unmetNeed } = await import(pathToFileURL('scripts/test/platforms.mjs').href);
 
 for (const [part, paths] of Object.entries({
@@ -27,4 +28,11 @@ test('Linux skips no file, and other systems skip those that they cannot run', (
   t.deepEqual(needs('common/net/listener'), [undefined, undefined, 'Unix sockets']);
   t.deepEqual(needs('wal/portable/descriptors'), [undefined, '/proc', '/proc']);
   t.deepEqual(needs('system/serve/stores'), [undefined, 'Linux', 'Linux']);
+});
+
+test('each costly file exists, and leaves a quick file in its folder', (t) => {
+  const namesOf = (part: string): string[] => testNames().filter((name: string) => partOf(name) === part);
+  t.deepEqual(namesOf('costly'), [...COSTLY_FILES]);
+  const quick_folders = new Set(namesOf('quick').map(dirname));
+  for (const name of COSTLY_FILES) t.true(quick_folders.has(dirname(name)), name);
 });
