@@ -15,13 +15,17 @@ concurrency:
 
 jobs:
   linux:
+    strategy:
+      fail-fast: false
+      matrix:
+        node: [20, 26]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v6
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: actions/setup-node@v6
-        with: { node-version: 20, cache: npm }
+        with: { node-version: "${{ matrix.node }}", cache: npm }
       - run: .ci/run
 
   smoke:
@@ -29,13 +33,14 @@ jobs:
       fail-fast: false
       matrix:
         os: [macos-latest, windows-latest]
+        node: [24, 26]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 40
     steps:
       - uses: actions/checkout@v6
         with: { persist-credentials: false }
       - uses: actions/setup-node@v6
-        with: { node-version: 24, cache: npm }
+        with: { node-version: "${{ matrix.node }}", cache: npm }
       - uses: actions/setup-python@v6
         with: { python-version: "3.12" }
       - run: node scripts/smoke.mjs

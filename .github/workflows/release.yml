@@ -17,6 +17,9 @@ jobs:
   test:
     uses: ./.github/workflows/ci.yml
 
+  full:
+    uses: ./.github/workflows/full.yml
+
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -38,7 +41,7 @@ jobs:
   # This is a job of its own, so that "Re-run failed jobs" pushes the same files, and the build sees no secret.
   publish:
     if: vars.RELEASE_IMAGE != ''
-    needs: [test, build]
+    needs: [test, full, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     environment: release

@@ -19,7 +19,7 @@ jobs:
       - uses: actions/checkout@v6
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: actions/setup-node@v6
-        with: { node-version: 24, cache: npm }
+        with: { node-version: 26, cache: npm }
       - name: Restore the progress on this commit
         uses: actions/cache/restore@v5
         with:
