@@ -19,6 +19,7 @@ def blocking(
         assert_type(send(session, queue, message.body, key="k"), str)
         claim(began, message, "name", keep_ms=1_000)
         claim(scoped, message)
+        assert_type(claim(session, message, work=session.flush), bool)
         send(session, queue, "text")  # type: ignore[misc]
     with engine.begin() as connection:
         install(connection)
@@ -35,6 +36,7 @@ async def awaiting(
 ) -> None:
     async with AsyncSession(engine) as session, session.begin():
         assert_type(await aclaim(session, message), bool)
+        assert_type(await aclaim(session, message, work=session.flush), bool)
         assert_type(await asend(scoped, "receipts", message.body), str)
         claim(session, message)  # type: ignore[arg-type]
     async with engine.begin() as connection:

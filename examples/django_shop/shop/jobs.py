@@ -1,5 +1,3 @@
-from django.db import transaction
-
 import phxqueue
 import phxqueue.django
 
@@ -16,12 +14,12 @@ def mark_failed(error: BaseException, message: phxqueue.Message) -> None:
 
 @handlers.on("orders", concurrency=10, on_dead_letter=mark_failed)
 def book(message: phxqueue.Message) -> None:
-    with transaction.atomic():
-        if not phxqueue.django.claim(message):
-            return  # An earlier delivery has committed.
+    def write() -> None:
         order = Order.objects.get(id=message.body["order_id"])
         if order.cents > CENTS_MAX:
             raise phxqueue.NonRetryableError("the amount is above the limit")
         Booking.objects.create(order=order, cents=order.cents)
         order.state = "booked"
         order.save()
+
+    phxqueue.django.claim(message, work=write)

@@ -10,6 +10,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
+from .._claim_outcomes import ClaimOutcomes
 from .._errors import PhxQueueError
 from .._json import Json
 
@@ -61,6 +62,7 @@ class Scope:
     has_ended: bool = False
     # Whether the attempt has claimed the message in a database. The lease knows this for the handler.
     has_claim: bool = False
+    claims: ClaimOutcomes = field(default_factory=ClaimOutcomes)
     # Describes those of its new claims in SQLAlchemy that have not committed.
     open_claims: set[str] = field(default_factory=set)
     # For each of its new claims: a function that tells whether the transaction is still open.

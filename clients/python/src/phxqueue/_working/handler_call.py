@@ -167,6 +167,8 @@ class HandlerCall(CallTimer):
             action, fields = "ack", result_fields(result, call[0].message._report_omission) if keeps_result else {}
             for held in call:
                 held.message._on_late_call = self._caller.report
+                if held.message._claims and not held.lease.choice and (lost := held.message._claims.errors()):
+                    self._choose([held], None, lost[0])
         elif isinstance(error, Abandoned):
             action = "release"
         elif isinstance(error, asyncio.CancelledError) and (
@@ -212,9 +214,14 @@ def _is_final(held: Held, error: BaseException) -> bool:
 
 def _is_own_abort(held: Held, error: BaseException) -> bool:
     lease, workflow = held.lease, held.message._workflow
-    if error is lease.abort_request or error is lease.abort_reason:
+    if any(error is each for each in (lease.abort_request, lease.abort_reason, *_given_back_claims(held))):
         return True
     return workflow is not None and workflow.is_abort(error)
+
+
+def _given_back_claims(held: Held) -> list[PhxQueueError]:
+    """A claim raises in order to roll back after its message was given back, which is no further failure."""
+    return held.message._claims.errors() if held.lease.is_given_back or held.lease.abort_reason else []
 
 
 def _release_bystanders(call: list[Held], errors: list[BaseException]) -> list[Held]:
@@ -222,7 +229,7 @@ def _release_bystanders(call: list[Held], errors: list[BaseException]) -> list[H
     owners = {
         id(reason): held
         for held in call
-        for reason in (held.lease.abort_request, held.lease.abort_reason, *held.lease.losses)
+        for reason in (held.lease.abort_request, held.lease.abort_reason, *held.lease.losses, *_given_back_claims(held))
         if reason is not None
     }
     stopped = {owners.get(id(error)) or owners.get(id(error.__cause__)) for error in errors}

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 from .. import _limits as limits
 from .._bodies import Body, Codec, MessageOptions, bytes_of, decode_body, encode_forwarded
 from .._calls import Awaiting, Blocking, eager_operation, wait_on
+from .._claim_outcomes import ClaimOutcomes
 from .._delivery import Delivery, QueueRef
 from .._errors import PhxQueueError, argument_error, logger, members_of, mistake, warn_once
 from .._io import complete
@@ -53,6 +54,7 @@ class BaseMessage(Delivery, Generic[Body]):
         self._codec: Codec[Body] = queue._codec
         self._decoded: tuple[Body] | None = None
         self._aborted: threading.Event | None = None
+        self._claims = ClaimOutcomes()
 
     @property
     def last_attempt(self) -> bool:
@@ -230,6 +232,8 @@ class BaseMessage(Delivery, Generic[Body]):
         self._session.check_process()
         if action == "ack" and self._workflow is not None and (loss := find_lost_sends(self._lease)):
             raise loss
+        if action == "ack" and self._lease.choice is None:
+            self._claims.check()
         if (chosen := self._lease.choose(action, fields, error, goes_on=True)) != action:
             raise PhxQueueError("lease_lost", f"{chosen}() has already ended the lease")
         self._lease.is_given_back = action != "ack"

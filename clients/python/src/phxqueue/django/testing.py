@@ -171,6 +171,7 @@ def _run(registration: Registration, sent: Json) -> Outcome:
         result = async_to_sync(await_call)(lambda: result)
     lease = message._lease
     if lease.choice is None:
+        message._claims.check()
         lease.choose("ack", {} if registration.batching else result_fields(result, message._report_omission))
     assert lease.choice is not None
     action, fields = lease.choice

@@ -1,15 +1,18 @@
 """Claims and sends messages in the application's own PostgreSQL transaction, with psycopg or SQLAlchemy.
 
-    with Session(engine) as session, session.begin():
-        if phxqueue.postgres.claim(session, message):
-            session.add(Booking(cents=message.body["cents"]))
-            phxqueue.postgres.send(session, "receipts", message.body)
+    def book() -> None:
+        session.add(Booking(cents=message.body["cents"]))
+        phxqueue.postgres.send(session, "receipts", message.body)
 
-No function commits or rolls back. docs/reference/python.md has the rules.
+    with Session(engine) as session:
+        phxqueue.postgres.claim(session, message, work=book)
+
+docs/reference/python.md has the rules.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
@@ -17,10 +20,12 @@ from .._bodies import JSON, Body, MessageOptions
 from .._queue import BaseQueue
 from .._tracing import SendSpans
 from .._working.message import BaseMessage
+from ._blocks import to_block
 from ._claims import begin_claim
-from ._handles import AsyncTransaction, Transaction, aexecute, execute
+from ._handles import AsyncTransaction, Transaction, afetch, fetch
 from ._rows import check_queue_name, encode_row, to_insert
 from ._statements import FIND_FOREIGN_TABLE, INSTALL_SQL, Statement
+from ._work import NO_WORK, WorkClaim
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -29,21 +34,38 @@ __all__ = ["INSTALL_SQL", "AsyncTransaction", "Transaction", "aclaim", "ainstall
 
 
 def claim(
-    tx: Transaction, message: BaseMessage[Any], name: str | None = None, *, keep_ms: int | timedelta | None = None
+    tx: Transaction,
+    message: BaseMessage[Any],
+    name: str | None = None,
+    *,
+    work: Callable[[], object] = NO_WORK,
+    keep_ms: int | timedelta | None = None,
 ) -> bool:
-    """Records a message in the transaction of `tx`. Returns False if an earlier delivery has committed its claim.
+    """Calls `work` unless a committed transaction has claimed the message, and returns whether it did.
+
+    An idle `tx` gets a transaction, which commits. Inside a transaction block, the claim commits with that block.
+    It raises `rolled_back` if the writes cannot commit with the claim, or if the message was given back meanwhile.
 
     `name` tells two pieces of work for one message apart. Inside a step, the claim is that step's. It is kept for
-    `keep_ms`, by default 14 days. A handle in autocommit mode is refused.
+    `keep_ms`, by default 14 days. Without `work`, the call only records the message in the transaction of `tx`.
     """
-    return execute(tx, begin_claim(message, name, keep_ms))
+    if work is NO_WORK:
+        return fetch(tx, begin_claim(message, name, keep_ms)) is not None
+    return WorkClaim(message, name, keep_ms, work).run_blocking(to_block(tx, is_async=False))
 
 
 async def aclaim(
-    tx: AsyncTransaction, message: BaseMessage[Any], name: str | None = None, *, keep_ms: int | timedelta | None = None
+    tx: AsyncTransaction,
+    message: BaseMessage[Any],
+    name: str | None = None,
+    *,
+    work: Callable[[], object] = NO_WORK,
+    keep_ms: int | timedelta | None = None,
 ) -> bool:
-    """Like `claim`, for asyncio."""
-    return await aexecute(tx, begin_claim(message, name, keep_ms))
+    """Like `claim`, for asyncio. `work` may be async."""
+    if work is NO_WORK:
+        return await afetch(tx, begin_claim(message, name, keep_ms)) is not None
+    return await WorkClaim(message, name, keep_ms, work).run(to_block(tx, is_async=True))
 
 
 def send(tx: Transaction, queue: str | BaseQueue[Body], body: Body, **options: Unpack[MessageOptions]) -> str:
@@ -54,7 +76,7 @@ def send(tx: Transaction, queue: str | BaseQueue[Body], body: Body, **options: U
     name, codec = (queue.name, queue._codec) if isinstance(queue, BaseQueue) else (queue, JSON)
     with SendSpans(name := check_queue_name(name), None) as spans:
         outbox_id, message = encode_row(codec, body, spans.start(options))
-        execute(tx, to_insert(name, message))
+        fetch(tx, to_insert(name, message))
     spans.end(None)
     return outbox_id
 
@@ -66,18 +88,18 @@ async def asend(
     name, codec = (queue.name, queue._codec) if isinstance(queue, BaseQueue) else (queue, JSON)
     with SendSpans(name := check_queue_name(name), None) as spans:
         outbox_id, message = encode_row(codec, body, spans.start(options))
-        await aexecute(tx, to_insert(name, message))
+        await afetch(tx, to_insert(name, message))
     spans.end(None)
     return outbox_id
 
 
 def install(tx: Transaction) -> None:
     """Creates or migrates the schema `phxqueue`, unless another role owns it. In Alembic, pass `op.get_bind()`."""
-    if not execute(tx, Statement(FIND_FOREIGN_TABLE)):
-        execute(tx, Statement(INSTALL_SQL))
+    if not fetch(tx, Statement(FIND_FOREIGN_TABLE)):
+        fetch(tx, Statement(INSTALL_SQL))
 
 
 async def ainstall(tx: AsyncTransaction) -> None:
     """Like `install`, for asyncio."""
-    if not await aexecute(tx, Statement(FIND_FOREIGN_TABLE)):
-        await aexecute(tx, Statement(INSTALL_SQL))
+    if not await afetch(tx, Statement(FIND_FOREIGN_TABLE)):
+        await afetch(tx, Statement(INSTALL_SQL))

@@ -1,6 +1,7 @@
 """The arguments of the SQL function `phxqueue.claim`. They equal those of the Node.js SDK, which shares the rows."""
 
 import functools
+import itertools
 import json
 from typing import Any
 
@@ -8,22 +9,23 @@ from .._errors import argument_error, mistake
 from .._options import read_integer
 from .._workflows.workflow import last_claimed
 from .._working.message import BaseMessage
-from ._statements import Statement
+from ._statements import ADD_MARKER, IN_TEST, Statement
 
 _KEEP_MS_MAX = 3_660 * 24 * 3_600_000
 _NAME_BYTES_MAX = 256
-_CLAIM = (
-    "select current_setting('phxqueue.in_test', true) = 'on' "
-    "where phxqueue.claim(%(queue)s, %(group)s, %(inbox_id)s, %(name)s, %(keep_ms)s, %(step)s)"
-)
+_CLAIM = "phxqueue.claim(%(queue)s, %(group)s, %(inbox_id)s, %(name)s, %(keep_ms)s, %(step)s)"
+_WITH_WORK = f"select {IN_TEST}, {ADD_MARKER} as markers where {_CLAIM}"
+_WITHOUT_WORK = f"select {IN_TEST}, length({ADD_MARKER}) where {_CLAIM}"
+_numbers = itertools.count()
 
 
-def begin_claim(message: BaseMessage[Any], name: str | None, keep_ms: object) -> Statement:
+def begin_claim(message: BaseMessage[Any], name: str | None, keep_ms: object, *, has_work: bool = False) -> Statement:
     """Checks the arguments of a claim, notes it in the message, and returns its statement."""
     if not isinstance(message, BaseMessage):
         raise argument_error(f"claim needs a message that a worker or receive has delivered, not {message!r}")
     if name is not None and (not isinstance(name, str) or "\0" in name or len(name.encode()) > _NAME_BYTES_MAX):
         raise argument_error(f"the name of a claim must be a text of up to {_NAME_BYTES_MAX} bytes, not {name!r}")
+    lease, marker = message._lease, f"<{next(_numbers)}>"
     values: dict[str, object] = {
         "queue": message.queue,
         "group": message.group,
@@ -31,13 +33,18 @@ def begin_claim(message: BaseMessage[Any], name: str | None, keep_ms: object) ->
         "name": name,
         "keep_ms": None if keep_ms is None else read_integer("keep_ms", keep_ms, 1, _KEEP_MS_MAX),
         "step": _find_step(message, name),
+        "marker": marker,
     }
     label = f"the claim{f' {name!r}' if name else ''} of message {message.id} in queue {message.queue}"
-    claim = functools.partial(Statement, _CLAIM, values, needs_transaction=True, label=label)
+    text = _WITH_WORK if has_work else _WITHOUT_WORK
+    claim = functools.partial(Statement, text, values, needs_transaction=True, label=label, marker=marker)
+    # A named claim may stand for a part of the work that is finished.
+    if not (has_work or name or lease.is_given_back):
+        claim = functools.partial(claim, is_given_back=lambda: lease.is_given_back)
     if message._workflow is None or not message._workflow.is_in_action:
-        message._lease.has_claim = True
+        lease.has_claim = True
         last_claimed.set(message)
-        return claim(open_claims=message._lease.open_claims)
+        return claim(open_claims=lease.open_claims)
     scope = message._workflow.note_claim()
     return claim(open_claims=scope.open_claims, transactions=scope.transactions)
 

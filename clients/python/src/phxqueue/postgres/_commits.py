@@ -1,4 +1,4 @@
-"""Makes the end of a claim's transaction raise if a caught error has undone it.
+"""Makes the end of a claim's transaction raise if a caught error has undone it, or its message was given back.
 
 A library's private method is overridden only on the object of that transaction, and only if it exists.
 """
@@ -10,23 +10,25 @@ from collections.abc import Callable, Generator
 from typing import Any
 
 from .._workflows.sqlalchemy_watch import is_transaction_open
-from ._aborted import aborted_error, is_aborted
+from ._aborted import aborted_error, find_commit_error, given_back_error, is_aborted, to_marker_query
 from ._statements import Statement
 
 # libpq's states of a connection in a transaction, without and with an error.
 _IN_TRANSACTION = (2, 3)
 # The new claims of each transaction of SQLAlchemy.
-_claims: weakref.WeakKeyDictionary[Any, list[tuple[set[str], str]]] = weakref.WeakKeyDictionary()
+_claims: weakref.WeakKeyDictionary[Any, list[Statement]] = weakref.WeakKeyDictionary()
 
 
-def watch_psycopg(connection: Any) -> Callable[[], bool]:
+def watch_psycopg(connection: Any, claim: Statement, must_commit: bool) -> Callable[[], bool]:
     """Watches the open transaction of a connection. Returns a function that tells whether it is still open."""
     if not hasattr(connection, "_exec_command"):
         return lambda: False
     # A connection that the application drops must close at once, which frees the claim's lock.
     reference = weakref.ref(connection)
     # `commit` and the blocks of `transaction`, blocking or not, share only this method.
-    watch = vars(connection).setdefault("_exec_command", functools.partial(_exec_command, reference))
+    watch = vars(connection).setdefault("_exec_command", functools.partial(_exec_command, reference, []))
+    if must_commit:
+        watch.args[1].append(claim)
 
     def is_open() -> bool:
         alive = reference()
@@ -36,17 +38,23 @@ def watch_psycopg(connection: Any) -> Callable[[], bool]:
 
 
 def _exec_command(
-    reference: Callable[[], Any], command: object, *args: object, **keywords: object
+    reference: Callable[[], Any], claims: list[Statement], command: object, *args: object, **keywords: object
 ) -> Generator[Any, Any, Any]:
     connection = reference()
-    is_lost = command == b"COMMIT" and is_aborted(connection)
     # A BEGIN follows a transaction that the application has ended with SQL of its own.
     if isinstance(command, bytes) and (command in (b"COMMIT", b"ROLLBACK") or command.startswith(b"BEGIN")):
         del connection._exec_command
-    result = yield from type(connection)._exec_command(connection, command, *args, **keywords)
-    if is_lost:
-        raise aborted_error()
-    return result
+    run = functools.partial(type(connection)._exec_command, connection)
+    if command == b"COMMIT":
+        if is_aborted(connection):
+            yield from run(b"ROLLBACK")
+            raise aborted_error()
+        for claim in claims:
+            # In pipeline mode, a command has no result.
+            if claim.is_given_back() and getattr((yield from run(to_marker_query(claim).encode())), "ntuples", None):
+                yield from run(b"ROLLBACK")
+                raise given_back_error(claim)
+    return (yield from run(command, *args, **keywords))
 
 
 def watch_sqlalchemy(connection: Any) -> Callable[[], bool]:
@@ -59,18 +67,19 @@ def expect_commit(connection: Any, claim: Statement, must_commit: bool) -> None:
     """Counts a new claim as open until its commit, because a session that just closes rolls back silently."""
     if must_commit:
         claim.open_claims.add(claim.label)
-        _claims.setdefault(connection.get_transaction(), []).append((claim.open_claims, claim.label))
+        _claims.setdefault(connection.get_transaction(), []).append(claim)
     else:
         claim.open_claims.discard(claim.label)
 
 
 def _check_commit(connection: Any) -> None:
-    if is_aborted(driver := connection.connection.dbapi_connection):
+    driver, claims = connection.connection.dbapi_connection, _claims.pop(connection.get_transaction(), [])
+    if error := find_commit_error(driver, claims):
         # SQLAlchemy assumes that a failed commit has ended the transaction.
         driver.rollback()
-        raise aborted_error()
-    for open_claims, label in _claims.pop(connection.get_transaction(), []):
-        open_claims.discard(label)
+        raise error
+    for claim in claims:
+        claim.open_claims.discard(claim.label)
 
 
 def watch_session(session: Any) -> None:

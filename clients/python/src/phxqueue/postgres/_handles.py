@@ -1,6 +1,7 @@
 """Runs a statement on a handle of psycopg or SQLAlchemy. It knows their classes by name, and so needs neither."""
 
 import contextlib
+import functools
 import importlib
 from collections.abc import Awaitable, Callable, Generator
 from typing import Any, Protocol
@@ -34,60 +35,62 @@ AsyncTransaction = _AsyncCommits | _HasAsyncConnection
 """The asyncio form of a `Transaction`."""
 
 # libpq's state of a connection without a transaction.
-_IDLE = 0
+IDLE = 0
 
 
-def execute(tx: Any, statement: Statement) -> bool:
-    """Runs a statement, and returns whether it has selected a row."""
-    tx = _find_owner(tx)
+def fetch(tx: Any, statement: Statement) -> Any:
+    """Runs a statement, and returns its first row or None."""
+    tx = find_owner(tx, is_async=False)
     with _explaining_missing_schema(statement):
-        if _is(tx, "sqlalchemy.Session", "sqlalchemy.scoped_session"):
-            return _execute_in_session(tx() if callable(tx) else tx, statement)
-        if _is(tx, "sqlalchemy.Connection"):
-            return _execute_in_sqlalchemy(tx, statement)
-        if not _is(tx, "psycopg.Connection", "psycopg2.connection"):
-            raise _handle_error(tx, "a blocking", "for asyncio, await aclaim, asend or ainstall")
-        _check_transaction(tx, statement)
-        with tx.cursor(row_factory=_tuples) if _is(tx, "psycopg.Connection") else tx.cursor() as cursor:
+        if is_a(tx, "sqlalchemy.Session"):
+            return _fetch_in_session(tx, statement)
+        if is_a(tx, "sqlalchemy.Connection"):
+            return _fetch_in_sqlalchemy(tx, statement)
+        _check_transaction(tx, statement.needs_transaction)
+        with tx.cursor(row_factory=_tuples) if is_a(tx, "psycopg.Connection") else tx.cursor() as cursor:
             cursor.execute(statement.text, statement.values)
             row = cursor.fetchone() if statement.is_select else None
+        # A connection of psycopg2 may have a cursor factory.
+        row = tuple(row.values()) if isinstance(row, dict) else row
         if statement.needs_transaction:
-            _note_claim(statement, row, watch_psycopg(tx))
-        return row is not None
+            _note_claim(statement, row, watch_psycopg(tx, statement, _must_commit(row)))
+        return row
 
 
-async def aexecute(tx: Any, statement: Statement) -> bool:
-    """Like `execute`, for asyncio."""
-    tx = _find_owner(tx)
+async def afetch(tx: Any, statement: Statement) -> Any:
+    """Like `fetch`, for asyncio."""
+    tx = find_owner(tx, is_async=True)
     with _explaining_missing_schema(statement):
-        if _is(tx, "sqlalchemy.AsyncSession", "sqlalchemy.async_scoped_session"):
-            session: Any = tx() if callable(tx) else tx
-            return bool(await session.run_sync(_execute_in_session, statement))
-        if _is(tx, "sqlalchemy.AsyncConnection"):
-            return bool(await tx.run_sync(_execute_in_sqlalchemy, statement))
-        if not _is(tx, "psycopg.AsyncConnection"):
-            raise _handle_error(tx, "an async", "for a blocking one, call claim, send or install")
-        _check_transaction(tx, statement)
+        if is_a(tx, "sqlalchemy.AsyncSession"):
+            return await tx.run_sync(_fetch_in_session, statement)
+        if is_a(tx, "sqlalchemy.AsyncConnection"):
+            return await tx.run_sync(_fetch_in_sqlalchemy, statement)
+        _check_transaction(tx, statement.needs_transaction)
         async with tx.cursor(row_factory=_tuples) as cursor:
             await cursor.execute(statement.text, statement.values)
             row = await cursor.fetchone() if statement.is_select else None
         if statement.needs_transaction:
-            _note_claim(statement, row, watch_psycopg(tx))
-        return row is not None
+            _note_claim(statement, row, watch_psycopg(tx, statement, _must_commit(row)))
+        return row
 
 
-def _execute_in_session(session: Any, statement: Statement) -> bool:
-    has_row = _execute_in_sqlalchemy(session.connection(), statement)
+def _fetch_in_session(session: Any, statement: Statement) -> Any:
+    row = _fetch_in_sqlalchemy(session.connection(), statement)
     if statement.needs_transaction:
         watch_session(session)
-    return has_row
+    return row
 
 
-def _execute_in_sqlalchemy(connection: Any, statement: Statement) -> bool:
+def check_sqlalchemy(connection: Any, *, needs_transaction: bool) -> None:
+    """Refuses a connection of SQLAlchemy to another database, or one that cannot open a necessary transaction."""
     if connection.dialect.name != "postgresql":
         raise argument_error(f"phxqueue.postgres needs PostgreSQL, not {connection.dialect.name}")
     # In the mode AUTOCOMMIT, SQLAlchemy's `begin` opens no transaction, which only the driver shows.
-    _check_transaction(connection.connection.dbapi_connection, statement)
+    _check_transaction(connection.connection.dbapi_connection, needs_transaction)
+
+
+def _fetch_in_sqlalchemy(connection: Any, statement: Statement) -> Any:
+    check_sqlalchemy(connection, needs_transaction=statement.needs_transaction)
     sqlalchemy = importlib.import_module("sqlalchemy")
     if statement.values is None:
         result = connection.exec_driver_sql(statement.text, execution_options={"no_parameters": True})
@@ -98,7 +101,7 @@ def _execute_in_sqlalchemy(connection: Any, statement: Statement) -> bool:
     if statement.needs_transaction:
         _note_claim(statement, row, watch_sqlalchemy(connection))
         expect_commit(connection, statement, _must_commit(row))
-    return row is not None
+    return row
 
 
 def _must_commit(row: Any) -> bool:
@@ -111,18 +114,37 @@ def _note_claim(statement: Statement, row: Any, is_open: Callable[[], bool]) -> 
         statement.transactions.append(is_open)
 
 
-def _find_owner(tx: Any) -> Any:
-    """Returns the session or the connection of a transaction or a cursor."""
-    if _is(tx, "sqlalchemy.SessionTransaction", "sqlalchemy.AsyncSessionTransaction"):
+def find_owner(tx: Any, *, is_async: bool) -> Any:
+    """Returns the session or the connection of a handle, or refuses the handle."""
+    tx = _unwrap(tx)
+    if is_async:
+        if not is_a(tx, "sqlalchemy.AsyncSession", "sqlalchemy.AsyncConnection", "psycopg.AsyncConnection"):
+            raise _handle_error(tx, "an async", "for a blocking one, call claim, send or install")
+    elif not is_a(tx, "sqlalchemy.Session", "sqlalchemy.Connection", "psycopg.Connection", "psycopg2.connection"):
+        raise _handle_error(tx, "a blocking", "for asyncio, await aclaim, asend or ainstall")
+    return tx
+
+
+def _unwrap(tx: Any) -> Any:
+    if is_a(tx, "sqlalchemy.scoped_session", "sqlalchemy.async_scoped_session"):
+        return tx()
+    if is_a(tx, "sqlalchemy.SessionTransaction", "sqlalchemy.AsyncSessionTransaction"):
         return tx.session
-    is_cursor = _is(tx, "psycopg.BaseCursor", "psycopg2.cursor")
-    if is_cursor or _is(tx, "psycopg.BaseTransaction", "sqlalchemy.Transaction", "sqlalchemy.AsyncTransaction"):
+    is_cursor = is_a(tx, "psycopg.BaseCursor", "psycopg2.cursor")
+    if is_cursor or is_a(tx, "psycopg.BaseTransaction", "sqlalchemy.Transaction", "sqlalchemy.AsyncTransaction"):
         return tx.connection
     return tx
 
 
-def _is(value: object, *classes: str) -> bool:
-    return any(f"{each.__module__.partition('.')[0]}.{each.__name__}" in classes for each in type(value).__mro__)
+def is_a(value: object, *classes: str) -> bool:
+    """Whether a value is an instance of one of the classes, each named with its top-level package."""
+    kind: type = type(value)
+    return not _class_names(kind).isdisjoint(classes)
+
+
+@functools.lru_cache(maxsize=64)
+def _class_names(kind: type) -> frozenset[str]:
+    return frozenset(f"{each.__module__.partition('.')[0]}.{each.__name__}" for each in kind.__mro__)
 
 
 def _tuples(_cursor: object) -> object:
@@ -130,9 +152,9 @@ def _tuples(_cursor: object) -> object:
     return tuple
 
 
-def _check_transaction(driver: Any, statement: Statement) -> None:
-    is_idle = getattr(getattr(driver, "info", None), "transaction_status", _IDLE) == _IDLE
-    if statement.needs_transaction and is_idle and getattr(driver, "autocommit", False):
+def _check_transaction(driver: Any, needs_transaction: bool) -> None:
+    is_idle = getattr(getattr(driver, "info", None), "transaction_status", IDLE) == IDLE
+    if needs_transaction and is_idle and getattr(driver, "autocommit", False):
         raise argument_error("in autocommit mode, a claim would commit before its work: call claim in a transaction")
 
 

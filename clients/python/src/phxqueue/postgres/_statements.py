@@ -13,10 +13,20 @@ FIND_FOREIGN_TABLE = "select 1 from pg_tables where schemaname = 'phxqueue' and 
 MISSING_CODES = ("3F000", "42P01", "42883")
 """PostgreSQL's codes for a missing schema, table and function."""
 
+IN_TEST = "current_setting('phxqueue.in_test', true) = 'on'"
+"""Is true in a transaction that an application's test will roll back."""
+
+_MARKERS = "current_setting('phxqueue.markers', true)"
+ADD_MARKER = f"set_config('phxqueue.markers', concat({_MARKERS}, ' ', cast(%(marker)s as text)), true)"
+"""Adds a claim's marker to those of the transaction, and returns them all."""
+
+FIND_MARKER = f"select {IN_TEST} where strpos({_MARKERS}, %(marker)s) > 0"
+"""Returns a row unless the claim's transaction has ended, or has been rolled back to an earlier savepoint."""
+
 
 @dataclass(frozen=True)
 class Statement:
-    """SQL with parameters in the form `%(name)s`. The answer of a `select` is whether it returns a row."""
+    """SQL with parameters in the form `%(name)s`."""
 
     text: str
     values: dict[str, object] | None = None
@@ -26,6 +36,9 @@ class Statement:
     # With SQLAlchemy, this set has the `label` of a new claim until its commit.
     open_claims: set[str] = field(default_factory=set)
     label: str = ""
+    marker: str = ""
+    # Whether the claim must not commit, because the handler has given its message back since.
+    is_given_back: Callable[[], bool] = field(default=lambda: False)
 
     @property
     def is_select(self) -> bool:

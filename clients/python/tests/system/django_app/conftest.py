@@ -14,13 +14,14 @@ from django.db import connections
 from django.test import override_settings
 from postgres_server import POSTGRES, connect, running_postgres
 from project import settings as project_settings
-from support import TIMEOUT_MS
+from support import ROOT, TIMEOUT_MS
 
 import phxqueue.django
 
 # The variable DJANGO_SETTINGS_MODULE would reach the processes of other tests.
 settings.configure(**{name: value for name, value in vars(project_settings).items() if name.isupper()})
 django.setup()
+pytest.register_assert_rewrite("claim_cases")
 
 
 @pytest.fixture(scope="session")
@@ -34,6 +35,17 @@ def postgres():
         yield variables
         connections.close_all()
         connections["default"].close_pool()
+
+
+@pytest.fixture(scope="module")
+def further_packages():
+    pytest.importorskip("sqlalchemy")
+    folder = subprocess.check_output(["node", ROOT / "scripts/tools.mjs", "python_databases"], text=True)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sys, "path", [*sys.path, folder])
+        # The folder belongs to the interpreter of the `pip` on the PATH.
+        pytest.importorskip("asyncpg", exc_type=ImportError)
+        yield
 
 
 @pytest.fixture

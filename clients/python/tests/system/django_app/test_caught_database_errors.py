@@ -117,3 +117,32 @@ def test_only_a_handler_s_own_blocks_fail_in_a_test_case(admin, depth):
             run_handler(book, None)
         with pytest.raises(IntegrityError):
             Entry.objects.create(text=None)
+
+
+@pytest.mark.parametrize("outer", [nullcontext, transaction.atomic])
+@pytest.mark.parametrize("write", [Entry.save, lambda entry: Entry.objects.bulk_create([entry])])
+def test_a_caught_error_that_never_reaches_the_database_fails_the_block(admin, outer, write):
+    def book(message):
+        with outer(), transaction.atomic():
+            claim(message)
+            # This request for a rollback covers only its own block.
+            with transaction.atomic():
+                transaction.set_rollback(True)
+            with suppress(ValueError):
+                write(Entry(id="no number"))
+
+    with pytest.raises(PhxQueueError, match="rolled_back"):
+        run_handler(book, 1)
+
+
+def test_a_handler_may_roll_back_to_its_own_savepoint(admin):
+    @transaction.atomic
+    def book(message):
+        claim(message)
+        savepoint = transaction.savepoint()
+        Entry.objects.create(text="trial")
+        transaction.savepoint_rollback(savepoint)
+        Entry.objects.create(text="booked")
+
+    run_handler(book, 1)
+    assert admin.execute("select text from project_entry").fetchall() == [("booked",)]

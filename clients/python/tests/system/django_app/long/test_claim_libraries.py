@@ -17,7 +17,7 @@ import pytest
 from claim_libraries import LIBRARIES, book, transact
 from django.db import connections
 from flows import DAY_MS, done, fail
-from support import ROOT, TIMEOUT_S, until
+from support import TIMEOUT_S, until
 
 import phxqueue
 from phxqueue._workflows.sqlalchemy_watch import _log_once
@@ -27,17 +27,6 @@ from phxqueue.postgres._statements import sqlstate_of
 
 BODY = "it's \"?\" $1 %s %(row)s :row \\ \t'); -- é😀"
 all_levels = pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"])
-
-
-@pytest.fixture(scope="module")
-def further_packages():
-    pytest.importorskip("sqlalchemy")
-    folder = subprocess.check_output(["node", ROOT / "scripts/tools.mjs", "python_databases"], text=True)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(sys, "path", [*sys.path, folder])
-        # The folder belongs to the interpreter of the `pip` on the PATH.
-        pytest.importorskip("asyncpg", exc_type=ImportError)
-        yield
 
 
 @pytest.fixture(params=LIBRARIES)

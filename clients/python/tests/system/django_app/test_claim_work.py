@@ -1,0 +1,105 @@
+"""Claims with `work`. long/test_claim_work_libraries.py runs the table with every library."""
+
+from contextlib import suppress
+
+import psycopg
+import pytest
+from claim_cases import WithCommitChecks, WithWork
+from claim_handles import INSERT
+from django.db import transaction
+from support import attempts_of, until
+
+import phxqueue.django
+from phxqueue import PhxQueueError
+from phxqueue.django.testing import run_handler
+from phxqueue.postgres import claim
+
+
+@pytest.mark.parametrize("library", ["django"])
+class TestWithWork(WithWork):
+    pass
+
+
+@pytest.mark.parametrize("library", ["psycopg-async"])
+class TestWithCommitChecks(WithCommitChecks):
+    pass
+
+
+def booked(admin):
+    return [text for (text,) in admin.execute("select text from project_entry order by 1")]
+
+
+@pytest.mark.parametrize(("sql", "attempts"), [("select 1 / 0", [1, 2]), ("rollback", [2, 2])])
+def test_a_batch_repeats_only_the_messages_that_have_lost_their_writes(admin, queue, sql, attempts):
+    def book(tx, message):
+        tx.execute(INSERT, [message.body])
+        if (message.body, message.attempt) == ("b", 1):
+            with suppress(psycopg.DataError):
+                tx.execute(sql)
+
+    def handle(messages):
+        with psycopg.connect(autocommit=True) as tx, tx.transaction():
+            for message in sorted(messages, key=lambda each: each.body):
+                with suppress(PhxQueueError):
+                    claim(tx, message, work=lambda message=message: book(tx, message))
+
+    sent = [queue.send(body) for body in "ab"]
+    queue.work_batch(handle)
+    assert (attempts_of(queue, sent), booked(admin)) == (attempts, ["a", "b"])
+
+
+def test_a_postponement_costs_the_rest_of_a_batch_no_attempt(admin, queue):
+    postponed = []
+
+    def handle(messages):
+        if not postponed:
+            postponed.append(messages[0])
+            claim(admin, messages[0], work=lambda: messages[0].postpone(1))
+
+    sent = [queue.send(body) for body in "ab"]
+    queue.work_batch(handle)
+    assert attempts_of(queue, sent) == [1, 1]
+
+
+def test_the_hook_for_dead_letters_may_claim(admin, queue):
+    answers = []
+
+    def note(_, message):
+        answers.append(claim(admin, message, work=lambda: admin.execute(INSERT, ["failed"])))
+
+    queue.send(1)
+    queue.work(lambda message: message.nack(dead=True), on_dead_letter=note)
+    assert (until(lambda: answers), booked(admin)) == ([True], ["failed"])
+
+
+def test_work_that_would_not_run_claims_nothing(admin, configure):
+    async def book():
+        pass
+
+    def handle(message):
+        for called in (None, book()):
+            with pytest.raises(PhxQueueError, match="without calling it"):
+                claim(admin, message, work=called)
+        with pytest.raises(TypeError):
+            claim(admin, message, work=book)
+        return claim(admin, message, work=int)
+
+    assert run_handler(handle, 1).result is True
+
+
+def test_an_application_s_test_sees_a_failure_that_its_handler_catches(admin, configure):
+    def handle(message):
+        with suppress(PhxQueueError):
+            phxqueue.django.claim(message, work=lambda: transaction.set_rollback(True))
+
+    with pytest.raises(PhxQueueError, match="rolled_back"):
+        run_handler(handle, 1)
+
+
+def test_an_application_s_test_may_keep_an_implicit_transaction_open(admin, configure):
+    def handle(message):
+        return claim(tx, message, work=lambda: tx.execute(INSERT, ["booked"]))
+
+    with psycopg.connect() as tx:
+        tx.execute("set local phxqueue.in_test = on")
+        assert (run_handler(handle, 1).result, booked(admin)) == (True, [])
