@@ -5,7 +5,17 @@ import type { Moves, Patch } from './rewrite.js';
  * The outdated expectations. A patch may correct a result only if the release's result was wrong: a changed policy is
  * no corrected result. Any failure that no such patch explains is a bug in the current build.
  */
-export const PATCHES: readonly Patch[] = [];
+export const PATCHES: readonly Patch[] = [
+  {
+    file: 'test/sdk/workflows/contract.test.ts',
+    wrong_result: 'A lost lease ran the catch around an invoke, whose child may have been stored.',
+    outdated: `t.throwsAsync(step.invoke('ship', queue, 1), { instanceOf: PhxQueueError, code: 'lease_lost' });
+  await handle(t, lose, refusing('spawn ship', problem(409, 'lease_lost')));`,
+    replacement: `step.invoke('ship', queue, 1).catch(() => t.fail());
+  const { errors } = await handle(t, lose, refusing('spawn ship', problem(409, 'lease_lost')));
+  t.regex(errors.join(), /lease_lost/);`,
+  },
+];
 
 /**
  * The private modules that have moved, for example:

@@ -792,9 +792,9 @@ for (const [status, code] of [
 }
 
 test('an invoke whose lease is lost has not failed finally', async (t) => {
-  const lose: Handler = ({ step }, queue) =>
-    t.throwsAsync(step.invoke('ship', queue, 1), { instanceOf: PhxQueueError, code: 'lease_lost' });
-  await handle(t, lose, refusing('spawn ship', problem(409, 'lease_lost')));
+  const lose: Handler = ({ step }, queue) => step.invoke('ship', queue, 1).catch(() => t.fail());
+  const { errors } = await handle(t, lose, refusing('spawn ship', problem(409, 'lease_lost')));
+  t.regex(errors.join(), /lease_lost/);
 });
 
 test('the recorded refusal of a spawn is a PhxQueueError, as in the first run', async (t) => {

@@ -400,7 +400,9 @@ export class Execution {
   }
 
   #noteError(call: Call, caught: unknown): void {
-    if (this.isStop(caught)) {
+    const { abort_reason: loss } = this.#lease;
+    if (loss !== undefined && !isMistake(caught) && this.#stop.atLoss(call, loss, this.#ending?.has_thrown)) return;
+    if (this.isStop(caught) && caught !== loss) {
       if (call.parent === undefined) return void this.#stop.hold(call);
       // The action around the call must be able to end, but neither its outcome nor its further steps may count.
       call.parent.timeOut(caught);
@@ -605,6 +607,8 @@ export class Execution {
   /** Throws if the run must not start another action. */
   #checkMayContinue(call: Call): void {
     const [stop, { worker }] = [this.#stop, this.source];
+    // A stop would keep a plain step from rejecting, and so its `finally` from running.
+    if (this.#lease.abort_reason?.code === 'lease_lost') throw this.#lease.abort_reason;
     if (stop.error !== undefined) throw stop.error;
     if (this.#ending?.has_thrown) throw stop.begin('the handler has failed, so no further step starts');
     this.checkLease();

@@ -285,11 +285,33 @@ class Workflow:
             self._report_skipped(call)
             await self._end_tasks(call)
             raise
+        except asyncio.CancelledError:
+            self._stop_at_loss(call)
+            raise
         except Exception as error:
+            if entry is None and not is_mistake(error) and self._stop_at_loss(call):
+                await self._end_tasks(call)
+                raise Suspended from None
             self._note_failure(call, self.original_of(error), entry)
             raise
         finally:
             self.scheduler.close(call)
+
+    def _stop_at_loss(self, call: StepCall) -> bool:
+        """Returns whether a failed call suspends the run, because its worker has lost or given up the lease.
+
+        The server may still accept an ack, so the end of the lease must not depend on what the handler does next.
+        """
+        lease, loss = self._lease, self._lease.abort_reason
+        if loss is None or self.message._host is None or call.is_nested:
+            return False
+        if lease.is_in_batch or (call.kind == "run" and call.backoff_ms is None):
+            lease.choose("nack", {"reason": str(loss)}, loss)
+            return False
+        lease.choose("release")
+        # The worker cancels an async handler. A second cancellation would interrupt its `finally` blocks.
+        lease.is_suspended, lease.task = True, None
+        return True
 
     def _claim(self, call: StepCall) -> None:
         if error := self.scheduler.find_lease_error(call):
