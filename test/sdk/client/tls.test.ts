@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
 import { createAuthority, issueCertificate } from '../../../src/ts/cli/phxqueue/authority.js';
 import type { TlsFiles } from '../../../src/ts/common/net/tls_settings.js';
+import { QueueCalls } from '../../../src/ts/sdk/lease_thread/program/queue_calls.js';
 import { makeCertificates } from '../../support/certificates.js';
 import { scratchFolder } from '../../support/folders.js';
 import { fakeServer } from './fake_server.js';
@@ -48,6 +49,24 @@ test('an expired certificate and a missing client certificate each have their ow
   const tls = { ca, cert: readFileSync(client.cert_file), key: readFileSync(client.key_file) };
   t.deepEqual(await (await open(t, strict, { tls })).listQueues(), []);
   await t.throwsAsync(open(t, strict, { tls: { ...tls, key: 'no key' } }), { message: /check the TLS settings/ });
+});
+
+test('the lease thread trusts the authorities that it is given, and otherwise says once why it fails', async (t) => {
+  const { ca_file, gateway } = await makeCertificates(scratchFolder(t));
+  const urls = [await serve(t, gateway)];
+  const problemsWith = async (authorities?: string[]): Promise<string[]> => {
+    const problems: string[] = [];
+    const servers = { urls, headers: {}, tls: undefined, authorities };
+    const facts = { servers, queue: 'q', group: undefined, name: 'worker', timeout_ms: 1 };
+    const calls = new QueueCalls(facts, (problem) => problems.push(problem));
+    for (let round = 0; round < 7; round += 1) await calls.settle('extend', ['receipt'], 60_000);
+    return problems;
+  };
+  t.deepEqual(await problemsWith([readFileSync(ca_file, 'utf8')]), []);
+  t.deepEqual(
+    (await problemsWith()).map((problem) => problem.includes('certificate')),
+    [true],
+  );
 });
 
 test('an https URL of a plain server gives a hint', async (t) => {

@@ -51,6 +51,12 @@ export class LeaseThread {
         `the lease thread has failed, so a blocked worker loses its leases: ${describeError(error)}`,
       );
     });
+    this.#thread.on('message', (problem: string) =>
+      warnOnce(
+        'lease thread calls',
+        `the lease thread reaches no server, so a blocked worker loses its leases: ${problem}`,
+      ),
+    );
     this.#thread.unref();
     this.#pulse();
   }

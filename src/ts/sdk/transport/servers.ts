@@ -2,6 +2,7 @@
 import { type Logger, SILENT_LOGGER } from '../../common/diagnostics/logger.js';
 import { cleanValue } from '../../common/options/typed_values.js';
 import { argumentError, type PhxQueueError } from '../errors.js';
+import { defaultAuthorities } from './authorities.js';
 import type { TlsOptions } from './connector.js';
 import { Endpoint } from './endpoint.js';
 import { headersFor } from './headers.js';
@@ -30,6 +31,8 @@ export interface ServerAccess {
   readonly urls: readonly string[];
   readonly headers: Readonly<Record<string, string>>;
   readonly tls: TlsOptions | undefined;
+  /** The certificate authorities that the client trusts, if it uses HTTPS without `tls.ca`. */
+  readonly authorities?: string[] | undefined;
 }
 
 /** The state that all requests of a `Transport` share. */
@@ -75,7 +78,13 @@ export class Servers {
 
   get access(): ServerAccess {
     const urls = [...new Set([this.current, ...this.#endpoints])].map(({ url }) => url);
-    return { urls, headers: this.headers, tls: this.#tls };
+    const uses_defaults = !this.#tls?.ca && urls.some((url) => url.startsWith('https:'));
+    return {
+      urls,
+      headers: this.headers,
+      tls: this.#tls,
+      authorities: uses_defaults ? defaultAuthorities() : undefined,
+    };
   }
 
   /** The number of attempts in which a request reaches every address of every server. */

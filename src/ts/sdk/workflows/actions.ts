@@ -1,10 +1,11 @@
 /** Runs the application's code inside a step, and tells from which step a call comes. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { OUTBOX_ID_HEADER } from '../../common/queue_api/message_fields.js';
-import { startTimer, stopTimer } from '../clock.js';
+import { now, startTimer, stopTimer } from '../clock.js';
 import { PhxQueueError } from '../errors.js';
 import { handled_messages } from '../outbox_ids.js';
 import { onAbort } from '../waiting.js';
+import { excuseBlock } from '../working/blocks.js';
 import type { Lease } from '../working/lease.js';
 import type { Call } from './call.js';
 import { mistake } from './errors.js';
@@ -112,11 +113,29 @@ export class Actions {
     return new Promise((resolve, reject) => {
       action.onTimeout(reject);
       parent?.onTimeout((error) => action.timeOut(error));
-      if (action.timeout === undefined) this.#call(action, work, startTimer(expire, timeout_ms)).then(resolve, reject);
+      if (action.timeout === undefined) this.#call(action, work, this.#limit(expire, timeout_ms)).then(resolve, reject);
     });
   }
 
-  #call<Value>(action: Action, work: () => Value, timer: NodeJS.Timeout | undefined): Promise<Awaited<Value>> {
+  /** Starts a time limit that leaves out the time in which other handlers compute. Returns a function that cancels it. */
+  #limit(expire: () => void, timeout_ms: number): (() => void) | undefined {
+    if (timeout_ms === Number.POSITIVE_INFINITY) return undefined;
+    const ownTimeMs = (): number => {
+      excuseBlock();
+      return now() - this.#lease.blocked_ms;
+    };
+    const due_ms = ownTimeMs() + timeout_ms;
+    const { blocked_ms } = this.#lease;
+    const check = (): void => {
+      const left_ms = due_ms - ownTimeMs();
+      if (left_ms > 0 && this.#lease.blocked_ms > blocked_ms) timer = startTimer(check, left_ms);
+      else expire();
+    };
+    let timer = startTimer(check, timeout_ms);
+    return () => stopTimer(timer);
+  }
+
+  #call<Value>(action: Action, work: () => Value, cancelLimit: (() => void) | undefined): Promise<Awaited<Value>> {
     const { name } = action.call;
     const key = Symbol(name);
     this.#unfinished.set(key, action);
@@ -138,7 +157,7 @@ export class Actions {
         }
         return value;
       } finally {
-        stopTimer(timer);
+        cancelLimit?.();
         endReports();
         handled_messages.delete(handled);
         if (action.timeout === undefined) this.#unfinished.delete(key);

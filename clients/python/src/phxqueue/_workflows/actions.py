@@ -151,8 +151,13 @@ class Action:
     async def _call_in_task(self, name: str, action: Scope, start: Callable[[], object]) -> object:
         """The step does not wait for a task that ignores its cancellation."""
         task = asyncio.create_task(self._await(name, start))
+        # The time in which other handlers block the event loop does not count.
+        lease, left_s = self.workflow.message._lease, self.timeout_s
+        due = now() - lease.blocked_s + left_s
         try:
-            await asyncio.wait([task], timeout=self.timeout_s)
+            while left_s > 0 and not task.done():
+                await asyncio.wait([task], timeout=left_s)
+                left_s = due + lease.blocked_s - now()
             if task.done():
                 return task.result()
             raise self._time_out(name, action)

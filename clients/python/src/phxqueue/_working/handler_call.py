@@ -12,6 +12,7 @@ from .. import _tracing as tracing
 from .._errors import PhxQueueError, is_final, is_suspension, members_of
 from .._session import Session
 from .._workflows.workflow import Workflow
+from .blocks import watch_of
 from .job import Held, Job
 from .message import result_fields, to_reason
 from .runners import Abandoned, LoopRunner, Runner
@@ -43,16 +44,19 @@ class HandlerCall(CallTimer):
         self._caller = caller
         self._held = call
         self._on_end = on_end
+        self._blocks = watch_of(caller.session.io.loop)
         # The messages that the handler has got.
         self._started: list[Held] = []
         self._end_span: tracing.End | None = None
 
     def start(self) -> None:
         """Passes the call to the worker's runner."""
-        call = self._held
+        call, runner = self._held, self._caller.runner
+        if self._caller.job.supervisor is None:
+            self._blocks.add(self, runner._loop if isinstance(runner, LoopRunner) else None)
         for held in call:
             held.lease.timer, held.stop_waiting = self, self.end
-        if cancel := self._caller.runner.start(self._run, self._note_return, self._caller.context.copy()):
+        if cancel := runner.start(self._run, self._note_return, self._caller.context.copy()):
             if len(call) > 1:
                 cancel = _once_all_have_ended(call, cancel)
             for held in call:
@@ -62,9 +66,14 @@ class HandlerCall(CallTimer):
         """Stops waiting for the handler. It may be called twice."""
         if not self.has_ended:
             self.cancel()
+            self._blocks.remove(self)
             for held in self._held:
                 held.stop_waiting = None
             self._on_end(self._held)
+
+    def _check(self) -> None:
+        self._blocks.check()
+        super()._check()
 
     def _run(self) -> object:
         caller = self._caller

@@ -110,6 +110,8 @@ class Lease:
         self.timer: TimeLimit | None = None
         # The handler cannot time out before this time, because the I/O thread has yet to get an action's value.
         self.value_due = 0.0
+        # How long other handlers may have kept this message's handler from running.
+        self.blocked_s = 0.0
         self.keeper: Keeper | None = None
         self._settler = settler
         self._path = path

@@ -57,7 +57,7 @@ class CallTimer(abc.ABC):
     def __init__(self, leases: list[Lease], held_count: int, timeout_s: float, stall: Stall) -> None:
         self.leases = leases
         self._held_count = held_count
-        self._timeout_s = timeout_s
+        self.timeout_s = timeout_s
         self._stall = stall
         self.has_started = False
         self.has_ended = False
@@ -82,13 +82,13 @@ class CallTimer(abc.ABC):
     def claim(self) -> bool:
         """Runs where the handler does. Returns False if it is too late."""
         if self._claim.acquire(False):
-            self.due, self._stall.wait_s = now() + self._timeout_s, _WAIT_S
+            self.due, self._stall.wait_s = now() + self.timeout_s, _WAIT_S
             self.has_started = True
         return self.has_started
 
     def restart(self) -> None:
         """Gives the handler its whole time again."""
-        self._move(now() + self._timeout_s, 0)
+        self._move(now() + self.timeout_s, 0)
 
     def pause(self) -> None:
         """Lifts the limit until `restart`."""
@@ -96,6 +96,8 @@ class CallTimer(abc.ABC):
 
     def excuse(self, lost_s: float) -> None:
         """Gives back time in which another handler may have kept this one from running."""
+        for lease in self.leases:
+            lease.blocked_s += lost_s
         self._move(self.due + lost_s, self.excused_s + lost_s)
 
     def _move(self, due: float, excused_s: float) -> None:
@@ -136,7 +138,7 @@ class CallTimer(abc.ABC):
             return
         self._confirm()
         # A handler that starts meanwhile may have a shorter time limit.
-        self._timer = asyncio.get_running_loop().call_later(min(_CHECK_S, max(self._timeout_s, 0.01)), self._check)
+        self._timer = asyncio.get_running_loop().call_later(min(_CHECK_S, max(self.timeout_s, 0.01)), self._check)
 
     def _confirm(self) -> None:
         if stale := [lease for lease in self.leases if lease.needs_confirmation(self._held_count)]:

@@ -35,15 +35,28 @@ export class HeldLeases {
     this.#pages.push({ skipped: new Float64Array(page.numbers.length / Row.LENGTH), ...page });
   }
 
-  /** Starts the requests that are due. Returns the number of the worker's leases. */
-  keep(block: Block): number {
+  /** Whether the worker has a started handler whose time is not over. That handler may be the one that computes. */
+  mayCompute(block: Block): boolean {
+    return this.#pages.some(({ numbers, skipped }) =>
+      skipped.some((_, row) => {
+        const read = (field: number): number => numbers[row * Row.LENGTH + field] ?? 0;
+        return read(Row.SERIAL) !== 0 && read(Row.HAS_STARTED) === 1 && !this.#isOver(read(Row.LIMIT_MS), block);
+      }),
+    );
+  }
+
+  /**
+   * Starts the requests that are due, and returns the number of the worker's leases. While any handler of the process
+   * `may_compute`, the other started ones keep their leases beyond their own limits.
+   */
+  keep(block: Block, may_compute = false): number {
     const batches = new Map<string, Due[]>();
     let count = 0;
     for (const page of this.#pages) {
       for (let row = 0; row < page.skipped.length; row += 1) {
         if (page.numbers[row * Row.LENGTH + Row.SERIAL] === 0) continue;
         count += 1;
-        const due = this.#dueOf(page, row, block);
+        const due = this.#dueOf(page, row, block, may_compute);
         if (due === undefined) continue;
         const key = `${due.action} ${due.lease_ms}`;
         if (batches.get(key)?.push(due) === undefined) batches.set(key, [due]);
@@ -57,13 +70,18 @@ export class HeldLeases {
     return count;
   }
 
-  #dueOf(page: KnownPage, row: number, { since_ms, now_ms }: Block): Due | undefined {
+  #isOver(limit_ms: number, { since_ms, now_ms }: Block): boolean {
+    return now_ms >= (Number.isFinite(limit_ms) ? limit_ms : since_ms + this.#timeout_ms);
+  }
+
+  #dueOf(page: KnownPage, row: number, block: Block, may_compute: boolean): Due | undefined {
     const read = (field: number): number => page.numbers[row * Row.LENGTH + field] ?? 0;
     const [serial, lease_ms, limit_ms] = [read(Row.SERIAL), read(Row.LEASE_MS), read(Row.LIMIT_MS)];
     const until_ms = Math.max(read(Row.UNTIL_MS), read(Row.KEPT_SERIAL) === serial ? read(Row.KEPT_UNTIL_MS) : 0);
-    if (page.skipped[row] === serial || until_ms - now_ms > lease_ms * (1 - USED_SHARE)) return undefined;
-    const is_over = now_ms >= (Number.isFinite(limit_ms) ? limit_ms : since_ms + this.#timeout_ms);
-    if (is_over && read(Row.HAS_STARTED) === 1) return undefined;
+    if (page.skipped[row] === serial || until_ms - block.now_ms > lease_ms * (1 - USED_SHARE)) return undefined;
+    const has_started = read(Row.HAS_STARTED) === 1;
+    const is_over = this.#isOver(limit_ms, block) && !(has_started && may_compute);
+    if (is_over && has_started) return undefined;
     let receipt = readText(page.texts, row);
     if (read(Row.PARTITION) >= 0) {
       const own = [Row.PARTITION, Row.MESSAGE, Row.LEASE].map((field) => read(field).toString(RECEIPT_RADIX));

@@ -24,15 +24,16 @@ function check(): void {
   seen_ms = since_ms;
   if (!is_blocked) return;
   const block = { since_ms, now_ms, lasts: (): boolean => beat[Beat.AT_MS] === since_ms };
+  const may_compute = [...workers.values()].some(({ held }) => held.mayCompute(block));
   let leases = 0;
-  for (const { held } of workers.values()) leases += held.keep(block);
+  for (const { held } of workers.values()) leases += held.keep(block, may_compute);
   for (const { unread } of workers.values()) void unread.release(block, leases > 0);
 }
 
 parentPort?.on('message', (notice: Notice) => {
   if (notice.kind === 'open') {
     const { id, facts, receive } = notice;
-    const calls = new QueueCalls(facts);
+    const calls = new QueueCalls(facts, (problem) => parentPort?.postMessage(problem));
     workers.set(id, { held: new HeldLeases(calls, facts.timeout_ms), unread: new UnreadDeliveries(calls, receive) });
     if (timer === undefined) check();
   } else if (notice.kind === 'page') workers.get(notice.id)?.held.addPage(notice.page);

@@ -2,6 +2,8 @@
 import type { Agent } from 'node:http';
 import { addressTimeout } from '../../../common/net/address_timeout.js';
 import { Addresses } from '../../transport/addresses.js';
+import { withAuthorities } from '../../transport/authorities.js';
+import type { TlsOptions } from '../../transport/connector.js';
 import { uptimeMs, type WorkerFacts } from '../memory.js';
 
 /** A silent server is left after this share of a lease, within the limits below. */
@@ -43,8 +45,13 @@ export class QueueCalls {
   #turn = 0;
   #good_turn = 0;
   #paused_until_ms = 0;
+  readonly #tls: TlsOptions | undefined;
+  #onUnreachable: ((problem: string) => void) | undefined;
 
-  constructor(facts: WorkerFacts) {
+  /** `onUnreachable` is called once if several rounds have failed, and no server has ever answered. */
+  constructor(facts: WorkerFacts, onUnreachable?: (problem: string) => void) {
+    this.#tls = withAuthorities(facts.servers.tls, facts.servers.authorities);
+    this.#onUnreachable = onUnreachable;
     this.#facts = facts;
     this.#servers = facts.servers.urls.map((url) => ({ url, addresses: new Addresses() }));
   }
@@ -111,8 +118,13 @@ export class QueueCalls {
         if (bytes > REPLY_BYTES_MAX) return undefined;
         chunks.push(chunk);
       }
+      this.#onUnreachable = undefined;
       return JSON.parse(Buffer.concat(chunks).toString());
-    } catch {
+    } catch (error) {
+      if (this.#failed_rounds === ROUNDS_MAX) {
+        this.#onUnreachable?.(`${server.url}: ${error}`);
+        this.#onUnreachable = undefined;
+      }
       return undefined;
     }
   }
@@ -127,7 +139,7 @@ export class QueueCalls {
     const headers = { 'content-type': 'application/json', ...servers.headers };
     const url = `${server.url}/v1/queues/${encodeURIComponent(queue)}/${route}`;
     const { agent, addresses } = server;
-    const options = { ...servers.tls, method: 'POST', agent, lookup: addresses.lookup, headers, timeout };
+    const options = { ...this.#tls, method: 'POST', agent, lookup: addresses.lookup, headers, timeout };
     const request = http.request(url, options);
     return new Promise((resolve, reject) => {
       request.on('timeout', () => request.destroy()).on('error', reject);

@@ -107,3 +107,17 @@ test.serial('the thread makes no request while the event loop runs', async (t) =
   // Only the event loop's requests have this header.
   t.true(relay.seen.every(({ method, headers }) => method === 'GET' || 'phxqueue-change' in headers));
 });
+
+test.serial('a handler with a short time limit keeps its lease while one with a longer limit computes', async (t) => {
+  const [{ start, outlast, finish }, { queue: mails }] = [await begin(t), await begin(t)];
+  await mails.send('mail');
+  const worker = start(`let reply;
+    const mail = () => Promise.all([new Promise((resolve) => (reply = resolve)), queue.send('block')]);
+    client.queue('${mails.name}').work(mail, { timeoutMs: ${LEASE_MS} });
+    queue.work((message) => void setTimeout(reply, 10, handle(message)))`);
+  // The first wait outlasts the mail's time limit, and the second one a further lease.
+  await outlast(worker);
+  await outlast(worker);
+  await finish(worker, 1);
+  await assertEnds(t, mails, 1, 0);
+});

@@ -1,6 +1,7 @@
 // The lease thread in the processes and clusters of applications. The leases are short, so this file needs an idle machine.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import tls from 'node:tls';
 import test, { type ExecutionContext } from 'ava';
 import { build } from 'esbuild';
 import { ServeCluster } from '../../../../../harness/serve_cluster.js';
@@ -37,6 +38,20 @@ test.serial("the thread uses the client's API key and private certificate author
   const worker = start(WORK, `{ apiKey: '${apiKey}', tls: { ca: readFileSync(${JSON.stringify(ca_file)}) } }`);
   await outlast(worker);
   await finish(worker, 1);
+});
+
+const testWithDefaultCa = 'setDefaultCACertificates' in tls ? test.serial : test.serial.skip;
+testWithDefaultCa('the thread trusts the default certificate authorities of the main thread', async (t) => {
+  const { node, ca_file } = await makeCertificates(scratchFolder(t));
+  const cluster = await ServeCluster.start({ args: ['--tls-cert', node.cert_file, '--tls-key', node.key_file] });
+  t.teardown(() => cluster.close());
+  const [secure, ca] = [cluster.url.replace('http:', 'https:'), readFileSync(ca_file, 'utf8')];
+  const tools = await setUp(t, await open(t, secure, { tls: { ca } }), secure);
+  await tools.queue.send('block');
+  const trust = `process.getBuiltinModule('node:tls').setDefaultCACertificates([${JSON.stringify(ca)}]);`;
+  const worker = tools.node([...EVAL, trust + tools.source(WORK)]);
+  await tools.outlast(worker);
+  await tools.finish(worker, 1);
 });
 
 for (const signal of ['SIGKILL', 'SIGSTOP'] as const) {
