@@ -4,8 +4,8 @@ import test from 'ava';
 import type { StepContext } from '../../../src/ts/index.js';
 import { assertEventually, TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { fakeServer, problem } from '../client/fake_server.js';
-import { gate, open } from '../client/fixture.js';
-import { check, fail, type Handler, handle, ONE, type Script, start } from './scripted.js';
+import { open } from '../client/fixture.js';
+import { check, fail, type Handler, handle, ONE, type Script } from './scripted.js';
 
 const RETRY = { retry: { maxAttempts: 2 } };
 const losing = (request: string): Script => ({
@@ -40,16 +40,6 @@ for (const [title, request, call] of CALLS) {
     t.regex(errors.join(), /lease_lost/);
   });
 }
-
-test('a close that gives up a step with retry runs no catch', async (t) => {
-  const [caught, began] = [[] as unknown[], gate()];
-  const charge = (context: StepContext) => Promise.all([untilSignal(context), began.open()]);
-  const { worker } = await start(t, ({ step }) => step.run('a', charge, RETRY).catch((error) => caught.push(error)));
-  await began.opened;
-  await worker.close({ timeoutMs: 0 });
-  await turn();
-  t.deepEqual(caught, []);
-});
 
 for (const is_batch of [false, true]) {
   check(

@@ -1,11 +1,11 @@
 /** Runs the application's code inside a step, and tells from which step a call comes. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { OUTBOX_ID_HEADER } from '../../common/queue_api/message_fields.js';
+import { excuseBlock } from '../blocks.js';
 import { now, startTimer, stopTimer } from '../clock.js';
 import { PhxQueueError } from '../errors.js';
 import { handled_messages } from '../outbox_ids.js';
 import { onAbort } from '../waiting.js';
-import { excuseBlock } from '../working/blocks.js';
 import type { Lease } from '../working/lease.js';
 import type { Call } from './call.js';
 import { mistake } from './errors.js';

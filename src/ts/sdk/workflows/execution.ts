@@ -144,6 +144,12 @@ export class Execution {
     return this.#waits.wait ?? (this.#ending === undefined ? this.#restart : undefined);
   }
 
+  /** The error with which the lease was lost. */
+  get #loss(): PhxQueueError | undefined {
+    const { abort_reason } = this.#lease;
+    return abort_reason?.code === 'lease_lost' ? abort_reason : undefined;
+  }
+
   get #may_replay_abort(): boolean {
     return this.#has_caught_abort && !this.#abort.was_thrown;
   }
@@ -400,7 +406,7 @@ export class Execution {
   }
 
   #noteError(call: Call, caught: unknown): void {
-    const { abort_reason: loss } = this.#lease;
+    const loss = this.#loss;
     if (loss !== undefined && !isMistake(caught) && this.#stop.atLoss(call, loss, this.#ending?.has_thrown)) return;
     if (this.isStop(caught) && caught !== loss) {
       if (call.parent === undefined) return void this.#stop.hold(call);
@@ -608,7 +614,7 @@ export class Execution {
   #checkMayContinue(call: Call): void {
     const [stop, { worker }] = [this.#stop, this.source];
     // A stop would keep a plain step from rejecting, and so its `finally` from running.
-    if (this.#lease.abort_reason?.code === 'lease_lost') throw this.#lease.abort_reason;
+    if (this.#loss !== undefined) throw this.#loss;
     if (stop.error !== undefined) throw stop.error;
     if (this.#ending?.has_thrown) throw stop.begin('the handler has failed, so no further step starts');
     this.checkLease();

@@ -1,7 +1,6 @@
 /** The end of a run before its handler has ended: a suspension, a hand-over, a postponement, a failure or `continueAsNew`. */
 import { PhxQueueError } from '../errors.js';
 import type { Lease } from '../working/lease.js';
-import { toReason } from '../working/outcome.js';
 import type { Call } from './call.js';
 import type { StepSource } from './source.js';
 
@@ -56,7 +55,7 @@ export class Stop {
   }
 
   /**
-   * Takes a call that has failed after its worker has lost or given up the lease. Returns true if the run stops there, so
+   * Takes a call that has failed after its worker has lost the lease. Returns true if the run stops there, so
    * that no `catch` compensates for a success. A call that could not suspend the message must reject instead, because its
    * caller may release a connection in a `finally`.
    */
@@ -64,10 +63,10 @@ export class Stop {
     const lease = this.#lease;
     if (!lease.is_kept) return false;
     const may_suspend = (call.kind !== 'run' || call.has_retry) && lease.cannot_wait_in === undefined;
-    if (loss.code === 'lease_lost' && !has_handler_thrown && lease.settlement === undefined && lease.may_ack) {
+    if (!has_handler_thrown && lease.settlement === undefined && lease.may_ack) {
       // The server may still accept an ack, so the end of the lease must not depend on what the handler does next.
       if (may_suspend) lease.noteFailure('release', undefined);
-      else lease.noteFailure('nack', { reason: toReason(loss) });
+      else lease.noteFailure('nack', { reason: String(loss) });
       this.#source.onFailure?.(loss);
     }
     if (!may_suspend || call.parent !== undefined) return false;

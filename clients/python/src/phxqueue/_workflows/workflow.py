@@ -298,12 +298,12 @@ class Workflow:
             self.scheduler.close(call)
 
     def _stop_at_loss(self, call: StepCall) -> bool:
-        """Returns whether a failed call suspends the run, because its worker has lost or given up the lease.
+        """Returns whether a failed call suspends the run, because its worker has lost the lease.
 
         The server may still accept an ack, so the end of the lease must not depend on what the handler does next.
         """
         lease, loss = self._lease, self._lease.abort_reason
-        if loss is None or self.message._host is None or call.is_nested:
+        if loss is None or loss.code != "lease_lost" or self.message._host is None or call.is_nested:
             return False
         if lease.is_in_batch or (call.kind == "run" and call.backoff_ms is None):
             lease.choose("nack", {"reason": str(loss)}, loss)

@@ -1,5 +1,5 @@
 /** Notices blocks of the event loop, so that a handler that computes does not use up the time limits of the others. */
-import { now, STALL_MS_MIN, startTimer } from '../clock.js';
+import { now, STALL_MS_MIN, startTimer } from './clock.js';
 
 /** The interval of the checks. Up to this much of each block goes unnoticed. */
 const CHECK_MS = 100;
