@@ -49,6 +49,9 @@ const TOOLS = {
     ...['prisma', '@prisma/client', '@prisma/adapter-pg'].map((name) => `${name}@7.10.0`),
     ...['drizzle-orm@0.45.4', 'kysely@0.29.10', 'knex@3.3.0', 'typeorm@1.1.4', 'pg@8.23.1', 'postgres@3.4.7'],
   ),
+  // The oldest versions that the manual names.
+  old_orms: npm('drizzle-orm@0.38.3', 'kysely@0.27.5', 'knex@3.1.0', 'typeorm@0.3.20', 'pg@8.13.1', 'postgres@3.4.5'),
+  sequelize: npm('sequelize@6.37.7', 'pg@8.23.1'),
   prisma6: npm(...['prisma', '@prisma/client', '@prisma/adapter-pg'].map((name) => `${name}@6.19.0`)),
   prisma8: npm('@prisma/orm-postgres@8.0.1'),
   nextjs: npm(

@@ -13,11 +13,12 @@ export function open(url: string) {
     db,
     migrate: () => db.execute(outbox.installSql),
     book: (message: Message<string>) =>
-      db.transaction(async (tx) => {
-        if (!(await inbox.claim(tx, message))) return;
-        await tx.insert(bookings).values({ note: message.body });
-        await outbox.send(tx, 'receipts', message.body);
-      }),
+      db.transaction((tx) =>
+        inbox.claim(tx, message, async () => {
+          await tx.insert(bookings).values({ note: message.body });
+          await outbox.send(tx, 'receipts', message.body);
+        }),
+      ),
     close: () => db.$client.end(),
   };
 }

@@ -10,11 +10,12 @@ export function open(url: string) {
     db,
     migrate: () => db.raw(outbox.installSql),
     book: (message: Message<string>) =>
-      db.transaction(async (tx) => {
-        if (!(await inbox.claim(tx, message))) return;
-        await tx('bookings').insert({ note: message.body });
-        await outbox.send(tx, 'receipts', message.body);
-      }),
+      db.transaction((tx) =>
+        inbox.claim(tx, message, async () => {
+          await tx('bookings').insert({ note: message.body });
+          await outbox.send(tx, 'receipts', message.body);
+        }),
+      ),
     close: () => db.destroy(),
   };
 }

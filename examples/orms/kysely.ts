@@ -13,11 +13,12 @@ export function open(url: string) {
     db,
     migrate: () => sql.raw(outbox.installSql).execute(db),
     book: (message: Message<string>) =>
-      db.transaction().execute(async (tx) => {
-        if (!(await inbox.claim(tx, message))) return;
-        await tx.insertInto('bookings').values({ note: message.body }).execute();
-        await outbox.send(tx, 'receipts', message.body);
-      }),
+      db.transaction().execute((tx) =>
+        inbox.claim(tx, message, async () => {
+          await tx.insertInto('bookings').values({ note: message.body }).execute();
+          await outbox.send(tx, 'receipts', message.body);
+        }),
+      ),
     close: () => db.destroy(),
   };
 }

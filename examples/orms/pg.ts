@@ -13,10 +13,10 @@ export function open(url: string) {
       const tx = await db.connect();
       try {
         await tx.query('begin');
-        if (await inbox.claim(tx, message)) {
+        await inbox.claim(tx, message, async () => {
           await tx.query('insert into bookings (note) values ($1)', [message.body]);
           await outbox.send(tx, 'receipts', message.body);
-        }
+        });
         await tx.query('commit');
       } catch (error) {
         await tx.query('rollback');

@@ -16,11 +16,12 @@ export function open(url: string) {
     db,
     migrate: () => outbox.install(pool),
     book: (message: Message<string>) =>
-      db.transaction(async (tx) => {
-        if (!(await inbox.claim(tx, message))) return;
-        await tx.execute(tx.raw.sql`insert into bookings (note) values (${message.body})`.affectedCount().build());
-        await outbox.send(tx, 'receipts', message.body);
-      }),
+      db.transaction((tx) =>
+        inbox.claim(tx, message, async () => {
+          await tx.execute(tx.raw.sql`insert into bookings (note) values (${message.body})`.affectedCount().build());
+          await outbox.send(tx, 'receipts', message.body);
+        }),
+      ),
     close: () => pool.end(),
   };
 }

@@ -16,11 +16,12 @@ export async function open(url: string) {
     db,
     migrate: () => db.query(outbox.installSql),
     book: (message: Message<string>) =>
-      db.transaction(async (tx) => {
-        if (!(await inbox.claim(tx, message))) return;
-        await tx.insert(Booking, { note: message.body });
-        await outbox.send(tx, 'receipts', message.body);
-      }),
+      db.transaction((tx) =>
+        inbox.claim(tx, message, async () => {
+          await tx.insert(Booking, { note: message.body });
+          await outbox.send(tx, 'receipts', message.body);
+        }),
+      ),
     close: () => db.destroy(),
   };
 }

@@ -9,20 +9,18 @@ const sendEmail = (to: string, text: string): void => console.log(`e-mail to ${t
 const postToBank = (idempotency_key: string, entry: string): void => console.log(`bank: ${entry} (${idempotency_key})`);
 
 // The booking commits once, wherever this program crashes.
-function charge(message: Message<Order>): Promise<number> {
+async function charge(message: Message<Order>): Promise<number> {
   const order = message.body;
-  return transaction(async (tx) => {
-    if (!(await inbox.claim(tx, message))) {
-      // An earlier delivery has committed, so the booking has the result.
-      return (await tx.query('select cents from bookings where order_id = $1', [order.id])).rows[0].cents;
-    }
-    const book = 'insert into bookings select $1, cents from products where name = $2 returning cents';
-    const [{ cents }] = (await tx.query(book, [order.id, order.product])).rows;
-    // Any error rolls the booking and the claim back. This one also skips the retries.
-    if (cents > CARD_LIMIT_CENTS) throw new NonRetryableError('the card was declined');
-    await outbox.send(tx, ledger, { cents }, { key: order.customer });
-    return cents;
-  });
+  await transaction((tx) =>
+    inbox.claim(tx, message, async () => {
+      const book = 'insert into bookings select $1, cents from products where name = $2 returning cents';
+      const [{ cents }] = (await tx.query(book, [order.id, order.product])).rows;
+      // Any error rolls the booking and the claim back. This one also skips the retries.
+      if (cents > CARD_LIMIT_CENTS) throw new NonRetryableError('the card was declined');
+      await outbox.send(tx, ledger, { cents }, { key: order.customer });
+    }),
+  );
+  return (await pool.query('select cents from bookings where order_id = $1', [order.id])).rows[0].cents;
 }
 
 // After a crash or a wait, the handler starts again and skips its finished steps.

@@ -1,5 +1,6 @@
 /** `inbox.claim`: records a message in a transaction that the application owns. */
 
+import { randomBytes } from 'node:crypto';
 import { shared } from '../common/copies.js';
 import { OUTBOX_ID_HEADER } from '../common/queue_api/message_fields.js';
 import { describeValue } from '../common/text/describe.js';
@@ -8,18 +9,20 @@ import { argumentError, PhxQueueError } from '../sdk/errors.js';
 import { checkRange } from '../sdk/limits.js';
 import { OptionReader } from '../sdk/options.js';
 import { handled_messages } from '../sdk/outbox_ids.js';
+import type { Action } from '../sdk/workflows/actions.js';
+import { type ClaimCall, Claims } from '../sdk/working/claims.js';
 import type { Lease } from '../sdk/working/lease.js';
 import { Message } from '../sdk/working/message.js';
+import { checkNotGenerator } from '../sdk/working/worker_options.js';
 import { INBOX_KEEP_MS, PARTLY_COMMITTED } from './claim_functions.js';
-import { watchTransaction } from './commit_check.js';
+import { CHECK_MARKER, CLAIM, PREVENT_COMMIT } from './claim_statements.js';
+import { type Watch, watchTransaction } from './commit_check.js';
+import { ignoreError } from './connections.js';
 import { KEEP_MS_MAX } from './database.js';
 import { claimKeyOf } from './inbox_rows.js';
-import { adapt, fieldOf, type Transaction } from './transactions.js';
+import { type Adapter, adapt, fieldOf, type Transaction } from './transactions.js';
 
-/** Only texts go in and out, because each library converts other types in its own way. */
-const CLAIM = `select phxqueue.claim($1::text, $2::text, $3::text, $4::text, $5::text::bigint,
-  nullif($6::text, ''))::text
-  || case current_setting('phxqueue.in_test', true) when 'on' then ',in_test' else '' end as result`;
+const MARKER_BYTES = 9;
 
 /** Options of `inbox.claim`. */
 export interface ClaimOptions {
@@ -37,12 +40,37 @@ export interface ClaimOptions {
 
 const CLAIM_OPTIONS = new OptionReader<ClaimOptions>('inbox.claim', { name: 'value', keepMs: 'number' });
 
+/** A call whose arguments are valid. */
+interface Claim extends ClaimCall {
+  readonly tx: Transaction;
+  readonly database: Adapter;
+  readonly lease: Lease;
+  readonly claims: Claims;
+  readonly name: string;
+  readonly marker: string;
+  /** The arguments of `phxqueue.claim`. */
+  readonly values: readonly string[];
+}
+
 /** See `Inbox.claim`. */
 export async function claimMessage<Body>(
   tx: Transaction,
   message: Message<Body>,
-  options: string | ClaimOptions = {},
+  work_or_options?: (() => unknown) | string | ClaimOptions,
+  options?: string | ClaimOptions,
 ): Promise<boolean> {
+  if (typeof work_or_options === 'function') {
+    checkNotGenerator('inbox.claim', work_or_options);
+    return claimWithWork(prepare(tx, message, options), work_or_options);
+  }
+  // These mistakes would commit a claim whose work nothing runs or awaits.
+  if (options !== undefined || typeof fieldOf(work_or_options, 'then') === 'function') {
+    throw argumentError('the third argument of inbox.claim must be a function that does the work');
+  }
+  return claimWithoutWork(prepare(tx, message, work_or_options));
+}
+
+function prepare<Body>(tx: Transaction, message: Message<Body>, options: string | ClaimOptions = {}): Claim {
   const database = adapt('inbox.claim', tx);
   if (database.autocommits) {
     throw argumentError('inbox.claim needs an open transaction, or the claim would commit without your writes');
@@ -61,15 +89,88 @@ export async function claimMessage<Body>(
   if (action === undefined) noteClaim(message.queue, lease);
   else action.has_claim = true;
   const values = [message.queue, message.group, inbox_id, name, String(Math.ceil(keepMs)), step ?? ''];
-  const result = await database.query(CLAIM, values).catch(explainPartlyCommitted);
-  const [claimed, in_test] = typeof result === 'string' ? result.split(',') : [];
+  const marker = randomBytes(MARKER_BYTES).toString('base64url');
+  lease.claims ??= new Claims();
+  return { tx, database, lease, claims: lease.claims, action, name, key: JSON.stringify([step, name]), marker, values };
+}
+
+/** Inserts the claim's rows, and starts to watch their transaction. */
+async function record(
+  { tx, database, action, marker, values }: Claim,
+  needs_watch: boolean,
+): Promise<{ is_new: boolean; xid: string; watch: Watch | undefined }> {
+  const result = await database.query(CLAIM, [...values, marker]).catch(explainPartlyCommitted);
+  const [claimed, in_test, xid = ''] = typeof result === 'string' ? result.split(',') : [];
   // To take a missing row for false would skip the work for good.
   if (claimed !== 'true' && claimed !== 'false') throw argumentError('inbox.claim needs the rows of its query from tx');
-  // After false, the step has no writes that a rollback could lose.
-  const must_end = action !== undefined && claimed === 'true' && in_test === undefined;
-  const isOpen = await watchTransaction(tx, must_end);
-  if (must_end) action.transactions.push(isOpen);
-  return claimed === 'true';
+  // After false, there are no writes that a rollback could lose.
+  const must_end = claimed === 'true' && in_test !== 'on';
+  const watch = await watchTransaction(tx, must_end && (needs_watch || action !== undefined));
+  if (must_end) action?.transactions.push(watch.isOpen);
+  return { is_new: claimed === 'true', xid, watch: must_end && needs_watch ? watch : undefined };
+}
+
+async function claimWithoutWork(claim: Claim): Promise<boolean> {
+  // A named claim may stand for a finished part of a message that is then postponed.
+  const { is_new, watch } = await record(claim, claim.name === '');
+  const run = watch?.runBeforeCommit;
+  // The marker is gone if the handler has rolled the claim back to a savepoint. The rest may then commit.
+  if (run !== undefined) claim.claims.give_back_listeners.push(() => run(PREVENT_COMMIT, [claim.marker, '']));
+  return is_new;
+}
+
+async function claimWithWork(claim: Claim, work: () => unknown): Promise<boolean> {
+  const { database, claims, action, marker } = claim;
+  const fail = (error: unknown): never => {
+    claims.noteFailure(claim, error);
+    throw error;
+  };
+  if (action !== undefined) guardStep(action, claims);
+  claims.running.add(claim);
+  try {
+    const { is_new, xid } = await record(claim, false).catch(fail);
+    if (is_new) {
+      try {
+        // An error of `work` itself does not prevent the ack: a handler may catch a declined payment, and return.
+        await work();
+        await confirm(claim).catch(fail);
+      } catch (error) {
+        // A caller that catches the error must not be able to commit half of the work.
+        await database.query(PREVENT_COMMIT, [marker, xid]).catch(ignoreError);
+        throw error;
+      }
+    }
+    claims.noteSuccess(claim);
+    return is_new;
+  } finally {
+    claims.running.delete(claim);
+  }
+}
+
+/** Fails a step that returns after a failed claim, because later runs would skip that step. */
+function guardStep(action: Action, claims: Claims): void {
+  action.transactions.push(() => {
+    const problem = claims.findProblem(action);
+    if (problem !== undefined) throw problem.error;
+    return false;
+  });
+}
+
+/** Throws unless the writes of the finished work can commit together with the claim. */
+async function confirm({ database, lease, action, marker }: Claim): Promise<void> {
+  const [check] = await Promise.allSettled([database.query(CHECK_MARKER, [marker])]);
+  // The work may have returned early because its signal has fired.
+  const interruption = lease.abort_reason ?? action?.timeout;
+  if (interruption !== undefined) throw interruption;
+  if (!lease.may_ack) throw new PhxQueueError('suspended', 'the message is given back, so its claim must roll back');
+  if (check.status === 'rejected') {
+    const problem = 'the transaction of a claim cannot commit: if its work catches a failed query, use a savepoint';
+    throw new PhxQueueError('rolled_back', problem, { cause: check.reason });
+  }
+  if (check.value !== 'true') {
+    const problem = 'a claim is no longer part of an open transaction: its work must not commit it or roll it back';
+    throw new PhxQueueError('rolled_back', problem);
+  }
 }
 
 /** Other errors stay as they are, so that the application's retry recognises a serialization failure. */

@@ -6,11 +6,14 @@
  */
 import type { EventEmitter } from 'node:events';
 import { PhxQueueError } from '../sdk/errors.js';
-import { IDLE } from './connections.js';
+import { IDLE, ignoreError } from './connections.js';
 import { findHiddenClient } from './hidden_client.js';
+import { splitStatements } from './sql_lexer.js';
 import { adapt, driverOf, fieldOf, type Transaction } from './transactions.js';
 
-const PROBLEM = 'the transaction of a claim was rolled back, because a query in it failed: rethrow, or use a savepoint';
+const PROBLEM =
+  'the transaction of a claim was rolled back, because its message was given back or a query in it failed: ' +
+  'rethrow, or use a savepoint';
 
 interface RunningQuery {
   readonly text?: string;
@@ -23,6 +26,7 @@ interface PgClient {
   readonly _ending?: boolean;
   readonly _activeQuery?: RunningQuery | null;
   readonly activeQuery?: RunningQuery | null;
+  query(text: string, values: string[]): unknown;
 }
 
 /** The internal object through which Prisma 6 and 7 start, commit and roll back transactions and savepoints. */
@@ -33,11 +37,31 @@ interface PrismaEngine {
 /** The internals of a connection of Postgres.js. Each transaction sets `reserved` to a new function. */
 interface PostgresJsConnection {
   readonly reserved?: object | null;
-  execute(query: { readonly strings: readonly string[] }): unknown;
+  execute(query: PostgresJsQuery): unknown;
 }
 
-/** Tells whether a transaction is certain to be still open. */
-type IsOpen = () => boolean | Promise<boolean>;
+interface PostgresJsQuery {
+  readonly strings: readonly string[];
+  resolve(result: unknown): void;
+  reject(error: Error): void;
+}
+
+/** An open transaction of Prisma with claims. */
+interface PrismaTransaction {
+  readonly tx: Transaction;
+  /** The statements that must succeed before the commit. */
+  readonly checks: [text: string, values: string[]][];
+  /** Counts the transaction and its savepoints. */
+  depth(): number;
+}
+
+/** What a library shows of a transaction. */
+export interface Watch {
+  /** Tells whether the transaction is certain to be still open. */
+  readonly isOpen: () => boolean | Promise<boolean>;
+  /** Runs a statement if the transaction is still open. If that statement fails, the commit fails too. */
+  readonly runBeforeCommit?: (text: string, values: string[]) => void;
+}
 
 const PRISMA_SCOPE = Symbol.for('prisma.client.transaction.scope_context');
 /** Versions without savepoints have this in place of a scope. */
@@ -46,32 +70,36 @@ const PRISMA_ID = Symbol.for('prisma.client.transaction.id');
 const KYSELY_EXECUTOR = 'NotCommittedOrRolledBackAssertingExecutor';
 
 /** A batch makes many claims in one transaction. */
-const WATCHED = new WeakMap<EventEmitter, IsOpen>();
-/** The open transactions with claims of each engine, by their ids. `depth` counts the transaction and its savepoints. */
-const WATCHED_ENGINES = new WeakMap<PrismaEngine, Map<unknown, { tx: Transaction; depth(): number }>>();
+const WATCHED = new WeakMap<EventEmitter, Watch>();
+/** The open transactions with claims of each engine, by their ids. */
+const WATCHED_ENGINES = new WeakMap<PrismaEngine, Map<unknown, PrismaTransaction>>();
 /** For each watched connection of Postgres.js: the `reserved` of the last transaction whose end it has sent. */
 const LAST_ENDED = new WeakMap<PostgresJsConnection, unknown>();
+/** The `reserved` of each transaction of Postgres.js in which `runBeforeCommit` has started a statement. */
+const CHECKED = new WeakSet<object>();
 
 /**
  * Makes the commit of a transaction fail if it rolls back, where the library needs and allows that. Without
  * `needs_state`, the caller ignores the result, which can save a query.
  */
-export async function watchTransaction(tx: Transaction, needs_state: boolean): Promise<IsOpen> {
+export async function watchTransaction(tx: Transaction, needs_state: boolean): Promise<Watch> {
   const scope: unknown = Reflect.get(tx, PRISMA_SCOPE);
   const prisma_id: unknown = fieldOf(scope, 'txId') ?? Reflect.get(tx, PRISMA_ID);
   if (prisma_id !== undefined) return watchPrisma(tx, prisma_id, scope);
   const getExecutor = fieldOf(tx, 'getExecutor');
-  if (typeof getExecutor === 'function' && getExecutor.call(tx)?.constructor.name === KYSELY_EXECUTOR) {
-    return () => probe(tx).then(Boolean, () => false);
-  }
+  const is_kysely = typeof getExecutor === 'function';
   const is_prisma_8 = fieldOf(tx, 'invalidated') !== undefined;
-  const driver = await (is_prisma_8 ? findHiddenClient(tx) : driverOf(tx));
+  const driver = await (is_kysely || is_prisma_8 ? findHiddenClient(tx) : driverOf(tx));
   const watch = watchPg(Object(driver)) ?? (needs_state ? await watchPostgresJs(driver) : undefined);
-  return watch ?? (() => fieldOf(tx, 'invalidated') === false);
+  if (watch !== undefined) return watch;
+  if (is_kysely && getExecutor.call(tx)?.constructor.name === KYSELY_EXECUTOR) {
+    return { isOpen: () => probe(tx).then(Boolean, () => false) };
+  }
+  return { isOpen: () => fieldOf(tx, 'invalidated') === false };
 }
 
 /** Postgres.js fails a transaction after a caught error by itself. It shows its connection only to a query's hook. */
-async function watchPostgresJs(sql: unknown): Promise<IsOpen | undefined> {
+async function watchPostgresJs(sql: unknown): Promise<Watch | undefined> {
   const unsafe = fieldOf(sql, 'unsafe');
   if (typeof unsafe !== 'function' || fieldOf(sql, 'savepoint') === undefined) return undefined;
   const found: PostgresJsConnection[] = [];
@@ -86,18 +114,33 @@ async function watchPostgresJs(sql: unknown): Promise<IsOpen | undefined> {
     const noteEnd: PostgresJsConnection['execute'] = (query) => {
       const is_end = /^(commit$|rollback$|prepare transaction)/.test(query.strings[0] ?? '');
       if (is_end) LAST_ENDED.set(connection, connection.reserved);
+      if (query.strings[0] === 'commit' && CHECKED.has(Object(connection.reserved))) rejectRollback(query);
       return execute(query);
     };
     connection.execute = noteEnd;
   }
-  return () => connection.reserved === reserved && LAST_ENDED.get(connection) !== reserved;
+  const isOpen = (): boolean => connection.reserved === reserved && LAST_ENDED.get(connection) !== reserved;
+  const runBeforeCommit = (text: string, values: string[]): void => {
+    if (!isOpen()) return;
+    CHECKED.add(reserved);
+    unsafe(text, values).catch(ignoreError);
+  };
+  return { isOpen, runBeforeCommit };
+}
+
+/** Postgres.js overlooks a query that fails after the transaction's callback has returned. */
+function rejectRollback(commit: PostgresJsQuery): void {
+  const { resolve, reject } = commit;
+  const settle = (result: unknown): void =>
+    fieldOf(result, 'command') === 'ROLLBACK' ? reject(new PhxQueueError('rolled_back', PROBLEM)) : resolve(result);
+  commit.resolve = settle;
 }
 
 function probe(tx: Transaction): Promise<unknown> {
   return adapt('inbox.claim', tx).query("select 'open'::text as result", []);
 }
 
-function watchPg(client: PgClient): IsOpen | undefined {
+function watchPg(client: PgClient): Watch | undefined {
   const { connection } = client;
   if (typeof connection?.prependListener !== 'function') return undefined;
   if (WATCHED.has(connection)) return WATCHED.get(connection);
@@ -106,7 +149,8 @@ function watchPg(client: PgClient): IsOpen | undefined {
     if (text === 'COMMIT') stop();
     if (text !== 'ROLLBACK') return;
     const query = client._activeQuery ?? client.activeQuery;
-    if (query?.callback === undefined || !/^\s*commit\b/i.test(query.text ?? '')) return;
+    // A tracer may put a comment before each statement.
+    if (query?.callback === undefined || splitStatements(query.text ?? '', true)?.[0]?.head[0] !== 'commit') return;
     const { callback } = query;
     query.callback = () => callback(new PhxQueueError('rolled_back', PROBLEM));
   };
@@ -131,12 +175,17 @@ function watchPg(client: PgClient): IsOpen | undefined {
   };
   for (const [event, listener] of listeners) connection.prependListener(event, listener);
   const isOpen = (): boolean => is_open && client._ending !== true;
-  WATCHED.set(connection, isOpen);
-  return isOpen;
+  // The client runs its queries in the order of their calls.
+  const runBeforeCommit = (text: string, values: string[]): void => {
+    if (isOpen()) Promise.resolve(client.query(text, values)).catch(ignoreError);
+  };
+  const watch = { isOpen, runBeforeCommit };
+  WATCHED.set(connection, watch);
+  return watch;
 }
 
 /** Prisma hides its connection, so a query before the commit finds out whether the transaction has failed. */
-function watchPrisma(tx: Transaction, tx_id: unknown, scope: unknown): IsOpen {
+function watchPrisma(tx: Transaction, tx_id: unknown, scope: unknown): Watch {
   const depth = (): number =>
     scope === undefined ? 1 : Number(fieldOf(fieldOf(fieldOf(scope, 'scopeState'), 'stack'), 'length'));
   const engine: PrismaEngine = Object(fieldOf(tx, '_engine'));
@@ -148,15 +197,26 @@ function watchPrisma(tx: Transaction, tx_id: unknown, scope: unknown): IsOpen {
       try {
         const watched = open?.get(id);
         // Prisma rolls back after this error.
-        if (action === 'commit' && watched?.depth() === 1) await probe(watched.tx).catch(explainAborted);
+        if (action === 'commit' && watched?.depth() === 1) await checkPrisma(watched);
         return await original(action, headers, info);
       } finally {
         if ((open?.get(id)?.depth() ?? 0) <= 1) open?.delete(id);
       }
     };
   }
-  if (depth() > 0) WATCHED_ENGINES.get(engine)?.set(tx_id, { tx, depth });
-  return () => depth() > 0 && WATCHED_ENGINES.get(engine)?.has(tx_id) === true;
+  const transactions = WATCHED_ENGINES.get(engine);
+  const checks = transactions?.get(tx_id)?.checks ?? [];
+  if (depth() > 0) transactions?.set(tx_id, { tx, checks, depth });
+  return {
+    isOpen: () => depth() > 0 && transactions?.has(tx_id) === true,
+    runBeforeCommit: (text, values) => void checks.push([text, values]),
+  };
+}
+
+async function checkPrisma({ tx, checks }: PrismaTransaction): Promise<void> {
+  // The probe reports a check that has failed.
+  for (const [text, values] of checks) await adapt('inbox.claim', tx).query(text, values).catch(ignoreError);
+  await probe(tx).catch(explainAborted);
 }
 
 /** `25P02` is PostgreSQL's code for a query in a failed transaction. */

@@ -1,4 +1,4 @@
-/** Finds the client of `pg` beneath a transaction of Prisma 8, which shows neither that client nor its commit. */
+/** Finds the client of `pg` beneath a transaction of Kysely or Prisma 8, which show neither that client nor its commit. */
 import { randomUUID } from 'node:crypto';
 import Module from 'node:module';
 import { adapt, fieldOf, type Transaction } from './transactions.js';

@@ -95,9 +95,20 @@ export interface Inbox {
   /** The same function as `outbox.install`. */
   install(database: Queryable): Promise<void>;
   /**
-   * Records a message in your open transaction. It resolves to false if the message is claimed already: then skip your
-   * writes, and still commit. A name tells two pieces of work apart, and inside a step the claim is that step's. Send
-   * follow-ups with `outbox.send` in the same transaction.
+   * Records a message in your open transaction and runs `work`, unless a committed transaction has claimed the message.
+   * It resolves to whether `work` ran, and throws if the writes could not commit with the claim. Make it the whole body
+   * of the transaction, and send follow-ups with `outbox.send` inside `work`. A name tells two pieces of work apart, and
+   * inside a step the claim is that step's.
+   */
+  claim<Body>(
+    tx: Transaction,
+    message: Message<Body>,
+    work: () => unknown,
+    options?: string | ClaimOptions,
+  ): Promise<boolean>;
+  /**
+   * Only records the message. It resolves to false if the message is claimed already: then skip your writes, and still
+   * commit. Prefer the form with `work`, which notices a rollback with every library.
    */
   claim<Body>(tx: Transaction, message: Message<Body>, options?: string | ClaimOptions): Promise<boolean>;
   /**
@@ -116,9 +127,9 @@ export interface Inbox {
  * Makes a handler's writes to PostgreSQL happen once, although a message may be delivered several times.
  *
  * @example
- *     orders.work((message) => prisma.$transaction(async (tx) => {
- *       if (await inbox.claim(tx, message)) await tx.booking.create({ data: message.body });
- *     }));
+ *     orders.work((message) => prisma.$transaction((tx) =>
+ *       inbox.claim(tx, message, () => tx.booking.create({ data: message.body })),
+ *     ));
  */
 export const inbox: Inbox = { install, claim: claimMessage, once };
 

@@ -18,6 +18,7 @@ import {
 import { newName, open, range, readyBodies, SETTINGS } from '../../sdk/client/fixture.js';
 import { like } from '../../support/like.js';
 import { assertEventually } from '../../support/waiting.js';
+import { BOOKINGS, COMMIT_CASES, pgLibrary, WORK_CASES } from './claim_table.js';
 
 const SERIALIZABLE = { options: '-c default_transaction_isolation=serializable' };
 const ADD_EXPIRED = "insert into phxqueue.inbox select n, 'old', 'default', 'epoch' from generate_series(1, 600) n";
@@ -38,6 +39,54 @@ export function claimCases(url: string): void {
     await queue.send(1);
     return { client, queue, message: await receiveOne(queue) };
   }
+
+  for (const [title, cases, comment] of [
+    ['a claim with work books each message once, without the checks of the commit', WORK_CASES, ''],
+    ['a claim without work commits only a handled message', COMMIT_CASES, ''],
+    ["a claim's commit is checked behind the comments of a tracer", COMMIT_CASES, "/*service='shop'*/ -- a\n"],
+  ] as const) {
+    postgresTest(title, async (t) => {
+      const [pool, client] = [await installedPool(t), await open(t, url)];
+      await pool.query(BOOKINGS);
+      for (const [name, run] of cases) await t.notThrowsAsync(run({ client, pool, ...pgLibrary(pool, comment) }), name);
+    });
+  }
+
+  postgresTest('a claim refuses work that it would not run, and both forms share their rows', async (t) => {
+    const [pool, { message }] = [await installedPool(t), await setUp(t)];
+    const [tx, work] = [await begin(t, pool), () => t.fail()];
+    for (const rest of [['a', work], [Promise.resolve()], [function* () {}], [work, { keepMs: 0 }]]) {
+      await t.throwsAsync(Reflect.apply(inbox.claim, inbox, [tx, message, ...rest]), { code: 'invalid_argument' });
+    }
+    t.deepEqual([await inbox.claim(tx, message), await inbox.claim(tx, message, work)], [true, false]);
+    t.true(await inbox.claim(tx, message, () => {}, { name: 'a' }));
+    t.false(await inbox.claim(tx, message, 'a'));
+  });
+
+  postgresTest('a failed claim leaves the next transaction of its connection alone, and prevents an ack', async (t) => {
+    const [pool, { message }] = [await installedPool(t), await setUp(t)];
+    const tx = await begin(t, pool);
+    const work = () => tx.query('rollback; begin; create table other ()');
+    await t.throwsAsync(inbox.claim(tx, message, work), { code: 'rolled_back' });
+    t.is((await tx.query('commit')).command, 'COMMIT');
+    await t.throwsAsync(message.ack(), { code: 'rolled_back' });
+  });
+
+  postgresTest('a claim rolls back if its work outlasts its step, and does not prevent the ack', async (t) => {
+    const [pool, { message }] = [await installedPool(t), await setUp(t)];
+    let booking: Promise<unknown> = Promise.resolve();
+    const book = () => {
+      booking = pgLibrary(pool).transact((tx) => inbox.claim(tx, message, () => timed_out));
+      return booking;
+    };
+    const timed_out: Promise<unknown> = t.throwsAsync(
+      async () => await message.step.run('book', book, { timeoutMs: 1 }),
+    );
+    await timed_out;
+    await t.throwsAsync(booking, { code: 'step_timeout' });
+    t.is(await countRows(pool, 'phxqueue.inbox'), 0);
+    await message.ack();
+  });
 
   postgresTest('each name and each step has its own claim, and a step shares its row with once', async (t) => {
     const [pool, { message }] = [await installedPool(t), await setUp(t)];

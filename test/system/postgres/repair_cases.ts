@@ -30,7 +30,8 @@ export function repairCases(url: string): void {
   postgresTest('a second claim redoes only the chosen messages, and only in the first replay', async (t) => {
     const [pool, client] = [await installedPool(t), await open(t, url)];
     const queue = await client.createQueue<{ id: number }>(newName(), { ...SETTINGS, partitions: 1 });
-    const handler = `(async () => { ${codeUnder('Redo claimed messages')} booked.push(message.body.id); })()`;
+    const book = 'const book = () => booked.push(message.body.id);';
+    const handler = `(async () => { ${book} ${codeUnder('Redo claimed messages')} })()`;
     const tx = await begin(t, pool);
     async function replay(count: number, ...ids: number[]): Promise<number[]> {
       await untilRelayed(pool);

@@ -221,10 +221,13 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   }
 
   /**
-   * Reports that the message is handled. It rejects after any call of `nack` or `release`, even a failed one. In a worker,
-   * it waits while the messages of `sendOnAck` have no room.
+   * Reports that the message is handled. It rejects after any call of `nack` or `release`, even a failed one, and while
+   * an `inbox.claim` with work is running or has been rolled back. In a worker, it waits while the messages of
+   * `sendOnAck` have no room.
    */
   ack(options?: AckOptions): Promise<void> {
+    const problem = this.#lease.may_ack ? this.#lease.claims?.findProblem() : undefined;
+    if (problem !== undefined) return this.#watch(Promise.reject(problem.error));
     const result = options === undefined ? undefined : ACK_OPTIONS.read(options).result;
     const fields = result === undefined ? undefined : resultFields(result, (error) => this.#reportOmission(error));
     const sending = this.#lease.sends === undefined ? undefined : this.#ackWithSends?.(fields);
@@ -257,7 +260,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
 
   /** Reports a failure. The message is retried, or becomes a dead letter after its last attempt. */
   nack(options: NackOptions = {}): Promise<void> {
-    return this.#watch(this.#nack(options));
+    return this.#giveBack(this.#nack(options));
   }
 
   /**
@@ -270,12 +273,12 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
 
   /** Gives the message back without counting an attempt. */
   release(): Promise<void> {
-    return this.#watch(this.#lease.settle('release'));
+    return this.#giveBack(this.#lease.settle('release'));
   }
 
   /** Like `release`, but the message and the later ones of its key wait for `delayMs`. */
   postpone(delayMs: number): Promise<void> {
-    return this.#watch(this.#postpone(asNumber(delayMs) as number));
+    return this.#giveBack(this.#postpone(asNumber(delayMs) as number));
   }
 
   /**
@@ -333,6 +336,11 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   async #extend(leaseMs: number | undefined): Promise<void> {
     checkRange('leaseMs', leaseMs, 1, LEASE_MS_MAX);
     return this.#lease.extend(leaseMs);
+  }
+
+  #giveBack(call: Promise<void>): Promise<void> {
+    if (!this.#lease.may_ack) this.#lease.claims?.noteGivenBack();
+    return this.#watch(call);
   }
 
   /** A worker reports a failed call, which would end the process if its handler has not awaited the call. */

@@ -162,7 +162,8 @@ if (!/\b(pg|sql)\.js$/.test(file)) {
   await catchQueryError(installer.db, refused);
   await claimInSteps(installer.db);
 }
-await Promise.all([refused.ack(), installer.close()]);
+if (!file.endsWith('sql.js')) await assert.rejects(refused.ack(), /call outbox.install/);
+await Promise.all([orders.cancel(refused.id), installer.close()]);
 
 outbox.relay({ pool, client });
 const notes: string[] = [];

@@ -1,4 +1,4 @@
-/** Compiles examples/orms with the real libraries, which it installs from the registry, and runs one scenario on each. */
+/** Compiles examples/orms with the real libraries, which it installs from the registry, and runs two scenarios on each. */
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
@@ -10,6 +10,7 @@ import { INSTALL_MS_MAX, onPath, tool } from '../../package/project.js';
 
 const EXAMPLES = 'examples/orms';
 const SCENARIO = 'dist/test/system/postgres/long/orm_scenario.js';
+const CLAIM_SCENARIO = 'dist/test/system/postgres/long/claim_scenario.js';
 const PACKAGES = {
   orms: ['prisma', '@prisma/client', '@prisma/adapter-pg', 'drizzle-orm', 'kysely', 'knex', 'typeorm', 'pg'],
   prisma8: ['@prisma/orm-postgres'],
@@ -46,6 +47,11 @@ async function compile(): Promise<string> {
   return node;
 }
 
+async function runClaimTable(file: string): Promise<void> {
+  const node = join(await tool('node26'), 'bin/node');
+  await new Run(node, [CLAIM_SCENARIO, file, await newDatabase(), url], { env }).succeeded();
+}
+
 const missing = onPath('micromamba') === undefined ? 'micromamba' : undefined;
 let compiled: Promise<string> | undefined;
 for (const file of readdirSync(EXAMPLES).filter((name) => name.endsWith('.ts'))) {
@@ -54,8 +60,10 @@ for (const file of readdirSync(EXAMPLES).filter((name) => name.endsWith('.ts')))
     async (t) => {
       t.timeout(INSTALL_MS_MAX);
       compiled ??= compile();
-      const args = [SCENARIO, join(cwd, file.replace(/ts$/, 'js')), await newDatabase(), url];
+      const example = join(cwd, file.replace(/ts$/, 'js'));
+      const args = [SCENARIO, example, await newDatabase(), url];
       await t.notThrowsAsync(new Run(await compiled, args, { env }).succeeded());
+      if (file !== 'sql.ts') await t.notThrowsAsync(runClaimTable(example));
     },
     missing,
   );
@@ -80,6 +88,32 @@ serialPostgresTest(
     await new Run(node, ['node_modules/prisma/build/index.js', 'generate'], options).succeeded();
     const args = [SCENARIO, join(project, 'prisma6.ts'), await newDatabase(), url];
     await t.notThrowsAsync(new Run(node, args, { env }).succeeded());
+    await t.notThrowsAsync(runClaimTable(join(project, 'prisma6.ts')));
+  },
+  missing,
+);
+
+for (const name of ['pg', 'drizzle', 'drizzle_postgres_js', 'kysely', 'knex', 'typeorm']) {
+  serialPostgresTest(
+    `claims work with an old version of ${name}`,
+    async (t) => {
+      t.timeout(INSTALL_MS_MAX);
+      const [project, modules] = [join(root, `old_${name}`), join(await tool('old_orms'), 'node_modules')];
+      link('phxqueue', '.', project);
+      for (const each of readdirSync(modules)) link(each, join(modules, each), project);
+      const example = join(project, `${name}.mts`);
+      cpSync(join(EXAMPLES, `${name}.ts`), example);
+      await t.notThrowsAsync(runClaimTable(example));
+    },
+    missing,
+  );
+}
+
+serialPostgresTest(
+  'claims work with Sequelize through an adapter',
+  async (t) => {
+    t.timeout(INSTALL_MS_MAX);
+    await t.notThrowsAsync(runClaimTable(join(await tool('sequelize'), 'node_modules/sequelize')));
   },
   missing,
 );
