@@ -120,7 +120,9 @@ async function claimWithoutWork(claim: Claim): Promise<boolean> {
 }
 
 async function claimWithWork(claim: Claim, work: () => unknown): Promise<boolean> {
-  const { database, claims, action, marker } = claim;
+  const { database, claims, lease, action, marker } = claim;
+  // `onDeadLetter` runs after the nack, and may make a named claim.
+  const needs_lease = claim.name === '' || lease.may_ack;
   const fail = (error: unknown): never => {
     claims.noteFailure(claim, error);
     throw error;
@@ -133,7 +135,7 @@ async function claimWithWork(claim: Claim, work: () => unknown): Promise<boolean
       try {
         // An error of `work` itself does not prevent the ack: a handler may catch a declined payment, and return.
         await work();
-        await confirm(claim).catch(fail);
+        await confirm(claim, needs_lease).catch(fail);
       } catch (error) {
         // A caller that catches the error must not be able to commit half of the work.
         await database.query(PREVENT_COMMIT, [marker, xid]).catch(ignoreError);
@@ -157,12 +159,13 @@ function guardStep(action: Action, claims: Claims): void {
 }
 
 /** Throws unless the writes of the finished work can commit together with the claim. */
-async function confirm({ database, lease, action, marker }: Claim): Promise<void> {
+async function confirm({ database, lease, action, marker }: Claim, needs_lease: boolean): Promise<void> {
   const [check] = await Promise.allSettled([database.query(CHECK_MARKER, [marker])]);
   // The work may have returned early because its signal has fired.
   const interruption = lease.abort_reason ?? action?.timeout;
-  if (interruption !== undefined) throw interruption;
-  if (!lease.may_ack) throw new PhxQueueError('suspended', 'the message is given back, so its claim must roll back');
+  if (needs_lease && interruption !== undefined) throw interruption;
+  if (needs_lease && !lease.may_ack)
+    throw new PhxQueueError('suspended', 'the message is given back, so its claim must roll back');
   if (check.status === 'rejected') {
     const problem = 'the transaction of a claim cannot commit: if its work catches a failed query, use a savepoint';
     throw new PhxQueueError('rolled_back', problem, { cause: check.reason });

@@ -72,6 +72,15 @@ export function claimCases(url: string): void {
     await t.throwsAsync(message.ack(), { code: 'rolled_back' });
   });
 
+  postgresTest('after a nack, as in onDeadLetter, a claim with work commits only if it has a name', async (t) => {
+    const [pool, { message }] = [await installedPool(t), await setUp(t)];
+    const claim = (name?: string) => pgLibrary(pool).transact((tx) => inbox.claim(tx, message, () => {}, name));
+    await message.nack({ dead: true });
+    await t.throwsAsync(claim(), { code: 'suspended' });
+    await claim('refund');
+    t.is(await countRows(pool, 'phxqueue.inbox'), 1);
+  });
+
   postgresTest('a claim rolls back if its work outlasts its step, and does not prevent the ack', async (t) => {
     const [pool, { message }] = [await installedPool(t), await setUp(t)];
     let booking: Promise<unknown> = Promise.resolve();

@@ -91,7 +91,7 @@ class _Watch:
     def __init__(self, connection: Any) -> None:
         self._connection = connection
         self._is_in_test = any(map(is_from_test, connection.atomic_blocks))
-        self._savepoints: set[str | None] = set()
+        self._savepoints: dict[str | None, list[Statement]] = {}
         self._outer_error: BaseException | None = None
         self._claims: list[Statement] = []
         # Whether the handler has asked for the next rollback.
@@ -103,7 +103,9 @@ class _Watch:
         self._claims.append(claim)
         # The outermost block has no savepoint, and those of a `TestCase` roll back on purpose.
         blocks = zip(self._connection.atomic_blocks[1:], self._connection.savepoint_ids, strict=False)
-        self._savepoints.update(sid for block, sid in blocks if not is_from_test(block))
+        for block, sid in blocks:
+            if not is_from_test(block):
+                self._savepoints.setdefault(sid, []).append(claim)
         # The whole block may run in an `except` clause.
         self._outer_error = sys.exc_info()[1]
 
@@ -119,13 +121,13 @@ class _Watch:
 
     def _rollback(self) -> None:
         self._stop()
-        is_silent = not self._is_in_test and self._is_silent()
+        is_silent = not self._is_in_test and self._is_silent(self._claims)
         self._connection.rollback()
         if is_silent:
             raise aborted_error()
 
     def _savepoint_rollback(self, sid: str) -> None:
-        is_silent = sid in self._savepoints and self._is_silent()
+        is_silent = sid in self._savepoints and self._is_silent(self._savepoints[sid])
         self._wants_rollback = False
         type(self._connection).savepoint_rollback(self._connection, sid)
         if is_silent:
@@ -135,9 +137,10 @@ class _Watch:
         type(self._connection).set_rollback(self._connection, rollback)
         self._wants_rollback = rollback
 
-    def _is_silent(self) -> bool:
+    def _is_silent(self, claims: list[Statement]) -> bool:
         """Django also rolls back after an error in a write that has never reached the database."""
-        return sys.exc_info()[1] in (None, self._outer_error) and (not self._wants_rollback or self._is_aborted())
+        is_intended = self._wants_rollback or all(claim.is_given_back() for claim in claims)
+        return sys.exc_info()[1] in (None, self._outer_error) and (not is_intended or self._is_aborted())
 
     def _is_aborted(self) -> bool:
         return self._connection.connection is not None and is_aborted(self._connection.connection)

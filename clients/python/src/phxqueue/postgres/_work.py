@@ -16,7 +16,10 @@ from .._working.message import BaseMessage
 from .._working.runners import await_call, block_on_call
 from ._aborted import given_back_error
 from ._claims import begin_claim
-from ._statements import FIND_MARKER, Statement
+from ._statements import FIND_MARKER, Statement, sqlstate_of
+
+# The SQLSTATE classes of invalid data and violated constraints. An ORM may hold such a write back until the commit.
+_REFUSED_WRITES = ("22", "23")
 
 # The outcome of each marker's claim, for as long as its message exists.
 _by_marker: weakref.WeakValueDictionary[str, ClaimOutcome] = weakref.WeakValueDictionary()
@@ -55,7 +58,7 @@ class WorkClaim:
         self._outcome = self._outcomes.setdefault(name or "", ClaimOutcome())
         self._earlier_errors = self._outcomes.errors()
         # The hook for dead letters may make a named claim after the lease has ended.
-        self._was_given_back = self._lease.is_given_back
+        self._was_given_back = bool(name) and self._lease.is_given_back
         self._was_stopped = bool(name) and self._is_stopped()
 
     def run_blocking(self, block: Block) -> bool:
@@ -69,11 +72,12 @@ class WorkClaim:
     async def run(self, block: Block) -> bool:
         """Claims the message and runs the work. Returns False if the message is claimed already."""
         earlier_markers: list[str] = []
-        is_complete = False
+        has_begun = is_complete = False
         try:
             async with contextlib.AsyncExitStack() as stack:
                 is_savepoint = await block.begin(stack)
                 row = await block.fetch(dataclasses.replace(self._statement, needs_transaction=False))
+                has_begun = True
                 if row is not None:
                     earlier_markers = row[1].split()[:-1]
                     if block.is_async:
@@ -85,7 +89,11 @@ class WorkClaim:
             if not is_complete:
                 # psycopg's block swallows the exception `Rollback`.
                 raise self._fail(self._lost_error())
-        except Exception:
+        except Exception as error:
+            # A handler may catch an error of its own work and return, but not one of the claim or its commit.
+            is_of_work = has_begun and (not is_complete or (sqlstate_of(error) or "").startswith(_REFUSED_WRITES))
+            if not is_of_work:
+                self._fail(PhxQueueError("rolled_back", f"{self._statement.label} has failed: {error}"))
             await self._check_earlier(block, earlier_markers)
             raise
         self._outcome.error = None

@@ -65,7 +65,7 @@ def test_the_hook_for_dead_letters_may_claim(admin, queue):
     answers = []
 
     def note(_, message):
-        answers.append(claim(admin, message, work=lambda: admin.execute(INSERT, ["failed"])))
+        answers.append(claim(admin, message, "failure", work=lambda: admin.execute(INSERT, ["failed"])))
 
     queue.send(1)
     queue.work(lambda message: message.nack(dead=True), on_dead_letter=note)
@@ -103,3 +103,37 @@ def test_an_application_s_test_may_keep_an_implicit_transaction_open(admin, conf
     with psycopg.connect() as tx:
         tx.execute("set local phxqueue.in_test = on")
         assert (run_handler(handle, 1).result, booked(admin)) == (True, [])
+
+
+def test_a_claim_that_begins_after_a_postponement_rolls_back(admin, queue):
+    queue.send(1)
+    [message] = until(lambda: queue.receive(wait_ms=1_000))
+    message.postpone(60_000)
+    with pytest.raises(PhxQueueError, match="given back"):
+        claim(admin, message, work=lambda: admin.execute(INSERT, ["early"]))
+    assert booked(admin) == []
+
+
+def test_a_claim_that_cannot_reach_the_database_prevents_the_ack(admin, configure):
+    def handle(message):
+        with suppress(Exception), psycopg.connect() as tx:
+            admin.execute("select pg_terminate_backend(%s, 60000)", [tx.info.backend_pid])
+            claim(tx, message, work=int)
+
+    with pytest.raises(PhxQueueError, match="rolled_back"):
+        run_handler(handle, 1)
+
+
+def test_a_savepoint_may_roll_back_the_claim_of_a_nacked_message(admin, configure, queue):
+    from project.models import Entry
+
+    queue.send(1)
+    [message] = until(lambda: queue.receive(wait_ms=1_000))
+    with transaction.atomic():
+        with transaction.atomic():
+            assert phxqueue.django.claim(message)
+            with pytest.raises(Exception, match="NUL"):
+                Entry.objects.create(text="\0")
+            message.nack()
+        Entry.objects.create(text="next")
+    assert booked(admin) == ["next"]
