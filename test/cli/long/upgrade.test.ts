@@ -17,13 +17,13 @@ test.serial('store_tool_main upgrade reports the level of real stores, and rejec
     });
     return { status, text: lines.join('\n') };
   };
-  like(t, JSON.parse((await run('upgrade', '--json')).text), { level: 6, target_level: 6, reasons: [] });
-  t.deepEqual(await run('upgrade'), { status: 0, text: 'the feature level is already 6' });
+  like(t, JSON.parse((await run('upgrade', '--json')).text), { level: 7, target_level: 7, reasons: [] });
+  t.deepEqual(await run('upgrade'), { status: 0, text: 'the feature level is already 7' });
   const [{ page }] = JSON.parse((await run('status', '--json')).text);
-  like(t, page, { feature_level: 6, feature_level_max: 6 });
+  like(t, page, { feature_level: 7, feature_level_max: 7 });
 
   const refused = await run('upgrade', '--level', '99');
   t.is(refused.status, 1);
-  t.regex(refused.text, /replica 1 supports only feature level 6/);
+  t.regex(refused.text, /replica 1 supports only feature level 7/);
   t.is((await run('upgrade', 'status')).status, 2);
 });

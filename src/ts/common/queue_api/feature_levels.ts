@@ -4,7 +4,7 @@
  */
 
 /** The highest feature level that this release supports. docs/reference/compatibility.md lists the levels. */
-export const FEATURE_LEVEL_MAX = 6;
+export const FEATURE_LEVEL_MAX = 7;
 
 /** Each feature's level, and the subject of the error message that refuses it below that level. */
 const FEATURE_LEVELS = {
@@ -84,13 +84,20 @@ const FEATURE_LEVELS = {
   overlapping_rotations: [6, 'signing with several replaced secrets'],
   body_digests: [6, 'body_digests'],
   signal_reads: [6, 'waiting until a signal is read'],
+
+  // Release 0.7.0
+  moves_at_level_7: [7, 'taking a partition from a store at feature level 7'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */
 export type LeveledFeature = keyof typeof FEATURE_LEVELS;
 
 /** The features that the target of a move needs if its source has them, newest first. */
-export const PARTITION_FORMATS: readonly LeveledFeature[] = ['moves_at_level_6', 'moves_at_level_5'];
+export const PARTITION_FORMATS: readonly LeveledFeature[] = [
+  'moves_at_level_7',
+  'moves_at_level_6',
+  'moves_at_level_5',
+];
 
 /** The feature level that introduced a feature. */
 export function levelOf(feature: LeveledFeature): number {
