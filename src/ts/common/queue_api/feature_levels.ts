@@ -86,6 +86,7 @@ const FEATURE_LEVELS = {
   signal_reads: [6, 'waiting until a signal is read'],
 
   // Release 0.7.0
+  lasting_aborts: [7, 'aborting a dead letter'],
   moves_at_level_7: [7, 'taking a partition from a store at feature level 7'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 

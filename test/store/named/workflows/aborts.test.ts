@@ -146,11 +146,11 @@ test('a handler cannot confirm an abort that was not requested', async (t) => {
   t.is((await status())?.details?.outcome, 'dead_lettered');
 });
 
-test('a redrive from the step that the abort has failed takes the abort back', async (t) => {
-  const { order, redrive, status } = await startCleaningUp(t);
+test('a redrive from the step that the abort has failed makes the abort pending again', async (t) => {
+  const { order, redrive, next } = await startCleaningUp(t);
   await order.nack({ dead: true });
   await redrive('paid');
-  t.false((await status())?.details?.abort_requested);
+  t.true((await next()).start?.abort_requested);
 });
 
 test('a forced abort ends a waiting clean-up', async (t) => {

@@ -8,7 +8,6 @@ import { viewOf } from '../../../../common/encoding/data_view.js';
 import { hasFeature, levelOf } from '../../../../common/queue_api/feature_levels.js';
 import { assert } from '../../../../errors.js';
 import {
-  type AbortCommand,
   type CarryCommand,
   type DeadLetterCommand,
   decode,
@@ -34,6 +33,7 @@ import { applyFailure, applyStep } from '../workflows/steps.js';
 import { applyWait } from '../workflows/waits.js';
 import { appendMessages } from './append.js';
 import { type CommandContext, HALF_SPEED, PARTITION_FORMAT, type StampedCommand, slowestWallMs } from './command.js';
+import { applyAbort } from './control/abort.js';
 import { grantLeases, type LeaseGrant } from './grant.js';
 import { LaneGroup } from './lanes/lane_group.js';
 import { type Purged, purgeOnce } from './lanes/purge_matching.js';
@@ -221,7 +221,7 @@ function applyToPartition(
   if (delete_source !== '') return Number(partition.durable_sources.sequences.delete(delete_source));
   if (forget_source !== undefined) return Number(partition.durable_sources.sequences.delete(forget_source.id));
   if (command.returns !== undefined) return applyReturn(partition, command.returns, now);
-  if (command.abort !== undefined) return abort(partition, command.group_id, command.abort, now);
+  if (command.abort !== undefined) return applyAbort(partition, command.group_id, command.abort, now);
   const { step, signal, children_ended, notices_sent, abort_children, release_journals } = command;
   if (step !== undefined)
     return (isWait(step.kind) ? applyWait : applyStep)(partition, partition.laneGroup(command.group_id), step, now);
@@ -275,17 +275,6 @@ function cancel(partition: Partition, id: number, { level }: CommandContext): nu
   const replacement_id = hasFeature(level, 'guarded_cancel') && partition.control?.runningReplacementOf(id);
   if (replacement_id) throw replacedError(partition, replacement_id);
   return Number(partition.cancel(id));
-}
-
-function abort(
-  partition: Partition,
-  group_id: number,
-  { id, reason, is_forced }: AbortCommand,
-  now: CommandContext,
-): number {
-  const group = group_id === 0 ? undefined : partition.laneGroup(group_id);
-  if (!partition.isUnsettled(id)) return 0;
-  return Number(partition.useControl().abort(id, group, reason.length === 0 ? null : now.locate(reason), is_forced));
 }
 
 function relocate(partition: Partition, { records }: CarryCommand, now: CommandContext): null {

@@ -124,7 +124,7 @@ function withDetails(group: LeaseGroup | undefined, progress: Progress, dead?: M
 
 /** The part of a status that comes from the group's aborts and times. */
 function controlDetails(group: LeaseGroup | undefined, { ref, state, outcome }: Progress): Partial<MessageStatus> {
-  const abort = group?.control?.aborts.get(ref.id);
+  const abort = outcome === 'dead_lettered' ? undefined : group?.control?.aborts.get(ref.id);
   // The row of any other message is that of an earlier attempt, or from before a replay.
   const has_times = state === 'in_flight' || outcome === 'acknowledged' || outcome === 'dead_lettered' || abort;
   const times = has_times ? group?.control?.times.get(ref.id) : undefined;
@@ -147,7 +147,7 @@ function endedStatus(
   const ref = delayed ?? shared[0];
   if (control === null || ref === undefined || group?.unsettled.get(id) !== undefined) return undefined;
   const abort = group?.control?.aborts.get(id);
-  if (abort !== undefined || (group === undefined && control.aborted.has(ref.position))) {
+  if (abort?.awaits_redrive === 0 || (group === undefined && control.aborted.has(ref.position))) {
     return { state: 'settled', ref: { ...ref, attempts: abort?.attempts ?? 0 }, outcome: 'aborted' };
   }
   if (delayed && group?.hasPurgedDelayed(delayed.position)) return { state: 'settled', ref, outcome: 'purged' };

@@ -70,6 +70,13 @@ export class CaughtAborts {
     if (row?.state === AbortState.pending) abort.put({ ...row, state: AbortState.caught, name_hash });
   }
 
+  /** Reverses `caught`. */
+  uncatch(group: LeaseGroup, id: number): void {
+    const row = this.of(group, id);
+    if (row !== undefined)
+      this.#journals.sections.abort.put({ ...row, state: AbortState.pending, name_hash: 0, is_repeated: 0 });
+  }
+
   /** Notes a further abort. It does not disturb a clean-up, and one that is still pending stands for both. */
   repeat(group: LeaseGroup, id: number): void {
     const row = this.of(group, id);

@@ -106,7 +106,7 @@ export function finishRestart(group: LeaseGroup, id: number): void {
       ...namesOf(entries.filter((each) => removed.has(each.name_hash) && hadEffect(each))),
     ]);
     const abort = aborts.of(group, id);
-    if (abort?.state === AbortState.caught && removed.has(abort.name_hash)) group.control?.dropAbort(id);
+    if (abort?.state === AbortState.caught && removed.has(abort.name_hash)) group.control?.uncatchAbort(id);
   }
   const sourced = journals.withSources(journal, kept);
   const carried_bytes = journals.sections.generation.get(journal)?.length ?? 0;

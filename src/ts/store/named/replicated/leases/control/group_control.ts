@@ -1,3 +1,4 @@
+import { hasFeature } from '../../../../../common/queue_api/feature_levels.js';
 import { SettleAction } from '../../../../../protocol/queues/methods.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
 import { AbortState } from '../../workflows/aborts.js';
@@ -11,8 +12,11 @@ import type { Details } from '../outcomes.js';
 import type { Partition } from '../partition.js';
 import { LOCATION, locationOf, NO_RECORD, RowTable } from '../row_table.js';
 
-/** The key is the message's id, and the record is the reason. No handler can catch an abort that `is_forced`. */
-const ABORT = { attempts: 'attempts', is_forced: 'key_hash', ...LOCATION } as const;
+/**
+ * The key is the message's id, and the record is the reason. No handler can catch an abort that `is_forced`. One that
+ * `awaits_redrive` belongs to a dead letter, and has not changed its outcome yet.
+ */
+const ABORT = { attempts: 'attempts', is_forced: 'key_hash', awaits_redrive: 'time_ms', ...LOCATION } as const;
 /** The start and the end of a message's last attempt, or 0. The key is the message's id. */
 const TIMES = { started_ms: 'key_hash', finished_ms: 'time_ms' } as const;
 
@@ -98,13 +102,78 @@ export class GroupControl {
     const { instance, offset, length, checksum } = reason ?? locationOf(caught ?? NO_RECORD) ?? NO_RECORD;
     const attempts = delivery?.attempts ?? 0;
     workflows?.aborts.forget(group, id);
-    this.aborts.put({ key: id, attempts, is_forced: Number(is_forced), instance, offset, length, checksum });
+    this.aborts.put({
+      key: id,
+      attempts,
+      is_forced: Number(is_forced),
+      awaits_redrive: 0,
+      instance,
+      offset,
+      length,
+      checksum,
+    });
     if (delivery?.state !== DeliveryState.IN_FLIGHT) {
       // The end of the last attempt is unknown, so its start would make the wait look like a part of it.
       this.times.remove(id);
       this.endIfAborted(id);
     } else for (const ref of this.#partition.messages.withId(id)) this.#skip(ref);
     return true;
+  }
+
+  /**
+   * Gives a dead letter an abort, and leaves it dead. A redrive then ends it, or delivers it only for its clean-up. The
+   * letter may have moved to the dead-letter queue, but must not be unfinished in the group. Returns false if it was
+   * aborted already. Needs `lasting_aborts`.
+   */
+  markDead(id: number, reason: RecordLocation | null, is_forced = false): boolean {
+    const group = this.#group;
+    if (group.isAbortRequested(id)) return false;
+    this.abort_count += 1;
+    if (!is_forced && group.workflows?.aborts.of(group, id)) group.workflows.aborts.request(group, id, reason);
+    else {
+      const { instance, offset, length, checksum } = reason ?? NO_RECORD;
+      const attempts = (group.dead.firstWithId(id) ?? group.outcomes.summary(id))?.attempts ?? 0;
+      this.aborts.put({
+        key: id,
+        attempts,
+        is_forced: Number(is_forced),
+        awaits_redrive: 1,
+        instance,
+        offset,
+        length,
+        checksum,
+      });
+    }
+    for (const ref of this.#partition.copiesOf(id)) this.#skip(ref);
+    return true;
+  }
+
+  /** Lets the abort of a message take effect that a redrive has just made unfinished. */
+  resumeAbort(id: number): void {
+    const group = this.#group;
+    if (!group.isAbortRequested(id)) return;
+    for (const ref of this.#partition.copiesOf(id)) this.#skip(ref);
+    const abort = this.aborts.get(id);
+    // A replay of the message may be running, and then its handler decides.
+    if (abort === undefined || group.unsettled.get(id)?.state === DeliveryState.IN_FLIGHT) return;
+    this.aborts.put({ ...abort, awaits_redrive: 0 });
+    this.times.remove(id);
+    this.endIfAborted(id);
+  }
+
+  /** Makes a caught abort pending again, because a redrive has removed its failure. Below level 7, the abort ends. */
+  uncatchAbort(id: number): void {
+    if (hasFeature(this.#partition.level, 'lasting_aborts')) this.#group.workflows?.aborts.uncatch(this.#group, id);
+    else this.dropAbort(id);
+  }
+
+  /** Forgets a message that has left the history. Its abort stays while a redrive can bring it back. */
+  forget(id: number): void {
+    const group = this.#group;
+    this.times.remove(id);
+    const lasts = this.isAborted(id) && hasFeature(this.#partition.level, 'lasting_aborts');
+    if (lasts && (group.dead.firstWithId(id) || group.workflows?.journals.get(group, id))) return;
+    this.aborts.remove(id);
   }
 
   /** The ids of the aborted ones among a message and the later messages of its key that are in flight with it. */
@@ -151,7 +220,7 @@ export class GroupControl {
     group.recordEnd(ref);
   }
 
-  /** Forgets the abort of a message that has been acknowledged or redriven, or whose handler has gone on after it. */
+  /** Forgets the abort of a message that has been acknowledged, or whose handler has gone on after it. */
   dropAbort(id: number): void {
     if (!this.isAborted(id) && !this.#group.workflows?.aborts.forget(this.#group, id)) return;
     const { messages, groups, control } = this.#partition;

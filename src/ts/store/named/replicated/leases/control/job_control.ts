@@ -218,7 +218,9 @@ export class JobControl {
   /** Forgets the rows and the journal of a dropped dead letter, unless the partition still has its message. */
   deadLetterDropped(id: number): void {
     this.workflows?.review(id);
-    if (this.#retries.has(id) || this.#hasDedupId(id)) this.forgetIfGone(id);
+    const has_abort =
+      hasFeature(this.#partition.level, 'lasting_aborts') && this.#groups.some(({ control }) => control?.isAborted(id));
+    if (has_abort || this.#retries.has(id) || this.#hasDedupId(id)) this.forgetIfGone(id);
   }
 
   /** Makes the next ticks look for the rows of messages or groups that were removed all at once. */
@@ -276,10 +278,7 @@ export class JobControl {
 
   #forget(id: number): void {
     this.workflows?.review(id);
-    for (const { control } of this.#groups) {
-      control?.aborts.remove(id);
-      control?.times.remove(id);
-    }
+    for (const { control } of this.#groups) control?.forget(id);
     // A dead letter outlasts the history, and needs its settings and its `dedup_id` again after a redrive.
     const keeps_dedup_id = hasFeature(this.#partition.level, 'lasting_dedup_ids') && this.#hasDedupId(id);
     const is_dead = (keeps_dedup_id || this.#retries.has(id)) && this.#groups.some(({ dead }) => dead.firstWithId(id));

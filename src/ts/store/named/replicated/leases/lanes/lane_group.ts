@@ -552,14 +552,16 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   /** Marks a redriven message as unfinished again. `enter` adds it to the waiting messages. */
   #reopen(ref: MessageRef, enter: () => void): void {
     this.#clearBulkOfOriginal(ref);
+    const keeps_abort = hasFeature(this.source.level, 'lasting_aborts');
     // The journal has the error of a caught abort, so the handler will run its clean-up again.
     const is_caught = this.workflows?.aborts.stateOf(this, ref.id) === AbortState.caught;
-    if (this.unsettled.get(ref.id) === undefined && !is_caught) this.control?.dropAbort(ref.id);
+    if (!keeps_abort && !is_caught && this.unsettled.get(ref.id) === undefined) this.control?.dropAbort(ref.id);
     this.outcomes.summarize(ref, 'open', NO_DETAILS);
     this.workflows?.redriven(this, ref.id);
     enter();
     this.source.control?.redriven(ref);
     this.workflows?.countHistory(ref.id);
+    if (keeps_abort) this.control?.resumeAbort(ref.id);
   }
 
   #canLease(has_space: boolean): boolean {

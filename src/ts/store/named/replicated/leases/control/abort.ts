@@ -1,0 +1,51 @@
+/** Applies the command that aborts one message. */
+import { hasFeature } from '../../../../../common/queue_api/feature_levels.js';
+import type { AbortCommand } from '../../../../../protocol/messages.js';
+import { restart } from '../../workflows/restarts.js';
+import type { CommandContext } from '../command.js';
+import type { LaneGroup } from '../lanes/lane_group.js';
+import type { Partition } from '../partition.js';
+import { statusesOf } from '../status.js';
+
+/** Aborts a message in a group, or in all if `group_id` is 0. Returns 1 if the abort is its first in one of them. */
+export function applyAbort(partition: Partition, group_id: number, command: AbortCommand, now: CommandContext): number {
+  const { id, is_forced } = command;
+  const only = group_id === 0 ? undefined : partition.laneGroup(group_id);
+  const dead_in = groupsWithDeadLetter(partition, id, now).filter((group) => group === (only ?? group));
+  if (dead_in.length === 0 && !partition.isUnsettled(id)) return 0;
+  const control = partition.useControl();
+  const reason = command.reason.length === 0 ? null : now.locate(command.reason);
+  let is_first = control.abort(id, only, reason, is_forced);
+  for (const group of dead_in) {
+    if (!control.of(group).markDead(id, reason, is_forced)) {
+      group.workflows?.aborts.repeat(group, id);
+      continue;
+    }
+    is_first = true;
+    // A dead-letter queue may have a copy even of a letter that is still here, and only a redrive takes that back.
+    if (partition.settings.dead_letter_queue === '') redrive(group, id, now);
+    if (only === undefined) for (const { position } of partition.copiesOf(id)) control.aborted.add(position);
+  }
+  return Number(is_first);
+}
+
+/** The groups in which an abort finds a message dead. A replay that has succeeded, or still may, hides a dead letter. */
+function groupsWithDeadLetter(partition: Partition, id: number, now: CommandContext): LaneGroup[] {
+  if (!hasFeature(now.level, 'lasting_aborts')) return [];
+  return statusesOf(partition, id, now).flatMap(({ group, status: { state, outcome } }) => {
+    const is_here = state === 'dead' && outcome !== 'acknowledged';
+    const has_moved = outcome === 'dead_lettered' && partition.settings.dead_letter_queue !== '';
+    return group !== undefined && (is_here || has_moved) ? partition.laneGroup(group.entry.group_id) : [];
+  });
+}
+
+/** A replay that has failed too leaves a second dead letter, but the clean-up must run only once. */
+function redrive(group: LaneGroup, id: number, now: CommandContext): void {
+  const letters = group.dead.withId(id);
+  for (const letter of letters) {
+    const is_last = letter === letters.at(-1);
+    if (is_last) group.outcomes.restoreError(letter, group.reasons.get(letter.position));
+    group.removeDeadLetter(letter, is_last, now.wall_ms);
+  }
+  if (!group.control?.isAborted(id)) restart(group, id, 0, now);
+}
