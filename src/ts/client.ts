@@ -32,6 +32,7 @@ export type {
 } from './sdk/settings.js';
 export type {
   AbortOptions,
+  AbortResult,
   ChildCounts,
   DedupSelector,
   FailedAttempt,

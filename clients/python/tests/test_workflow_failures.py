@@ -1183,3 +1183,27 @@ def test_a_pending_invoke_does_not_cut_off_the_listing_of_children(flow):
     flow.start(handler)
     assert summed.wait(TIMEOUT_S)
     until(lambda: status(flow.queue, flow.sent).get("waiting_step") == "audit")
+
+
+def test_a_redrive_keeps_the_abort_of_a_dead_letter_and_first_finishes_a_step_that_is_not_abortable(flow, form):
+    effects, outages = [], [NonRetryableError("down"), NonRetryableError("still down")]
+
+    def invoice():
+        if outages:
+            raise outages.pop(0)
+        effects.append("invoice")
+
+    async def handler(message):
+        await done(message.step.run("invoice", invoice, abortable=False))
+        try:
+            await done(message.step.run("charge", lambda: effects.append("charge")))
+        except Exception:
+            await done(message.step.run("free", lambda: effects.append("free"), abortable=False))
+            raise
+
+    assert flow.run(handler, form, on_abort="throw")["outcome"] == "dead_lettered"
+    assert flow.queue.abort(flow.sent.id)["abort_applied"]
+    assert (flow.settle()["outcome"], outages) == ("dead_lettered", [])
+    assert flow.queue.abort(flow.sent.id)["groups"][0]["state"] == "dead"
+    flow.queue.redrive_dead_letters(all=True)
+    assert (flow.settle()["outcome"], effects) == ("aborted", ["invoice", "free"])

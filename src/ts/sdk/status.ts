@@ -145,6 +145,15 @@ export interface MessageStatus<Body = unknown, Result = unknown> extends StoredM
   readonly groups: readonly GroupStatus<Result>[];
 }
 
+/** A message with its status after an abort. */
+export interface AbortResult<Body = unknown, Result = unknown> extends MessageStatus<Body, Result> {
+  /**
+   * False if the message had already finished, or has moved to the `deadLetterQueue`. Servers before release 0.7.0 do not
+   * report it.
+   */
+  readonly abortApplied?: boolean;
+}
+
 /** A message that a group has finished with, and its status in that group. */
 export interface FinishedMessage<Body = unknown, Result = unknown> extends StoredMessage<Body>, GroupStatus<Result> {
   readonly parent: MessageParent | undefined;

@@ -7,6 +7,13 @@ import type { Moves, Patch } from './rewrite.js';
  */
 export const PATCHES: readonly Patch[] = [
   {
+    file: 'test/system/cli/phxqueue/effects.test.ts',
+    wrong_result: 'An abort left no trace on a dead letter, so a redrive ran the cancelled job.',
+    outdated: `t.regex(run.stderr, /nothing was aborted/);
+  t.regex(run.stderr, /A redrive would run it again/);`,
+    replacement: 't.regex(run.stdout, /default: aborted/);',
+  },
+  {
     file: 'test/sdk/workflows/contract.test.ts',
     wrong_result: 'A lost lease ran the catch around an invoke, whose child may have been stored.',
     outdated: `t.throwsAsync(step.invoke('ship', queue, 1), { instanceOf: PhxQueueError, code: 'lease_lost' });

@@ -22,6 +22,8 @@ class Run {
   readonly acks = new Map<string, boolean>();
   was_received = false;
   is_dead = false;
+  /** Whether a replica has ever had it as a dead letter. */
+  has_died = false;
   may_be_aborted = false;
   /** When an operator or a worker first learned each of these. */
   aborted_ms = NEVER;
@@ -61,7 +63,8 @@ export class ControlRules {
   /** Call this after each command of a partition. */
   applied({ queue, index, groups }: Partition): void {
     if (queue.name !== JOBS) return;
-    for (const { entry, unsettled } of groups.values()) {
+    for (const { entry, unsettled, dead } of groups.values()) {
+      for (const { id } of dead.from(0)) this.#run(formatMessageId(queue, { index, id }), entry.name).has_died = true;
       for (const { id, lease } of unsettled.in_flight.values()) {
         const { leases } = this.#run(formatMessageId(queue, { index, id }), entry.name);
         if (!leases.has(lease)) leases.set(lease, this.#history.now_ms);
@@ -121,7 +124,7 @@ export class ControlRules {
     const { world, now_ms } = this.#history;
     for (const { group, details } of statuses) {
       const run = this.#run(id, group);
-      if (details?.outcome === '' && !details.abort_requested)
+      if (details && ['', 'dead_lettered'].includes(details.outcome) && !details.abort_requested)
         this.#history.violate('abort ignored', `job ${id} in ${group} continues`);
       if (details?.outcome === 'dead_lettered') continue;
       if (details?.outcome !== 'aborted' && details?.abort_requested !== true) continue;
@@ -173,7 +176,8 @@ export class ControlRules {
       history.violate('aborted message started', `job ${name}`);
     if (this.#drained_ms === NEVER) return;
     if (run.is_dead && run.aborted_ms !== NEVER) history.violate('aborted message died', `job ${name}`);
-    if (run.has_refused_ack && !run.is_dead) history.violate('ack lost', `the last lease of job ${name} was refused`);
+    // An abort removes a dead letter before the final listing sees it.
+    if (run.has_refused_ack && !run.has_died) history.violate('ack lost', `the last lease of job ${name} was refused`);
     for (const [receipt, is_confirmed] of run.acks) {
       const count = this.#sends.get(receipt)?.size ?? 0;
       if (count > 1 || count < Number(is_confirmed)) history.violate('ack lost', `job ${name} has sent ${count} times`);

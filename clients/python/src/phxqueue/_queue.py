@@ -223,10 +223,11 @@ class BaseQueue(QueueRef[Body]):
         reason: str | None = None,
         force: bool = False,
     ) -> Future[StoredMessage[Body]]:
-        """Ends a waiting message, or asks the handler of a running one to stop. Names and returns it as `get` does.
+        """Ends a waiting or dead message, or asks its running handler to stop. Names and returns it as `get` does.
 
         It applies to all groups by default. A handler that acknowledges the message anyway keeps its result.
-        A workflow whose worker has `on_abort="throw"` cleans up first, unless `force` is set.
+        A workflow whose worker has `on_abort="throw"` cleans up first, unless `force` is set. The result's
+        `abort_applied` is false if the message had already finished, or has moved to the `dead_letter_queue`.
         """
         session, target = self._client._session, self._locate(id, dedup_id, key, tenant)
         fields = _given(group=group, reason=_as_reason(reason))

@@ -56,7 +56,7 @@ export function wordingOf({ state, outcome, waiting_for, abort_requested, blocks
     return ['Dead', 'bad', `The message is a dead letter, although a replay of it has been ${replay}.`];
   }
   if (abort_requested && state === 'dead')
-    return ['Dead', 'bad', 'The workflow was aborted before it failed. A redrive may undo that abort.'];
+    return ['Dead', 'bad', 'The message is aborted. A redrive runs only its clean-up.'];
   if (state === 'settled' && outcome !== undefined) return OUTCOMES[outcome];
   return waiting_for === undefined ? STATES[state] : WAITS[waiting_for];
 }

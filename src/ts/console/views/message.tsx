@@ -27,7 +27,7 @@ export function MessageView({ queue, id }: { queue: Queue; id: string }): JSX.El
   const groups = resource.data?.groups ?? [];
   const actions = may('control', name) && groups.some(({ state }) => state !== 'settled') && (
     <div class="actions">
-      {groups.some((each) => each.outcome === undefined && (!each.abort_requested || isWorkflow(each))) && (
+      {groups.some(isAbortable) && (
         <DialogButton class="small" dialog={<AbortMessage queue={name} id={id} groups={groups} />}>
           Abort
         </DialogButton>
@@ -197,19 +197,27 @@ function HeaderList({ message: { headers, headers_base64 = {} } }: { message: Me
   );
 }
 
+/** A further abort can force a workflow that is cleaning up, but changes no dead letter. */
+function isAbortable(status: MessageStatus): boolean {
+  const { state, outcome, abort_requested } = status;
+  if (outcome === undefined) return !abort_requested || isWorkflow(status);
+  return state === 'dead' && outcome === 'dead_lettered' && !abort_requested;
+}
+
 function AbortMessage(props: { queue: string; id: string; groups: readonly MessageStatus[] }): JSX.Element {
   const submit = async (field: FieldReader): Promise<string> => {
     const body = { reason: field('reason') || undefined, force: field('clean_up') === 'skip' || undefined };
     const { groups } = await request<FoundMessage>('POST', queuePath(props.queue, 'messages', props.id, 'abort'), body);
     if (groups.some(({ abort_requested, outcome }) => abort_requested && outcome === undefined))
       return 'Asked the handler to stop.';
+    if (groups.some(({ abort_requested }) => abort_requested)) return 'Redrive the dead letter to finish the abort.';
     return groups.some(({ outcome }) => outcome === 'aborted') ? 'Aborted the message.' : 'The message had finished.';
   };
   return (
     <FormDialog title="Abort the message" verb="Abort" submit={submit}>
       <p>
-        This ends the message in every group that has not finished it. A running handler is asked to stop, and may still
-        succeed.
+        This ends the message in every group that has not finished it or has it as a dead letter. A running handler is
+        asked to stop, and may still succeed.
       </p>
       {props.groups.some(({ children }) => children) && (
         <p>Aborting the message also aborts its unfinished children, and theirs.</p>

@@ -206,11 +206,18 @@ const cancelMessage = route({
     call.client.admin.cancelMessage(call.params.queue, call.params.id, await call.exchange.beginChange()),
 });
 
+const AbortResult = Type.Object({
+  ...MessageWithStatus.properties,
+  abort_applied: Type.Boolean({
+    description: 'False if the message had already finished, or has moved to the `dead_letter_queue`.',
+  }),
+});
+
 const abortMessage = route({
   method: 'POST',
   url: '/v1/queues/:queue/messages/:id/abort',
   name: 'abortMessage',
-  summary: 'End a waiting message, or ask the handler of a running one to stop',
+  summary: 'End a waiting or dead message, or ask the handler of a running one to stop',
   access: CONTROL,
   params: MessageParams,
   body: Type.Object(
@@ -221,13 +228,13 @@ const abortMessage = route({
         description: 'Ends a waiting workflow without the clean-up of a handler that catches aborts.',
       }),
     }),
-    { description: 'A message that a group has finished stays as it is there.' },
+    { description: 'A message that a group has finished stays as it is there, unless it is a dead letter.' },
   ),
-  replies: { 200: MessageWithStatus },
+  replies: { 200: AbortResult },
   async handle(call) {
     const { queue, id } = call.params;
     const stored = await call.client.status.abort(queue, id, call.body, await call.exchange.beginChange());
-    return withStatusJson(stored, stored.groups);
+    return { ...withStatusJson(stored, stored.groups), abort_applied: stored.abort_applied };
   },
 });
 

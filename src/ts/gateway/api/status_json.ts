@@ -45,7 +45,7 @@ export const Status = Type.Object({
     outcome: Type.Enum(OUTCOMES, { description: 'Set once the group is done with the message.' }),
     abort_requested: Type.Boolean({
       description:
-        'Set while the handler of an aborted message holds its lease or cleans up, and if it then fails for good.',
+        'Set while the handler of an aborted message holds its lease or cleans up, and for an aborted dead letter.',
     }),
     replaced_by: Type.String({ description: 'For the outcome `replaced`: the id of the last message of its series.' }),
     started_at: instant('With `keep_results`: when the last attempt began.'),

@@ -142,13 +142,15 @@ export class StatusClient {
     id: string,
     { group, reason = '', force }: { readonly group?: string; readonly reason?: string; readonly force?: boolean },
     options?: CallOptions,
-  ): Promise<FoundMessage> {
-    const run = async (queue: QueueEntry, group_id: number): Promise<FoundMessage> => {
+  ): Promise<FoundMessage & { readonly abort_applied: boolean }> {
+    const run = async (queue: QueueEntry, group_id: number) => {
       const { index, id: number } = requireId(queue, id);
       await this.#connection.levels.check('aborts', options, queue.partitions.slice(index, index + 1));
       const fields = { id: number, reason: cutText(reason, REASON_BYTES_MAX), force };
       const reply = await this.#connection.callPartition('AbortMessage', { queue, index, group_id }, fields, options);
-      return this.#toFound(queue, index, reply, options);
+      const found = await this.#toFound(queue, index, reply, options);
+      const selected = found.groups.filter((each) => each.group === (group ?? each.group));
+      return { abort_applied: isAbortApplied(queue, selected), ...found };
     };
     return group === undefined
       ? this.#catalog.withQueue(name, options, (queue) => run(queue, 0))
@@ -323,4 +325,13 @@ export function locate(
   for (const [field, text] of Object.entries(fields)) checkKey(field, text);
   if (queue.pub_id !== 0) throw new QueueError('defined_in_files', 'the items of a pub cannot be found by a dedup_id');
   return { index: partitionOfKey(queue, tenant || key || dedup_id), fields };
+}
+
+/** Whether an abort holds in one of its groups, and has left no dead letter that a worker could still get. */
+function isAbortApplied({ settings }: QueueEntry, statuses: FoundMessage['groups']): boolean {
+  const has_open_letter = statuses.some(({ state, details }) => {
+    if (details?.outcome !== 'dead_lettered') return false;
+    return Boolean(settings?.dead_letter_queue) || (state === 'dead' && !details.abort_requested);
+  });
+  return !has_open_letter && statuses.some(({ details }) => details?.outcome === 'aborted' || details?.abort_requested);
 }

@@ -16,7 +16,7 @@ import { Observer, type Rule } from './observer.js';
 import type { Job } from './view.js';
 
 /** The feature levels of the stores. The newest is drawn most often, because only it has all settings. */
-export const LEVELS: readonly number[] = [2, 3, 4, 5, FEATURE_LEVEL_MAX, FEATURE_LEVEL_MAX];
+export const LEVELS: readonly number[] = [2, 3, 4, 5, 6, FEATURE_LEVEL_MAX, FEATURE_LEVEL_MAX];
 
 /** The queues that get messages, and the one that may get their dead letters. */
 export const QUEUES = ['jobs', 'parts'] as const;

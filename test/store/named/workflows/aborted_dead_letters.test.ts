@@ -96,3 +96,24 @@ test('the abort of a replayed dead letter outlasts the history', async (t) => {
   await redrive();
   t.deepEqual(await poll(), []);
 });
+
+test('a workflow that dies with a pending abort aborts its children, even if it is redriven at once', async (t) => {
+  const { order, abort, redrive, clock, poll } = await startOrder(t, {}, 'throw');
+  await order.spawn('parcels', 2);
+  await abort();
+  await order.nack({ dead: true });
+  await redrive();
+  await clock.advance(15_000);
+  t.deepEqual(await poll('parts'), []);
+});
+
+test('an aborted dead letter dies again if it rethrows a recorded failure of its clean-up', async (t) => {
+  const { order, abort, next, status } = await startOrder(t, {}, 'throw');
+  for (const name of ['charge', 'free']) await order.fail(name);
+  await order.nack({ dead: true });
+  await abort();
+  const again = await next();
+  await again.fail('free', { after: 'end' });
+  await again.nack({ dead: true });
+  like(t, await status(), MARKED);
+});

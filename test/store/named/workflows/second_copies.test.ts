@@ -89,8 +89,9 @@ test('commands of level 3 leave the outcome of that original in place, as in rel
   t.is((await details(id))?.outcome, 'expired');
 });
 
-test('the abort of a replay does not stop the children that a later redrive spawns', async (t) => {
-  const { redrive, replay, next, abort, clock, poll } = await startDead(t);
+test('below level 7, the abort of a replay does not stop the children that a later redrive spawns', async (t) => {
+  const { redrive, replay, next, abort, clock, poll, store } = await startDead(t);
+  store.log.level = 6;
   await replay();
   const order = await next();
   await order.spawn('first', 1);

@@ -40,14 +40,22 @@ test.serial('a drop warns if some of its ids are no dead letters, and says how m
   t.regex(run.stderr, /1 of the 2 ids selected no dead letter/);
 });
 
-test.serial('an abort warns if the message had already ended', async (t) => {
+test.serial('an abort ends a dead letter, and warns if the message had already ended', async (t) => {
   const queue = await api.newQueue();
   const id = await send(queue);
   await failNextMessage(api.url, queue, 'default');
   const run = await cli(`message abort ${queue} ${id}`);
-  t.is(run.status, 0);
-  t.regex(run.stderr, /nothing was aborted/);
-  t.regex(run.stderr, /A redrive would run it again/);
+  like(t, run, { status: 0, stdout: 'default: aborted\n', stderr: '' });
+  const purged = await send(queue);
+  await cli(`group purge ${queue} default --yes`);
+  t.regex((await cli(`message abort ${queue} ${purged}`)).stderr, /nothing was aborted/);
+});
+
+test.serial('an abort warns if the message is in a dead-letter queue', async (t) => {
+  const queue = await api.newQueue({ dead_letter_queue: await api.newQueue() });
+  const id = await send(queue);
+  await failNextMessage(api.url, queue, 'default');
+  t.regex((await cli(`message abort ${queue} ${id}`)).stderr, /is in the dead-letter queue.*dead-letters redrive/s);
 });
 
 test.serial('a resumption covers what its list names, and reports what has been deleted', async (t) => {

@@ -104,7 +104,7 @@ browserTest(
     const views = [
       ['', 'Workers', []],
       ['/dead-letters', 'Blocks its key', ['Refresh']],
-      [`/messages/${dead}`, 'Dead, blocks its key', ['Delete the message', 'Text', 'Hex', 'Copy']],
+      [`/messages/${dead}`, 'Dead, blocks its key', ['Abort', 'Delete the message', 'Text', 'Hex', 'Copy']],
       [`/messages/${waiting}`, 'withdraw', ['Send a signal', 'Abort', 'Delete the message', 'Text', 'Hex', 'Copy']],
     ] as const;
     for (const [path, text, buttons] of views) {

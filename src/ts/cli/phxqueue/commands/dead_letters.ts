@@ -137,7 +137,8 @@ async function listDeadLetters(api: Api, queue: string, options: ListOptions): P
     else printTable(...withLanes(page.messages, ...withSteps(page.messages, header, rows)));
     noteBlockedKeys(queue, page);
     for (const { id, abort_requested } of page.messages)
-      if (abort_requested) printError(`${id} was aborted before it failed. A redrive may undo that abort.`);
+      if (abort_requested)
+        printError(`${id} was aborted before it failed, or with its parent. A redrive only cleans up.`);
     if (rows.length === 0) noteMissingTenant(options);
     noteNextPage(page);
   });

@@ -128,7 +128,7 @@ export function register(program: Command): void {
     .action(reschedule);
 
   add('abort', {
-    summary: 'End a waiting message, or ask the handler of a running one to stop.',
+    summary: 'End a waiting or dead message, or ask the handler of a running one to stop.',
     details: `A running handler decides: its ack still counts, and any other end is not retried.
       A workflow whose worker catches aborts cleans up first. Once it is aborted, so are its unfinished children, and theirs.`,
     examples: ['phxqueue message abort exports "$id" --reason "the customer left"'],
@@ -268,16 +268,30 @@ async function abort(queue: string, id: string | undefined, options: AbortOption
   const { group, reason, force } = options;
   const request = { body: { group, reason, force }, repeatable: true };
   const message = await withApi(options, async (api) =>
-    api.request<MessageWithStatus>('POST', `${await pathOf(api, queue, id, options)}/abort`, request),
+    api.request<MessageWithStatus & { abort_applied?: boolean }>(
+      'POST',
+      `${await pathOf(api, queue, id, options)}/abort`,
+      request,
+    ),
   );
   const selected = message.groups.filter((each) => (group ?? each.group) === each.group);
   printResult(options, message, () => {
     for (const status of selected) print(`${status.group || 'no group'}: ${describeAbort(status)}`);
   });
-  if (selected.length > 0 && selected.every(({ outcome }) => outcome !== undefined && outcome !== 'aborted'))
-    printWarning('the message had already ended, so nothing was aborted');
   const scope = group === undefined ? '' : ` --group ${group}`;
-  if (selected.some(({ state, blocks_key }) => state === 'dead' && !blocks_key))
+  if (selected.some(({ outcome, abort_requested }) => outcome === 'dead_lettered' && abort_requested)) {
+    printWarning(
+      message.abort_applied === false
+        ? 'the message is in the dead-letter queue, whose workers can still get it'
+        : 'the message was aborted before, and stays a dead letter',
+    );
+    printError(`To finish the abort: phxqueue dead-letters redrive ${queue} ${message.id}${scope}`);
+  } else if (selected.length > 0 && selected.every(({ outcome }) => outcome !== undefined && outcome !== 'aborted'))
+    printWarning('the message had already ended, so nothing was aborted');
+  if (
+    selected.some(({ state, blocks_key, abort_requested }) => state === 'dead' && !blocks_key && !abort_requested) &&
+    !message.abort_applied
+  )
     printError(
       `A redrive would run it again. To prevent that: phxqueue dead-letters drop ${queue} ${message.id}${scope}`,
     );

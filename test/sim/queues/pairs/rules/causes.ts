@@ -31,6 +31,16 @@ export function replays(change: Change, job: Job): boolean {
   return !is_aborted && status?.outcome !== 'replaced' && !group.control?.aborted.has(original.position);
 }
 
+/** Whether a command is the first abort of a job that is a dead letter, here or in the dead-letter queue. */
+function abortsDead(change: Change, job: Job): boolean {
+  const { command, now, partition } = change;
+  if (command.abort?.id !== job.id || !isFor(change, job) || !hasFeature(now.level, 'lasting_aborts')) return false;
+  if (job.is_open || job.is_aborted || job.is_marked || job.status?.outcome === 'acknowledged') return false;
+  return (
+    job.dead_letters > 0 || (job.status?.outcome === 'dead_lettered' && partition.settings.dead_letter_queue !== '')
+  );
+}
+
 /** Why a command may end an open job. */
 export function causesOfEnd(change: Change, job: Job, { facts, contents }: Observer): Cause[] {
   const { command, now, partition, stored } = change;
@@ -96,6 +106,11 @@ export function checkCauses(change: Change, observer: Observer): void {
     if (command.cancel === was.id) observer.check(!is?.status, 'a cancelled message has no status', was);
     if (command.abort?.id === was.id && isFor(change, was) && was.is_open)
       observer.check(is?.is_aborted, 'an abort marks its message', was);
+    if (abortsDead(change, was)) {
+      const has_ended = is?.is_aborted && is.dead_letters === 0;
+      const is_reached = partition.settings.dead_letter_queue === '' ? has_ended : is?.group.isAbortRequested(is.id);
+      observer.check(is_reached, 'an abort reaches a dead letter', was);
+    }
     if (command.move === undefined) continue;
     observer.check(describe(was) === describe(is), 'a move changes no message', was);
     if (command.move.step === 'activate' && was.partition.queue_id !== partition.queue_id) observer.meet('move', was);
@@ -145,6 +160,7 @@ function checkEnd(change: Change, was: Job, is: Job | undefined, observer: Obser
 function checkSettled(change: Change, was: Job, is: Job | undefined, observer: Observer): void {
   const [earlier, outcome] = [was.status?.outcome, is?.status?.outcome];
   if (earlier === outcome || outcome === undefined || outcome === 'unknown' || was.dead_letters > 0) return;
+  if (was.is_marked && outcome === 'aborted' && returns(change, was)) return;
   // Once the original has left the history, the status is that of a redriven copy.
   if (was.original?.position !== is?.original?.position) return;
   const settlement = (change.command.settle ?? change.command.ack_with_sends)?.settlement;
@@ -168,7 +184,12 @@ function checkRepeat(change: Change, was: Job, is: Job | undefined, observer: Ob
   const is_replaced =
     was.blocks_key && (replays(change, was) || was.copies.some(({ position }) => position === was.original?.position));
   observer.check(
-    !has_left || is_selected || is_replaced || cancel === was.id || taking?.take.includes(was.id),
+    !has_left ||
+      is_selected ||
+      is_replaced ||
+      abortsDead(change, was) ||
+      cancel === was.id ||
+      taking?.take.includes(was.id),
     'a dead letter stays',
     was,
   );
@@ -176,7 +197,9 @@ function checkRepeat(change: Change, was: Job, is: Job | undefined, observer: Ob
     (has_left && dead_letters?.redrive) || (returns(change, was) && was.status?.outcome !== 'replaced');
 
   const has_grown = (is?.is_open && !was.is_open) || (was.is_due && (is?.copies.length ?? 0) > was.copies.length);
-  if (is_redriven || replays(change, was)) {
+  if (is_redriven && (was.is_aborted || was.is_marked) && hasFeature(change.now.level, 'lasting_aborts')) {
+    observer.check(is?.is_aborted, 'a redrive keeps an abort', was);
+  } else if (is_redriven || replays(change, was)) {
     const operation = is_redriven ? 'redrive' : 'replay';
     observer.check(is?.is_open, `a ${operation} delivers its message`, was);
     if (has_grown || was.status?.state !== is?.status?.state) observer.meet(operation, was);

@@ -51,7 +51,10 @@ export function checkChildren(change: Change, observer: Observer): void {
   const { facts } = observer;
   for (const [name, was] of before) {
     const [is, { label, parent }] = [after.get(name), was.content];
-    // A redrive takes an abort back.
+    // The abort of a dead letter, or its redrive, ends it a second time.
+    if (!was.is_open && !was.is_aborted && is?.is_aborted)
+      for (const child of childrenOf(was, facts)) facts.add('orphaned', child);
+    // Below level 7, a redrive takes an abort back.
     if (!was.is_open && is?.is_open)
       for (const child of childrenOf(was, facts))
         if (facts.last('orphaned', child)) facts.add('orphaned', child, false);

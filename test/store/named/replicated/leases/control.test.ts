@@ -123,8 +123,9 @@ test('an abort in one group spares the others, and keeps the order of its key', 
   t.deepEqual([queue.drain(1), queue.drain(2)], [['a3'], ['a1', 'late', 'a2', 'a3']]);
 });
 
-test('an abort leaves a dead letter alone, ends a redriven one, and is forgotten with a cancelled message', (t) => {
+test('below level 7, an abort leaves a dead letter alone, ends a redriven one, and is forgotten with a cancelled message', (t) => {
   const queue = new Jobs();
+  queue.replica.level = 6;
   const id = queue.add('a');
   queue.nack(queue.receive(), { dead: true });
   t.deepEqual([queue.abort(id), queue.outcomes(id)], [0, ['dead_lettered']]);

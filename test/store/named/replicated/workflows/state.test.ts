@@ -67,8 +67,9 @@ test('the children of an aborted replay run until its lease ends, whether or not
   t.deepEqual(flows.receive(), []);
 });
 
-test('a redrive after the end of an aborted replay takes over the children that are left', (t) => {
+test('below level 7, a redrive after the end of an aborted replay takes over the children that are left', (t) => {
   const { flows, replayed, id } = startReplayed();
+  flows.replica.level = 6;
   replayed.spawn('parts', 1);
   replayed.wait('all', 'join');
   flows.abort(id);

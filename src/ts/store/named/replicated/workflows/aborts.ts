@@ -2,6 +2,7 @@
  * The aborts that handlers catch. Such an abort is kept in the journal, and leaves its message unfinished. It moves to
  * the group's `aborts`, which end a message with its lease, once the handler has ended with its error or it is forced.
  */
+import { StepKind } from '../../../../protocol/queues/workflows.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import type { RecordLocation } from '../leases/message_ref.js';
 import { locationOf, NO_RECORD } from '../leases/row_table.js';
@@ -46,6 +47,19 @@ export class CaughtAborts {
     return step === undefined || step.position > (failure?.position ?? 0);
   }
 
+  /**
+   * Whether an aborted dead letter has nothing left to clean up, given that its handler has ended with the error of this
+   * step. A handler that rethrows a recorded failure is past its `catch`, and no redrive would let a call take the abort.
+   */
+  isCleanedUp(journal: JournalNumber, name_hash: number): boolean {
+    const row = this.#journals.sections.abort.get(journal);
+    if (row?.state !== AbortState.pending || row.was_dead === 0 || name_hash === 0) return false;
+    const step = this.#journals.find(journal, name_hash);
+    if (step === undefined || step.is_open || !(step.is_failure || step.kind === StepKind.invoke)) return false;
+    // A failure that follows another may be one of the clean-up.
+    return !this.#journals.entries.entriesOf(journal).some(({ is_failure, rank }) => is_failure && rank < step.rank);
+  }
+
   /** Notes that a handler catches aborts. That includes an abort that came before the handler's first write. */
   startCatching(group: LeaseGroup, journal: Journal): void {
     if (this.#journals.sections.abort.get(journal) !== undefined) return;
@@ -58,9 +72,9 @@ export class CaughtAborts {
   }
 
   /** Makes an abort pending. The journal must catch aborts. */
-  request(group: LeaseGroup, id: number, reason: RecordLocation | null): void {
+  request(group: LeaseGroup, id: number, reason: RecordLocation | null, was_dead = false): void {
     const journal = this.#journals.get(group, id);
-    if (journal !== undefined) this.#put(journal, AbortState.pending, group.leases.last, reason);
+    if (journal !== undefined) this.#put(journal, AbortState.pending, group.leases.last, reason, was_dead);
   }
 
   /** Notes that the entry of a name has recorded the error of the pending abort. */
@@ -103,10 +117,27 @@ export class CaughtAborts {
     return journal !== undefined;
   }
 
-  #put(journal: JournalNumber, state: number, last_lease: number, reason: RecordLocation | null): void {
+  #put(
+    journal: JournalNumber,
+    state: number,
+    last_lease: number,
+    reason: RecordLocation | null,
+    was_dead = false,
+  ): void {
     const { abort } = this.#journals.sections;
     const { instance, offset, length, checksum } = reason ?? NO_RECORD;
     const key = abort.keyOf(journal);
-    abort.put({ key, state, last_lease, name_hash: 0, is_repeated: 0, instance, offset, length, checksum });
+    abort.put({
+      key,
+      state,
+      last_lease,
+      name_hash: 0,
+      is_repeated: 0,
+      was_dead: Number(was_dead),
+      instance,
+      offset,
+      length,
+      checksum,
+    });
   }
 }

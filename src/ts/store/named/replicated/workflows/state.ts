@@ -126,6 +126,7 @@ export class Workflows {
     const journal = this.journals.get(group, id);
     if (journal === undefined || group.unsettled.get(id) !== undefined) return;
     this.journals.save(group, { ...journal, phase: Phase.queued });
+    if (this.#keepsAbort(group, id)) return;
     // A replay of the dead letter may have been aborted, which must not stop the children of this run.
     const parent = this.spawned.parents.get(journal.parent);
     if (parent !== undefined) this.spawned.save({ ...parent, is_aborted: 0 });
@@ -239,6 +240,11 @@ export class Workflows {
     }
   }
 
+  /** Whether a dead workflow has an abort that its handler will get after a redrive. */
+  #keepsAbort(group: LeaseGroup, id: number): boolean {
+    return hasFeature(this.#partition.level, 'lasting_aborts') && this.aborts.isPending(group, id);
+  }
+
   /** Converts a wait that has begun below feature level 5. */
   #followWallClock(group: LeaseGroup, id: number): void {
     if (group.unsettled.suspended_backoff_count === 0 || !hasFeature(this.#partition.level, 'wall_clock_waits')) return;
@@ -251,7 +257,8 @@ export class Workflows {
     const { key: id } = journal;
     this.signal_reads.onChange?.(id);
     const parent = this.spawned.parents.get(journal.parent);
-    if (parent?.is_aborted === 0 && ending === 'aborted') {
+    const is_aborted = ending === 'aborted' || (ending === 'dead_lettered' && this.#keepsAbort(group, id));
+    if (parent?.is_aborted === 0 && is_aborted) {
       this.spawned.save({ ...parent, is_aborted: 1 });
       this.spawned.abort_count += 1;
     }

@@ -11,6 +11,7 @@ const CATCHING = { catches_abort: true };
 /** Replays a dead letter, aborts that run, lets its lease expire, and redrives the dead letter. */
 function redriveAfterAbortedRun() {
   const queue = new Jobs();
+  queue.replica.level = 6;
   const id = queue.add('a');
   queue.nack(queue.receive(), { dead: true });
   queue.replay();
@@ -21,13 +22,13 @@ function redriveAfterAbortedRun() {
   return { queue, id, expired };
 }
 
-test('the late ack of an aborted run leaves a redriven copy ready', (t) => {
+test('below level 7, the late ack of an aborted run leaves a redriven copy ready', (t) => {
   const { queue, expired } = redriveAfterAbortedRun();
   t.deepEqual(queue.ack(expired), [true]);
   t.deepEqual(queue.drain(), ['a']);
 });
 
-test('the late ack of an aborted run does not take back the abort of a later run', (t) => {
+test('below level 7, the late ack of an aborted run does not take back the abort of a later run', (t) => {
   const { queue, id, expired } = redriveAfterAbortedRun();
   queue.receive();
   queue.abort(id);
@@ -155,8 +156,9 @@ test('a workflow catches its abort while a replay of other messages is starting'
   t.deepEqual(queue.drain(), ['running', 'replayed']);
 });
 
-test('a redrive that has yet to take back a caught abort does not take a new abort with it', (t) => {
+test('below level 7, a redrive that has yet to take back a caught abort does not take a new abort with it', (t) => {
   const queue = new Jobs();
+  queue.replica.level = 6;
   const id = queue.add('a');
   const leased = beginWorkflow(queue, CATCHING);
   queue.abort(id);

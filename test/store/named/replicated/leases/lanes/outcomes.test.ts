@@ -221,8 +221,9 @@ test('a redriven message keeps its retry settings and reaches a new group when i
   t.deepEqual(queue.drain(2), ['a']);
 });
 
-test('a redrive takes back the abort of a replayed dead letter', (t) => {
+test('below level 7, a redrive takes back the abort of a replayed dead letter', (t) => {
   const queue = new SteppedQueue();
+  queue.replica.level = 6;
   const id = queue.addDead('a');
   queue.replay();
   queue.abort(id);

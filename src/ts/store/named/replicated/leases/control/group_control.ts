@@ -129,7 +129,7 @@ export class GroupControl {
     const group = this.#group;
     if (group.isAbortRequested(id)) return false;
     this.abort_count += 1;
-    if (!is_forced && group.workflows?.aborts.of(group, id)) group.workflows.aborts.request(group, id, reason);
+    if (!is_forced && group.workflows?.aborts.of(group, id)) group.workflows.aborts.request(group, id, reason, true);
     else {
       const { instance, offset, length, checksum } = reason ?? NO_RECORD;
       const attempts = (group.dead.firstWithId(id) ?? group.outcomes.summary(id))?.attempts ?? 0;
