@@ -1185,6 +1185,7 @@ def test_a_pending_invoke_does_not_cut_off_the_listing_of_children(flow):
     until(lambda: status(flow.queue, flow.sent).get("waiting_step") == "audit")
 
 
+@both_forms
 def test_a_redrive_keeps_the_abort_of_a_dead_letter_and_first_finishes_a_step_that_is_not_abortable(flow, form):
     effects, outages = [], [NonRetryableError("down"), NonRetryableError("still down")]
 

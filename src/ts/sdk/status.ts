@@ -151,7 +151,7 @@ export interface AbortResult<Body = unknown, Result = unknown> extends MessageSt
    * False if the message had already finished, or has moved to the `deadLetterQueue`. Servers before release 0.7.0 do not
    * report it.
    */
-  readonly abortApplied?: boolean;
+  readonly abortApplied?: boolean | undefined;
 }
 
 /** A message that a group has finished with, and its status in that group. */

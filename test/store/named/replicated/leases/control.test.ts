@@ -139,6 +139,8 @@ test("another group's redrive does not bring an aborted message back once its or
   const queue = new Jobs({ history_ms: 0 }, TWO_GROUPS);
   const id = queue.add('a');
   queue.nack(queue.receive(), { dead: true });
+  // From level 7, the abort would end the dead letter too.
+  queue.replica.level = 6;
   queue.abort(id);
   queue.redrive();
   queue.tick();

@@ -86,8 +86,9 @@ test('a redriven message has all its attempts, and blocks its key again if it fa
   t.deepEqual([queue.receive(), queue.deadLetters().length], [[], 1]);
 });
 
-test('neither an abort nor a reschedule frees the key', (t) => {
+test('neither a reschedule nor an abort below level 7 frees the key', (t) => {
   const { queue, first } = blockedQueue();
+  queue.replica.level = 6;
   t.deepEqual([queue.abort(first), queue.apply('reschedule', { id: first, due_ms: 1 }), queue.receive()], [0, 0, []]);
 });
 
