@@ -117,3 +117,19 @@ test('an aborted dead letter dies again if it rethrows a recorded failure of its
   await again.nack({ dead: true });
   like(t, await status(), MARKED);
 });
+
+test('the abort of a dead workflow reaches its children at once, but not those after continueAsNew', async (t) => {
+  const { order, abort, next, clock, poll, details } = await startOrder(t, {}, 'throw');
+  await order.spawn('old', 1);
+  const [running] = await poll('parts', { wait_ms: 5_000 });
+  await order.nack({ dead: true });
+  await abort();
+  await clock.advance(15_000);
+  t.true((await details(running?.id ?? '', 'parts'))?.abort_requested);
+  const cleaning = await next();
+  await cleaning.fail('paid', { aborted: true });
+  await cleaning.continueAsNew();
+  await (await next()).spawn('new', 2);
+  await clock.advance(15_000);
+  t.is((await poll('parts')).length, 2);
+});

@@ -51,8 +51,8 @@ export function checkChildren(change: Change, observer: Observer): void {
   const { facts } = observer;
   for (const [name, was] of before) {
     const [is, { label, parent }] = [after.get(name), was.content];
-    // The abort of a dead letter, or its redrive, ends it a second time.
-    if (!was.is_open && !was.is_aborted && is?.is_aborted)
+    // The abort of a dead letter reaches its children too.
+    if (!was.is_open && !was.is_aborted && (is?.is_aborted || is?.is_marked))
       for (const child of childrenOf(was, facts)) facts.add('orphaned', child);
     // Below level 7, a redrive takes an abort back.
     if (!was.is_open && is?.is_open)

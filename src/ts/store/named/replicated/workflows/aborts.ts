@@ -101,6 +101,7 @@ export class CaughtAborts {
   endCleanUp(group: LeaseGroup, id: number): void {
     const row = this.of(group, id);
     if (row?.state !== AbortState.caught) return;
+    group.workflows?.spareChildrenOf(group, id);
     if (row.is_repeated === 1) this.request(group, id, locationOf(row));
     else group.control?.dropAbort(id);
   }

@@ -240,6 +240,20 @@ export class Workflows {
     }
   }
 
+  /** Makes the master abort the children of a message, apart from those of its clean-up. */
+  abortChildrenOf(group: LeaseGroup, id: number): void {
+    const parent = this.spawned.parents.get(this.journals.get(group, id)?.parent ?? 0);
+    if (parent?.is_aborted !== 0) return;
+    this.spawned.save({ ...parent, is_aborted: 1 });
+    this.spawned.abort_count += 1;
+  }
+
+  /** Reverses `abortChildrenOf` for a workflow that goes on after its abort, so that its next children run. */
+  spareChildrenOf(group: LeaseGroup, id: number): void {
+    const parent = this.spawned.parents.get(this.journals.get(group, id)?.parent ?? 0);
+    if (parent && hasFeature(this.#partition.level, 'lasting_aborts')) this.spawned.save({ ...parent, is_aborted: 0 });
+  }
+
   /** Whether a dead workflow has an abort that its handler will get after a redrive. */
   #keepsAbort(group: LeaseGroup, id: number): boolean {
     return hasFeature(this.#partition.level, 'lasting_aborts') && this.aborts.isPending(group, id);
@@ -256,12 +270,8 @@ export class Workflows {
   #endJournal(group: LeaseGroup, journal: Journal, ending: ChildEnding): void {
     const { key: id } = journal;
     this.signal_reads.onChange?.(id);
-    const parent = this.spawned.parents.get(journal.parent);
-    const is_aborted = ending === 'aborted' || (ending === 'dead_lettered' && this.#keepsAbort(group, id));
-    if (parent?.is_aborted === 0 && is_aborted) {
-      this.spawned.save({ ...parent, is_aborted: 1 });
-      this.spawned.abort_count += 1;
-    }
+    if (ending === 'aborted' || (ending === 'dead_lettered' && this.#keepsAbort(group, id)))
+      this.abortChildrenOf(group, id);
     const { wall_ms } = this.#partition;
     this.journals.save(group, { ...journal, phase: Phase.ended, since_ms: wall_ms });
     const has_end_log = hasFeature(this.#partition.level, 'history_from_end');

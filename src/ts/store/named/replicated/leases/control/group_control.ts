@@ -145,6 +145,8 @@ export class GroupControl {
       });
     }
     for (const ref of this.#partition.copiesOf(id)) this.#skip(ref);
+    // Its dead children may be redriven before it is.
+    group.workflows?.abortChildrenOf(group, id);
     return true;
   }
 
