@@ -88,6 +88,8 @@ const FEATURE_LEVELS = {
   // Release 0.7.0
   lasting_aborts: [7, 'aborting a dead letter'],
   moves_at_level_7: [7, 'taking a partition from a store at feature level 7'],
+  replaced_children: [7, 'aborting the children that a redrive replaces'],
+  dead_children: [7, 'waiting for dead children'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */

@@ -69,6 +69,23 @@ export const CHILD_OUTCOMES = ['acknowledged', 'dead_lettered', 'expired', 'purg
 /** The way in which a child has ended. */
 export type ChildEnding = (typeof CHILD_OUTCOMES)[number];
 
+/** What a child's partition reports to the parent's. Below feature level 7, every report is `ended`. */
+export const ChildState = {
+  /** The child has an outcome, and its partition forgets it. */
+  ended: 0,
+  /** The child is a dead letter, and that is its outcome. A redrive could still make it run. */
+  failed: 1,
+  /** The child is a dead letter, but has no outcome yet. */
+  dead: 2,
+  /** The child is no dead letter any more. */
+  redriven: 3,
+} as const;
+
+/** Whether a report with this `ChildState` has the outcome of its child. */
+export function hasOutcome(state: number): boolean {
+  return state === ChildState.ended || state === ChildState.failed;
+}
+
 /** Throws `workflow_limit` if an amount exceeds its limit. `owner` and `unit` make the message, as in "a journal". */
 export function checkLimit(amount: number, limit: number, owner: string, unit: string): void {
   if (amount > limit) throw new QueueError('workflow_limit', `${owner} may have at most ${limit} ${unit}`);

@@ -6,7 +6,7 @@ import { checkBatch, SIGNAL_VALUE_BYTES_MAX } from '../../protocol/queues/limits
 import { checkMessage } from '../../protocol/queues/message.js';
 import type { ArgumentsOf } from '../../protocol/queues/methods.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
-import { AfterFailure, checkEntry, needsControl, StepKind } from '../../protocol/queues/workflows.js';
+import { AfterFailure, ChildState, checkEntry, needsControl, StepKind } from '../../protocol/queues/workflows.js';
 import { type AckSend, bindSends, lookUpTarget, toForwarded } from './ack_sends.js';
 import { type CatalogClient, leaseGroup } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
@@ -89,6 +89,8 @@ export interface SpawnPart extends StepName {
   readonly done?: boolean;
   /** Whether the parent gets the children's results and reasons. */
   readonly shares_details: boolean;
+  /** With `wait`, a child has no outcome while it is a dead letter. */
+  readonly on_dead_child?: 'fail' | 'wait';
   /** Makes the only message the child of an invoke, which waits for up to `timeout_ms`. */
   readonly invoke?: boolean;
   readonly timeout_ms?: number;
@@ -99,7 +101,7 @@ export type ChildSelection = Omit<ArgumentsOf<'ListChildren'>, 'id'> & { readonl
 
 /** A page of children. `next` is the `from` of the next page, or 0 on the last page. */
 export interface ChildPage {
-  readonly children: (ChildOutcome & { readonly index: number })[];
+  readonly children: (ChildOutcome & { readonly index: number; readonly is_dead: boolean })[];
   readonly next: number;
 }
 
@@ -211,9 +213,14 @@ export class WorkflowClient {
     await this.#connection.levels.check('workflows', options, target.partitions);
     const { body_digests = [] } = part;
     if (body_digests.length > 0) await this.#checkLevel(lease.partition, 'body_digests', options);
+    const waits_if_dead = part.on_dead_child === 'wait';
+    if (waits_if_dead) {
+      await this.#checkLevel(lease.partition, 'dead_children', options);
+      await this.#connection.levels.check('dead_children', options, target.partitions);
+    }
     const seed = BigInt(this.#connection.environment.random());
     const sends = messages.map((each, at) => toForwarded(target, partitionOf(target, each, seed, at), each));
-    return store({ first_index, child_group_id, shares_details, sends, body_digests });
+    return store({ first_index, child_group_id, shares_details, waits_if_dead, sends, body_digests });
   }
 
   /** Stores a signal for a message. A `late` one will not be read. */
@@ -267,6 +274,7 @@ export class WorkflowClient {
     return this.#catalog.withGroup(name, group, options, async (target) => {
       const { index, id } = requireId(target.queue, text);
       await this.#checkLevel({ index, ...target }, rest.spawn ? 'workflow_control' : 'workflows', options);
+      if (rest.dead) await this.#checkLevel({ index, ...target }, 'dead_children', options);
       const page = await this.#connection.callPartition(
         'ListChildren',
         { index, ...target },
@@ -274,7 +282,7 @@ export class WorkflowClient {
         options,
       );
       return {
-        children: page.children.flatMap(({ number, child }) => (child ? { index: number, ...child } : [])),
+        children: page.children.flatMap(({ number, state, child }) => (child ? { index: number, is_dead: state === ChildState.dead, ...child } : [])),
         next: page.next,
       };
     });

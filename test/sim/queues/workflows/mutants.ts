@@ -34,9 +34,9 @@ export const WORKFLOW_MUTANTS: readonly PlantedMutant[] = [
     violation: /join ended early:/,
     changes: [
       {
-        file: 'store/named/replicated/workflows/state.js',
-        from: 'child?.group_id === group.entry.group_id',
-        to: 'child !== undefined',
+        file: 'store/named/replicated/workflows/child_lifecycle.js',
+        from: 'children.get(id);\n        if (child?.group_id !== group.entry.group_id)',
+        to: 'children.get(id);\n        if (child === undefined)',
       },
     ],
   },

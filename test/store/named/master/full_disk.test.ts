@@ -135,6 +135,7 @@ test('after every command has been repeated on a full disk, a drain, a purge and
     signal: [['store_full', () => ({ id: UNKNOWN_ID, change: change() })]],
     children_ended: [['store_full', () => ({ children: UNKNOWN_IDS.slice(0, 20).map((number) => ({ number })) })]],
     notices_sent: [['no write', () => ({ target: WAITING_SEND, through: UNKNOWN_ID })]],
+    drop_children: [['store_full', () => ({ ids: UNKNOWN_IDS })]],
     abort_children: [['store_full', () => ({ ids: [UNKNOWN_ID], reason: Buffer.from(PADDING) })]],
     reset_time: [['store_full', () => ({ to_ms: clock.wall_ms() })]],
     release_journals: [['store_full', () => 1]],

@@ -76,6 +76,7 @@ const RULES: Rules = {
     signal.record.length <= SMALL_STEP_BYTES_MAX && endsWait(partition(), signal) ? 'paced' : 'work',
   release_journals: () => 'change',
   abort_children: () => 'paced',
+  drop_children: () => 'paced',
   children_ended: () => 'paced',
   notices_sent({ target, through }, { partition }) {
     const oldest = target && partition().control?.workflows?.children.from(target)?.notices.refs.first;

@@ -45,13 +45,13 @@ export function noticeBacklog(tools: BacklogTools, holder: Partition, to: ChildS
         throw new QueueError('queue_not_found', `the catalog lacks queue "${to.queue}"`);
       const [records, idOf] = [stored.values(), messageIdFormatter(partition.queue, partition.index)];
       const outcomes = refs.map((ref) => {
-        const { id, number, note, outcome: code } = to.notices.rowOf(ref);
+        const { id, number, note, state, outcome: code } = to.notices.rowOf(ref);
         const [outcome, record] = [CHILD_OUTCOMES[code], ref.length > 0 ? records.next().value : undefined];
         const details: Init<ChildOutcome> =
           outcome === 'acknowledged'
             ? { result_note: note, result: record }
             : { reason: reasonOf(Buffer.from(record ?? (note === ResultNote.STORED ? LEASE_EXPIRED : '')).toString()) };
-        return { number, child: { queue: partition.queue.name, id: idOf(id), outcome, ...details } };
+        return { number, state, child: { queue: partition.queue.name, id: idOf(id), outcome, ...details } };
       });
       const request = { queue_uid: from.queue_uid, partition: partition.index, outcomes };
       return {

@@ -34,6 +34,7 @@ export interface Report {
   readonly local: Init<Pick<MessageDetails, 'waiting_for' | 'worker' | 'progress' | 'running_step'>>;
   readonly steps: StepRecords | undefined;
   readonly children: ChildCounts | undefined;
+  readonly awaited: { readonly dead: number; readonly replaced: number } | undefined;
 }
 
 /** Makes reports, and reads their texts from the log. */
@@ -60,7 +61,8 @@ export class Reporter {
     }
     const parent = group?.workflows?.parentOf(group, id);
     const children = parent && { total: parent.total, acknowledged: parent.acknowledged, failed: parent.failed };
-    return { group_id: group?.entry.group_id ?? 0, status, local, children, steps: stepRecordsOf(group, id) };
+    const awaited = group?.workflows?.awaitedChildrenOf(group, id);
+    return { group_id: group?.entry.group_id ?? 0, status, local, children, awaited, steps: stepRecordsOf(group, id) };
   }
 
   /** Reports on a message in every group. There is no report if the partition does not have the message. */
@@ -84,7 +86,7 @@ export class Reporter {
       location === null ? LEASE_EXPIRED : Buffer.from(contents.get(location) ?? []).toString();
     const nameAt = (location: RecordLocation | undefined): string | undefined =>
       location && decode('JournalEntry', contents.get(location) ?? new Uint8Array(0)).name;
-    return reports.map(({ group_id, status, local, children, steps }, at) => {
+    return reports.map(({ group_id, status, local, children, awaited, steps }, at) => {
       const { state, ref, outcome, waiting_for, due_ms, failures, errors_omitted, note, reason = null } = status;
       const errors = failures.map(({ attempt, at_ms, location }) => ({ attempt, at_ms, reason: errorAt(location) }));
       const { abort_requested, replaced_by, started_ms, finished_ms, blocked_by, blocks_key } = status;
@@ -107,6 +109,8 @@ export class Reporter {
           result_note: note,
           result,
           children,
+          dead_children: awaited?.dead,
+          replaced_children: awaited?.replaced,
           journal: names ? { ...journals[at], ...names } : journals[at],
           ...control,
           ...local,

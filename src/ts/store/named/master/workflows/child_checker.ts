@@ -1,11 +1,13 @@
 import { ignoreFailure } from '../../../../errors.js';
-import { encode, type Init, type NumberedOutcome, type QueueEntry } from '../../../../protocol/messages.js';
+import { type CheckChildrenRequest, type CheckChildrenResponse, encode, type Init, type NumberedOutcome, type QueueEntry } from '../../../../protocol/messages.js';
 import { formatMessageId } from '../../../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
+import { ChildState } from '../../../../protocol/queues/workflows.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection.js';
 import { type QueueContext, targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import type { ChildTarget, Part, Spawned } from '../../replicated/workflows/spawned.js';
+import { isAwaited } from '../../replicated/workflows/spawns.js';
 import { BackgroundTasks } from '../background/background.js';
 import { Absence, type BacklogTools } from '../forwarding/backlog.js';
 
@@ -25,7 +27,7 @@ interface Progress {
 
 /**
  * Asks the partitions of unfinished children whether they still have them, and passes on the aborts of their parents. A
- * partition forgets a child only after the parent has its outcome, so an unfinished child that it lacks is lost.
+ * partition forgets a child only after the parent knows of its end, so an unfinished child that it lacks is lost.
  */
 export class ChildChecker {
   readonly #context: QueueContext;
@@ -68,6 +70,7 @@ export class ChildChecker {
     parent: number,
     isListed: (part: Part) => boolean,
     limit: number,
+    only_dead: boolean,
   ): Promise<Init<NumberedOutcome>[]> {
     const targets = [...spawned.targets.values()];
     const found: { to: ChildTarget; number: number; index: number; id?: string }[] = [];
@@ -76,8 +79,9 @@ export class ChildChecker {
       scanned += 1;
       if (found.length >= limit || scanned > SCANNED_PARTS_MAX) break;
       for (const to of isListed(part) ? targets : []) {
-        for (const number of to.unfinished.from(part.first_number)) {
+        for (const number of (only_dead ? to.dead : to.unfinished).from(part.first_number)) {
           if (number > part.key) break;
+          if (part.is_replaced === 0 && to.counted.has(number)) continue;
           found.push({ to, number, index: part.first_index + number - part.first_number });
         }
       }
@@ -86,19 +90,13 @@ export class ChildChecker {
     const addIds = async (to: ChildTarget): Promise<void> => {
       const children = page.filter((each) => each.to === to);
       const queue = await this.#tools.knownQueue(to.queue, to.queue_uid);
-      const ids = await this.#ask(
-        partition,
-        queue,
-        to,
-        children.map(({ number }) => number),
-        [],
-      );
+      const { ids } = await this.#ask(partition, queue, to, { numbers: children.map(({ number }) => number) });
       for (const [at, child] of children.entries()) {
         if (ids[at]) child.id = formatMessageId(queue, { index: to.partition, id: ids[at] });
       }
     };
     await Promise.all(Array.from(new Set(page.map(({ to }) => to)), (to) => addIds(to).catch(ignoreFailure)));
-    return page.map(({ to, index, id }) => ({ number: index, child: { queue: to.queue, id } }));
+    return page.map(({ to, number, index, id }) => ({ number: index, state: to.dead.has(number) ? ChildState.dead : undefined, child: { queue: to.queue, id } }));
   }
 
   /** Checks the partitions of one queue, one after another. A store that fails does not hold up the others. */
@@ -123,14 +121,15 @@ export class ChildChecker {
     for (let next = to.unfinished.first; is_certain && next <= last; next = to.unfinished.firstFrom(next)) {
       if (context.find(from) !== partition || !context.leads(context.paxosGroupOf(from))) return;
       const waiting = queue && partition.waiting_sends.to(to)?.refs;
-      const [numbers, abort]: [number[], number[]] = [[], []];
+      const [numbers, abort, replaced]: [number[], number[], number[]] = [[], [], []];
       let owner = spawned.ownerOf(next);
       for (const number of to.unfinished.from(next)) {
         if (numbers.length === context.limits.checked_children_max) break;
         next = number + 1;
         if (number > owner.part.key) owner = spawned.ownerOf(number);
-        const is_aborted = owner.parent?.is_aborted === 1 && owner.part.is_clean_up === 0;
-        // An abort concerns only the children of aborted parents.
+        const is_replaced = owner.part.is_replaced === 1;
+        const is_aborted = (is_replaced || owner.parent?.is_aborted === 1) && owner.part.is_clean_up === 0;
+        // An abort concerns only replaced children, and those of aborted parents.
         if (!is_due && !is_aborted) continue;
         if (waiting?.has(number)) {
           // The child is on its way, so the next sweep must try to abort it again.
@@ -139,29 +138,47 @@ export class ChildChecker {
         }
         numbers.push(number);
         if (is_aborted) abort.push(number);
+        if (is_aborted && is_replaced) replaced.push(number);
       }
-      const ids =
-        queue === undefined || numbers.length === 0 ? [] : await this.#ask(partition, queue, to, numbers, abort);
+      if (numbers.length === 0) continue;
+      const shown_dead = new Set(numbers.filter((number) => to.dead.has(number)));
+      const reply = queue && (await this.#ask(partition, queue, to, { numbers, abort, replaced }));
+      const { ids = [], dead = [] } = reply ?? {};
       await this.#countAsLost(
         partition,
         to,
         numbers.filter((number, at) => !ids[at] && to.unfinished.has(number)),
       );
+      // A report that has arrived during the request may be newer than the reply.
+      const unchanged = numbers.filter((number) => to.dead.has(number) === shown_dead.has(number));
+      await this.#correctDead(partition, to, unchanged, new Set(dead));
     }
     Object.assign(progress, { abort_count, next_ms: is_due ? this.#now() + CHECK_INTERVAL_MS : progress.next_ms });
   }
 
-  async #ask(
+  #ask(
     partition: Partition,
     queue: QueueEntry,
     to: ChildTarget,
-    numbers: number[],
-    abort: number[],
-  ): Promise<number[]> {
-    const request = { queue_uid: partition.queue.queue_uid, partition: partition.index, numbers, abort };
-    return (
-      await this.#connection.callPartition('CheckChildren', { queue, index: to.partition }, request, CALL_OPTIONS)
-    ).ids;
+    children: Partial<Pick<CheckChildrenRequest, 'numbers' | 'abort' | 'replaced'>>,
+  ): Promise<CheckChildrenResponse> {
+    const request = { queue_uid: partition.queue.queue_uid, partition: partition.index, ...children };
+    return this.#connection.callPartition('CheckChildren', { queue, index: to.partition }, request, CALL_OPTIONS);
+  }
+
+  /** Corrects which children a status shows as dead, for example after a late copy of a report. */
+  async #correctDead(holder: Partition, to: ChildTarget, numbers: number[], dead: ReadonlySet<number>): Promise<void> {
+    const workflows = holder.control?.workflows;
+    if (!workflows || !this.#context.hasFeature(this.#context.paxosGroupOf(holder), 'dead_children')) return;
+    const { queue_uid, partition } = to;
+    const wrong = numbers
+      .filter((number) => to.unfinished.has(number))
+      .filter((number) => to.dead.has(number) !== (dead.has(number) && isAwaited(workflows, to, number)))
+      .map((number) => ({ number, state: dead.has(number) ? ChildState.dead : ChildState.redriven }));
+    for (let at = 0; at < wrong.length; at += BATCH_MESSAGES_MAX) {
+      const children = wrong.slice(at, at + BATCH_MESSAGES_MAX);
+      await this.#context.apply(targetOf(holder), 'children_ended', { queue_uid, partition, children });
+    }
   }
 
   async #countAsLost(

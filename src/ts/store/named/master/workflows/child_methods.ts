@@ -1,6 +1,7 @@
 /** Handles the requests with which the partitions of parents and of children inform each other, and lists children. */
 import {
   type CheckChildrenRequest,
+  type CheckChildrenResponse,
   decode,
   type EndedChild,
   encode,
@@ -18,17 +19,19 @@ import {
   checkBatch,
 } from '../../../../protocol/queues/limits.js';
 import { ResultNote } from '../../../../protocol/queues/methods.js';
+import { ChildState, hasOutcome } from '../../../../protocol/queues/workflows.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import { statusesOf } from '../../replicated/leases/status.js';
 import type { ChildRow } from '../../replicated/workflows/journal_rows.js';
 import type { Part } from '../../replicated/workflows/spawned.js';
-import { groupToAbort, spawnOf } from '../../replicated/workflows/spawns.js';
+import { spawnOf } from '../../replicated/workflows/spawns.js';
 import { messageNotFound } from '../results/reports.js';
 import type { ChildChecker } from './child_checker.js';
 import { optionalHash } from './names.js';
 
 const ABORT_REASON = Buffer.from('the parent was aborted');
+const REPLACED_REASON = Buffer.from('a redrive of the parent has replaced this child');
 
 /** Handles a ReportChildren request on the parents' partition. Resolves to the number of first outcomes. */
 export async function reportChildren(
@@ -43,50 +46,57 @@ export async function reportChildren(
   const has_disk = context.options.hasSpace(paxos_group);
   const added_bytes = new Map<number, number>();
   const children: Init<EndedChild>[] = [];
-  for (const { number, child } of outcomes) {
+  const follows_dead = context.hasFeature(paxos_group, 'dead_children');
+  for (const { number, child, state: reported } of outcomes) {
+    checkInteger('state', reported, 0, ChildState.redriven);
     checkArgument(child !== undefined, 'each child needs an outcome');
     if (spawned?.isUnfinished(request, number) !== true) continue;
+    // The store of the children may have been raised to feature level 7 before this one.
+    if (!follows_dead && !hasOutcome(reported)) continue;
+    const state = follows_dead ? reported : ChildState.ended;
     const { parent } = spawned.ownerOf(number);
     const { queue, id, outcome } = child;
     const failed = outcome !== 'acknowledged';
     // The command has the record even if the parent's journal is gone, because a restore may bring that back.
-    if (parent === undefined || (!failed && child.result_note === ResultNote.NONE)) {
-      children.push({ number, failed });
+    if (parent === undefined || !hasOutcome(state) || (!failed && child.result_note === ResultNote.NONE)) {
+      children.push({ number, state, failed });
       continue;
     }
     const detail_bytes = child.result.length + Buffer.byteLength(child.reason);
     const bytes = (added_bytes.get(parent.key) ?? 0) + detail_bytes;
     if (detail_bytes === 0 || (has_disk && parent.detail_bytes + bytes <= CHILD_DETAILS_BYTES_MAX)) {
       added_bytes.set(parent.key, bytes);
-      children.push({ number, failed, detail_bytes, record: encode('ChildOutcome', child) });
+      children.push({ number, state, failed, detail_bytes, record: encode('ChildOutcome', child) });
     } else {
       const record = encode('ChildOutcome', { queue, id, outcome, result_note: ResultNote.NO_SPACE });
-      children.push({ number, failed, record });
+      children.push({ number, state, failed, record });
     }
   }
   return children.length === 0 ? 0 : context.apply(target, 'children_ended', { queue_uid, partition, children });
 }
 
-/** Handles a CheckChildren request on the children's partition. Resolves to the ids of the children. */
+/** Handles a CheckChildren request on the children's partition. */
 export async function checkChildren(
   context: QueueContext,
   target: QueueTarget,
   request: CheckChildrenRequest,
-): Promise<number[]> {
-  for (const number of [...request.numbers, ...request.abort]) checkInteger('each number', number, 1);
-  const partition = context.partition(target);
-  const sender = partition.control?.workflows?.children.from(request);
+): Promise<Init<CheckChildrenResponse>> {
+  const { numbers, abort } = request;
+  for (const number of [...numbers, ...abort]) checkInteger('each number', number, 1);
+  const workflows = context.partition(target).control?.workflows;
+  const sender = workflows?.children.from(request);
   const idOf = (number: number): number => sender?.ids.get(number) ?? 0;
-  const found = request.numbers.map(idOf);
-  const ids = request.abort.map(idOf).filter((id) => groupToAbort(partition, id) !== undefined);
+  const found = numbers.map(idOf);
+  const replaced = new Set(context.hasFeature(context.paxosGroupOf(target), 'replaced_children') ? request.replaced : []);
   const { aborted_children_max } = context.limits;
-  for (let at = 0; at < ids.length; at += aborted_children_max) {
-    await context.apply(target, 'abort_children', {
-      ids: ids.slice(at, at + aborted_children_max),
-      reason: ABORT_REASON,
-    });
+  for (const are_replaced of [true, false]) {
+    const reason = are_replaced ? REPLACED_REASON : ABORT_REASON;
+    const selected = abort.filter((number) => replaced.has(number) === are_replaced);
+    const ids = selected.map(idOf).filter((id) => workflows?.child_lifecycle.needsAbort(id, are_replaced));
+    for (let at = 0; at < ids.length; at += aborted_children_max)
+      await context.apply(target, 'abort_children', { ids: ids.slice(at, at + aborted_children_max), reason, are_replaced });
   }
-  return found;
+  return { ids: found, dead: numbers.filter((number) => workflows?.children.isDead(idOf(number))) };
 }
 
 /** Handles a ListChildren request. */
@@ -95,7 +105,7 @@ export async function listChildren(
   reader: RecordReader,
   checker: ChildChecker,
   target: QueueTarget,
-  { id, from, limit, finished, unfinished, spawn }: ListChildrenRequest,
+  { id, from, limit, finished, unfinished, dead, spawn }: ListChildrenRequest,
 ): Promise<Init<ListChildrenResponse>> {
   checkInteger('id', id, 1);
   checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
@@ -115,13 +125,13 @@ export async function listChildren(
   if (entry?.total === 0) return {};
   // A spawn from below feature level 5 has no row, and its join counts all children.
   const [only] = entry === undefined ? [] : spawns.list(journal, spawn_hash);
-  if (unfinished) {
+  if (unfinished || dead) {
     const parent = spawned.parents.get(journal.parent);
     const isListed = (part: Part): boolean =>
       part.parent === parent?.key &&
       (only === undefined || part.spawn_hash === spawn_hash) &&
-      spawnOf(journals, parent, part) !== null;
-    return { children: await checker.listUnfinished(partition, spawned, journal.parent, isListed, limit) };
+      (part.is_replaced === 1 || spawnOf(journals, parent, part) !== null);
+    return { children: await checker.listUnfinished(partition, spawned, journal.parent, isListed, limit, dead) };
   }
   const first_key = children.keyOf(journal);
   const page: ChildRow[] = [];

@@ -8,7 +8,7 @@ import type { BacklogTools } from '../forwarding/backlog.js';
 import { ChildChecker } from './child_checker.js';
 import { checkChildren, listChildren, reportChildren } from './child_methods.js';
 import { reportSteps } from './current_steps.js';
-import { JournalReleaser, oldestTime } from './journal_releaser.js';
+import { JournalReleaser, oldestTimes } from './journal_releaser.js';
 import { signalMessage } from './signal_method.js';
 import { SignalWaits } from './signal_waits.js';
 import { continueAsNew, failStep, recordStep } from './step_methods.js';
@@ -52,8 +52,8 @@ export class WorkflowService {
       ReportSteps: (target, request) => ({ count: reportSteps(context, target, request) }),
       ListChildren: (target, request) => listChildren(context, reader, this.#checker, target, request),
       ReportChildren: async (target, request) => ({ count: await reportChildren(context, target, request) }),
-      CheckChildren: async (target, request) => ({ ids: await checkChildren(context, target, request) }),
-      GetOldestTime: (target) => ({ count: oldestTime(context.partition(target)) }),
+      CheckChildren: (target, request) => checkChildren(context, target, request),
+      GetOldestTime: (target) => oldestTimes(context.partition(target)),
     };
   }
 

@@ -67,6 +67,7 @@ export async function recordStep(
   const paxos_group = context.paxosGroupOf(target);
   context.checkFeature(paxos_group, needsControl(request) ? 'workflow_control' : 'workflows');
   if (request.body_digests.length > 0) context.checkFeature(paxos_group, 'body_digests');
+  if (request.waits_if_dead) context.checkFeature(paxos_group, 'dead_children');
   command.outer_hash = optionalHash(context, target, 'outer', request.outer);
   command.start_rank = startRankOf(context, target, request.start_rank);
   if (value !== '' && !context.hasFeature(paxos_group, 'workflow_control'))
@@ -225,7 +226,7 @@ async function withParent(
   context: QueueContext,
   reader: RecordReader,
   target: QueueTarget,
-  { name, kind, first_index, sends, child_group_id, shares_details, body_digests }: StepRequest,
+  { name, kind, first_index, sends, child_group_id, shares_details, waits_if_dead, body_digests }: StepRequest,
   ref: MessageRef,
 ): Promise<Pick<StepCommand, 'sends' | 'is_recursive'>> {
   const partition = context.partition(target);
@@ -245,6 +246,7 @@ async function withParent(
   const parent = {
     queue: queue.name, queue_uid: queue.queue_uid, partition: index, group: group.name,
     id: formatMessageId(queue, { index, id: ref.id }), child_group_id, shares_details, blocked_keys, ancestor_queues,
+    waits_if_dead,
   };
   const has_stable_ids = context.hasFeature(context.paxosGroupOf(target), 'workflow_control');
   const step = [

@@ -28,7 +28,7 @@ import { applyTimeReset } from '../time/reset.js';
 import type { StepResult } from '../workflows/journal_writer.js';
 import { applyContinue, restart } from '../workflows/restarts.js';
 import { applySignal } from '../workflows/signals.js';
-import { abortChildren, countChildren } from '../workflows/spawns.js';
+import { countChildren } from '../workflows/spawns.js';
 import { applyFailure, applyStep } from '../workflows/steps.js';
 import { applyWait } from '../workflows/waits.js';
 import { appendMessages } from './append.js';
@@ -77,6 +77,7 @@ export interface PartitionResults {
   readonly children_ended: number;
   readonly notices_sent: number;
   readonly abort_children: number;
+  readonly drop_children: number;
   readonly returns: number;
   readonly replay: number;
   readonly purge: number;
@@ -232,7 +233,8 @@ function applyToPartition(
   if (signal !== undefined) return applySignal(partition, signal, now);
   if (children_ended !== undefined) return countChildren(partition, children_ended, now);
   if (notices_sent !== undefined) return partition.control?.workflows?.children.removeNotices(notices_sent) ?? 0;
-  if (abort_children !== undefined) return abortChildren(partition, abort_children, now);
+  if (abort_children !== undefined) return partition.control?.workflows?.child_lifecycle.abort(abort_children, now) ?? 0;
+  if (command.drop_children !== undefined) return partition.control?.workflows?.child_lifecycle.drop(command.drop_children) ?? 0;
   if (release_journals !== 0) {
     // The master may have computed the instant before the time was set back.
     partition.control?.workflows?.releaseJournals(Math.min(release_journals, now.wall_ms));

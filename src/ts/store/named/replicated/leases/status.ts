@@ -177,6 +177,7 @@ function unsettledStatus(
   }
   const due_ms = delivery.is_on_wall_clock ? delivery.due_ms : now.wall_ms + delivery.due_ms - now.clock_ms;
   if (delivery.state === DeliveryState.IN_FLIGHT) return { state: 'in_flight', ref, due_ms };
+  if (group.workflows?.awaitedChildrenOf(group, id).replaced) return { state: 'delayed', ref, waiting_for: 'children' };
   const wait = group.workflows?.journals.waitOf(group, id);
   if (wait !== undefined) {
     const waiting_for = WAITING_FOR.get(wait.kind) ?? 'delay';

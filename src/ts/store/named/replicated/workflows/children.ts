@@ -7,42 +7,80 @@ import {
   type ForwardingTarget,
   type MessageParent,
 } from '../../../../protocol/messages.js';
-import { CHILD_OUTCOMES, type ChildEnding } from '../../../../protocol/queues/workflows.js';
+import { CHILD_OUTCOMES, type ChildEnding, ChildState } from '../../../../protocol/queues/workflows.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { ENTRY_BYTES, NumberMap } from '../leases/collections/number_map.js';
+import { PositionSet } from '../leases/collections/position_set.js';
 import { type Details, NO_DETAILS } from '../leases/outcomes.js';
 import { LOCATION, NO_RECORD, type Row, RowTable } from '../leases/row_table.js';
-import { numberOfPartition, type PartitionName, PEER_BYTES } from './spawned.js';
+import { HAS_LEVEL_7_PARTS, numberOfPartition, type PartitionName, PEER_BYTES } from './spawned.js';
 
 /** The key is the child's id. `sender` is the `numberOfPartition` of its parent, and `number` that of its send. */
-const CHILD = { sender: 'time_ms', number: 'key_hash', group_id: 'attempts', shares_details: 'offset' } as const;
+const CHILD = {
+  sender: 'time_ms',
+  number: 'key_hash',
+  group_id: 'attempts',
+  shares_details: 'offset',
+  /** 1 if the child has no outcome while it is a dead letter. */
+  waits_if_dead: 'length',
+  /** One of `ChildAbort`. */
+  abort: 'checksum',
+} as const;
+
+const STOPPED_CHILD = {
+  ...CHILD,
+  /** When the child moved to the dead-letter queue, or 0. */
+  forwarded_ms: 'lane',
+  /** For a replaced child that waits for its own children: its key in `Spawned.parents`. Otherwise 0. */
+  as_parent: 'id',
+} as const;
+
 /** The record, if there is one, is the child's result or reason. `outcome` is an index of `CHILD_OUTCOMES`. */
-const NOTICE = { id: 'id', number: 'key_hash', outcome: 'attempts', note: 'time_ms', ...LOCATION } as const;
+const NOTICE = { id: 'id', number: 'key_hash', outcome: 'attempts', note: 'time_ms', state: 'lane', ...LOCATION } as const;
+
+/** Why a child must not do its work. The value of a child only rises, and is `none` below feature level 7. */
+export const ChildAbort = {
+  none: 0,
+  parent_aborted: 1,
+  /** A redrive has replaced the child, and the parent waits for its clean-up. */
+  replaced: 2,
+  /** The parent has stopped waiting for the replaced child, so it is too late for a clean-up. */
+  forced: 3,
+} as const;
+
+/** A message that is a child. */
+export type Child = Row<typeof CHILD>;
+/** A row of `Children.stopped`. */
+export type StoppedChild = Row<typeof STOPPED_CHILD>;
 
 /** A partition whose children are here. */
 export interface ChildSender extends Readonly<ForwardingTarget> {
   /** The outcomes that it has yet to learn, oldest first. */
   readonly notices: RowTable<typeof NOTICE>;
-  /** The id of each of its children that is unfinished or has a notice, by the child's number. No snapshot has it. */
+  /** The id of each of its children whose end it has yet to learn, by the child's number. No snapshot has it. */
   readonly ids: NumberMap;
 }
 
-/** The children in a partition, from their arrival until their parents know their outcomes. */
+/** The children in a partition, from their arrival until their parents know that they have ended. */
 export class Children {
   readonly unfinished = new RowTable(CHILD);
+  /** From level 7: the dead children, and the replaced ones whose own children have yet to end. */
+  readonly stopped = new RowTable(STOPPED_CHILD);
+  /** The ids of the children in the dead-letter queue that have no outcome yet. No snapshot has them. */
+  readonly awaited_elsewhere = new PositionSet();
   /** By `numberOfPartition`. Each has a child here. */
   readonly senders = new Map<number, ChildSender>();
   #last_notice = 0;
 
   /** The size with which this state counts against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
-    let bytes = this.unfinished.state_bytes;
+    let bytes = this.unfinished.state_bytes + this.stopped.state_bytes;
     for (const { notices, ids } of this.senders.values())
       bytes += PEER_BYTES + notices.state_bytes + ids.size * ENTRY_BYTES;
     return bytes;
   }
 
-  /** The number of children that have ever ended here. */
+  /** The number of notices that there have ever been. */
   get ended_count(): number {
     return this.#last_notice;
   }
@@ -51,9 +89,19 @@ export class Children {
     return this.senders.get(numberOfPartition(partition));
   }
 
+  /** A child that is unfinished or stopped. */
+  get(id: number): Child | undefined {
+    return this.unfinished.get(id) ?? this.stopped.get(id);
+  }
+
+  /** Whether a child is a dead letter, here or in the dead-letter queue. */
+  isDead(id: number): boolean {
+    return this.stopped.get(id)?.as_parent === 0;
+  }
+
   /** Whether the result of a message in a group will go to a parent. */
   sharesResult(id: number, group_id: number): boolean {
-    const child = this.unfinished.get(id);
+    const child = this.get(id);
     return child?.group_id === group_id && child.shares_details === 1;
   }
 
@@ -63,15 +111,36 @@ export class Children {
     if (ids.get(number) !== 0) return;
     ids.set(number, id);
     const [sender, shares_details] = [numberOfPartition(parent), Number(parent.shares_details)];
-    this.unfinished.put({ key: id, sender, number, group_id: parent.child_group_id, shares_details });
+    const [group_id, waits_if_dead] = [parent.child_group_id, Number(parent.waits_if_dead)];
+    this.unfinished.put({ key: id, sender, number, group_id, shares_details, waits_if_dead, abort: ChildAbort.none });
   }
 
-  /** Replaces an unfinished child with the notice of its outcome. */
-  end({ key: id, sender, number, shares_details }: Row<typeof CHILD>, ending: ChildEnding, details: Details): void {
+  /** Stores a child as stopped. */
+  stop(child: StoppedChild): void {
+    this.#remove(child.key);
+    this.stopped.put(child);
+    if (isAwaitedElsewhere(child)) this.awaited_elsewhere.add(child.key);
+  }
+
+  /** Stores a child as unfinished. */
+  resume(child: Child): void {
+    this.#remove(child.key);
+    this.unfinished.put(child);
+  }
+
+  /** Replaces a child with the notice of its outcome. */
+  end(child: Child, ending: ChildEnding, details: Details): void {
+    this.#remove(child.key);
+    this.report(child, ChildState.ended, ending, details);
+  }
+
+  /** Adds a notice with a `ChildState`, unless the parent has been told of the child's end. */
+  report(child: Child, state: number, ending: ChildEnding = 'dead_lettered', details = NO_DETAILS): void {
+    const { key: id, sender, number, shares_details, abort } = child;
+    if (abort === ChildAbort.forced) return;
     const { note, location } = shares_details === 1 ? details : NO_DETAILS;
     const { instance, offset, length, checksum } = location ?? NO_RECORD;
     const outcome = CHILD_OUTCOMES.indexOf(ending);
-    this.unfinished.remove(id);
     this.#last_notice += 1;
     this.#sender(sender).notices.put({
       key: this.#last_notice,
@@ -79,6 +148,7 @@ export class Children {
       number,
       outcome,
       note,
+      state,
       instance,
       offset,
       length,
@@ -91,33 +161,46 @@ export class Children {
     const sender = target && this.from(target);
     if (sender === undefined) return 0;
     const { notices, ids } = sender;
-    const before = ids.size;
-    for (const { number } of notices.range(0, through + 1)) ids.set(number, 0);
+    const before = notices.count;
+    for (const { number, state } of notices.range(0, through + 1)) if (state === ChildState.ended) ids.set(number, 0);
     notices.refs.removeBefore(through + 1);
     if (ids.size === 0) this.senders.delete(numberOfPartition(sender));
-    return before - ids.size;
+    return before - notices.count;
   }
 
-  /** Writes `last notice u64 | senders u32 | senders x (ForwardingTarget, notices)` and the unfinished children. */
+  /** Writes `last notice u64 | senders u32 | senders x (ForwardingTarget, notices)`, `unfinished` and any `stopped`. */
   encode(writer: SectionWriter): void {
     writer.reserve(12);
-    writer.u64(this.#last_notice).u32(this.senders.size);
+    writer.u64(this.#last_notice).u32(this.senders.size + (this.stopped.count > 0 ? HAS_LEVEL_7_PARTS : 0));
     for (const { queue_uid, queue, partition, notices } of this.senders.values()) {
       notices.encode(writer.sized(encode('ForwardingTarget', { queue_uid, queue, partition })));
     }
     this.unfinished.encode(writer);
+    if (this.stopped.count > 0) this.stopped.encode(writer);
   }
 
   /** Fills an empty state. Throws LOG_CORRUPT. */
   decode(reader: SectionReader): void {
     this.#last_notice = reader.u64();
-    for (let left = reader.u32(); left > 0; left -= 1) {
+    const senders = reader.u32();
+    for (let left = senders % HAS_LEVEL_7_PARTS; left > 0; left -= 1) {
       const { notices, ids } = this.#addSender(decode('ForwardingTarget', reader.sized()));
       notices.decode(reader);
       for (const { number, id } of notices.range(0)) ids.set(number, id);
     }
     this.unfinished.decode(reader);
-    for (const { key, sender, number } of this.unfinished.range(0)) this.#sender(sender).ids.set(number, key);
+    if (senders >= HAS_LEVEL_7_PARTS) this.stopped.decode(reader);
+    for (const table of [this.unfinished, this.stopped]) {
+      for (const { key, sender, number, abort } of table.range(0))
+        if (abort !== ChildAbort.forced) this.#sender(sender).ids.set(number, key);
+    }
+    for (const child of this.stopped.range(0)) if (isAwaitedElsewhere(child)) this.awaited_elsewhere.add(child.key);
+  }
+
+  #remove(id: number): void {
+    this.unfinished.remove(id);
+    this.stopped.remove(id);
+    this.awaited_elsewhere.delete(id);
   }
 
   #sender(number: number): ChildSender {
@@ -131,4 +214,8 @@ export class Children {
     this.senders.set(numberOfPartition(sender), sender);
     return sender;
   }
+}
+
+function isAwaitedElsewhere({ waits_if_dead, forwarded_ms, abort }: StoppedChild): boolean {
+  return waits_if_dead === 1 && forwarded_ms > 0 && abort < ChildAbort.replaced;
 }

@@ -188,7 +188,9 @@ export class Journals {
   /** The entry that a suspended message's status names. */
   waitOf(group: LeaseGroup, id: number): Entry | undefined {
     const journal = group.unsettled.get(id)?.is_suspended ? this.get(group, id) : undefined;
-    return journal && this.entries.entryAt(journal, journal.wait);
+    // A message that waits for its replaced children is at no entry.
+    if (journal === undefined || group.workflows?.spawned.tallyOf(journal.parent).replaced) return undefined;
+    return this.entries.entryAt(journal, journal.wait);
   }
 
   /** All entries that a suspended message awaits. The first one is that of `waitOf`. */

@@ -20,6 +20,8 @@ import type { Workflows } from './state.js';
 
 /** The cost in steps that each entry adds to a restart. */
 const ENTRY_COST = 0.25;
+/** The cost in steps that each part of any spawn adds to the search for replaced children. */
+const PART_COST = 0.002;
 
 /**
  * Checks that a workflow can continue as new, and answers a repetition. Throws QueueError. This changes nothing, so the
@@ -70,6 +72,11 @@ export function applyContinue(
  * and all that could depend on it. If the command has no steps left, that happens before the journal is next used.
  */
 export function restart(group: LeaseGroup, id: number, from_step_hash: number, now: CommandContext): void {
+  restartJournal(group, id, from_step_hash, now);
+  group.workflows?.child_lifecycle.abortAgain(group, id);
+}
+
+function restartJournal(group: LeaseGroup, id: number, from_step_hash: number, now: CommandContext): void {
   const journals = group.workflows?.journals;
   const journal = journals?.get(group, id);
   if (journal === undefined || journals === undefined || !hasFeature(now.level, 'workflow_control')) return;
@@ -80,7 +87,9 @@ export function restart(group: LeaseGroup, id: number, from_step_hash: number, n
     key: section.keyOf(journal),
     from_step_hash: from_step_hash || (section.get(journal)?.from_step_hash ?? 0),
   });
-  if (now.steps().take(ENTRY_COST * journal.entries)) finishRestart(group, id);
+  const may_replace = from_step_hash !== 0 && journal.parent !== 0 && hasFeature(now.level, 'replaced_children');
+  const parts = may_replace ? (group.workflows?.spawned.parts.count ?? 0) : 0;
+  if (now.steps().take(ENTRY_COST * journal.entries + PART_COST * parts)) finishRestart(group, id);
 }
 
 /** Makes the changes that `restart` has put off, if there are any. */
@@ -100,6 +109,7 @@ export function finishRestart(group: LeaseGroup, id: number): void {
   // The journal may have no other row to reserve its number.
   workflows.forgetFailedStep(journal);
   if (removed.size > 0) {
+    if (hasFeature(workflows.level, 'replaced_children')) replaceChildren(workflows, journal, removed);
     removeChildren(workflows, journal, entries, removed);
     raiseGeneration(workflows, journal, workflows.wall_ms);
     journals.countRepeats(journal, [
@@ -192,6 +202,18 @@ function unreadAgain(entries: readonly Entry[], signals: readonly Signal[], remo
   return [...taken, ...others];
 }
 
+/** Marks the children of removed spawns as replaced. Those from before a `continueAsNew` have lower numbers, and stay. */
+function replaceChildren({ journals, spawned }: Workflows, journal: Journal, removed: ReadonlySet<number>): void {
+  const spawns = journals.sections.spawns.list(journal).filter(({ name_hash }) => removed.has(name_hash));
+  if (spawns.length === 0) return;
+  const first_numbers = new Map(spawns.map(({ name_hash, first_number }) => [name_hash, first_number]));
+  for (const part of spawned.partsOf(journal.parent)) {
+    const first_number = first_numbers.get(part.spawn_hash);
+    // A clean-up that runs again replaces its children like any other step.
+    if (first_number !== undefined && first_number <= part.first_number) spawned.replace({ ...part, is_clean_up: 0 });
+  }
+}
+
 /** Takes the children of removed spawns out of the parent's counts. Those that still run are not counted later either. */
 function removeChildren(
   workflows: Workflows,
@@ -244,7 +266,7 @@ function detachChildren(workflows: Workflows, journal: Journal): void {
   const { total, acknowledged, failed } = parent ?? NO_CHILDREN;
   const unfinished = total - acknowledged - failed + (removed_children.get(journal)?.unfinished ?? 0);
   for (const section of [children, spawns, removed_children]) section.clear(journal);
-  if (parent !== undefined && unfinished > 0) {
+  if (parent !== undefined && unfinished + workflows.spawned.tallyOf(parent.key).counted > 0) {
     removed_children.put({ key: removed_children.keyOf(journal), unfinished, includes_unnamed: 1 });
     workflows.spawned.save({ ...parent, ...NO_CHILDREN, detail_bytes: 0 });
   } else {

@@ -1,15 +1,15 @@
-/** Stores the children of a spawn, counts their outcomes and aborts them. */
+/** Stores the children of a spawn, and counts their outcomes. */
 import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
-import type { AbortChildrenCommand, ChildrenEndedCommand, StepCommand } from '../../../../protocol/messages.js';
-import { StepKind } from '../../../../protocol/queues/workflows.js';
+import type { ChildrenEndedCommand, EndedChild, StepCommand } from '../../../../protocol/messages.js';
+import { ChildState, hasOutcome, StepKind } from '../../../../protocol/queues/workflows.js';
 import type { CommandContext } from '../leases/command.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import type { Partition } from '../leases/partition.js';
 import type { SpawnRow } from './journal_rows.js';
 import type { JournalWriter } from './journal_writer.js';
 import type { Journal, Journals } from './journals.js';
-import { isJoined, NO_CHILDREN, type Parent, type Part } from './spawned.js';
-import { isUnfinished, type Workflows } from './state.js';
+import { isJoined, NO_CHILDREN, type Parent, type Part, type PartitionName } from './spawned.js';
+import type { Workflows } from './state.js';
 
 /** The index of a journal's next child. */
 export function nextChildIndex({ journals, spawned }: Workflows, journal: Journal): number {
@@ -60,7 +60,14 @@ export function spawnOf(journals: Journals, parent: Parent, part: Part): SpawnRo
   return spawn !== undefined && spawn.first_number <= part.first_number ? spawn : null;
 }
 
-/** Counts the outcomes of children, and wakes the parents whose waits are over. Returns the number of first outcomes. */
+/** Whether the end of an unfinished child still matters to a join, an invoke or a replacement. */
+export function isAwaited({ spawned, journals }: Workflows, to: PartitionName, number: number): boolean {
+  const { parent, part } = spawned.ownerOf(number);
+  if (part.is_replaced === 1) return true;
+  return parent !== undefined && spawned.lacksOutcome(to, number) && spawnOf(journals, parent, part) !== null;
+}
+
+/** Applies reports on children, and wakes the parents whose waits are over. Returns the number of first outcomes. */
 export function countChildren(
   { control, groups }: Partition,
   command: ChildrenEndedCommand,
@@ -68,67 +75,70 @@ export function countChildren(
 ): number {
   const workflows = control?.workflows;
   if (!workflows) return 0;
+  const { spawned } = workflows;
+  let count = 0;
+  for (const child of command.children) {
+    const { number, state, failed } = child;
+    if (!spawned.isUnfinished(command, number)) continue;
+    const { parent, part } = spawned.ownerOf(number);
+    const is_first = hasOutcome(state) && spawned.lacksOutcome(command, number);
+    if (state === ChildState.ended) spawned.finish(command, number);
+    else {
+      if (is_first) spawned.mark(command, number, 'counted', true);
+      spawned.mark(command, number, 'dead', state !== ChildState.redriven && isAwaited(workflows, command, number));
+    }
+    count += Number(is_first);
+    workflows.failed_child_count += Number(is_first && failed);
+    if (parent === undefined) continue;
+    const group = groups.get(parent.group_id);
+    if (is_first) countOutcome(workflows, group, parent, part, child, now);
+    else spawned.save(parent);
+    if (part.is_replaced === 1 && spawned.tallyOf(parent.key).replaced === 0) {
+      if (group !== undefined && parent.journal !== 0) workflows.wake(group, parent.id);
+      // The parent may be a replaced child itself.
+      workflows.child_lifecycle.review(parent.id);
+    }
+  }
+  return count;
+}
+
+function countOutcome(
+  workflows: Workflows,
+  group: LeaseGroup | undefined,
+  parent: Parent,
+  part: Part,
+  { number, failed, record, detail_bytes }: EndedChild,
+  now: CommandContext,
+): void {
   const { spawned, journals } = workflows;
   const { spawns, children } = journals.sections;
-  let count = 0;
-  for (const { number, failed, record, detail_bytes } of command.children) {
-    const child = spawned.finish(command, number);
-    if (child === undefined) continue;
-    const { parent, part } = child;
-    count += 1;
-    workflows.failed_child_count += Number(failed);
-    const spawn = parent && spawnOf(journals, parent, part);
-    if (parent === undefined) continue;
-    if (spawn === null) {
-      const left = workflows.countRemovedChildren({ number: parent.journal }, -1);
-      // The next spawn makes a new row.
-      if (left === 0 && parent.total === 0) spawned.parents.remove(parent.key);
-      continue;
-    }
-    const outcome = failed ? 'failed' : 'acknowledged';
-    parent[outcome] += 1;
-    parent.detail_bytes += detail_bytes;
-    spawned.save(parent);
-    const group = groups.get(parent.group_id);
-    if (parent.journal === 0 || group === undefined) continue;
-    if (spawn !== undefined) {
-      spawn[outcome] += 1;
-      spawn.ended_ms = now.wall_ms;
-      spawns.put(spawn);
-    }
-    if (record.length > 0) {
-      children.put({
-        key: children.keyOf({ number: parent.journal }, part.first_index + number - part.first_number),
-        rank: parent.acknowledged + parent.failed,
-        spawn_hash: part.spawn_hash,
-        spawn_rank: spawn === undefined ? 0 : spawn.acknowledged + spawn.failed,
-        ...now.locate(record),
-      });
-    }
-    if (endsWait(journals, group, parent, spawn)) workflows.wake(group, parent.id);
+  const spawn = spawnOf(journals, parent, part);
+  if (spawn === null) {
+    const left = workflows.countRemovedChildren({ number: parent.journal }, -1) + spawned.tallyOf(parent.key).counted;
+    // The next spawn makes a new row.
+    if (left === 0 && parent.total === 0) spawned.parents.remove(parent.key);
+    return;
   }
-  return count;
-}
-
-/** The group in which a child of an aborted parent has yet to be aborted. */
-export function groupToAbort(partition: Partition, id: number): LeaseGroup | undefined {
-  const group = partition.groups.get(partition.control?.workflows?.children.unfinished.get(id)?.group_id ?? 0);
-  return group && !group.isAbortRequested(id) && isUnfinished(partition, group, id) ? group : undefined;
-}
-
-/** Aborts children, and returns their number. */
-export function abortChildren(
-  partition: Partition,
-  { ids, reason }: AbortChildrenCommand,
-  now: CommandContext,
-): number {
-  const location = now.locate(reason);
-  let count = 0;
-  for (const id of ids) {
-    const group = groupToAbort(partition, id);
-    if (group && partition.useControl().abort(id, partition.laneGroup(group.entry.group_id), location)) count += 1;
+  const outcome = failed ? 'failed' : 'acknowledged';
+  parent[outcome] += 1;
+  parent.detail_bytes += detail_bytes;
+  spawned.save(parent);
+  if (parent.journal === 0 || group === undefined) return;
+  if (spawn !== undefined) {
+    spawn[outcome] += 1;
+    spawn.ended_ms = now.wall_ms;
+    spawns.put(spawn);
   }
-  return count;
+  if (record.length > 0) {
+    children.put({
+      key: children.keyOf({ number: parent.journal }, part.first_index + number - part.first_number),
+      rank: parent.acknowledged + parent.failed,
+      spawn_hash: part.spawn_hash,
+      spawn_rank: spawn === undefined ? 0 : spawn.acknowledged + spawn.failed,
+      ...now.locate(record),
+    });
+  }
+  if (endsWait(journals, group, parent, spawn)) workflows.wake(group, parent.id);
 }
 
 /** Whether the child that has just been counted was the last one for which a suspended parent waits. */

@@ -4,16 +4,16 @@
  * with what happens to the messages.
  */
 import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
-import { ResultNote } from '../../../../protocol/queues/methods.js';
 import type { ChildEnding } from '../../../../protocol/queues/workflows.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { DeliveryState } from '../leases/delivery.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import { type MessageTable, TableId } from '../leases/message_table.js';
-import { type Details, NO_DETAILS } from '../leases/outcomes.js';
+import { NO_DETAILS } from '../leases/outcomes.js';
 import type { NamedTable, Partition } from '../leases/partition.js';
 import { NO_RECORD } from '../leases/row_table.js';
 import { CaughtAborts } from './aborts.js';
+import { ChildLifecycle } from './child_lifecycle.js';
 import { Children } from './children.js';
 import { isUnread, type JournalNumber } from './journal_rows.js';
 import { type Journal, Journals, Phase } from './journals.js';
@@ -43,11 +43,12 @@ export class Workflows {
   readonly signal_reads = new SignalReads(this.journals.rows);
   readonly spawned = new Spawned();
   readonly children = new Children();
+  readonly child_lifecycle: ChildLifecycle;
   readonly history = new KeptHistory((id, position, ended_ms) => this.#isLastEnd(id, position, ended_ms));
   /** The number of entries that have ever been finished, and of the children that have failed. */
   step_count = 0;
   failed_child_count = 0;
-  /** When a message with a journal last moved to the dead-letter queue. */
+  /** When a message with a journal, or a child, last moved to the dead-letter queue. */
   forwarded_ms = 0;
   /** The dead-letter queue has none of the messages that moved there up to this time. */
   released_ms = 0;
@@ -57,6 +58,7 @@ export class Workflows {
 
   constructor(partition: Partition) {
     this.#partition = partition;
+    this.child_lifecycle = new ChildLifecycle(partition, this);
   }
 
   /** The size with which this state counts against `STATE_BYTES_MAX`. */
@@ -73,6 +75,23 @@ export class Workflows {
   /** The wall time of the command that is being applied. */
   get wall_ms(): number {
     return this.#partition.wall_ms;
+  }
+
+  /** The feature level of the command that is being applied. */
+  get level(): number {
+    return this.#partition.level;
+  }
+
+  /** The numbers of the dead letters and of the replaced children for which a message waits. */
+  awaitedChildrenOf(group: LeaseGroup, id: number): { dead: number; replaced: number } {
+    return this.spawned.tallyOf(this.journals.get(group, id)?.parent ?? 0);
+  }
+
+  /** Whether a ready message must get no lease yet, because the clean-up of a replaced child could undo its work. */
+  holdsBack(group: LeaseGroup, id: number): boolean {
+    if (this.spawned.targets.size === 0 || !hasFeature(this.level, 'replaced_children')) return false;
+    finishRestart(group, id);
+    return this.awaitedChildrenOf(group, id).replaced > 0;
   }
 
   /** Makes a suspended message ready. */
@@ -107,9 +126,7 @@ export class Workflows {
   /** Notes that a group has finished a message. Only the first outcome of a child counts. */
   ended(group: LeaseGroup, id: number, outcome: ChildEnding, result = NO_DETAILS): void {
     const ending = group.control?.isAborted(id) ? 'aborted' : outcome;
-    const child = this.children.unfinished.get(id);
-    if (child?.group_id === group.entry.group_id)
-      this.children.end(child, ending, detailsOf(group, id, ending, result));
+    this.child_lifecycle.ended(group, id, ending, result);
     const journal = this.journals.get(group, id);
     if (journal !== undefined) this.#endJournal(group, journal, ending);
     if (journal !== undefined && ending === 'acknowledged') this.#noteUnreadSignals(group, journal);
@@ -123,6 +140,7 @@ export class Workflows {
 
   /** Notes that a dead letter is about to join the backlog, with its journal. */
   redriven(group: LeaseGroup, id: number): void {
+    this.child_lifecycle.redriven(group, id);
     const journal = this.journals.get(group, id);
     if (journal === undefined || group.unsettled.get(id) !== undefined) return;
     this.journals.save(group, { ...journal, phase: Phase.queued });
@@ -134,6 +152,7 @@ export class Workflows {
 
   /** Notes that a dead letter moves to the dead-letter queue. Its journal stays while the message may come back. */
   forwarded(group: LeaseGroup, id: number): void {
+    if (this.child_lifecycle.forwarded(group, id)) this.forwarded_ms = this.wall_ms;
     const journal = this.journals.get(group, id);
     if (journal?.phase !== Phase.ended) return;
     this.forwarded_ms = this.#partition.wall_ms;
@@ -149,12 +168,7 @@ export class Workflows {
   /** Brings the rows of a message up to date after it was removed without a call of `ended`, as in a purge. */
   review(id: number): void {
     const partition = this.#partition;
-    const child = this.children.unfinished.get(id);
-    if (child !== undefined) {
-      const group = partition.groups.get(child.group_id);
-      if (group === undefined) this.children.end(child, 'lost', NO_DETAILS);
-      else if (!isUnfinished(partition, group, id)) this.ended(group, id, 'purged');
-    }
+    this.child_lifecycle.review(id);
     for (const [group_id, table] of this.journals.by_group) {
       const [journal, group] = [table.get(id), partition.groups.get(group_id)];
       if (journal !== undefined && group !== undefined) this.#followWallClock(group, id);
@@ -202,7 +216,7 @@ export class Workflows {
 
   /** The tables whose positions are the ids of messages. */
   tablesById(): MessageTable[] {
-    return [this.children.unfinished, ...this.journals.by_group.values()].map(({ refs }) => refs);
+    return [this.children.unfinished, this.children.stopped, ...this.journals.by_group.values()].map(({ refs }) => refs);
   }
 
   /** The collections that refer to records in the log. */
@@ -310,12 +324,4 @@ export function isUnfinished(partition: Partition, group: LeaseGroup, id: number
   if (copies.length > 0) return group.backlogWith(id, copies).length > 0;
   const delayed = partition.delayed.table.firstWithId(id);
   return delayed !== undefined && group.control?.isAborted(id) !== true && !group.hasPurgedDelayed(delayed.position);
-}
-
-/** The result of a message that has just been acknowledged, or the reason for which it has just failed. */
-function detailsOf({ control, dead, reasons }: LeaseGroup, id: number, ending: ChildEnding, result: Details): Details {
-  if (ending === 'acknowledged') return result;
-  const reason = ending === 'dead_lettered' ? reasons.get(dead.last_position) : control?.aborts.get(id);
-  // The note tells an expired lease, which has no record, from a reason that the parent must not see.
-  return { location: reason ?? null, note: ending === 'dead_lettered' ? ResultNote.STORED : ResultNote.NONE };
 }

@@ -294,6 +294,13 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
         this.discard(ref, 'superseded');
         continue;
       }
+      if (this.workflows?.holdsBack(this, ref.id)) {
+        const held = earlier ?? unsettled.add(ref, DeliveryState.IN_FLIGHT, reply.deadline_ms);
+        if (is_new) this.#leaveBacklog(ref);
+        unsettled.suspendUntil(held, NONE);
+        if (!now.steps().take(SEARCH_COST)) break;
+        continue;
+      }
       if (reply.skips(ref, earlier)) {
         if (!now.steps().take(SCHEDULE_COST)) break;
         if (scheduler.withdraw(ref.lane, ref.position)) skipped.push(ref);
