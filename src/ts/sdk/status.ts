@@ -113,6 +113,10 @@ export interface StatusDetails {
   /** The number of signals that the group lacks, because it had too many unread ones. Listings lack it. */
   readonly missedSignals?: number;
   readonly children?: ChildCounts;
+  /** The number of children that the workflow waits for, and that are dead letters. Redrive or drop them. */
+  readonly deadChildren?: number;
+  /** The number of children that a redrive has replaced, and that must end before the workflow runs. */
+  readonly replacedChildren?: number;
   /** The end of the delay, the backoff, the lease or a workflow's wait. */
   readonly dueAt?: Date;
   /** The last five failed attempts, oldest first. */
@@ -283,7 +287,7 @@ export function toGroupStatus<Result>(json: StatusJson): GroupStatus<Result> {
 
 function toWorkflowDetails(json: StatusJson): StatusDetails {
   const { running_step, waiting_step, failed_step, awaited_signals, retries, generation, carried } = json;
-  const { steps, steps_omitted, signals, missed_signals, children } = json;
+  const { steps, steps_omitted, signals, missed_signals, children, dead_children, replaced_children } = json;
   return {
     ...(running_step !== undefined && { runningStep: running_step }),
     ...(waiting_step !== undefined && { waitingStep: waiting_step }),
@@ -303,6 +307,8 @@ function toWorkflowDetails(json: StatusJson): StatusDetails {
     ...(signals !== undefined && { signals: signals.map((signal) => ({ ...signal, at: new Date(signal.at) })) }),
     ...(missed_signals !== undefined && { missedSignals: missed_signals }),
     ...(children !== undefined && { children }),
+    ...(dead_children !== undefined && { deadChildren: dead_children }),
+    ...(replaced_children !== undefined && { replacedChildren: replaced_children }),
   };
 }
 

@@ -59,6 +59,8 @@ export interface StatusJson
   extends Pick<GroupStatus, 'group' | 'state' | 'attempts' | 'reason' | 'outcome' | 'parent' | 'children' | 'worker'> {
   readonly abort_requested?: boolean;
   readonly replaced_by?: string;
+  readonly dead_children?: number;
+  readonly replaced_children?: number;
   readonly started_at?: string;
   readonly finished_at?: string;
   readonly waiting_for?: GroupStatus['waitingFor'];

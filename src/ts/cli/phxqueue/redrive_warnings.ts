@@ -34,7 +34,7 @@ export async function findRedriveWarnings(
     for (const status of message?.groups.filter((each) => isSelected(each, filter)) ?? []) {
       examined += 1;
       if (!mayHaveStep(status, step)) unmatched += 1;
-      else if (status.children?.failed) {
+      else if (status.children?.failed && !(await abortsReplaced(api, path, status.group))) {
         const query = { group: status.group, limit: 1_000 };
         const page = await api.request<ChildPage>('GET', `${path}/children`, { query });
         is_partial ||= page.next !== null;
@@ -56,6 +56,14 @@ export async function findRedriveWarnings(
     warnings.push(`${unmatched} of ${examined} had recorded no step "${step}", and got an ordinary redrive`);
   if (is_partial) warnings.push('only the first dead letters were checked for the step and for dead children');
   return warnings;
+}
+
+/** The feature level that lists dead children also aborts those that a redrive replaces. */
+function abortsReplaced(api: Api, path: string, group: string | undefined): Promise<boolean> {
+  return api.request('GET', `${path}/children`, { query: { group, dead: 'true', limit: 1 } }).then(
+    () => true,
+    () => false,
+  );
 }
 
 async function listIds(api: Api, queue: string, { group, reason }: Filter): Promise<string[]> {

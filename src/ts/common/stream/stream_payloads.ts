@@ -134,7 +134,7 @@ const JOURNAL: Payloads = {
 const SPAWN_CALL = new Table({
   receipt: [1, 'text'], name: [2, 'text'], queue: [3, 'text'], group: [4, 'text'], first_index: [5, 'uint'],
   messages: [6, NEW_MESSAGE, 'list'], done: [7, 'bool'], invoke: [8, 'bool'], timeout_ms: [9, 'uint'],
-  body_digests: [10, 'text', 'list'], ...JOURNAL_WRITE,
+  body_digests: [10, 'text', 'list'], on_dead_child: [11, 'text'], ...JOURNAL_WRITE,
 }, ['messages']);
 
 /** The payloads of each kind of call. */

@@ -88,7 +88,8 @@ export function RedriveFromStep(props: { queue: string; id: string; status: Mess
     <FormDialog title="Redrive from a step" verb="Redrive" submit={submit}>
       <p>
         The workflow forgets this step and the later ones that could depend on it, and runs them again. Those that had
-        succeeded get new idempotency keys, so their side effects happen again. A spawn sends new children.
+        succeeded get new idempotency keys, so their side effects happen again. A spawn sends new children, once its
+        unfinished and dead ones have been aborted.
       </p>
       <Choice label="Step" name="step" choices={choices} />
     </FormDialog>

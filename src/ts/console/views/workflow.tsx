@@ -16,6 +16,8 @@ import { formatNumber, NONE } from '../format.js';
 import { useGet } from '../resource.js';
 
 const PAGE_CHILDREN = 20;
+/** The most urgent list comes first. */
+const LISTS = ['Dead', 'Unfinished', 'Finished'] as const;
 
 type Child = ChildPage['children'][number];
 
@@ -32,25 +34,24 @@ export function Children(props: { queue: string; id: string; status: MessageStat
   const { group, children: counts = { total: 0, acknowledged: 0, failed: 0 } } = props.status;
   const { total, acknowledged, failed } = counts;
   const open = total - acknowledged - failed;
-  const [prefers_open, setPrefersOpen] = useState(true);
+  const { dead_children = 0, replaced_children = 0 } = props.status;
+  const sizes = { Dead: dead_children, Unfinished: open + replaced_children, Finished: total - open };
+  const lists = LISTS.filter((each) => each === 'Finished' || sizes[each] > 0);
+  const [preferred, setPreferred] = useState<(typeof LISTS)[number]>();
   const [positions, setPositions] = useState<readonly string[]>([]);
-  const shows_open = prefers_open && open > 0;
-  const query = { group, limit: PAGE_CHILDREN, ...(shows_open ? { unfinished: true } : { after: positions.at(-1) }) };
+  const shown = lists.find((each) => each === preferred) ?? lists[0] ?? 'Finished';
+  const shows_open = shown !== 'Finished';
+  const filters = { Dead: { dead: true }, Unfinished: { unfinished: true }, Finished: { after: positions.at(-1) } };
+  const query = { group, limit: PAGE_CHILDREN, ...filters[shown] };
   const path = withQuery(queuePath(props.queue, 'messages', props.id, 'children'), query);
-  const resource = useGet<ChildPage>(total > 0 ? path : null);
-  if (total === 0) return null;
+  const resource = useGet<ChildPage>(total + replaced_children > 0 ? path : null);
+  if (total + replaced_children === 0) return null;
   const next = resource.data?.next ?? null;
-  const choice = open > 0 && (
+  const choice = lists.length > 1 && (
     <div class="segments">
-      {[true, false].map((each) => (
-        <button
-          key={each}
-          type="button"
-          class="small"
-          aria-pressed={each === shows_open}
-          onClick={() => setPrefersOpen(each)}
-        >
-          {each ? 'Unfinished' : 'Finished'}
+      {lists.map((each) => (
+        <button key={each} type="button" class="small" aria-pressed={each === shown} onClick={() => setPreferred(each)}>
+          {each}
         </button>
       ))}
     </div>
@@ -61,6 +62,12 @@ export function Children(props: { queue: string; id: string; status: MessageStat
         <span>{describeChildren(counts)}</span>
         <progress aria-label="Finished children" max={total} value={total - open} />
       </div>
+      {replaced_children > 0 && (
+        <div class="pager">The workflow runs once the children that a redrive has replaced have ended.</div>
+      )}
+      {dead_children > 0 && (
+        <div class="pager">The workflow waits until its dead children are redriven or dropped.</div>
+      )}
       <Loaded resource={resource}>
         {({ children }) =>
           children.length > 0 && (
@@ -68,7 +75,9 @@ export function Children(props: { queue: string; id: string; status: MessageStat
           )
         }
       </Loaded>
-      {shows_open && open > PAGE_CHILDREN && <div class="pager">The list has at most {PAGE_CHILDREN} of them.</div>}
+      {shows_open && sizes[shown] > PAGE_CHILDREN && (
+        <div class="pager">The list has at most {PAGE_CHILDREN} of them.</div>
+      )}
       {!shows_open && (
         <div class="pager">
           <span>The list has the children that have failed or have a result.</span>
@@ -90,7 +99,8 @@ export function Children(props: { queue: string; id: string; status: MessageStat
   );
 }
 
-function ChildBadge({ child: { outcome } }: { child: Child }): JSX.Element {
+function ChildBadge({ child: { outcome, dead } }: { child: Child }): JSX.Element {
+  if (dead) return <Badge tone="bad">Dead letter</Badge>;
   if (outcome === undefined) return <Badge tone="info">Unfinished</Badge>;
   if (outcome === 'lost') return <Badge tone="bad">Lost</Badge>;
   const [label, tone] = OUTCOMES[outcome];

@@ -93,6 +93,12 @@ export const Status = Type.Object({
     ),
     missed_signals: Type.Integer({ description: 'The signals that the group lacks, because it had 100 unread ones.' }),
     children: Type.Object({ total: Count, acknowledged: Count, failed: Count }),
+    dead_children: Type.Integer({
+      description: 'The children that the workflow waits for, and that are dead letters.',
+    }),
+    replaced_children: Type.Integer({
+      description: 'The children that a redrive has replaced, and that must end before the workflow runs.',
+    }),
     parent: Parent,
   }),
 });
@@ -136,6 +142,8 @@ export function statusJson({
   if (progress !== '') json.progress = progress;
   if (details.running_step !== '') json.running_step = details.running_step;
   if (children !== undefined) json.children = children;
+  if (details.dead_children > 0) json.dead_children = details.dead_children;
+  if (details.replaced_children > 0) json.replaced_children = details.replaced_children;
   return Object.assign(json, journal && journalJson(journal), resultJson(details));
 }
 

@@ -295,6 +295,11 @@ const spawn = route({
           'Stores one child, whose outcome becomes the value of the entry once a suspension names it as `pending`. ' +
           "It needs the right `read` on the child's group.",
       }),
+      on_dead_child: Type.Enum(['fail', 'wait'] as const, {
+        description:
+          'With `wait`, a child that is a dead letter stays unfinished until it is redriven and ends, or is dropped. ' +
+          'That needs feature level 7. The default is `fail`.',
+      }),
       timeout_ms: duration('With `invoke`: the longest wait for the child.'),
       start_index: StartIndex,
     }),

@@ -104,6 +104,7 @@ export const ChildrenPage = Type.Object({
         ...Type.AllOptional({
           id: Type.String({ description: 'Missing if the child is lost, or has not reached its queue.' }),
           outcome: Type.Enum(CHILD_OUTCOMES, { description: 'The first outcome of the child.' }),
+          dead: Type.Boolean({ description: 'Set for a dead letter for which the parent waits.' }),
           reason: Type.String({ description: 'The last error of a dead letter, or the reason of an abort.' }),
           ...RESULT_FIELDS,
         }),
@@ -131,6 +132,7 @@ const listChildren = route({
         description: "A join's `acknowledged` plus `failed`. It leaves out the children that ended after that join.",
       }),
       unfinished: Type.Boolean({ description: 'Lists the first children without an outcome instead, on one page.' }),
+      dead: Type.Boolean({ description: 'Like `unfinished`, but only the dead letters. It needs feature level 7.' }),
     }),
     ...PAGE_QUERY,
   }),
@@ -140,13 +142,14 @@ const listChildren = route({
     if (!/^\d{0,6}$/.test(after)) throw invalidField('after', 'must be the next of an earlier page');
     const from = after === '' ? 0 : Number(after) + 1;
     const page = await client.workflows.listChildren(params.queue, params.id, { from, ...query });
-    const children = page.children.map(({ index, queue, id, outcome, reason, ...result }) => {
+    const children = page.children.map(({ index, queue, id, outcome, reason, is_dead, ...result }) => {
       return {
         index,
         queue,
         ...(id && { id }),
         ...(outcome && { outcome }),
         ...(reason && { reason }),
+        ...(is_dead && { dead: true }),
         ...resultJson(result),
       };
     });

@@ -15,6 +15,7 @@ import type { Call } from './call.js';
 import { asMistake, checkingArguments, mistake, StepFailedError } from './errors.js';
 import type { Execution } from './execution.js';
 import type { WriteReply } from './journal_writer.js';
+import type { SpawnOptions } from './step.js';
 import { decodeValue } from './values.js';
 
 /** The size of a part of a spawn that has several messages. It is below the default limit of nginx. */
@@ -59,8 +60,16 @@ interface InvokedJson extends Pick<StatusJson, 'reason' | 'result' | 'result_bas
 /** The fields of a spawn that all of its parts share. */
 interface SpawnFields {
   readonly group: string | undefined;
+  readonly on_dead_child: 'wait' | undefined;
   readonly invoke?: true;
   readonly timeout_ms?: number | undefined;
+}
+
+/** Checks the options that `spawn` and `invoke` share. The default is not sent, because older servers refuse its field. */
+export function toSpawnFields({ group, onDeadChild }: SpawnOptions): SpawnFields {
+  if (!['fail', 'wait'].includes(onDeadChild ?? 'fail'))
+    throw mistake(`onDeadChild must be 'fail' or 'wait', not ${describeValue(onDeadChild)}`);
+  return { group, on_dead_child: onDeadChild === 'wait' ? onDeadChild : undefined };
 }
 
 /** Records a spawn in parts, and resolves to the reply to the last one. It holds one part of an iterator in memory. */

@@ -182,7 +182,7 @@ export class JournalWriter {
           ? is_outcome || now() - began_ms < SPACE_WAIT_MS_MAX
           : error.retryable || (error.outcomeUnknown && error.code !== 'closed' && attempts < DOUBTFUL_ATTEMPTS_MAX);
         if (!may_repeat || error.code === 'lease_lost' || (!lease.is_kept && now() >= lease.until_ms)) {
-          throw this.#explain(route, error);
+          throw this.#explain(route, fields, error);
         }
         if (is_outcome && isFull(error)) stopWaiting ??= this.#waitForSpace(error);
         await pause(backoff.next(), lease.loss_signal);
@@ -237,7 +237,7 @@ export class JournalWriter {
   }
 
   /** Returns the error with which a request ends. */
-  #explain(route: Route, error: PhxQueueError): PhxQueueError {
+  #explain(route: Route, fields: object, error: PhxQueueError): PhxQueueError {
     if (error.code === 'lease_lost') {
       checkNotSettled(this.#lease);
       this.#lease.abort(error);
@@ -245,6 +245,8 @@ export class JournalWriter {
     if (error.code === 'route_not_found' && route !== 'step-failures' && route !== 'continue') {
       return new PhxQueueError(error.code, 'the server is too old for workflows: upgrade it', error);
     }
+    if (isTooOld(error) && 'on_dead_child' in fields && fields.on_dead_child)
+      return toUpgradeError(error, 'onDeadChild', 7);
     if (isTooOld(error)) return toUpgradeError(error, 'this step');
     // The next delivery tells a worker without the option `onAbort` of the abort.
     if (error.field === 'on_abort') return error;

@@ -107,6 +107,12 @@ export interface SpawnOptions {
    * @default 'default'
    */
   readonly group?: string | undefined;
+  /**
+   * With `'wait'`, a child that is a dead letter counts as unfinished until it is redriven and ends, or is dropped. That
+   * needs feature level 7.
+   * @default 'fail'
+   */
+  readonly onDeadChild?: 'fail' | 'wait' | undefined;
 }
 
 /** Options of `Step.invoke`: those of the child's message, its group, and the limit of the wait for it. */

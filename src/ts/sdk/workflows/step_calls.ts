@@ -8,7 +8,7 @@ import { OptionReader } from '../options.js';
 import { copyOptions } from '../sending/outgoing.js';
 import { formatInstant } from '../wire.js';
 import type { Call } from './call.js';
-import { spawnChildren, toInvokeResult, toJoinResult } from './children.js';
+import { spawnChildren, toInvokeResult, toJoinResult, toSpawnFields } from './children.js';
 import { checkingArguments, isRefusal, toStepFailure } from './errors.js';
 import type { Execution } from './execution.js';
 import type { EntryJson } from './journal.js';
@@ -17,13 +17,13 @@ import type { InvokeOptions, JoinOptions, SpawnOptions, Step, WaitOptions } from
 import { checkName, decodeValue, encodeValue } from './values.js';
 import type { WaitFields } from './waits.js';
 
-const SPAWN_OPTIONS = new OptionReader<SpawnOptions>('spawn', { group: 'value' }, 'refuse');
+const SPAWN_OPTIONS = new OptionReader<SpawnOptions>('spawn', { group: 'value', onDeadChild: 'value' }, 'refuse');
 const WAIT_OPTIONS = new OptionReader<WaitOptions>('wait', { timeoutMs: 'number' }, 'refuse');
 const JOIN_OPTIONS = new OptionReader<JoinOptions>('wait', { timeoutMs: 'number', spawn: 'value' }, 'refuse');
 // biome-ignore format: the short entries share lines.
 const INVOKE_OPTIONS = new OptionReader<InvokeOptions>('invoke', {
   group: 'value', timeoutMs: 'number', key: 'value', headers: 'value', delayMs: 'value', deliverAt: 'value',
-  retry: 'value', priority: 'value', tenant: 'value',
+  retry: 'value', priority: 'value', tenant: 'value', onDeadChild: 'value',
 }, 'refuse');
 
 /** Returns the `step` of one delivery. */
@@ -55,8 +55,8 @@ export function newStep(execution: Execution): Step {
     },
     spawn(name, queue, messages, options) {
       const spawn = async (call: Call): Promise<EntryJson> => {
-        const { group } = checkingArguments(() => SPAWN_OPTIONS.read(options));
-        const { count = 0, index } = await spawnChildren(execution, call, queue, messages, { group });
+        const fields = toSpawnFields(checkingArguments(() => SPAWN_OPTIONS.read(options)));
+        const { count = 0, index } = await spawnChildren(execution, call, queue, messages, fields);
         return { name, kind: 'spawn', value: String(count), index };
       };
       return execution.start(name, 'spawn', spawn, Number);
@@ -75,7 +75,7 @@ export function newStep(execution: Execution): Step {
         if (execution.journal.hasInvoked(name)) return execution.awaitChild(call);
         const read = checkingArguments(() => INVOKE_OPTIONS.read(options));
         const fields = {
-          group: read.group,
+          ...toSpawnFields(read),
           invoke: true,
           timeout_ms: checkingArguments(() => timeoutOf(read)),
         } as const;

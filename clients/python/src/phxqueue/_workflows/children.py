@@ -139,7 +139,14 @@ def freeze(workflow: Workflow, name: str, queue: QueueRef[Any], messages: Sequen
     return children
 
 
-async def spawn_children(workflow: Workflow, queue: QueueRef[Any], group: str, messages: Any, call: StepCall) -> None:
+def to_spawn_fields(group: str, on_dead_child: str | None) -> Json:
+    """Checks the options of both `spawn` and `invoke`. The default is not sent, because older servers refuse it."""
+    if on_dead_child not in ("fail", "wait", None):
+        raise argument_error(f'on_dead_child must be "fail" or "wait", not {on_dead_child!r}')
+    return {"group": limits.check_group(group), **({"on_dead_child": "wait"} if on_dead_child == "wait" else {})}
+
+
+async def spawn_children(workflow: Workflow, queue: QueueRef[Any], shared: Json, messages: Any, call: StepCall) -> None:
     """Records a spawn in parts. It holds one part in memory."""
     is_async = workflow.is_async and isinstance(messages, AsyncIterable)
     source: Any = aiter(messages) if is_async else iter(messages)
@@ -168,7 +175,7 @@ async def spawn_children(workflow: Workflow, queue: QueueRef[Any], group: str, m
                     part.append(child)
                 following, index, child = await take(), index + 1, None
             is_done = following is _END
-            fields = {"queue": queue.name, "group": group, "first_index": count, "done": is_done}
+            fields = {"queue": queue.name, "first_index": count, "done": is_done, **shared}
             reply = await _write_part(workflow, call, part, fields, functools.partial(finish, is_done, index))
         spans.end(None)
         if (count := reply.get("count", -1)) < index:

@@ -7,7 +7,7 @@ import math
 from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, NoReturn, TypedDict, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypedDict, TypeVar, overload
 
 from .. import _limits as limits
 from .._bodies import BatchMessage, ChildOptions, RetryOptions, Schema, encode_retry
@@ -18,7 +18,7 @@ from .._options import as_number, as_text, read_flag, read_integer, to_instant, 
 from .._schemas import Converter
 from .actions import Action, Retry
 from .calls import StepCall, StepContext
-from .children import AsyncJoined, BaseJoined, Joined, freeze, invoke_child, read_invoke, spawn_children
+from .children import AsyncJoined, BaseJoined, Joined, freeze, invoke_child, read_invoke, spawn_children, to_spawn_fields
 from .errors import uncover
 from .journal import decode_value, encode_value
 from .workflow import Workflow
@@ -124,13 +124,13 @@ class BaseStep:
             call = StepCall(limits.check_step_name(name), "any_signal", read, fields=fields, needs_level_5=True)
         return self._workflow.step(call)
 
-    def _spawn(self, name: str, given: QueueRef[Any] | str, messages: Any, group: str) -> Coroutine[Any, Any, int]:
+    def _spawn(self, name: str, given: QueueRef[Any] | str, messages: Any, group: str, on_dead_child: str) -> Coroutine[Any, Any, int]:
         workflow = self._workflow
         with checking_arguments():
-            queue, group = workflow.message._target(given, "spawn"), limits.check_group(group)
+            queue, fields = workflow.message._target(given, "spawn"), to_spawn_fields(group, on_dead_child)
             if isinstance(messages, list | tuple):
                 messages = freeze(workflow, name, queue, messages)
-            perform = functools.partial(spawn_children, workflow, queue, group, messages)
+            perform = functools.partial(spawn_children, workflow, queue, fields, messages)
             call = StepCall(limits.check_step_name(name), "spawn", decode_value, perform)
             is_async = workflow.is_async and isinstance(messages, AsyncIterable)
             is_iterable = is_async or isinstance(messages, Iterable) or hasattr(messages, "__getitem__")
@@ -154,12 +154,12 @@ class BaseStep:
         return self._workflow.step(call)
 
     def _invoke(
-        self, name: str, given: QueueRef[Any] | str, child: Json, group: str, timeout_ms: Duration | None, schema: Any
+        self, name: str, given: QueueRef[Any] | str, child: Json, group: str, on_dead_child: str, timeout_ms: Duration | None, schema: Any
     ) -> Coroutine[Any, Any, Any]:
         workflow = self._workflow
         with checking_arguments():
             queue = workflow.message._target(given, "invoke")
-            fields = {"group": limits.check_group(group), **_to_timeout(timeout_ms)}
+            fields = {**to_spawn_fields(group, on_dead_child), **_to_timeout(timeout_ms)}
             perform = functools.partial(invoke_child, workflow, queue, fields, *freeze(workflow, name, queue, [child]))
             validate = None if schema is None else functools.partial(_validate, name, Converter(schema))
             read = functools.partial(read_invoke, name, validate)
@@ -229,13 +229,14 @@ class Step(BaseStep):
         return _finish(self._wait_for_any(name, signal_names, timeout_ms))
 
     def spawn(
-        self, name: str, queue: QueueRef[Any] | str, messages: Iterable[BatchMessage], *, group: str = "default"
+        self, name: str, queue: QueueRef[Any] | str, messages: Iterable[BatchMessage], *, group: str = "default", on_dead_child: Literal["fail", "wait"] = "fail",
     ) -> int:
         """Sends each message exactly once, as a child whose outcome in `group` counts, and returns their number.
 
         The messages are those of `send_batch`, without `dedup_id`. They must come in the same order in every attempt.
+        With `on_dead_child="wait"`, a dead letter counts as unfinished until it is redriven and ends, or is dropped.
         """
-        return _finish(self._spawn(name, queue, messages, group))
+        return _finish(self._spawn(name, queue, messages, group, on_dead_child))
 
     def join(self, name: str, *, spawn: str | None = None, timeout_ms: Duration | None = None) -> Joined:
         """Waits until all children so far, or those of the step `spawn`, have an outcome, or for `timeout_ms`."""
@@ -247,7 +248,7 @@ class Step(BaseStep):
         queue: QueueRef[Value] | str,
         body: Value,
         *,
-        group: str = "default",
+        group: str = "default", on_dead_child: Literal["fail", "wait"] = "fail",
         timeout_ms: Duration | None = None,
         schema: Schema[Any] | None = None,
         **options: Unpack[ChildOptions],
@@ -256,8 +257,9 @@ class Step(BaseStep):
 
         Any other outcome raises a `StepFailedError` whose `code` names it, such as `dead_lettered`. After `timeout_ms`
         the code is `timed_out`, and the child keeps running. If the server refuses the child, the code says why.
+        `on_dead_child` is that of `spawn`.
         """
-        return _finish(self._invoke(name, queue, {**options, "body": body}, group, timeout_ms, schema))
+        return _finish(self._invoke(name, queue, {**options, "body": body}, group, on_dead_child, timeout_ms, schema))
 
     def continue_as_new(self, value: object = None) -> NoReturn:
         """Starts the workflow afresh, with an empty journal and with `value` as `carried`. It raises `Suspended`.
@@ -327,10 +329,10 @@ class AsyncStep(BaseStep):
         queue: QueueRef[Any] | str,
         messages: Iterable[BatchMessage] | AsyncIterable[BatchMessage],
         *,
-        group: str = "default",
+        group: str = "default", on_dead_child: Literal["fail", "wait"] = "fail",
     ) -> Coroutine[Any, Any, int]:
         """See `Step.spawn`. The iterable may be async."""
-        return self._spawn(name, queue, messages, group)
+        return self._spawn(name, queue, messages, group, on_dead_child)
 
     def join(
         self, name: str, *, spawn: str | None = None, timeout_ms: Duration | None = None
@@ -344,13 +346,13 @@ class AsyncStep(BaseStep):
         queue: QueueRef[Value] | str,
         body: Value,
         *,
-        group: str = "default",
+        group: str = "default", on_dead_child: Literal["fail", "wait"] = "fail",
         timeout_ms: Duration | None = None,
         schema: Schema[Any] | None = None,
         **options: Unpack[ChildOptions],
     ) -> Coroutine[Any, Any, Any]:
         """See `Step.invoke`. Several may be awaited together, and beside one wait."""
-        return self._invoke(name, queue, {**options, "body": body}, group, timeout_ms, schema)
+        return self._invoke(name, queue, {**options, "body": body}, group, on_dead_child, timeout_ms, schema)
 
     def continue_as_new(self, value: object = None) -> Coroutine[Any, Any, NoReturn]:
         """See `Step.continue_as_new`. As after a return, the other tasks first finish their steps."""

@@ -190,6 +190,9 @@ class Writer:
 
     def _explain(self, error: PhxQueueError) -> PhxQueueError:
         """Marks the refusals that no retry can mend, and gives up a lost lease."""
+        if error.code == "invalid_argument" and error.field == "on_dead_child":
+            problem = "on_dead_child needs feature level 7: upgrade the nodes, and run `phxqueue cluster upgrade`"
+            return PhxQueueError("upgrade_required", problem, status=error.status)
         if is_too_old(error):
             return error
         if error.code == "workflow_limit":

@@ -1,6 +1,6 @@
 /** When a master frees the journals of the messages that have moved to a dead-letter queue. */
 import test, { type ExecutionContext } from 'ava';
-import { oldestTime } from '../../../../../src/ts/store/named/master/workflows/journal_releaser.js';
+import { oldestTimes } from '../../../../../src/ts/store/named/master/workflows/journal_releaser.js';
 import { Jobs } from '../../replicated/leases/jobs.js';
 import { HOUR_MS, startWorkflows } from '../../workflows/fixture.js';
 import { watchCalls, watchOperations } from './fixture.js';
@@ -96,15 +96,15 @@ test('a check ends although changes between its lookups make the dead-letter que
 test('the oldest time of a partition is unknown while it has a dead letter or a redriven message', (t) => {
   const queue = new Jobs();
   queue.add('a');
-  t.is(oldestTime(queue.partition), queue.wall_ms);
+  t.is(oldestTimes(queue.partition).count, queue.wall_ms);
   queue.nack(queue.receive(), { dead: true });
-  t.is(oldestTime(queue.partition), 0);
+  t.is(oldestTimes(queue.partition).count, 0);
   queue.redrive();
-  t.is(oldestTime(queue.partition), 0);
+  t.is(oldestTimes(queue.partition).count, 0);
 });
 
 test('the oldest time of a partition is unknown while a message returns to its own queue', (t) => {
   const queue = new Jobs();
   queue.apply('returns', { take: [queue.add('a')] });
-  t.is(oldestTime(queue.partition), 0);
+  t.is(oldestTimes(queue.partition).count, 0);
 });

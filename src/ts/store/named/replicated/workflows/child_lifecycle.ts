@@ -4,12 +4,12 @@ import type { AbortChildrenCommand, DropChildrenCommand } from '../../../../prot
 import { ResultNote } from '../../../../protocol/queues/methods.js';
 import { type ChildEnding, ChildState } from '../../../../protocol/queues/workflows.js';
 import type { CommandContext } from '../leases/command.js';
+import { redriveAborted } from '../leases/control/abort.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import type { RecordLocation } from '../leases/message_ref.js';
 import { type Details, NO_DETAILS } from '../leases/outcomes.js';
 import type { Partition } from '../leases/partition.js';
 import { type Child, ChildAbort, type Children, type StoppedChild } from './children.js';
-import { finishRestart } from './restarts.js';
 import { isUnfinished, type Workflows } from './state.js';
 
 /** Keeps the `Children` of a partition in step with their messages. It has no state of its own. */
@@ -120,21 +120,26 @@ export class ChildLifecycle {
     return count;
   }
 
-  /** Aborts a redriven child whose abort has missed it in the dead-letter queue, or has been removed with a step. */
+  /** Aborts a redriven child whose abort has missed it in the dead-letter queue, or that must not clean up any more. */
   abortAgain(group: LeaseGroup, id: number): void {
     const child = this.#children.unfinished.get(id);
     if (child?.group_id !== group.entry.group_id || child.abort === ChildAbort.none) return;
-    finishRestart(group, id);
     const is_forced = child.abort === ChildAbort.forced;
     if (is_forced || !group.isAbortRequested(id))
       this.#partition.useControl().abort(id, this.#partition.laneGroup(child.group_id), null, is_forced);
   }
 
   #abortMessage({ key: id, group_id }: Child, reason: RecordLocation, is_replaced: boolean, now: CommandContext): void {
-    const group = this.#partition.laneGroup(group_id);
-    if (group.isAbortRequested(id)) return;
-    if (isUnfinished(this.#partition, group, id)) this.#partition.useControl().abort(id, group, reason);
-    //DEAD
+    const partition = this.#partition;
+    const [group, control] = [partition.laneGroup(group_id), partition.useControl()];
+    if (isUnfinished(partition, group, id)) {
+      if (!group.isAbortRequested(id)) control.abort(id, group, reason);
+    } else if (this.#children.isDead(id)) {
+      const is_here = group.dead.firstWithId(id) !== undefined;
+      // Nothing would remove the mark of a message that has left the partition. `abortAgain` covers its return.
+      if (is_here || partition.copiesOf(id).length > 0) control.of(group).markDead(id, reason);
+      if (is_here && is_replaced && partition.settings.dead_letter_queue === '') redriveAborted(group, id, now);
+    }
   }
 
   /** Reports a dead letter as the outcome of its child. The parent needs no later result. */

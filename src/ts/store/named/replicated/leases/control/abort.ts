@@ -23,7 +23,7 @@ export function applyAbort(partition: Partition, group_id: number, command: Abor
     }
     is_first = true;
     // A dead-letter queue may have a copy even of a letter that is still here, and only a redrive takes that back.
-    if (partition.settings.dead_letter_queue === '') redrive(group, id, now);
+    if (partition.settings.dead_letter_queue === '') redriveAborted(group, id, now);
     if (only === undefined) for (const { position } of partition.copiesOf(id)) control.aborted.add(position);
   }
   return Number(is_first);
@@ -39,8 +39,8 @@ function groupsWithDeadLetter(partition: Partition, id: number, now: CommandCont
   });
 }
 
-/** A replay that has failed too leaves a second dead letter, but the clean-up must run only once. */
-function redrive(group: LaneGroup, id: number, now: CommandContext): void {
+/** Redrives an aborted message. A failed replay leaves a second dead letter, but the clean-up must run only once. */
+export function redriveAborted(group: LaneGroup, id: number, now: CommandContext): void {
   const letters = group.dead.withId(id);
   for (const letter of letters) {
     const is_last = letter === letters.at(-1);
