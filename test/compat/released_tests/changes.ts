@@ -8,6 +8,12 @@ import type { Moves, Patch } from './rewrite.js';
 export const PATCHES: readonly Patch[] = [
   {
     file: 'test/system/cli/phxqueue/effects.test.ts',
+    wrong_result: 'A replaced child stayed a dead letter, and its redrive did the work twice.',
+    outdated: `t.true(stderr.endsWith(\`phxqueue dead-letters drop tickets \${children[0]}\\n\`), stderr);`,
+    replacement: 't.notRegex(stderr, /drop/);',
+  },
+  {
+    file: 'test/system/cli/phxqueue/effects.test.ts',
     wrong_result: 'An abort left no trace on a dead letter, so a redrive ran the cancelled job.',
     outdated: `t.regex(run.stderr, /nothing was aborted/);
   t.regex(run.stderr, /A redrive would run it again/);`,

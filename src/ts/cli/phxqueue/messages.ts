@@ -269,11 +269,8 @@ function statusFields(status: Progress, blocking: readonly [string, string][]): 
     ...blocking,
     ...workflowFields(status),
     ['children', children && describeChildren(children)],
-    [
-      'dead children',
-      status.dead_children ? `${formatCount(status.dead_children)}, to be redriven or dropped` : undefined,
-    ],
-    ['replaced children', status.replaced_children ? `${formatCount(status.replaced_children)} yet to end` : undefined],
+    ['dead children', status.dead_children ? `${status.dead_children}, to be redriven or dropped` : undefined],
+    ['replaced children', status.replaced_children ? `${status.replaced_children} yet to end` : undefined],
     [status.state === 'in_flight' ? 'lease ends' : 'due', status.due_at],
     ['worker', status.worker],
     ['progress', status.progress],

@@ -282,7 +282,9 @@ export class WorkflowClient {
         options,
       );
       return {
-        children: page.children.flatMap(({ number, state, child }) => (child ? { index: number, is_dead: state === ChildState.dead, ...child } : [])),
+        children: page.children.flatMap(({ number, state, child }) =>
+          child ? { index: number, is_dead: state === ChildState.dead, ...child } : [],
+        ),
         next: page.next,
       };
     });

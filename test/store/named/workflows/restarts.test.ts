@@ -140,9 +140,9 @@ test('a removed spawn sends new children with the same indexes, and its old ones
   await clock.advance(500);
   await order.nack({ dead: true });
   await redrive('again');
+  await running.ack('old');
   const second = await next();
   await second.spawn('again', 1);
-  await running.ack('old');
   await kept.ack('kept');
   await (await next('parts')).ack('new');
   await clock.advance(500);
@@ -153,6 +153,8 @@ test('a removed spawn sends new children with the same indexes, and its old ones
 for (const leaves of ['continues as new', 'loses its journal']) {
   test(`a parent that ${leaves} is remembered until its kept child has ended, and no longer`, async (t) => {
     const { begin, next, redrive, clock, cluster, store } = await startWorkflows(t);
+    // From level 7, a parent does not run beside the children of a removed spawn.
+    store.log.level = 6;
     const order = await begin();
     await order.spawn('kept', 1);
     await order.spawn('again', 2);
@@ -252,7 +254,11 @@ test('a child shares its stable id only with the same child in a replay', async 
       bodies.map((body) => message(body)),
     );
     const ids: unknown[] = [];
-    for (let count = 0; count <= bodies.length; count += 1) ids.push((await next('parts')).parent?.stable_id);
+    for (let count = 0; count <= bodies.length; count += 1) {
+      const child = await next('parts');
+      ids.push(child.parent?.stable_id);
+      await child.ack();
+    }
     return ids;
   };
   const first = await sendChildren(await begin(), 'ada', 'ada', 'bob');

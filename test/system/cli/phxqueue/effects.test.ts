@@ -74,7 +74,7 @@ test.serial('a resumption covers what its list names, and reports what has been 
   t.false((await api.call('GET', `${path}/schedules/nightly`)).body.paused);
 });
 
-test.serial('a redrive from a step warns of an unknown step, and names the dead children', async (t) => {
+test.serial('a redrive from a step warns of an unknown step, and aborts the dead children', async (t) => {
   const client = await open(t, api.url);
   const trips = await client.createQueue('trips', { maxAttempts: 1, keepResults: true });
   const tickets = await client.createQueue('tickets', { maxAttempts: 1 });
@@ -89,7 +89,9 @@ test.serial('a redrive from a step warns of an unknown step, and names the dead 
   t.regex((await cli(`dead-letters redrive trips ${id} --from-step tikcet`)).stderr, /1 of 1 had recorded no step/);
   await t.throwsAsync(trips.result(id));
   const { stderr } = await cli('dead-letters redrive trips --all --from-step ticket');
-  t.true(stderr.endsWith(`phxqueue dead-letters drop tickets ${children[0]}\n`), stderr);
+  t.notRegex(stderr, /drop/);
+  await t.throwsAsync(trips.result(id));
+  t.regex((await cli(`message show tickets ${children[0]}`)).stdout, /aborted/);
 });
 
 test.serial('a dead letter shows that its workflow had been aborted', async (t) => {

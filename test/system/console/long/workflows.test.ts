@@ -183,3 +183,20 @@ browserTest(
     like(t, await api('GET', `queues/trips/messages/${id}`), { groups: [{ outcome: 'aborted' }] });
   },
 );
+
+browserTest('a parent that waits for a dead child leads to it', async (t) => {
+  const [id] = await fill('batches', [{ body: '1' }]);
+  const client = await connect(url(), { logger: SILENT_LOGGER });
+  t.teardown(() => client.close());
+  const rows = await client.createQueue<number>('rows', { maxAttempts: 1 });
+  client.queue('batches').work(async ({ step }) => {
+    await step.spawn('rows', rows, [{ body: 0, delayMs: HOUR_MS }, { body: 1 }], { onDeadChild: 'wait' });
+    await step.join('imported');
+  });
+  rows.work(() => Promise.reject(new Error('the row is malformed')));
+  const tab = await Tab.open(t, url(), `queues/batches/messages/${id}`);
+  await tab.sees('waits until its dead children');
+  await tab.row('Children', 'Dead letter').getByRole('link').click();
+  await tab.sees('the row is malformed');
+  t.regex(tab.page.url(), /queues\/rows\/messages/);
+});

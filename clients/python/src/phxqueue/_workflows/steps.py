@@ -18,7 +18,16 @@ from .._options import as_number, as_text, read_flag, read_integer, to_instant, 
 from .._schemas import Converter
 from .actions import Action, Retry
 from .calls import StepCall, StepContext
-from .children import AsyncJoined, BaseJoined, Joined, freeze, invoke_child, read_invoke, spawn_children, to_spawn_fields
+from .children import (
+    AsyncJoined,
+    BaseJoined,
+    Joined,
+    freeze,
+    invoke_child,
+    read_invoke,
+    spawn_children,
+    to_spawn_fields,
+)
 from .errors import uncover
 from .journal import decode_value, encode_value
 from .workflow import Workflow
@@ -124,7 +133,9 @@ class BaseStep:
             call = StepCall(limits.check_step_name(name), "any_signal", read, fields=fields, needs_level_5=True)
         return self._workflow.step(call)
 
-    def _spawn(self, name: str, given: QueueRef[Any] | str, messages: Any, group: str, on_dead_child: str) -> Coroutine[Any, Any, int]:
+    def _spawn(
+        self, name: str, given: QueueRef[Any] | str, messages: Any, group: str, on_dead_child: str
+    ) -> Coroutine[Any, Any, int]:
         workflow = self._workflow
         with checking_arguments():
             queue, fields = workflow.message._target(given, "spawn"), to_spawn_fields(group, on_dead_child)
@@ -154,7 +165,14 @@ class BaseStep:
         return self._workflow.step(call)
 
     def _invoke(
-        self, name: str, given: QueueRef[Any] | str, child: Json, group: str, on_dead_child: str, timeout_ms: Duration | None, schema: Any
+        self,
+        name: str,
+        given: QueueRef[Any] | str,
+        child: Json,
+        group: str,
+        on_dead_child: str,
+        timeout_ms: Duration | None,
+        schema: Any,
     ) -> Coroutine[Any, Any, Any]:
         workflow = self._workflow
         with checking_arguments():
@@ -229,7 +247,13 @@ class Step(BaseStep):
         return _finish(self._wait_for_any(name, signal_names, timeout_ms))
 
     def spawn(
-        self, name: str, queue: QueueRef[Any] | str, messages: Iterable[BatchMessage], *, group: str = "default", on_dead_child: Literal["fail", "wait"] = "fail",
+        self,
+        name: str,
+        queue: QueueRef[Any] | str,
+        messages: Iterable[BatchMessage],
+        *,
+        group: str = "default",
+        on_dead_child: Literal["fail", "wait"] = "fail",
     ) -> int:
         """Sends each message exactly once, as a child whose outcome in `group` counts, and returns their number.
 
@@ -248,7 +272,8 @@ class Step(BaseStep):
         queue: QueueRef[Value] | str,
         body: Value,
         *,
-        group: str = "default", on_dead_child: Literal["fail", "wait"] = "fail",
+        group: str = "default",
+        on_dead_child: Literal["fail", "wait"] = "fail",
         timeout_ms: Duration | None = None,
         schema: Schema[Any] | None = None,
         **options: Unpack[ChildOptions],
@@ -329,7 +354,8 @@ class AsyncStep(BaseStep):
         queue: QueueRef[Any] | str,
         messages: Iterable[BatchMessage] | AsyncIterable[BatchMessage],
         *,
-        group: str = "default", on_dead_child: Literal["fail", "wait"] = "fail",
+        group: str = "default",
+        on_dead_child: Literal["fail", "wait"] = "fail",
     ) -> Coroutine[Any, Any, int]:
         """See `Step.spawn`. The iterable may be async."""
         return self._spawn(name, queue, messages, group, on_dead_child)
@@ -346,7 +372,8 @@ class AsyncStep(BaseStep):
         queue: QueueRef[Value] | str,
         body: Value,
         *,
-        group: str = "default", on_dead_child: Literal["fail", "wait"] = "fail",
+        group: str = "default",
+        on_dead_child: Literal["fail", "wait"] = "fail",
         timeout_ms: Duration | None = None,
         schema: Schema[Any] | None = None,
         **options: Unpack[ChildOptions],

@@ -116,14 +116,14 @@ async function examinedParts(t: ExecutionContext, parts: number, limit: number, 
     const part = { first_number: number, first_index: number - 1, spawn_hash: 0, is_clean_up: 0 };
     // A part that is not listed needs no children, which would take long to add.
     if (is_listed) spawned.add(parent, part, [child], false);
-    else spawned.parts.put({ key: number, parent: 2, unfinished: 1, ...part });
+    else spawned.parts.put({ key: number, parent: 2, unfinished: 1, is_replaced: 0, ...part });
   }
   let examined = 0;
   const isListed = () => {
     examined += 1;
     return is_listed;
   };
-  await new ChildChecker(tools, connection).listUnfinished(store.partition('jobs'), spawned, 1, isListed, limit);
+  await new ChildChecker(tools, connection).listUnfinished(store.partition('jobs'), spawned, 1, isListed, limit, false);
   return examined;
 }
 

@@ -85,11 +85,11 @@ test('the unfinished children of a parent, or of one spawn, include no others', 
   t.deepEqual(await indexes({ unfinished: true, spawn: 'second' }), [1]);
 });
 
-test('the children of a spawn that a redrive has removed are not listed as unfinished', async (t) => {
+test('the children of a spawn that a redrive has removed are listed as unfinished, because the parent waits for them', async (t) => {
   const { order, redrive, indexes } = await startParent(t, { kept: 1, removed: 1 });
   await order.nack({ dead: true });
   await redrive('removed');
-  t.deepEqual(await indexes({ unfinished: true }), [0]);
+  t.deepEqual(await indexes({ unfinished: true }), [0, 1]);
 });
 
 test('the page with the last child of a spawn is the last page, although later spawns have children', async (t) => {

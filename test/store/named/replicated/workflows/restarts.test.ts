@@ -184,7 +184,7 @@ const namesIn = (flows: Flows, id: number) => flows.delivered(id).flatMap((each)
 test('a redrive keeps the invokes and the steps with retries that began before its step had ended', (t) => {
   const flows = new Flows();
   const order = flows.begin();
-  const [bob, cy] = [order.invoke('bob'), order.invoke('cy'), order.invoke('dee'), order.invoke('aborted')];
+  const [bob, cy, , aborted] = [order.invoke('bob'), order.invoke('cy'), order.invoke('dee'), order.invoke('aborted')];
   order.retry('charge', 0);
   flows.endChildren([bob], { failed: true });
   order.await('bob');
@@ -193,9 +193,10 @@ test('a redrive keeps the invokes and the steps with retries that began before i
   order.step('hold', '1', { outer_hash: hashOf('charge') });
   order.step('charge');
   order.fail('aborted');
-  order.invoke('refund');
+  const refund = order.invoke('refund');
   order.die();
   flows.redriveFrom('bob');
+  flows.endChildren([aborted, refund]);
   t.deepEqual(namesIn(flows, order.id), ['cy', 'hold', 'charge', 'dee']);
   const second = flows.next();
   second.invoke('notice');

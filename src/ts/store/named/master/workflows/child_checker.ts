@@ -1,5 +1,12 @@
 import { ignoreFailure } from '../../../../errors.js';
-import { type CheckChildrenRequest, type CheckChildrenResponse, encode, type Init, type NumberedOutcome, type QueueEntry } from '../../../../protocol/messages.js';
+import {
+  type CheckChildrenRequest,
+  type CheckChildrenResponse,
+  encode,
+  type Init,
+  type NumberedOutcome,
+  type QueueEntry,
+} from '../../../../protocol/messages.js';
 import { formatMessageId } from '../../../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
 import { ChildState } from '../../../../protocol/queues/workflows.js';
@@ -96,7 +103,11 @@ export class ChildChecker {
       }
     };
     await Promise.all(Array.from(new Set(page.map(({ to }) => to)), (to) => addIds(to).catch(ignoreFailure)));
-    return page.map(({ to, number, index, id }) => ({ number: index, state: to.dead.has(number) ? ChildState.dead : undefined, child: { queue: to.queue, id } }));
+    return page.map(({ to, number, index, id }) => ({
+      number: index,
+      state: to.dead.has(number) ? ChildState.dead : undefined,
+      child: { queue: to.queue, id },
+    }));
   }
 
   /** Checks the partitions of one queue, one after another. A store that fails does not hold up the others. */

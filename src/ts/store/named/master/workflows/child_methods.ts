@@ -87,14 +87,20 @@ export async function checkChildren(
   const sender = workflows?.children.from(request);
   const idOf = (number: number): number => sender?.ids.get(number) ?? 0;
   const found = numbers.map(idOf);
-  const replaced = new Set(context.hasFeature(context.paxosGroupOf(target), 'replaced_children') ? request.replaced : []);
+  const replaced = new Set(
+    context.hasFeature(context.paxosGroupOf(target), 'replaced_children') ? request.replaced : [],
+  );
   const { aborted_children_max } = context.limits;
   for (const are_replaced of [true, false]) {
     const reason = are_replaced ? REPLACED_REASON : ABORT_REASON;
     const selected = abort.filter((number) => replaced.has(number) === are_replaced);
     const ids = selected.map(idOf).filter((id) => workflows?.child_lifecycle.needsAbort(id, are_replaced));
     for (let at = 0; at < ids.length; at += aborted_children_max)
-      await context.apply(target, 'abort_children', { ids: ids.slice(at, at + aborted_children_max), reason, are_replaced });
+      await context.apply(target, 'abort_children', {
+        ids: ids.slice(at, at + aborted_children_max),
+        reason,
+        are_replaced,
+      });
   }
   return { ids: found, dead: numbers.filter((number) => workflows?.children.isDead(idOf(number))) };
 }

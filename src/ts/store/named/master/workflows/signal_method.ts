@@ -2,6 +2,7 @@
 import {
   type CountResponse,
   encode,
+  type Init,
   type QueueTarget,
   type SignalRequest,
   type SignalTicket,
@@ -25,7 +26,7 @@ export async function signalMessage(
   context: QueueContext,
   target: QueueTarget,
   request: SignalRequest,
-): Promise<CountResponse> {
+): Promise<Init<CountResponse>> {
   const { name, value, signal_id, until_read, change: stamp } = request;
   checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
   checkKey('id', signal_id);
@@ -63,6 +64,6 @@ export async function signalMessage(
   return toResponse(result, first === undefined ? ticket : notesOf(first).ticket);
 }
 
-function toResponse(result: number, ticket: SignalTicket | undefined): CountResponse {
+function toResponse(result: number, ticket: SignalTicket | undefined): Init<CountResponse> {
   return { count: result % LATE, is_late: result >= LATE, ticket };
 }

@@ -233,8 +233,10 @@ function applyToPartition(
   if (signal !== undefined) return applySignal(partition, signal, now);
   if (children_ended !== undefined) return countChildren(partition, children_ended, now);
   if (notices_sent !== undefined) return partition.control?.workflows?.children.removeNotices(notices_sent) ?? 0;
-  if (abort_children !== undefined) return partition.control?.workflows?.child_lifecycle.abort(abort_children, now) ?? 0;
-  if (command.drop_children !== undefined) return partition.control?.workflows?.child_lifecycle.drop(command.drop_children) ?? 0;
+  if (abort_children !== undefined)
+    return partition.control?.workflows?.child_lifecycle.abort(abort_children, now) ?? 0;
+  if (command.drop_children !== undefined)
+    return partition.control?.workflows?.child_lifecycle.drop(command.drop_children) ?? 0;
   if (release_journals !== 0) {
     // The master may have computed the instant before the time was set back.
     partition.control?.workflows?.releaseJournals(Math.min(release_journals, now.wall_ms));

@@ -153,7 +153,7 @@ export class ChildLifecycle {
     const { spawned, journals, children } = this.#workflows;
     const as_parent = child.as_parent || (journals.get(group, child.key)?.parent ?? 0);
     if (child.as_parent === 0) for (const part of spawned.partsOf(as_parent)) spawned.replace(part);
-    if (spawned.tallyOf(as_parent).replaced > 0) {
+    if (spawned.statsOf(as_parent).replaced > 0) {
       children.stop({ ...child, as_parent });
       return;
     }

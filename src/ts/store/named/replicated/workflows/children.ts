@@ -36,7 +36,14 @@ const STOPPED_CHILD = {
 } as const;
 
 /** The record, if there is one, is the child's result or reason. `outcome` is an index of `CHILD_OUTCOMES`. */
-const NOTICE = { id: 'id', number: 'key_hash', outcome: 'attempts', note: 'time_ms', state: 'lane', ...LOCATION } as const;
+const NOTICE = {
+  id: 'id',
+  number: 'key_hash',
+  outcome: 'attempts',
+  note: 'time_ms',
+  state: 'lane',
+  ...LOCATION,
+} as const;
 
 /** Why a child must not do its work. The value of a child only rises, and is `none` below feature level 7. */
 export const ChildAbort = {

@@ -189,7 +189,7 @@ export class Journals {
   waitOf(group: LeaseGroup, id: number): Entry | undefined {
     const journal = group.unsettled.get(id)?.is_suspended ? this.get(group, id) : undefined;
     // A message that waits for its replaced children is at no entry.
-    if (journal === undefined || group.workflows?.spawned.tallyOf(journal.parent).replaced) return undefined;
+    if (journal === undefined || group.workflows?.spawned.statsOf(journal.parent).replaced) return undefined;
     return this.entries.entryAt(journal, journal.wait);
   }
 

@@ -266,7 +266,7 @@ function detachChildren(workflows: Workflows, journal: Journal): void {
   const { total, acknowledged, failed } = parent ?? NO_CHILDREN;
   const unfinished = total - acknowledged - failed + (removed_children.get(journal)?.unfinished ?? 0);
   for (const section of [children, spawns, removed_children]) section.clear(journal);
-  if (parent !== undefined && unfinished + workflows.spawned.tallyOf(parent.key).counted > 0) {
+  if (parent !== undefined && unfinished + workflows.spawned.statsOf(parent.key).counted > 0) {
     removed_children.put({ key: removed_children.keyOf(journal), unfinished, includes_unnamed: 1 });
     workflows.spawned.save({ ...parent, ...NO_CHILDREN, detail_bytes: 0 });
   } else {

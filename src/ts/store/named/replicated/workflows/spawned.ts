@@ -41,7 +41,7 @@ const PART = {
 } as const;
 
 /** How many of a parent's unfinished children are `counted`, `dead` or in a replaced part. The key is the parent's. */
-const TALLY = { counted: 'id', dead: 'key_hash', replaced: 'time_ms' } as const;
+const STATS = { counted: 'id', dead: 'key_hash', replaced: 'time_ms' } as const;
 
 /** The counts of a message without children. */
 export const NO_CHILDREN: Readonly<ChildCounts> = { total: 0, acknowledged: 0, failed: 0 };
@@ -87,18 +87,22 @@ export class Spawned {
   /** How often a parent has been aborted, or has had children replaced. */
   abort_count = 0;
   /** No row has only zeros. */
-  readonly #tallies = new RowTable(TALLY);
+  readonly #stats = new RowTable(STATS);
 
   /** The size with which this state counts against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
-    let bytes = this.parents.state_bytes + this.parts.state_bytes + this.#tallies.state_bytes;
-    for (const { unfinished, counted, dead } of this.targets.values()) bytes += PEER_BYTES + unfinished.bytes + counted.bytes + dead.bytes;
+    let bytes = this.parents.state_bytes + this.parts.state_bytes + this.#stats.state_bytes;
+    for (const { unfinished, counted, dead } of this.targets.values())
+      bytes += PEER_BYTES + unfinished.bytes + counted.bytes + dead.bytes;
     return bytes;
   }
 
   /** The number of children without an outcome. */
   get unfinished_count(): number {
-    return [...this.targets.values()].reduce((sum, { unfinished, counted }) => sum + unfinished.count - counted.count, 0);
+    return [...this.targets.values()].reduce(
+      (sum, { unfinished, counted }) => sum + unfinished.count - counted.count,
+      0,
+    );
   }
 
   /** Adds children whose sends have the numbers from `first_number` on. */
@@ -132,8 +136,8 @@ export class Spawned {
   }
 
   /** The numbers of a parent's unfinished children that have an outcome, are awaited as dead letters, or are replaced. */
-  tallyOf(parent: number): Row<typeof TALLY> {
-    return this.#tallies.get(parent) ?? { key: parent, counted: 0, dead: 0, replaced: 0 };
+  statsOf(parent: number): Row<typeof STATS> {
+    return this.#stats.get(parent) ?? { key: parent, counted: 0, dead: 0, replaced: 0 };
   }
 
   /** Adds an unfinished child to one of the sets of its target, or removes it. */
@@ -142,7 +146,7 @@ export class Spawned {
     if (set === undefined || set.has(number) === is_member) return;
     if (is_member) set.add(number);
     else set.delete(number);
-    this.#addToTally(this.ownerOf(number).part.parent, name, is_member ? 1 : -1);
+    this.#addToStats(this.ownerOf(number).part.parent, name, is_member ? 1 : -1);
   }
 
   /** The parts of a parent that have unfinished children. This scans one column of all later parts. */
@@ -156,7 +160,7 @@ export class Spawned {
   replace(part: Part): void {
     if (part.is_replaced === 1) return;
     this.parts.put({ ...part, is_replaced: 1 });
-    this.#addToTally(part.parent, 'replaced', part.unfinished);
+    this.#addToStats(part.parent, 'replaced', part.unfinished);
     this.abort_count += 1;
   }
 
@@ -185,29 +189,29 @@ export class Spawned {
     part.unfinished -= 1;
     if (part.unfinished === 0) this.parts.remove(part.key);
     else this.parts.put(part);
-    if (part.is_replaced === 1) this.#addToTally(part.parent, 'replaced', -1);
+    if (part.is_replaced === 1) this.#addToStats(part.parent, 'replaced', -1);
   }
 
   /** Stores a parent, or removes it if nothing needs it any more. */
   save(parent: Parent): void {
-    if (parent.journal === 0 && isJoined(parent) && !this.#tallies.has(parent.key)) this.parents.remove(parent.key);
+    if (parent.journal === 0 && isJoined(parent) && !this.#stats.has(parent.key)) this.parents.remove(parent.key);
     else this.parents.put(parent);
   }
 
   /**
    * Writes `abort_count u64 | targets u32 | targets x (ForwardingTarget, last_recursive u64, set)`, the parents and the
-   * parts. If there are tallies, they follow, and then `counted` and `dead` of each target.
+   * parts. If there are stats, they follow, and then `counted` and `dead` of each target.
    */
   encode(writer: SectionWriter): void {
-    const has_tallies = this.#tallies.count > 0;
+    const has_stats = this.#stats.count > 0;
     writer.reserve(12);
-    writer.u64(this.abort_count).u32(this.targets.size + (has_tallies ? HAS_LEVEL_7_PARTS : 0));
+    writer.u64(this.abort_count).u32(this.targets.size + (has_stats ? HAS_LEVEL_7_PARTS : 0));
     for (const { unfinished, last_recursive, queue_uid, queue, partition } of this.targets.values()) {
       writer.sized(encode('ForwardingTarget', { queue_uid, queue, partition })).reserve(8);
       unfinished.encode(writer.u64(last_recursive));
     }
     for (const { refs } of [this.parents, this.parts]) refs.encode(writer);
-    if (has_tallies) for (const each of this.#level7Parts()) each.encode(writer);
+    if (has_stats) for (const each of this.#level7Parts()) each.encode(writer);
   }
 
   /** Fills an empty state. Throws LOG_CORRUPT. */
@@ -223,15 +227,15 @@ export class Spawned {
     if (targets >= HAS_LEVEL_7_PARTS) for (const each of this.#level7Parts()) each.decode(reader);
   }
 
-  #level7Parts(): (RowTable<typeof TALLY> | PositionSet)[] {
-    return [this.#tallies, ...[...this.targets.values()].flatMap(({ counted, dead }) => [counted, dead])];
+  #level7Parts(): (RowTable<typeof STATS> | PositionSet)[] {
+    return [this.#stats, ...[...this.targets.values()].flatMap(({ counted, dead }) => [counted, dead])];
   }
 
-  #addToTally(parent: number, name: keyof typeof TALLY, change: number): void {
-    const tally = this.tallyOf(parent);
-    tally[name] += change;
-    if (tally.counted + tally.dead + tally.replaced === 0) this.#tallies.remove(parent);
-    else this.#tallies.put(tally);
+  #addToStats(parent: number, name: keyof typeof STATS, change: number): void {
+    const stats = this.statsOf(parent);
+    stats[name] += change;
+    if (stats.counted + stats.dead + stats.replaced === 0) this.#stats.remove(parent);
+    else this.#stats.put(stats);
   }
 
   #target({ queue_uid, queue, partition }: ForwardingTarget): ChildTarget {

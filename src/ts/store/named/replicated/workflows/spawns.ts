@@ -93,7 +93,7 @@ export function countChildren(
     const group = groups.get(parent.group_id);
     if (is_first) countOutcome(workflows, group, parent, part, child, now);
     else spawned.save(parent);
-    if (part.is_replaced === 1 && spawned.tallyOf(parent.key).replaced === 0) {
+    if (part.is_replaced === 1 && spawned.statsOf(parent.key).replaced === 0) {
       if (group !== undefined && parent.journal !== 0) workflows.wake(group, parent.id);
       // The parent may be a replaced child itself.
       workflows.child_lifecycle.review(parent.id);
@@ -114,7 +114,7 @@ function countOutcome(
   const { spawns, children } = journals.sections;
   const spawn = spawnOf(journals, parent, part);
   if (spawn === null) {
-    const left = workflows.countRemovedChildren({ number: parent.journal }, -1) + spawned.tallyOf(parent.key).counted;
+    const left = workflows.countRemovedChildren({ number: parent.journal }, -1) + spawned.statsOf(parent.key).counted;
     // The next spawn makes a new row.
     if (left === 0 && parent.total === 0) spawned.parents.remove(parent.key);
     return;

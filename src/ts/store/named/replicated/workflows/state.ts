@@ -84,7 +84,7 @@ export class Workflows {
 
   /** The numbers of the dead letters and of the replaced children for which a message waits. */
   awaitedChildrenOf(group: LeaseGroup, id: number): { dead: number; replaced: number } {
-    return this.spawned.tallyOf(this.journals.get(group, id)?.parent ?? 0);
+    return this.spawned.statsOf(this.journals.get(group, id)?.parent ?? 0);
   }
 
   /** Whether a ready message must get no lease yet, because the clean-up of a replaced child could undo its work. */
@@ -216,7 +216,9 @@ export class Workflows {
 
   /** The tables whose positions are the ids of messages. */
   tablesById(): MessageTable[] {
-    return [this.children.unfinished, this.children.stopped, ...this.journals.by_group.values()].map(({ refs }) => refs);
+    return [this.children.unfinished, this.children.stopped, ...this.journals.by_group.values()].map(
+      ({ refs }) => refs,
+    );
   }
 
   /** The collections that refer to records in the log. */

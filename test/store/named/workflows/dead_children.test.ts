@@ -1,0 +1,240 @@
+/** Children that a redrive replaces, and dead children for which a parent waits. They are in another store. */
+import test from 'ava';
+import { ChildState } from '../../../../src/ts/protocol/queues/workflows.js';
+import { like } from '../../../support/like.js';
+import { callService } from '../master/fixture.js';
+import { assertRefused } from '../shared_store.js';
+import { HOUR_MS, joined, startWorkflows } from './fixture.js';
+
+type World = Awaited<ReturnType<typeof startWorkflows>>;
+
+const DEAD = { dead: true, reason: 'broken' };
+const ALL = { all: true } as const;
+const WAIT = { on_dead_child: 'wait' } as const;
+
+const redriveParts = ({ run, client }: World) => run(client.admin.redrive('parts', 'default', ALL));
+const returnParts = async ({ run, client }: World) =>
+  run(client.status.returnDeadLetters(await run(client.catalog.getQueue('parts')), ['default'], {}));
+const dropParts = ({ run, client }: World) => run(client.admin.drop('parts', 'default', ALL));
+const join = async ({ next }: World) => (await next()).wait('all', 'children');
+
+/** Lets the stores inform each other, and restarts them from checkpoints. */
+async function settle({ clock, restart }: World): Promise<void> {
+  await clock.advance(3_000);
+  restart();
+  await clock.advance(1_000);
+}
+
+/** Receives a child as a worker that catches aborts. */
+const nextSaga = async ({ handle, next }: World) => handle(await next('parts'), 'parts', 'throw');
+
+async function endCleanUp(saga: Awaited<ReturnType<typeof nextSaga>>): Promise<void> {
+  await saga.fail('', { after: 'end', aborted: true });
+  await saga.nack();
+}
+
+async function addDeadLetterQueue({ run, client }: World): Promise<void> {
+  await run(client.catalog.createQueue('failed', {}));
+  await run(client.catalog.updateQueue('parts', { dead_letter_queue: 'failed' }));
+}
+
+/** Makes a parent and its saga dead letters, redrives the parent from the spawn, and returns its id. */
+async function replaceDeadSaga(world: World): Promise<string> {
+  const order = await world.begin();
+  await order.spawn('ship', 1);
+  const saga = await nextSaga(world);
+  await saga.record('reserve');
+  await saga.nack(DEAD);
+  await order.nack(DEAD);
+  await settle(world);
+  await world.redrive('ship');
+  return order.id;
+}
+
+/** Starts a parent that waits for one dead child. */
+async function awaitDeadChild(world: World) {
+  const order = await world.begin();
+  await order.spawn('ship', 1, WAIT);
+  await order.wait('all', 'children');
+  const child = await world.next('parts');
+  await child.nack(DEAD);
+  await settle(world);
+  return { id: order.id, child: child.id };
+}
+
+test('a redrive aborts the dead, running and waiting children of its step, and leaves no state', async (t) => {
+  const world = await startWorkflows(t, { history_ms: 0 }, { history_ms: 0 });
+  const { begin, next, poll, details } = world;
+  const order = await begin();
+  await order.spawn('kept', 1);
+  await order.spawn('ship', 3);
+  const [kept, dead, running] = [await next('parts'), await next('parts'), await next('parts')];
+  for (const each of [kept, dead, order]) await each.nack(DEAD);
+  await world.redrive('ship');
+  t.deepEqual(await poll(), []);
+  await settle(world);
+  like(t, await details(order.id), { waiting_for: 'children', replaced_children: 1, dead_children: 0 });
+  await running.nack();
+  await (await next()).ack();
+  await redriveParts(world);
+  const redriven = await next('parts');
+  t.deepEqual([redriven.id, await poll('parts')], [kept.id, []]);
+  await redriven.ack();
+  await world.clock.advance(10_000);
+  t.is(world.stateBytes(), 0);
+});
+
+test('a redrive spares the children from before a continueAsNew', async (t) => {
+  const { begin, next, poll, redrive } = await startWorkflows(t);
+  const first = await begin();
+  await first.spawn('ship', 2);
+  await first.continueAsNew();
+  const second = await next();
+  await second.spawn('ship', 1);
+  await second.nack(DEAD);
+  await redrive('ship');
+  await next();
+  t.is((await poll('parts')).length, 2);
+});
+
+for (const remedy of ['redriven', 'dropped']) {
+  test(`a failed clean-up holds the replacement back until it is ${remedy}`, async (t) => {
+    const world = await startWorkflows(t);
+    const id = await replaceDeadSaga(world);
+    const saga = await nextSaga(world);
+    t.true(saga.start?.abort_requested);
+    await saga.nack(DEAD);
+    await world.clock.advance(25_000);
+    t.deepEqual([await world.poll(), await world.poll('parts')], [[], []]);
+    like(t, await world.details(id), { replaced_children: 1, dead_children: 1 });
+    if (remedy === 'dropped') await dropParts(world);
+    else
+      await redriveParts(world)
+        .then(() => nextSaga(world))
+        .then(endCleanUp);
+    like(t, await world.next(), { id, attempt: 1 });
+  });
+}
+
+test('a replacement waits for the clean-up of a dead grandchild', async (t) => {
+  const world = await startWorkflows(t, {}, { history_ms: 0 });
+  const order = await world.begin();
+  await order.spawn('ship', 1);
+  const child = await world.next('parts');
+  await child.spawn('label', 1);
+  const grandchild = await nextSaga(world);
+  await grandchild.record('reserve');
+  for (const each of [grandchild, child, order]) await each.nack(DEAD);
+  await world.redrive('ship');
+  const saga = await nextSaga(world);
+  like(t, saga, { id: grandchild.id, start: { abort_requested: true } });
+  await settle(world);
+  await world.clock.advance(15_000);
+  t.deepEqual(await world.poll(), []);
+  await endCleanUp(saga);
+  t.is((await world.next()).id, order.id);
+});
+
+test('a replaced child that comes back from a dead-letter queue neither runs nor cleans up', async (t) => {
+  const world = await startWorkflows(t, {}, { history_ms: 0 });
+  await addDeadLetterQueue(world);
+  await replaceDeadSaga(world);
+  await world.next();
+  await settle(world);
+  t.is(await returnParts(world), 1);
+  t.deepEqual(await world.poll('parts', { wait_ms: 3_000 }), []);
+});
+
+for (const queue of ['parts', 'failed']) {
+  test(`a parent waits for the redrive of its child from queue "${queue}"`, async (t) => {
+    const world = await startWorkflows(t, {}, { history_ms: 0 });
+    const { run, client } = world;
+    if (queue === 'failed') await addDeadLetterQueue(world);
+    const { id, child } = await awaitDeadChild(world);
+    await run(client.admin.purge('parts', 'default'));
+    await world.clock.advance(25_000);
+    like(t, await world.details(id), { waiting_for: 'children', dead_children: 1, children: { failed: 0 } });
+    like(t, (await run(client.workflows.listChildren('orders', id, { dead: true }))).children, [{ id: child }]);
+    await (queue === 'parts' ? redriveParts : returnParts)(world);
+    await settle(world);
+    like(t, await world.details(id), { dead_children: 0 });
+    await (await world.next('parts')).ack('42');
+    t.deepEqual([await join(world), await world.children(id)], [joined(1, 1, 0), ['0 acknowledged 42']]);
+  });
+}
+
+const ENDS: Record<string, [outcome: string, end: (world: World, child: string) => Promise<unknown>]> = {
+  'is dropped': ['dead_lettered broken', dropParts],
+  'is aborted': ['aborted', ({ run, client }, child) => run(client.status.abort('parts', child, {}))],
+  'loses its queue': ['lost', ({ run, client }) => run(client.catalog.deleteQueue('parts'))],
+  'expires after a redrive': ['expired', redriveParts],
+  'is purged after a redrive': [
+    'purged',
+    (world) => redriveParts(world).then(() => world.run(world.client.admin.purge('parts', 'default'))),
+  ],
+  'is acknowledged in the dead-letter queue': [
+    'dead_lettered broken',
+    (world) => addDeadLetterQueue(world).then(async () => (await world.next('failed')).ack()),
+  ],
+};
+
+for (const [event, [outcome, end]] of Object.entries(ENDS)) {
+  test(`a parent stops waiting for a dead child that ${event}`, async (t) => {
+    const world = await startWorkflows(t, {}, { retention_ms: outcome === 'expired' ? 60_000 : HOUR_MS });
+    const { id, child } = await awaitDeadChild(world);
+    await end(world, child);
+    await world.clock.advance(15_000);
+    t.deepEqual([await join(world), await world.children(id)], [joined(1, 0, 1), [`0 ${outcome}`]]);
+  });
+}
+
+test("a parent's abort marks its dead child, which no redrive runs", async (t) => {
+  const world = await startWorkflows(t);
+  const order = await world.begin();
+  await order.spawn('ship', 1);
+  const child = await world.next('parts');
+  await child.nack(DEAD);
+  await settle(world);
+  await world.run(world.client.status.abort('orders', order.id, {}));
+  await order.nack();
+  await settle(world);
+  like(t, await world.details(child.id, 'parts'), { outcome: 'dead_lettered', abort_requested: true });
+  await redriveParts(world);
+  t.deepEqual(await world.poll('parts'), []);
+});
+
+test('a late report of a redrive hides a dead child only until the next check', async (t) => {
+  const world = await startWorkflows(t);
+  const { id } = await awaitDeadChild(world);
+  const partition = world.store.partition('orders');
+  const [to] = partition.control?.workflows?.spawned.targets.values() ?? [];
+  const outcomes = [{ number: to?.dead.first, state: ChildState.redriven, child: {} }];
+  const target = world.store.queues.connection.targetOf(partition);
+  await world.run(callService(world.store, 'ReportChildren', target, { queue_uid: to?.queue_uid, outcomes }));
+  like(t, await world.details(id), { dead_children: 0 });
+  await world.clock.advance(12_000);
+  like(t, await world.details(id), { dead_children: 1 });
+});
+
+for (const older of ['store', 'child_store'] as const) {
+  test(`with the ${older} at level 6, a spawn cannot wait for dead children, and counts them once`, async (t) => {
+    const world = await startWorkflows(t);
+    world[older].log.level = 6;
+    const order = await world.begin();
+    const refusal = world.cluster.connect().workflows.spawn('orders', {
+      receipt: order.receipt,
+      name: 'ship',
+      queue: 'parts',
+      messages: [],
+      shares_details: true,
+      ...WAIT,
+    });
+    await assertRefused(t, world.run(refusal), 'upgrade_required', /feature level 7/);
+    await order.spawn('ship', 1);
+    await (await world.next('parts')).nack(DEAD);
+    await redriveParts(world);
+    await (await world.next('parts')).ack();
+    await settle(world);
+    t.deepEqual(await order.wait('all', 'children'), joined(1, 0, 1));
+  });
+}
