@@ -36,7 +36,7 @@ export interface Job {
   /** Whether the group has taken it from the backlog. */
   readonly is_taken: boolean;
   readonly is_aborted: boolean;
-  /** Whether it is a dead letter with an abort, which a redrive completes. */
+  /** Whether it is a dead letter with an abort, which a redrive completes. One that has moved may have no status. */
   readonly is_marked: boolean;
   /** The references that the group has yet to settle. A redrive and a replay add one each. */
   readonly copies: readonly MessageRef[];
@@ -97,7 +97,7 @@ export function viewOf(partition: Partition, contents: ReadonlyMap<string, Conte
         is_due: refs.delayed === undefined,
         is_taken: unsettled.get(id) !== undefined,
         is_aborted: status?.outcome === 'aborted' || (status?.abort_requested === true && status.outcome !== 'dead_lettered'),
-        is_marked: status?.abort_requested === true && status.outcome === 'dead_lettered',
+        is_marked: group.isAbortRequested(id) && (status === undefined || status.outcome === 'dead_lettered'),
         copies: open.get(id) ?? [],
         original: refs.shared[0],
         dead_letters: dead.get(id)?.length ?? 0,
