@@ -99,7 +99,7 @@ test('the abort of a replayed dead letter outlasts the history', async (t) => {
 
 test('a workflow that dies with a pending abort aborts its children, even if it is redriven at once', async (t) => {
   const { order, abort, redrive, clock, poll } = await startOrder(t, {}, 'throw');
-  await order.spawn('parcels', 2);
+  await order.spawn('labels', 2);
   await abort();
   await order.nack({ dead: true });
   await redrive();
@@ -132,4 +132,19 @@ test('the abort of a dead workflow reaches its children at once, but not those a
   await (await next()).spawn('new', 2);
   await clock.advance(15_000);
   t.is((await poll('parts')).length, 2);
+});
+
+test("a parent's abort only marks its dead child, which a redrive then ends", async (t) => {
+  const { begin, next, client, run, clock, restart, poll, details } = await startWorkflows(t);
+  const order = await begin();
+  await order.spawn('labels', 1);
+  const child = await next('parts');
+  for (const each of [child, order]) await each.nack({ dead: true });
+  await clock.advance(5_000);
+  await run(client.status.abort('orders', order.id, {}));
+  await clock.advance(15_000);
+  restart();
+  like(t, await details(child.id, 'parts'), MARKED.details);
+  await run(client.admin.redrive('parts', 'default', { all: true }));
+  t.deepEqual([await poll('parts'), (await details(child.id, 'parts'))?.outcome], [[], 'aborted']);
 });

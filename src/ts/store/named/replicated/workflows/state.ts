@@ -264,7 +264,7 @@ export class Workflows {
     this.spawned.abort_count += 1;
   }
 
-  /** Reverses `abortChildrenOf` for a workflow that goes on after its abort, so that its next children run. */
+  /** Reverses `abortChildrenOf` for a workflow that continues after its abort, so that its next children run. */
   spareChildrenOf(group: LeaseGroup, id: number): void {
     const parent = this.spawned.parents.get(this.journals.get(group, id)?.parent ?? 0);
     if (parent && hasFeature(this.#partition.level, 'lasting_aborts')) this.spawned.save({ ...parent, is_aborted: 0 });
