@@ -33,6 +33,12 @@ async function endCleanUp(saga: Awaited<ReturnType<typeof nextSaga>>): Promise<v
   await saga.nack();
 }
 
+async function swapStores({ run, client, clock }: World): Promise<void> {
+  await run(client.moves.start({ queue: 'orders', stores: [2] }));
+  await run(client.moves.start({ queue: 'parts', stores: [1] }));
+  await clock.advance(15_000);
+}
+
 async function addDeadLetterQueue({ run, client }: World): Promise<void> {
   await run(client.catalog.createQueue('failed', {}));
   await run(client.catalog.updateQueue('parts', { dead_letter_queue: 'failed' }));
@@ -236,5 +242,44 @@ for (const older of ['store', 'child_store'] as const) {
     await (await world.next('parts')).ack();
     await settle(world);
     t.deepEqual(await order.wait('all', 'children'), joined(1, 0, 1));
+  });
+}
+
+test('a parent still waits for its dead child after both queues have moved', async (t) => {
+  const world = await startWorkflows(t);
+  const { id } = await awaitDeadChild(world);
+  await swapStores(world);
+  like(t, await world.details(id), { dead_children: 1 });
+  await redriveParts(world);
+  await (await world.next('parts')).ack();
+  t.deepEqual(await join(world), joined(1, 1, 0));
+});
+
+test('a replacement still waits for a clean-up after both queues have moved', async (t) => {
+  const world = await startWorkflows(t);
+  const id = await replaceDeadSaga(world);
+  t.deepEqual(await world.poll(), []);
+  await swapStores(world);
+  like(t, await world.run(world.client.catalog.getQueue('orders')), { partitions: [{ store_id: 2 }] });
+  t.deepEqual(await world.poll(), []);
+  await endCleanUp(await nextSaga(world));
+  t.is((await world.next()).id, id);
+});
+
+for (const on_dead_child of ['fail', 'wait'] as const) {
+  test(`with "${on_dead_child}", a parent learns of a dead child whose report a restore has removed`, async (t) => {
+    const world = await startWorkflows(t);
+    const order = await world.begin();
+    await order.spawn('ship', 1, { on_dead_child });
+    await order.wait('all', 'children');
+    const child = await world.next('parts');
+    await settle(world);
+    const restore = world.store.backUp();
+    await child.nack(DEAD);
+    await settle(world);
+    restore();
+    await world.clock.advance(25_000);
+    const dead_children = Number(on_dead_child === 'wait');
+    like(t, await world.details(order.id), { dead_children, children: { failed: 1 - dead_children } });
   });
 }

@@ -5,6 +5,7 @@ import test from 'ava';
 import { open } from '../../../sdk/client/fixture.js';
 import { scratchFolder } from '../../../support/folders.js';
 import { like } from '../../../support/like.js';
+import { until } from '../../../support/waiting.js';
 import { api, cli, send } from './effects_setup.js';
 import { failNextMessage } from './fixture.js';
 
@@ -109,4 +110,14 @@ test.serial('a dead letter shows that its workflow had been aborted', async (t) 
   await t.throwsAsync(queue.result(id), { message: /sold out/ });
   t.regex((await cli(`message show aborted ${id}`)).stdout, /abort\W+requested/);
   t.regex((await cli('dead-letters list aborted')).stderr, /was aborted before it failed/);
+});
+
+test.serial('a parent shows the dead children for which it waits', async (t) => {
+  const client = await open(t, api.url);
+  const [imports, rows] = [await client.createQueue('imports'), await client.createQueue('rows')];
+  rows.work((message) => message.nack({ dead: true }));
+  imports.work(({ step }) => step.invoke('row', rows, 1, { onDeadChild: 'wait' }));
+  const { id } = await imports.send(1);
+  await until('the child is dead', async () => (await imports.get(id)).groups[0]?.deadChildren === 1);
+  t.regex((await cli(`message show imports ${id}`)).stdout, /dead children\W+1, to be redriven or dropped/);
 });

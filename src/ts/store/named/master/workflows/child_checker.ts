@@ -154,12 +154,13 @@ export class ChildChecker {
       if (numbers.length === 0) continue;
       const shown_dead = new Set(numbers.filter((number) => to.dead.has(number)));
       const reply = queue && (await this.#ask(partition, queue, to, { numbers, abort, replaced }));
-      const { ids = [], dead = [] } = reply ?? {};
-      await this.#countAsLost(
-        partition,
-        to,
-        numbers.filter((number, at) => !ids[at] && to.unfinished.has(number)),
-      );
+      const { ids = [], dead = [], reported = [] } = reply ?? {};
+      const missing = numbers.filter((number, at) => !ids[at] && to.unfinished.has(number));
+      // A restore may have removed an outcome, which the child's partition does not report again.
+      await this.#countAsLost(partition, to, [
+        ...missing,
+        ...reported.filter((each) => spawned.lacksOutcome(to, each)),
+      ]);
       // A report that has arrived during the request may be newer than the reply.
       const unchanged = numbers.filter((number) => to.dead.has(number) === shown_dead.has(number));
       await this.#correctDead(partition, to, unchanged, new Set(dead));

@@ -102,7 +102,9 @@ export async function checkChildren(
         are_replaced,
       });
   }
-  return { ids: found, dead: numbers.filter((number) => workflows?.children.isDead(idOf(number))) };
+  const dead = numbers.filter((number) => workflows?.children.isDead(idOf(number)));
+  const hasFailed = (number: number): boolean => workflows?.children.get(idOf(number))?.waits_if_dead === 0;
+  return { ids: found, dead, reported: sender?.notices.count === 0 ? dead.filter(hasFailed) : [] };
 }
 
 /** Handles a ListChildren request. */
