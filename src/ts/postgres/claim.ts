@@ -15,14 +15,12 @@ import type { Lease } from '../sdk/working/lease.js';
 import { Message } from '../sdk/working/message.js';
 import { checkNotGenerator } from '../sdk/working/worker_options.js';
 import { INBOX_KEEP_MS, PARTLY_COMMITTED } from './claim_functions.js';
-import { CHECK_MARKER, CLAIM, PREVENT_COMMIT } from './claim_statements.js';
+import { CHECK_MARKER, CLAIM, MARKER_BYTES, PREVENT_COMMIT } from './claim_statements.js';
+import { Member } from './claim_transaction.js';
 import { type Watch, watchTransaction } from './commit_check.js';
-import { ignoreError } from './connections.js';
 import { KEEP_MS_MAX } from './database.js';
 import { claimKeyOf } from './inbox_rows.js';
 import { type Adapter, adapt, fieldOf, type Transaction } from './transactions.js';
-
-const MARKER_BYTES = 9;
 
 /** Options of `inbox.claim`. */
 export interface ClaimOptions {
@@ -94,25 +92,42 @@ function prepare<Body>(tx: Transaction, message: Message<Body>, options: string 
   return { tx, database, lease, claims: lease.claims, action, name, key: JSON.stringify([step, name]), marker, values };
 }
 
-/** Inserts the claim's rows, and starts to watch their transaction. */
+/** The result of the statement `CLAIM`. */
+interface Recorded {
+  readonly is_new: boolean;
+  readonly is_skipped: boolean;
+  readonly xid: string;
+  readonly first_marker: string;
+  readonly watch?: Watch | undefined;
+}
+
+/** Inserts the claim's rows and starts to watch their transaction, if that has the expected first marker. */
 async function record(
   { tx, database, action, marker, values }: Claim,
-  needs_watch: boolean,
-): Promise<{ is_new: boolean; xid: string; watch: Watch | undefined }> {
-  const result = await database.query(CLAIM, [...values, marker]).catch(explainPartlyCommitted);
-  const [claimed, in_test, xid = ''] = typeof result === 'string' ? result.split(',') : [];
+  expected_marker: string,
+  needs_watch = false,
+): Promise<Recorded> {
+  const result = await database.query(CLAIM, [expected_marker, ...values, marker]).catch(explainPartlyCommitted);
+  const [claimed, in_test, xid = '', first_marker = ''] = typeof result === 'string' ? result.split(',') : [];
+  if (claimed === 'skipped') return { is_new: false, is_skipped: true, xid, first_marker };
   // To take a missing row for false would skip the work for good.
   if (claimed !== 'true' && claimed !== 'false') throw argumentError('inbox.claim needs the rows of its query from tx');
   // After false, there are no writes that a rollback could lose.
   const must_end = claimed === 'true' && in_test !== 'on';
   const watch = await watchTransaction(tx, must_end && (needs_watch || action !== undefined));
   if (must_end) action?.transactions.push(watch.isOpen);
-  return { is_new: claimed === 'true', xid, watch: must_end && needs_watch ? watch : undefined };
+  return {
+    is_new: claimed === 'true',
+    is_skipped: false,
+    xid,
+    first_marker,
+    watch: must_end && needs_watch ? watch : undefined,
+  };
 }
 
 async function claimWithoutWork(claim: Claim): Promise<boolean> {
   // A named claim may stand for a finished part of a message that is then postponed.
-  const { is_new, watch } = await record(claim, claim.name === '');
+  const { is_new, watch } = await record(claim, 'any', claim.name === '');
   const run = watch?.runBeforeCommit;
   // The marker is gone if the handler has rolled the claim back to a savepoint. The rest may then commit.
   if (run !== undefined) claim.claims.give_back_listeners.push(() => run(PREVENT_COMMIT, [claim.marker, '']));
@@ -123,30 +138,55 @@ async function claimWithWork(claim: Claim, work: () => unknown): Promise<boolean
   const { database, claims, lease, action, marker } = claim;
   // `onDeadLetter` runs after the nack, and may make a named claim.
   const needs_lease = claim.name === '' || lease.may_ack;
-  const fail = (error: unknown): never => {
-    claims.noteFailure(claim, error);
-    throw error;
-  };
   if (action !== undefined) guardStep(action, claims);
   claims.running.add(claim);
+  // Only the first claim of a transaction is recorded at once. A later one needs a savepoint to protect the earlier ones.
+  const first = await record(claim, '').catch((error: unknown) => {
+    claims.running.delete(claim);
+    claims.noteFailure(claim, error);
+    throw error;
+  });
+  const member = new Member(claim, first.first_marker);
+  const savepoint = `savepoint "phxqueue_${marker}"`;
+  const usesSavepoint = (): boolean => first.is_skipped && !member.is_concurrent;
+  let is_in_work = false;
   try {
-    const { is_new, xid } = await record(claim, false).catch(fail);
+    if (usesSavepoint()) await database.query(savepoint, []);
+    const { is_new, is_skipped } = first.is_skipped ? await record(claim, first.first_marker) : first;
+    if (is_skipped)
+      throw new PhxQueueError('rolled_back', 'the transaction has ended before its claim: await the claim');
     if (is_new) {
-      try {
-        // An error of `work` itself does not prevent the ack: a handler may catch a declined payment, and return.
-        await work();
-        await confirm(claim, needs_lease).catch(fail);
-      } catch (error) {
-        // A caller that catches the error must not be able to commit half of the work.
-        await database.query(PREVENT_COMMIT, [marker, xid]).catch(ignoreError);
-        throw error;
-      }
+      is_in_work = true;
+      await member.run(work);
+      is_in_work = false;
+      await confirm(claim, needs_lease);
+      member.check();
     }
+    if (usesSavepoint()) await database.query(`release ${savepoint}`, []);
+    if (!is_new) member.leave();
     claims.noteSuccess(claim);
     return is_new;
+  } catch (error) {
+    // An error of `work` itself does not prevent the ack: a handler may catch a declined payment, and return.
+    if (!is_in_work) claims.noteFailure(claim, error);
+    // A caller that catches the error must not be able to commit half of the work.
+    const is_aborted = !(await succeeds(database.query(PREVENT_COMMIT, [marker, first.xid])));
+    const is_contained = is_aborted && usesSavepoint() && (await succeeds(rollBackTo(database, savepoint)));
+    member.noteRollback(is_contained ? 'savepoint' : 'transaction', error);
+    throw error;
   } finally {
     claims.running.delete(claim);
   }
+}
+
+async function rollBackTo(database: Adapter, savepoint: string): Promise<void> {
+  await database.query(`rollback to ${savepoint}`, []);
+  await database.query(`release ${savepoint}`, []);
+}
+
+async function succeeds(query: Promise<unknown>): Promise<boolean> {
+  const [{ status }] = await Promise.allSettled([query]);
+  return status === 'fulfilled';
 }
 
 /** Fails a step that returns after a failed claim, because later runs would skip that step. */

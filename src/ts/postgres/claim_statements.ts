@@ -8,11 +8,18 @@
 const MARKERS = "current_setting('phxqueue.claims', true)";
 const HAS_MARKER = `strpos(${MARKERS}, $1::text) > 0`;
 
-/** Claims a message and adds the marker `$7`. It returns the outcome, `phxqueue.in_test` and the transaction's id. */
-export const CLAIM: string = `select concat(
-  phxqueue.claim($1::text, $2::text, $3::text, $4::text, $5::text::bigint, nullif($6::text, ''))::text,
-  ',', current_setting('phxqueue.in_test', true), ',', txid_current(),
-  left(set_config('phxqueue.claims', concat(${MARKERS}, $7::text), true), 0)) as result`;
+/** The random bytes of a marker, which is their base64 form. */
+export const MARKER_BYTES = 9;
+const FIRST_MARKER = `left(concat(${MARKERS}), ${(MARKER_BYTES * 4) / 3})`;
+
+/**
+ * Claims a message and adds the marker `$8`, if `$1` is `any` or the transaction's first marker, which is empty at first.
+ * It returns the outcome (`true`, `false` or `skipped`), `phxqueue.in_test`, the transaction's id and its first marker.
+ */
+export const CLAIM: string = `select concat(case when $1::text in ('any', ${FIRST_MARKER}) then concat(
+    phxqueue.claim($2::text, $3::text, $4::text, $5::text, $6::text::bigint, nullif($7::text, ''))::text,
+    left(set_config('phxqueue.claims', concat(${MARKERS}, $8::text), true), 0)) else 'skipped' end,
+  ',', current_setting('phxqueue.in_test', true), ',', txid_current(), ',', ${FIRST_MARKER}) as result`;
 
 /** Returns `true` if the transaction still has the marker `$1`. It fails if the transaction cannot commit. */
 export const CHECK_MARKER: string = `select (${HAS_MARKER})::text as result`;

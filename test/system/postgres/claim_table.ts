@@ -186,6 +186,24 @@ const CORRECT: Record<string, [number, (...args: Parameters<Act>) => Promise<unk
       await claim(tx, message, () => book(tx, message));
     },
   ],
+  'concurrent claims after a finished one': [
+    3,
+    async (tx, message) => {
+      await claim(tx, message, () => book(tx, message));
+      await Promise.all(['a', 'b'].map((name) => claim(tx, message, () => book(tx, message), name)));
+    },
+  ],
+  'a catch for work that throws after a nested claim': [
+    1,
+    async (tx, message, { savepoint }) => {
+      const decline: Body = (inner) =>
+        claim(inner, message, () => book(inner, message), 'inner').then(() => assert.fail('declined'));
+      const attempt = () => savepoint(tx, (inner) => claim(inner, message, () => decline(inner), 'outer'));
+      await assert.rejects(attempt(), /declined/);
+      await claim(tx, message, () => book(tx, message));
+      await assert.rejects(attempt(), /declined/);
+    },
+  ],
   'a catch for an error that its work throws': [
     0,
     (tx, message, { savepoint }) => {
@@ -262,6 +280,70 @@ WORK_CASES.set('retries only the failed message of a batch with savepoints', asy
   });
   assert.deepEqual(outcome, { deliveries: 4, errors: 1 });
 });
+
+const BATCH_FAULTS: Record<string, (tx: Transaction, message: Job) => unknown> = {
+  'an error': () => assert.fail('declined'),
+  'a query error': failQuery,
+  'a caught query error': (tx) => failQuery(tx).catch(ignore),
+  'a rollback': (tx) => run(tx, 'rollback'),
+  'a postpone': (_, message) => message.postpone(1),
+};
+
+for (const [fault, strike] of Object.entries(BATCH_FAULTS)) {
+  for (const order of ['in turn', 'at once', 'at once after the first']) {
+    WORK_CASES.set(`books a batch once that claims ${order}, and catches ${fault} of one message`, async (setup) => {
+      await handleBatch(setup, async (tx, messages, faulty) => {
+        const calls: Promise<unknown>[] = [];
+        for (const each of messages) {
+          const earlier = Promise.all(calls);
+          const work = async (): Promise<void> => {
+            await book(tx, each);
+            if (each === faulty) await earlier.then(() => strike(tx, each));
+          };
+          calls.push(claim(tx, each, work).catch(() => each.nack().catch(ignore)));
+          if (order === 'in turn' || (order !== 'at once' && calls.length === 1)) await calls.at(-1);
+        }
+        await Promise.all(calls);
+      });
+    });
+  }
+}
+
+WORK_CASES.set('books a batch once that catches an error of the statement of a claim', async (setup) => {
+  // This name is too long for the index of the inbox.
+  const name = Array.from({ length: 300 }, () => randomUUID()).join();
+  await handleBatch(setup, async (tx, messages, faulty) => {
+    for (const each of messages) {
+      if (each === faulty) await assert.rejects(claim(tx, each, ignore, name));
+      else await claim(tx, each, () => book(tx, each));
+    }
+  });
+});
+
+WORK_CASES.set('books once after work that catches the failure of a nested claim', async (setup) => {
+  await assertRetried(setup, (message, is_first) =>
+    setup.transact((tx) => {
+      const work = () => (is_first ? failQuery(tx).catch(ignore) : book(tx, message));
+      return claim(tx, message, () => claim(tx, message, work, 'inner').catch(ignore));
+    }),
+  );
+});
+
+// No delivery follows an abort, so a rollback of finished work would lose the record of a payment for good.
+for (const stops of [true, false]) {
+  WORK_CASES.set(`${stops ? 'undoes work that throws' : 'commits work that returns'} after an abort`, async (setup) => {
+    const { queue, ids } = await newJobs(setup);
+    const work = async (tx: Transaction, message: Job): Promise<void> => {
+      await Promise.all([once(message.signal, 'abort'), queue.abort(message.id).then(() => message.extend())]);
+      await book(tx, message);
+      if (stops) message.signal.throwIfAborted();
+    };
+    const worker = queue.work((message) => setup.transact((tx) => claim(tx, message, () => work(tx, message))));
+    const [result] = await Promise.allSettled(ids.map((id) => queue.result(id)));
+    await worker.close();
+    assert.deepEqual([result?.status, await countBookings(setup, queue)], stops ? ['rejected', 0] : ['fulfilled', 1]);
+  });
+}
 
 /** The cases of a claim without work, which need a library that `commit_check.ts` knows. */
 export const COMMIT_CASES: Cases = new Map();

@@ -29,6 +29,11 @@ export class Claims {
     this.#failures.delete(key);
   }
 
+  /** Returns the failure of a call with the same key, unless a later one has succeeded. */
+  failureOf({ key }: ClaimCall): Problem | undefined {
+    return this.#failures.get(key);
+  }
+
   /** Tells the listeners that the application has called `nack`, `release` or `postpone`. */
   noteGivenBack(): void {
     for (const listener of this.give_back_listeners.splice(0)) listener();
