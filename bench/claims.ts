@@ -1,0 +1,88 @@
+/**
+ * `npm run bench -- claims`: the rate of a claim with work beside one without, in Node.js and in Python. The forms take
+ * turns on one connection, and each claim inserts one row.
+ */
+import { execFile } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { promisify } from 'node:util';
+import pg from 'pg';
+import { PostgresServer } from '../harness/postgres.js';
+import { PYTHON } from '../harness/python.js';
+import { ServeCluster } from '../harness/serve_cluster.js';
+import { connect, type Queue } from '../src/ts/client.js';
+import { inbox, outbox } from '../src/ts/postgres.js';
+import { withCleanup } from './common/cleanup.js';
+import { fixed, printTable, whole } from './common/output.js';
+import { readOptions } from './common/report.js';
+import { median, medianRatio } from './storage/medians.js';
+
+/** The claims per second of each round. */
+type Rates = { with_work: number[]; without_work: number[] };
+
+const CLAIMS_PER_ROUND = 20;
+
+async function measureNode(tx: pg.Client, queue: Queue<number>, batch: number, rounds: number): Promise<Rates> {
+  const rates: Rates = { with_work: [], without_work: [] };
+  const book = () => tx.query('insert into bookings values ($1)', ['note']);
+  for (let round = 0; round < rounds; round += 1) {
+    await queue.send(round);
+    const [message] = await queue.receive({ waitMs: 10_000 });
+    if (message === undefined) throw new Error('the queue has delivered no message');
+    const forms = ['with_work', 'without_work'] as const;
+    for (const form of round % 2 === 0 ? forms : forms.toReversed()) {
+      const start_ms = performance.now();
+      for (let count = 0; count < CLAIMS_PER_ROUND; count += 1) {
+        if (count % batch === 0) await tx.query('begin');
+        if (form === 'with_work') await inbox.claim(tx, message, book, randomUUID());
+        else if (await inbox.claim(tx, message, randomUUID())) await book();
+        if ((count + 1) % batch === 0) await tx.query('commit');
+      }
+      rates[form].push((1_000 * CLAIMS_PER_ROUND) / (performance.now() - start_ms));
+    }
+    await message.ack();
+  }
+  return rates;
+}
+
+async function measure(database: string, url: string, rounds: number): Promise<void> {
+  const [tx, client] = [new pg.Client(database), await connect(url)];
+  try {
+    await tx.connect();
+    await tx.query(`${outbox.installSql}; create table bookings (note text)`);
+    const queue = await client.createQueue<number>('claims', { partitions: 1 });
+    const args = ['bench/claims/rounds.py', database, url, `${rounds}`, `${CLAIMS_PER_ROUND}`];
+    const cases: Record<string, Rates> = {
+      pg: await measureNode(tx, queue, 1, rounds),
+      'pg, 10 in a transaction': await measureNode(tx, queue, 10, rounds),
+      ...JSON.parse((await promisify(execFile)(PYTHON, args)).stdout),
+    };
+    const rows = Object.entries(cases).map(([name, { with_work, without_work }]) => {
+      return [
+        name,
+        whole(median(with_work)),
+        whole(median(without_work)),
+        fixed(medianRatio(with_work, without_work), 2),
+      ];
+    });
+    printTable(['claims per second', 'with work', 'without', 'ratio'], rows);
+  } finally {
+    await Promise.all([tx.end(), client.close()]);
+  }
+}
+
+const options = readOptions({
+  subject: 'claims',
+  about: 'Compares the two forms of a claim.',
+  options: { rounds: '40' },
+});
+if (options !== null) {
+  const postgres = await PostgresServer.start();
+  const run = async (): Promise<void> => {
+    const node = await ServeCluster.start({});
+    await withCleanup(
+      () => node.close(),
+      () => measure(postgres.url(), node.url, options.number('rounds')),
+    );
+  };
+  await withCleanup(() => postgres.close(), run);
+}
