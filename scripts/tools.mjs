@@ -30,6 +30,14 @@ const TOOLS = {
   actionlint: conda('actionlint=1.7.12', 'shellcheck=0.11.0'),
   // The tests add this folder behind .venv, which has SQLAlchemy.
   python_databases: pip('alembic==1.20.1', 'asyncpg==0.32.0', 'psycopg2-binary==2.9.13', 'SQLAlchemy==2.0.59'),
+  // The releases of late 2024.
+  python_databases_old: pip(
+    'asyncpg==0.30.0',
+    'psycopg[binary]==3.2.3',
+    'psycopg2-binary==2.9.10',
+    'SQLAlchemy==2.0.36',
+  ),
+  sqlalchemy_2_1: pip('SQLAlchemy==2.1.10'),
   python_windows: conda('--platform=win-64', 'python=3.12'),
   django_windows: pip(
     ...['--platform=win_amd64', '--python-version=3.12'],
@@ -52,6 +60,7 @@ const TOOLS = {
   // The oldest versions that the manual names.
   old_orms: npm('drizzle-orm@0.38.3', 'kysely@0.27.5', 'knex@3.1.0', 'typeorm@0.3.20', 'pg@8.13.1', 'postgres@3.4.5'),
   sequelize: npm('sequelize@6.37.7', 'pg@8.23.1'),
+  old_sequelize: npm('sequelize@6.37.5', 'pg@8.13.1'),
   prisma6: npm(...['prisma', '@prisma/client', '@prisma/adapter-pg'].map((name) => `${name}@6.19.0`)),
   prisma8: npm('@prisma/orm-postgres@8.0.1'),
   nextjs: npm(

@@ -30,12 +30,12 @@ def check_no_transaction(step: str) -> None:
 
 def check_claims_ended(call: StepCall) -> None:
     """Refuses to record a step while the transaction of one of its claims is open, or has lost its work."""
-    if call.action is not None:
-        call.action.claims.check()
     if call.action is not None and any(is_open() for is_open in call.action.transactions):
         problem = f"{call.label} has not committed its claim: open and commit the transaction inside the step"
         in_tests = 'In a test that wraps everything in one transaction, run "set local phxqueue.in_test = on" in it'
         raise mistake(argument_error(f"{problem}. {in_tests}"))
+    if call.action is not None:
+        call.action.claims.check()
     if call.action is not None and call.action.open_claims:
         warn_of_claims(call.action.open_claims, call.label)
 

@@ -55,6 +55,8 @@ class BaseMessage(Delivery, Generic[Body]):
         self._decoded: tuple[Body] | None = None
         self._aborted: threading.Event | None = None
         self._claims = ClaimOutcomes()
+        # For each running claim with `work`: a function that tells whether it was told to stop, and cannot commit.
+        self._running_claims: list[Callable[[], bool]] = []
 
     @property
     def last_attempt(self) -> bool:
@@ -233,6 +235,8 @@ class BaseMessage(Delivery, Generic[Body]):
         if action == "ack" and self._workflow is not None and (loss := find_lost_sends(self._lease)):
             raise loss
         if action == "ack" and self._lease.choice is None:
+            if not all(is_stopped() for is_stopped in self._running_claims.copy()):
+                raise argument_error("a claim is still running: call ack after the claim and its commit")
             self._claims.check()
         if (chosen := self._lease.choose(action, fields, error, goes_on=True)) != action:
             raise PhxQueueError("lease_lost", f"{chosen}() has already ended the lease")

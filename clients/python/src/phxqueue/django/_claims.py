@@ -61,6 +61,7 @@ class _Atomic:
     """The block of a claim with `work`. Django refuses the query for the marker if it has decided to roll back."""
 
     is_async = False
+    on_commit: Callable[[Callable[[], None]], None] | None = None
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection

@@ -44,7 +44,7 @@ def claim(
     """Calls `work` unless a committed transaction has claimed the message, and returns whether it did.
 
     An idle `tx` gets a transaction, which commits. Inside a transaction block, the claim commits with that block.
-    It raises `rolled_back` if the writes cannot commit with the claim, or if the message was given back meanwhile.
+    It raises `rolled_back` if the writes cannot commit with the claim, and `suspended` if the message is given back.
 
     `name` tells two pieces of work for one message apart. Inside a step, the claim is that step's. It is kept for
     `keep_ms`, by default 14 days. Without `work`, the call only records the message in the transaction of `tx`.

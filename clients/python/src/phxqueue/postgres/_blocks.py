@@ -1,12 +1,19 @@
 """Opens the transaction or savepoint of a claim with `work`, on a handle of psycopg, psycopg2 or SQLAlchemy."""
 
 import contextlib
+import functools
+import importlib
+import weakref
+from collections.abc import Callable
 from typing import Any
 
 from .._errors import PhxQueueError, argument_error
 from ._handles import IDLE, afetch, check_sqlalchemy, fetch, find_owner, is_a
 from ._statements import IN_TEST, Statement
 from ._work import Block
+
+# The keys are transactions of SQLAlchemy.
+_commit_listeners: weakref.WeakKeyDictionary[Any, list[Callable[[], None]]] = weakref.WeakKeyDictionary()
 
 
 def to_block(tx: Any, *, is_async: bool) -> Block:
@@ -20,6 +27,8 @@ def to_block(tx: Any, *, is_async: bool) -> Block:
 
 
 class _Handle:
+    on_commit: Callable[[Callable[[], None]], None] | None = None
+
     def __init__(self, tx: Any, owner: Any, is_async: bool) -> None:
         self._tx, self._owner, self.is_async = tx, owner, is_async
 
@@ -79,7 +88,7 @@ class _Psycopg2(_Handle):
 class _Connection(_Handle):
     async def begin(self, stack: contextlib.AsyncExitStack) -> bool:
         is_open: bool = self._owner.in_transaction()
-        if is_open and not await self._run_sync(self._is_explicit) and not await self._is_in_test():
+        if is_open and not await self._run_sync(self._admit) and not await self._is_in_test():
             raise _implicit_error("tx.begin()")
         if not is_open:
             await self._enter(stack, self._owner.begin())
@@ -88,20 +97,33 @@ class _Connection(_Handle):
             await self._enter(stack, self._owner.begin_nested())
         return is_open
 
-    def _is_explicit(self, handle: Any) -> bool:
-        # No public attribute shows a block. A version that lacks this one refuses nothing.
-        return self._tx is not self._owner or getattr(handle, "_trans_context_manager", True) is not None
+    def _admit(self, handle: Any) -> bool:
+        # A connection does not show who has begun its transaction, so the ack depends on the commit itself.
+        if self._tx is self._owner:
+            self.on_commit = functools.partial(_listen_for_commit, handle)
+        return True
 
     def _check(self, handle: Any) -> None:
         check_sqlalchemy(handle, needs_transaction=True)
 
 
 class _Session(_Connection):
-    def _is_explicit(self, handle: Any) -> bool:
+    def _admit(self, handle: Any) -> bool:
         return bool(handle.get_transaction().origin.name != "AUTOBEGIN")
 
     def _check(self, handle: Any) -> None:
         super()._check(handle.connection())
+
+
+def _listen_for_commit(connection: Any, listener: Callable[[], None]) -> None:
+    _commit_listeners.setdefault(connection.get_transaction(), []).append(listener)
+    for name in ("commit", "commit_twophase"):
+        importlib.import_module("sqlalchemy").event.listen(connection, name, _report_commit)
+
+
+def _report_commit(connection: Any, *_: object) -> None:
+    for listener in _commit_listeners.pop(connection.get_transaction(), []):
+        listener()
 
 
 def _implicit_error(block: str) -> PhxQueueError:

@@ -16,8 +16,8 @@ MISSING_CODES = ("3F000", "42P01", "42883")
 IN_TEST = "current_setting('phxqueue.in_test', true) = 'on'"
 """Is true in a transaction that an application's test will roll back."""
 
-_MARKERS = "current_setting('phxqueue.markers', true)"
-ADD_MARKER = f"set_config('phxqueue.markers', concat({_MARKERS}, ' ', cast(%(marker)s as text)), true)"
+_MARKERS = "current_setting('phxqueue.claims', true)"
+ADD_MARKER = f"set_config('phxqueue.claims', concat({_MARKERS}, ' ', cast(%(marker)s as text)), true)"
 """Adds a claim's marker to those of the transaction, and returns them all."""
 
 FIND_MARKER = f"select {IN_TEST} where strpos({_MARKERS}, %(marker)s) > 0"

@@ -32,6 +32,8 @@ class Block(Protocol):
     """The transaction or savepoint around a claim and its work. With a blocking library, no method yields."""
 
     is_async: bool
+    # Set by `begin` if the caller's transaction may be implicit. It adds a listener for that transaction's commit.
+    on_commit: Callable[[Callable[[], None]], None] | None
 
     async def begin(self, stack: contextlib.AsyncExitStack) -> bool:
         """Begins a block that ends with the stack. Returns whether it is a savepoint in the caller's transaction."""
@@ -52,11 +54,12 @@ class WorkClaim:
             raise argument_error(f"work must be a function without arguments, not {work!r}: pass it without calling it")
         self._statement = begin_claim(message, name, keep_ms, has_work=True)
         self._work, self._lease = work, message._lease
+        self._running = message._running_claims
         workflow = message._workflow
         self._step = workflow.note_claim() if workflow is not None and workflow.current_step is not None else None
         self._outcomes = message._claims if self._step is None else self._step.claims
         self._outcome = self._outcomes.setdefault(name or "", ClaimOutcome())
-        self._earlier_errors = self._outcomes.errors()
+        self._earlier_errors = self._outcomes.failures()
         # The hook for dead letters may make a named claim after the lease has ended.
         self._was_given_back = bool(name) and self._lease.is_given_back
         self._was_stopped = bool(name) and self._is_stopped()
@@ -73,6 +76,7 @@ class WorkClaim:
         """Claims the message and runs the work. Returns False if the message is claimed already."""
         earlier_markers: list[str] = []
         has_begun = is_complete = False
+        self._running.append(self._is_stopped)
         try:
             async with contextlib.AsyncExitStack() as stack:
                 is_savepoint = await block.begin(stack)
@@ -92,21 +96,38 @@ class WorkClaim:
         except Exception as error:
             # A handler may catch an error of its own work and return, but not one of the claim or its commit.
             is_of_work = has_begun and (not is_complete or (sqlstate_of(error) or "").startswith(_REFUSED_WRITES))
-            if not is_of_work:
+            if is_of_work:
+                self._outcomes.allow_rollback()
+            else:
                 self._fail(PhxQueueError("rolled_back", f"{self._statement.label} has failed: {error}"))
             await self._check_earlier(block, earlier_markers)
             raise
+        finally:
+            self._running.remove(self._is_stopped)
         self._outcome.error = None
+        if not is_savepoint:
+            self._note_commit()
+        elif block.on_commit is not None:
+            block.on_commit(self._note_commit)
+            # The first column says whether an application's test will roll the transaction back.
+            if row is not None and not row[0]:
+                problem = f"the transaction of {self._statement.label} has not committed: commit it before you return"
+                self._outcome.missing_commit = PhxQueueError("invalid_argument", problem)
         if is_savepoint:
             _by_marker[self._statement.marker] = self._outcome
         return row is not None
 
+    def _note_commit(self) -> None:
+        self._outcome.missing_commit = None
+
     async def _check(self, block: Block, is_savepoint: bool) -> None:
-        is_given_back = self._lease.is_given_back and not self._was_given_back
-        if is_given_back or (self._is_stopped() and not self._was_stopped):
+        if self._lease.is_given_back and not self._was_given_back:
+            problem = f"the message is given back, so {self._statement.label} must roll back"
+            raise self._fail(PhxQueueError("suspended", problem))
+        if self._is_stopped() and not self._was_stopped:
             raise self._fail(given_back_error(self._statement))
         # The next delivery would skip this work, and with it an inner claim that has failed.
-        for error in self._outcomes.errors():
+        for error in self._outcomes.failures():
             if error not in self._earlier_errors:
                 raise self._fail(error)
         # The rest of the caller's transaction gets the checks of a claim without `work`.

@@ -126,6 +126,13 @@ class WithWork(Cases):
         assert run(handle) == ["delivery 2"]
         assert [error.code for error in flow.errors] == ["invalid_argument"]
 
+    def test_an_ack_in_work_is_refused(self, run, flow):
+        async def handle(db, message):
+            await db.claim(message, message.ack if db.is_first else db.book)
+
+        assert run(handle) == ["delivery 2"]
+        assert [error.code for error in flow.errors] == ["invalid_argument"]
+
     def test_a_postponement_is_not_reported_as_a_failure(self, run, flow):
         async def handle(db, message):
             await db.claim(message, lambda: message.postpone(1) if db.is_first else db.book())

@@ -109,7 +109,7 @@ def test_a_claim_that_begins_after_a_postponement_rolls_back(admin, queue):
     queue.send(1)
     [message] = until(lambda: queue.receive(wait_ms=1_000))
     message.postpone(60_000)
-    with pytest.raises(PhxQueueError, match="given back"):
+    with pytest.raises(PhxQueueError, match=r"suspended.*given back"):
         claim(admin, message, work=lambda: admin.execute(INSERT, ["early"]))
     assert booked(admin) == []
 
