@@ -109,11 +109,13 @@ for (const name of ['pg', 'drizzle', 'drizzle_postgres_js', 'kysely', 'knex', 't
   );
 }
 
-serialPostgresTest(
-  'claims work with Sequelize through an adapter',
-  async (t) => {
-    t.timeout(INSTALL_MS_MAX);
-    await t.notThrowsAsync(runClaimTable(join(await tool('sequelize'), 'node_modules/sequelize')));
-  },
-  missing,
-);
+for (const name of ['sequelize', 'old_sequelize']) {
+  serialPostgresTest(
+    `claims work with ${name} through an adapter`,
+    async (t) => {
+      t.timeout(INSTALL_MS_MAX);
+      await t.notThrowsAsync(runClaimTable(join(await tool(name), 'node_modules/sequelize')));
+    },
+    missing,
+  );
+}
