@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import threading
 
 import pytest
 from flows import both_forms, done, fail
@@ -96,3 +97,62 @@ def test_a_batch_that_returns_acknowledges_only_the_messages_whose_steps_are_rec
     with pytest.raises(PhxQueueError, match="lease_lost"):
         queue.result(sent[0].id, timeout_ms=TIMEOUT_MS)
     assert until_state(queue, sent[1], "settled")["outcome"] == "acknowledged"
+
+
+@pytest.mark.parametrize(
+    ("code", "retry", "attempts", "is_caught"),
+    [
+        ("closed", {}, 1, False),
+        ("closed", None, 2, True),
+        ("handler_timeout", {}, 2, False),
+        ("handler_timeout", {}, 1, True),
+        ("handler_timeout", None, 2, True),
+    ],
+)
+def test_a_step_with_retry_that_is_given_up_runs_no_except_if_a_run_follows(queue, code, retry, attempts, is_caught):
+    began, ended, caught, errors = threading.Event(), threading.Event(), [], []
+
+    def charge(context):
+        began.set()
+        return context.signal.wait(TIMEOUT_S)
+
+    def handler(message):
+        try:
+            message.step.run("charge", charge, retry=retry)
+        except PhxQueueError as error:
+            caught.append(error.code)
+        finally:
+            ended.set()
+
+    queue.send(1, retry={"max_attempts": attempts})
+    timeout_ms = TIMEOUT_MS if code == "closed" else 1_000
+    worker = queue.work(handler, timeout_ms=timeout_ms, on_error=lambda error, _: errors.append(error))
+    assert began.wait(TIMEOUT_S)
+    worker.close(timeout_ms=0 if code == "closed" else None)
+    assert ended.wait(TIMEOUT_S)
+    assert caught == ([code] if is_caught else [])
+    assert {error.code for error in errors} <= {code}
+
+
+@both_forms
+@pytest.mark.parametrize("outlasts_lease", [False, True])
+def test_an_outage_during_the_list_of_children_changes_no_result(flow, form, monkeypatch, outlasts_lease):
+    runs, failures, request = [], [1, 2], Transport.request
+
+    async def failing(self, method, path, *args, **options):
+        if "/children?" in path and failures:
+            if failures.pop() == 2 and outlasts_lease:
+                runs[0]._lease._expire()
+            raise PhxQueueError("unavailable", "no server answers", retryable=True)
+        return await request(self, method, path, *args, **options)
+
+    async def handler(message):
+        runs.append(message)
+        children = (await done(message.step.join("all"))).children()
+        try:
+            return list(children) if form == "blocking" else [child async for child in children]
+        except (PhxQueueError, asyncio.CancelledError):
+            return "refunded"
+
+    monkeypatch.setattr(Transport, "request", failing)
+    assert (flow.run(handler, form)["result"], len(runs)) == ("[]", 1 + outlasts_lease)

@@ -17,6 +17,7 @@ export interface Script {
   readonly answer?: (call: string, request: Seen) => Answer | undefined | Promise<Answer | undefined>;
   readonly message?: object;
   readonly options?: WorkOptions;
+  readonly client?: { readonly timeoutMs: number };
   readonly is_batch?: boolean;
 }
 
@@ -48,7 +49,7 @@ export async function start(t: ExecutionContext, handler: HandlerWithClient, scr
   });
   const warnings: string[] = [];
   const logger = { ...SILENT_LOGGER, warn: (_: unknown, line?: string) => void warnings.push(String(line)) };
-  const client = await open(t, url, { logger });
+  const client = await open(t, url, { logger, ...script.client });
   const queue = client.queue('any');
   const options = { onError: (error: unknown) => errors.push(String(error)), ...script.options };
   const handle = (message?: Message): unknown => {

@@ -209,7 +209,7 @@ async function* listChildren<Result>(
   do {
     const query = { group, spawn, finished, after, limit: BATCH_MESSAGES_MAX };
     const path = pathOf(queue, 'messages', id, 'children');
-    const page = await execution.read<ChildrenPage>(session.request('GET', path, { query }));
+    const page = await execution.read<ChildrenPage>(() => session.request('GET', path, { query }));
     for (const json of page.children) {
       const { result, result_base64, result_omitted, ...child } = json;
       yield { ...child, ...toResult<Result>(json) };

@@ -144,10 +144,10 @@ export class Execution {
     return this.#waits.wait ?? (this.#ending === undefined ? this.#restart : undefined);
   }
 
-  /** The error with which the lease was lost. */
+  /** The error with which the lease was lost or given up. The timeout of the last attempt is a failure instead. */
   get #loss(): PhxQueueError | undefined {
     const { abort_reason } = this.#lease;
-    return abort_reason?.code === 'lease_lost' ? abort_reason : undefined;
+    return abort_reason?.code === 'handler_timeout' && this.#is_last_attempt ? undefined : abort_reason;
   }
 
   get #may_replay_abort(): boolean {
@@ -244,13 +244,19 @@ export class Execution {
     return error !== undefined && error === this.#stop.error;
   }
 
-  /** Awaits a request that reads for the handler. The run is not idle meanwhile, so no wait cuts that branch off. */
-  read<Reply>(request: Promise<Reply>): Promise<Reply> {
+  /** Makes a request that reads for the handler. The run is not idle meanwhile, so no wait cuts that branch off. */
+  async read<Reply>(request: () => Promise<Reply>): Promise<Reply> {
     this.#reads += 1;
-    return request.finally(() => {
+    try {
+      return await this.#writer.read(request);
+    } catch (error) {
+      // A read never suspends the message, so it rejects like a plain step.
+      if (!this.#ending?.has_thrown) this.#stop.ruleOutAckIfLost('nack');
+      throw error;
+    } finally {
       this.#reads -= 1;
       this.#scheduleIfNeeded();
-    });
+    }
   }
 
   /** Lets the next attempt of a step use the names of the steps inside its failed action again. */
@@ -614,7 +620,7 @@ export class Execution {
   #checkMayContinue(call: Call): void {
     const [stop, { worker }] = [this.#stop, this.source];
     // A stop would keep a plain step from rejecting, and so its `finally` from running.
-    if (this.#loss !== undefined) throw this.#loss;
+    if (this.#loss?.code === 'lease_lost') throw this.#loss;
     if (stop.error !== undefined) throw stop.error;
     if (this.#ending?.has_thrown) throw stop.begin('the handler has failed, so no further step starts');
     this.checkLease();

@@ -3,7 +3,7 @@
 import { FrameKind } from '../../common/stream/stream_frames.js';
 import { Backoff, type BackoffLimits } from '../../common/time/backoff.js';
 import { now } from '../clock.js';
-import { asPhxQueueError, isFull, PhxQueueError } from '../errors.js';
+import { asPhxQueueError, isFull, isTransient, PhxQueueError } from '../errors.js';
 import type { Session } from '../session.js';
 import { endOfTurn, pause } from '../waiting.js';
 import { pathOf } from '../wire.js';
@@ -127,6 +127,21 @@ export class JournalWriter {
   /** Makes a request while no other is in progress. `getFields` sees the effects of all earlier replies. */
   writeAlone(route: Route, getFields: () => object): Promise<WriteReply> {
     return this.#request(route, REQUESTS_MAX, getFields);
+  }
+
+  /** Repeats a read while a worker holds the lease, so that no `catch` takes an outage for a failure. */
+  async read<Reply>(request: () => Promise<Reply>): Promise<Reply> {
+    const [lease, backoff] = [this.#lease, new Backoff(REPEAT_BACKOFF)];
+    for (;;) {
+      try {
+        return await request();
+      } catch (error) {
+        if (!isTransient(asPhxQueueError(error)) || !lease.is_kept || lease.settlement !== undefined) throw error;
+      }
+      await pause(backoff.next(), lease.loss_signal);
+      if (lease.abort_reason !== undefined) throw lease.abort_reason;
+      checkNotSettled(lease);
+    }
   }
 
   /** Tells the server with which step's error the handler has ended. Only the note of an abort is worth a long wait. */

@@ -55,7 +55,7 @@ export class Stop {
   }
 
   /**
-   * Takes a call that has failed after its worker has lost the lease. Returns true if the run stops there, so
+   * Takes a call that has failed after its worker has lost or given up the lease. Returns true if the run stops there, so
    * that no `catch` compensates for a success. A call that could not suspend the message must reject instead, because its
    * caller may release a connection in a `finally`.
    */
@@ -63,16 +63,19 @@ export class Stop {
     const lease = this.#lease;
     if (!lease.is_kept) return false;
     const may_suspend = (call.kind !== 'run' || call.has_retry) && lease.cannot_wait_in === undefined;
-    if (!has_handler_thrown && lease.settlement === undefined && lease.may_ack) {
-      // The server may still accept an ack, so the end of the lease must not depend on what the handler does next.
-      if (may_suspend) lease.noteFailure('release', undefined);
-      else lease.noteFailure('nack', { reason: String(loss) });
-      this.#source.onFailure?.(loss);
-    }
+    if (!has_handler_thrown) this.ruleOutAckIfLost(may_suspend ? 'release' : 'nack');
     if (!may_suspend || call.parent !== undefined) return false;
     this.fail(loss);
     this.hold(call);
     return true;
+  }
+
+  /** The server may still accept an ack, so the end of a lost lease must not depend on what the handler does next. */
+  ruleOutAckIfLost(instead: 'release' | 'nack'): void {
+    const { abort_reason: loss, is_kept, settlement, may_ack } = this.#lease;
+    if (loss?.code !== 'lease_lost' || !is_kept || settlement !== undefined || !may_ack) return;
+    this.#lease.noteFailure(instead, instead === 'nack' ? { reason: String(loss) } : undefined);
+    this.#source.onFailure?.(loss);
   }
 
   /** Returns the function that ends the lease, if that has yet to be done. */

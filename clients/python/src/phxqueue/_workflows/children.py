@@ -24,7 +24,7 @@ from .calls import StepCall
 from .errors import from_record, to_record
 from .journal import decode_value
 from .workflow import Workflow
-from .writer import Undecided
+from .writer import Undecided, read_while_leased
 
 # The size of a request of a spawn that has several children. It is below the default limit of nginx.
 _PART_BYTES = 512 * 1024
@@ -80,7 +80,7 @@ class BaseJoined:
     spawn: InitVar[str | None] = None
 
     def __post_init__(self, parent: Delivery, spawn: str | None) -> None:
-        self._session = parent._session
+        self._parent = parent
         # It encloses each request for a page. A step sets it, so that no wait suspends the handler meanwhile.
         self._reading: Callable[[], contextlib.AbstractContextManager[None]] = contextlib.nullcontext
         finished = self.acknowledged + self.failed
@@ -89,7 +89,8 @@ class BaseJoined:
         self._url = f"/v1/queues/{parent.queue}/messages/{parent.id}/children?{query}"
 
     def _read(self, after: str | None) -> Future[Json]:
-        return self._session.request("GET", self._url + ("" if after is None else f"&{urlencode({'after': after})}"))
+        path = self._url + ("" if after is None else f"&{urlencode({'after': after})}")
+        return self._parent._session.call(lambda: read_while_leased(self._parent, path))
 
 
 class Joined(BaseJoined):

@@ -156,7 +156,7 @@ class BaseStep:
         def read(text: str | None) -> Join:
             counts, parent = decode_value(text), self._workflow.message
             joined = kind(counts["total"], counts["acknowledged"], counts["failed"], counts["timed_out"], parent, spawn)
-            joined._reading = self._workflow.scheduler.reading
+            joined._reading = self._workflow.reading
             return joined
 
         with checking_arguments():

@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import contextvars
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from typing import Any, TypeVar
 
@@ -168,6 +168,17 @@ class Workflow:
             call.is_refused = call.is_spawn and is_refusal(error)
             raise
 
+    @contextlib.contextmanager
+    def reading(self) -> Iterator[None]:
+        """Encloses a read for the handler. It never suspends, so a lost lease fails it like a plain step."""
+        try:
+            with self.scheduler.reading():
+                yield
+        except (PhxQueueError, asyncio.CancelledError):
+            if (loss := self._lease.abort_reason) is not None and self.message._host is not None:
+                self._lease.choose("nack", {"reason": str(loss)}, loss)
+            raise
+
     def free_names(self, action: Scope) -> None:
         """Lets the next attempt of an action call the steps of the last one."""
         with self.scheduler.lock:
@@ -298,14 +309,19 @@ class Workflow:
             self.scheduler.close(call)
 
     def _stop_at_loss(self, call: StepCall) -> bool:
-        """Returns whether a failed call suspends the run, because its worker has lost the lease.
+        """Returns whether a failed call suspends the run, because its worker has lost or given up the lease.
 
         The server may still accept an ack, so the end of the lease must not depend on what the handler does next.
         """
         lease, loss = self._lease, self._lease.abort_reason
-        if loss is None or loss.code != "lease_lost" or self.message._host is None or call.is_nested:
+        if loss is None or self.message._host is None or call.is_nested:
             return False
-        if lease.is_in_batch or (call.kind == "run" and call.backoff_ms is None):
+        may_suspend = not lease.is_in_batch and (call.kind != "run" or call.backoff_ms is not None)
+        if loss.code != "lease_lost":
+            # The worker has chosen how the lease ends. The timeout of the last attempt is a failure.
+            is_failure = loss.code == "handler_timeout" and self.message._is_last_attempt
+            return may_suspend and not is_failure and not self.is_in_action
+        if not may_suspend:
             lease.choose("nack", {"reason": str(loss)}, loss)
             return False
         lease.choose("release")

@@ -33,6 +33,20 @@ class Undecided(Stop):
         self.error = error
 
 
+async def read_while_leased(message: Delivery, path: str) -> Json:
+    """Repeats a read while a worker holds the lease, so that no `except` takes an outage for a failure."""
+    lease, transport, pauses = message._lease, message._session.transport, backoff(0.005, 0.2)
+    while True:
+        try:
+            return await transport.request("GET", path, None)
+        except PhxQueueError as error:
+            if not is_transient(error) or message._host is None or lease.choice is not None:
+                raise
+        await transport.pause(next(pauses))
+        if lease.abort_reason is not None:
+            raise lease.abort_reason
+
+
 class Writer:
     """Any thread may call `encode`. The coroutines run on the I/O thread, so a cancelled step does not end them."""
 

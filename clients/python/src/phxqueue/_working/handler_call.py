@@ -149,7 +149,7 @@ class HandlerCall(CallTimer):
             if workflows and error is not None:
                 ends = [workflow.fail(error) for workflow in workflows]
             has_suspended = is_suspension(error) and any(
-                held.lease.is_suspended or held.lease.is_given_back for held in self._started
+                held.lease.is_suspended or held.lease.is_given_back or held.lease.abort_reason for held in self._started
             )
             self._choose(self._started or self._held, result, Abandoned() if has_suspended else error)
             if self._end_span is not None:
