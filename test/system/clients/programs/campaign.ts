@@ -1,7 +1,4 @@
 /** Runs generated programs on two workers, while those are stopped and killed and the disk seems full. */
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { createInterface } from 'node:readline';
 import type { ExecutionContext } from 'ava';
 import { type GroupStatus, NonRetryableError, PhxQueueError } from '../../../../src/ts/client.js';
 import { problem, proxy } from '../../../sdk/client/fake_server.js';
@@ -17,6 +14,7 @@ import {
   SIGNALS,
   type WorkerOptions,
 } from './program.js';
+import { WorkerProcess } from './worker_process.js';
 
 /** The writes that a full disk refuses. It lets suspensions pass, as the reserve of a real one does. */
 const REFUSED_ROUTES = /\/(?:steps|step-failures|spawn|continue)$/;
@@ -44,36 +42,6 @@ export interface Report {
   readonly events: readonly SeenEvent[];
   /** The final status of each program. */
   readonly statuses: readonly GroupStatus[];
-}
-
-/** A worker's process. */
-class WorkerProcess {
-  was_killed = false;
-  /** Whether it runs release 0.4.0. */
-  is_old = false;
-  readonly ready: Promise<unknown>;
-  readonly #child: ChildProcess;
-  readonly #closed: Promise<unknown[]>;
-
-  constructor([program = '', ...args]: readonly string[], onEvent: (event: SeenEvent) => void) {
-    const child = spawn(program, args, { stdio: ['pipe', 'pipe', 'inherit'] });
-    const lines = createInterface({ input: child.stdout });
-    this.#child = child;
-    this.#closed = once(child, 'close');
-    this.ready = Promise.race([once(lines, 'line'), this.#closed.then(() => Promise.reject(new Error('no start')))]);
-    lines.on('line', (line) => onEvent({ process: this, ...JSON.parse(line) }));
-  }
-
-  async stop(): Promise<void> {
-    this.#child.kill('SIGTERM');
-    const [status] = await this.#closed;
-    if (status !== 0) throw new Error(`a worker has ended with the status ${status}`);
-  }
-
-  async kill(): Promise<void> {
-    this.was_killed ||= this.#child.kill('SIGKILL');
-    await this.#closed;
-  }
 }
 
 /** Resolves once every program has an outcome. */

@@ -4,17 +4,20 @@
  */
 import type { Random } from '../../../support/random.js';
 
-/** How an action ends: `always` and `sometimes` throw a plain error, and `finally` a `NonRetryableError`. */
-export type Failing = 'never' | 'sometimes' | 'always' | 'finally';
+/**
+ * How an action ends: `always` and `sometimes` throw a plain error, and `finally` a `NonRetryableError`. `when_stopped`
+ * throws a plain error if anything but an abort has fired the action's signal.
+ */
+export type Failing = 'never' | 'sometimes' | 'always' | 'finally' | 'when_stopped';
 
 /** A call of a step. */
 export type StepStatement = { readonly name: string } & (
-  | { op: 'run'; ms: number; fails: Failing; retry?: number; timeout_ms?: number }
+  | { op: 'run'; ms: number; fails: Failing; retry?: number; timeout_ms?: number; abortable?: boolean }
   | { op: 'sleep' | 'sleep_until' | 'wait_for'; ms: number }
   | { op: 'wait_for_any'; ms: number; signals: readonly string[] }
-  | { op: 'spawn'; count: number }
+  | { op: 'spawn'; count: number; body?: Program; on_dead_child?: 'wait' }
   | { op: 'join'; spawn?: string }
-  | { op: 'invoke'; body: number }
+  | { op: 'invoke'; body: number | Program; on_dead_child?: 'wait' }
 );
 
 /** A part of a handler, which gives an integer. */
@@ -22,7 +25,7 @@ export type Statement =
   | StepStatement
   | { op: 'loop'; times: number; body: Block }
   | { op: 'if'; even: Block; odd: Block }
-  | { op: 'try'; body: Block; rescue: Block; added?: string }
+  | { op: 'try'; body: Block; rescue: Block; added?: string; rethrows?: boolean }
   | { op: 'all' | 'race' | 'settle'; branches: readonly Block[] };
 
 /** Statements that run in order. */
@@ -32,11 +35,26 @@ export type Block = readonly Statement[];
 export interface Program {
   readonly statements: Block;
   readonly rounds: number;
+  /** The parent's worker adds this to the program of a child. */
+  readonly origin?: Origin;
 }
+
+/** The call that has sent a child. */
+export type Origin = Pick<WorkerEvent, 'id' | 'run' | 'step'>;
 
 /** A line that a worker prints. */
 export interface WorkerEvent {
-  readonly event: 'ready' | 'call' | 'value' | 'error' | 'begin' | 'success' | 'stopped' | 'problem' | 'added';
+  readonly event:
+    | 'ready'
+    | 'start'
+    | 'call'
+    | 'value'
+    | 'error'
+    | 'begin'
+    | 'success'
+    | 'stopped'
+    | 'problem'
+    | 'added';
   readonly id: string;
   /** Identifies one call of the handler. */
   readonly run: string;
@@ -48,6 +66,13 @@ export interface WorkerEvent {
   /** The idempotency key of a `begin`, and the code of a `problem`. */
   readonly key?: string;
   readonly code?: string | null;
+  /** For a `start`: the origin of a child, and the message's header `operations`, which saga_campaign.ts sets. */
+  readonly origin?: Origin | null | undefined;
+  readonly operations?: number;
+  /** For an `error`: whether the call is anything but a `run` without `retry`. */
+  readonly may_suspend?: boolean;
+  /** For a `begin`: the option of its step. */
+  readonly abortable?: boolean;
 }
 
 /** The options of a worker, as its last argument has them. */

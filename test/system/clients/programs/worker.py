@@ -76,6 +76,8 @@ class Run:
         write(event=event, step=step, **self.fields, **fields)
 
     async def program(self):
+        operations = int(self.message.headers.get("operations", 0))
+        write(event="start", origin=self.message.body.get("origin"), operations=operations, **self.fields)
         last = await self.block(self.message.body["statements"], "", self.carried["last"])
         while branches := [branch for branch in self.branches if not branch.done()]:
             await asyncio.gather(*branches, return_exceptions=True)
@@ -104,7 +106,10 @@ class Run:
                 except Halted:
                     raise
                 except Exception as error:
-                    return await self.rescue(statement, suffix, error)
+                    last = await self.rescue(statement, suffix, error)
+                    if statement.get("rethrows"):
+                        raise
+                    return last
             case "all":
                 return sum(await asyncio.gather(*self.start(self.block, statement, suffix, last)))
             case "race":
@@ -142,7 +147,9 @@ class Run:
         except Exception as error:
             record = to_record(error)
             is_final = isinstance(error, phxqueue.NonRetryableError) or self.message.last_attempt
-            self.write("error", name, final=is_final, error=[record["name"], record["message"], record.get("code")])
+            summary = [record["name"], record["message"], record.get("code")]
+            may_suspend = statement["op"] != "run" or "retry" in statement
+            self.write("error", name, final=is_final, may_suspend=may_suspend, error=summary)
             if is_final:
                 raise
             if self.halt is not None and not self.halt.done():
@@ -153,12 +160,16 @@ class Run:
 
     async def take_step(self, statement, name, suffix, last):
         step, ms = self.step, statement.get("ms")
+        given = {key: statement[key] for key in ("timeout_ms", "abortable", "on_dead_child") if key in statement}
+        body = statement.get("body", 1)
+        if isinstance(body, dict):
+            body = {"origin": {"step": name, **self.fields}, **body}
         match statement["op"]:
             case "run":
                 attempts = statement.get("retry")
                 retry = attempts and {"max_attempts": attempts, "backoff_min_ms": 1, "backoff_max_ms": 20}
                 action = self.action(statement, name)
-                return await finish(step.run(name, action, retry=retry, timeout_ms=statement.get("timeout_ms")))
+                return await finish(step.run(name, action, retry=retry, **given))
             case "sleep":
                 await finish(step.sleep(name, ms))
             case "sleep_until":
@@ -169,17 +180,17 @@ class Run:
                 read = await finish(step.wait_for_any(name, statement["signals"], timeout_ms=ms))
                 return -1 if read is None else read.value
             case "spawn":
-                return await finish(step.spawn(name, children, [{"body": 1}] * statement["count"]))
+                return await finish(step.spawn(name, children, [{"body": body}] * statement["count"], **given))
             case "join":
                 spawn = statement["spawn"] + suffix if "spawn" in statement else None
                 return (await finish(step.join(name, spawn=spawn))).acknowledged
             case "invoke":
-                return await finish(step.invoke(name, children, statement["body"]))
+                return await finish(step.invoke(name, children, body, **given))
         return last
 
     def action(self, statement, name):
         def begin(context):
-            self.write("begin", name, key=context.idempotency_key)
+            self.write("begin", name, key=context.idempotency_key, abortable=statement.get("abortable", True))
             return random.uniform(0, statement["ms"]) / 1000
 
         def end(context):
@@ -194,6 +205,8 @@ class Run:
                 # The I/O thread runs during the write, and may end the run before this action has returned.
                 if is_stopped(context):
                     self.write("stopped", name)
+            elif fails == "when_stopped":
+                raise OSError("interrupted")
             return value
 
         def is_stopped(context):

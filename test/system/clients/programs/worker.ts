@@ -9,7 +9,7 @@ const [, , module = '', url = '', queue = '', children_queue = '', options_json 
 const options: WorkerOptions = JSON.parse(options_json);
 const { connect, NonRetryableError }: typeof Sdk = await import(module);
 const client = await connect(url, { logger: { debug() {}, info() {}, warn() {}, error() {} } });
-const children = client.queue<number, number, number>(children_queue);
+const children = client.queue<number | Program, number | Program, number>(children_queue);
 let runs = 0;
 
 class Declined extends NonRetryableError {}
@@ -46,7 +46,8 @@ class Run {
   }
 
   async #main(): Promise<number> {
-    const { body, step } = this.#message;
+    const { body, step, headers } = this.#message;
+    print({ event: 'start', origin: body.origin, operations: Number(headers['operations'] ?? 0), ...this.#labels });
     const { round } = this.#labels;
     const last = await this.#block(body.statements, '', step.carried?.last ?? 0);
     while (this.#branches.length > 0) await Promise.allSettled(this.#branches.splice(0));
@@ -64,6 +65,7 @@ class Run {
     if (statement.op === 'if') return this.#block(last % 2 === 0 ? statement.even : statement.odd, suffix, last);
     if (statement.op === 'try') {
       const rescue = (error: Error): Promise<number> => {
+        if (statement.rethrows) return this.#block(statement.rescue, suffix, last).then(() => Promise.reject(error));
         if (statement.added === undefined) return this.#block(statement.rescue, suffix, error.message.length);
         const { status = 0, reason = '', response } = Object(error);
         const sum = status + reason.length + (response?.status ?? 0) + Number(error instanceof Declined);
@@ -103,7 +105,8 @@ class Run {
     } catch (error) {
       const { name, message, code = null } = Object(error);
       const final = error instanceof NonRetryableError || this.#message.lastAttempt;
-      print({ event: 'error', final, error: [name, message, code], ...labels });
+      const may_suspend = statement.op !== 'run' || statement.retry !== undefined;
+      print({ event: 'error', final, may_suspend, error: [name, message, code], ...labels });
       if (final) throw error;
       this.#fail(error);
       return new Promise(() => undefined);
@@ -117,7 +120,8 @@ class Run {
       case 'run': {
         const retry = statement.retry && { maxAttempts: statement.retry, backoffMinMs: 1, backoffMaxMs: 20 };
         const action = (context: Sdk.StepContext) => this.#act(statement, name, context);
-        return step.run(name, action, { retry: retry || undefined, timeoutMs: statement.timeout_ms });
+        const protection = statement.abortable === false && { abortable: false };
+        return step.run(name, action, { retry: retry || undefined, timeoutMs: statement.timeout_ms, ...protection });
       }
       case 'sleep':
         return step.sleep(name, statement.ms).then(() => last);
@@ -128,16 +132,24 @@ class Run {
       case 'wait_for_any':
         return (await step.waitForAny<number>(name, statement.signals, { timeoutMs: statement.ms }))?.value ?? -1;
       case 'spawn':
-        return step.spawn(name, children, Array(statement.count).fill({ body: 1 }));
+        return step.spawn(name, children, Array(statement.count).fill({ body: this.#toChild(name, statement.body) }));
       case 'join':
         return (await step.join(name, statement.spawn ? { spawn: statement.spawn + suffix } : {})).acknowledged;
       case 'invoke':
-        return step.invoke(name, children, statement.body);
+        return step.invoke(name, children, this.#toChild(name, statement.body));
     }
   }
 
-  async #act({ ms, fails }: StepStatement & { op: 'run' }, step: string, context: Sdk.StepContext): Promise<number> {
-    print({ event: 'begin', step, key: context.idempotencyKey, ...this.#labels });
+  #toChild(step: string, body: number | Program = 1): number | Program {
+    return typeof body === 'number' ? body : { origin: { step, ...this.#labels }, ...body };
+  }
+
+  async #act(
+    { ms, fails, abortable = true }: StepStatement & { op: 'run' },
+    step: string,
+    context: Sdk.StepContext,
+  ): Promise<number> {
+    print({ event: 'begin', step, abortable, key: context.idempotencyKey, ...this.#labels });
     // These choices must differ between runs and processes, so they have no seed.
     await delay((randomInt(1_000) * ms) / 1_000);
     const problem = `planned failure ${randomInt(100, 1_000)}`;
@@ -153,6 +165,7 @@ class Run {
     // Release 0.4.0 gives an action no signal.
     const { aborted, reason } = context.signal ?? this.#message.signal;
     if (!aborted || reason.code === 'abort_requested') print({ event: 'success', step, ...this.#labels });
+    else if (fails === 'when_stopped') throw new Error('interrupted');
     return randomInt(1_000);
   }
 }

@@ -2,7 +2,6 @@
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
-import { HAS_PYTHON, PYTHON } from '../../../../../harness/python.js';
 import type * as Testing from '../../../../../src/ts/testing.js';
 import { releaseBuild } from '../../../../compat/release_build.js';
 import { sharedServer } from '../../../../support/node.js';
@@ -10,23 +9,11 @@ import { SEED } from '../../../../support/seeded.js';
 import { TEST_TIMEOUT_MS } from '../../../../support/waiting.js';
 import { type Report, runCampaign } from '../campaign.js';
 import { findDifferentPaths, findDifferentValues, findRepeatedActions } from '../checker.js';
+import { CLIENTS, nodeWorker } from '../worker_process.js';
 
 const SIZE = { waves: 18, wave_size: 10 };
 /** The reasons for which a program may become a dead letter: its own failures, its time limits and killed workers. */
 const EXPECTED_REASON = /planned failure|did not finish within|lease.*expired|abort/;
-const PYTHON_WORKER = 'test/system/clients/programs/worker.py';
-
-const nodeWorker = (checkout: string): string[] => [
-  process.execPath,
-  'dist/test/system/clients/programs/worker.js',
-  pathToFileURL(join(checkout, 'dist', 'src', 'ts', 'client.js')).href,
-];
-
-const CLIENTS = [
-  { name: 'Node', command: nodeWorker(resolve('.')), has_branches: true },
-  { name: 'Python asyncio', command: [PYTHON, PYTHON_WORKER, 'async'], has_branches: true },
-  { name: 'Python sync', command: [PYTHON, PYTHON_WORKER, 'sync'], has_branches: false },
-];
 
 const url = await sharedServer();
 
@@ -54,8 +41,7 @@ function assertCommonRules(t: ExecutionContext, { events, statuses }: Report): v
   );
 }
 
-for (const { name, command, has_branches } of CLIENTS) {
-  const can_run = command[0] !== PYTHON || HAS_PYTHON;
+for (const { name, command, has_branches, can_run } of CLIENTS) {
   const declare = can_run ? test.serial : test.serial.skip;
   declare(`${name}: every run takes the same path, and only a kill repeats an action that has succeeded`, async (t) => {
     t.timeout(5 * TEST_TIMEOUT_MS);
