@@ -72,17 +72,20 @@ export class Attempt {
     return (await this.#client.queues.workflows.record(this.#place.queue, step, this.#client.options())).value;
   }
 
-  async #spawn(run: Run, { name, to, offset, jobs }: SpawnStep): Promise<boolean> {
+  async #spawn(run: Run, { name, to, offset, jobs, on_dead_child }: SpawnStep): Promise<boolean> {
     const { rules, random } = this.#workload;
     for (let count = 0; count < jobs.length; ) {
       if (count > 0 && (await this.#fails())) return false;
       const [first_index, end] = [random.integer(0, count), random.integer(count + 1, jobs.length)];
       const messages = jobs.slice(first_index, end).map((job, at) => {
-        const child = { name: rules.spawning(run, offset + first_index + at, to.queue), group: to.group };
+        const child = {
+          name: rules.spawning(run, offset + first_index + at, to.queue, on_dead_child === 'wait'),
+          group: to.group,
+        };
         return messageOf({ child, ...job });
       });
       const part = { name, messages, first_index, done: end === jobs.length, shares_details: true, ...to };
-      const request = { receipt: this.#message.receipt, ...part };
+      const request = { receipt: this.#message.receipt, on_dead_child, ...part };
       count = Number(
         (await this.#client.queues.workflows.spawn(this.#place.queue, request, this.#client.options())).value,
       );

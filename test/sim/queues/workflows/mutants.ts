@@ -41,6 +41,11 @@ export const WORKFLOW_MUTANTS: readonly PlantedMutant[] = [
     ],
   },
   {
+    name: 'a join counts a dead child for which it should wait',
+    violation: /join ended early:|wrong outcome:/,
+    changes: [{ file: `${FOLDER}/child_lifecycle.js`, from: 'child.waits_if_dead === 1', to: 'false' }],
+  },
+  {
     name: 'a repeated join counts the children again',
     violation: /join ended twice:/,
     changes: [

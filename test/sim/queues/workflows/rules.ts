@@ -67,6 +67,8 @@ interface Child {
   readonly parent: Run;
   readonly index: number;
   readonly queue: string;
+  /** Whether its parent waits while it is a dead letter. */
+  readonly waits_if_dead: boolean;
   readonly began_ms: number;
   readonly copies: Set<Message>;
   /** The results of the acks that have begun in the group whose outcome counts. */
@@ -166,12 +168,12 @@ export class WorkflowRules {
   }
 
   /** Notes that the spawn of a child begins, and returns the child's name. */
-  spawning(parent: Run, index: number, queue: string): string {
+  spawning(parent: Run, index: number, queue: string, waits_if_dead: boolean): string {
     const name = `child ${index} of ${parent.name}${"'".repeat(this.#restores)}`;
     // biome-ignore format: the fields share lines.
     const child = ensure<Child>(this.#children, name, () => ({
       name, parent, index, queue, began_ms: this.#reporter.now_ms(), copies: new Set(), results: new Set(),
-      spawned_ms: NEVER, received_ms: NEVER, joined_ms: NEVER, was_restored: false, may_be_lost: false,
+      spawned_ms: NEVER, received_ms: NEVER, joined_ms: NEVER, was_restored: false, may_be_lost: false, waits_if_dead,
     }));
     parent.children.add(child);
     return name;
@@ -307,9 +309,11 @@ export class WorkflowRules {
   }
 
   /** The outcomes that the requests so far can have given to a child. */
-  #outcomesOf({ queue, copies, results, parent, may_be_lost }: Child): Set<string> {
+  #outcomesOf({ queue, copies, results, parent, may_be_lost, waits_if_dead }: Child): Set<string> {
     const outcomes = new Set<string>([...this.disruptions(queue), ...[...copies].flatMap(({ events }) => [...events])]);
     for (const other of ['replayed', 'rescheduled', 'copied']) outcomes.delete(other);
+    // No operator drops a dead letter.
+    if (waits_if_dead) outcomes.delete('dead_lettered');
     if (results.size > 0) outcomes.add('acknowledged');
     if (mayBeAborted(parent)) outcomes.add('aborted');
     return may_be_lost ? outcomes.add('lost') : outcomes;

@@ -41,6 +41,7 @@ export interface SpawnStep {
   readonly to: Place;
   readonly offset: number;
   readonly jobs: readonly Job[];
+  readonly on_dead_child: 'fail' | 'wait';
 }
 
 /** A wait. `total` is the number of children before it. */
@@ -64,7 +65,8 @@ export function stepsOf({ seed, height }: Job): Step[] {
   };
   for (let left = height === 0 ? 0 : random.pick([1, 1, 2]); left > 0; left -= 1) {
     const jobs = Array.from({ length: random.integer(1, 3) }, () => drawJob(random, random.integer(0, height - 1)));
-    steps.push({ kind: 'spawn', name: `spawn ${left}`, to: random.pick(PLACES), offset: total, jobs });
+    const on_dead_child = (seed + left) % 3 === 0 ? 'wait' : 'fail';
+    steps.push({ kind: 'spawn', name: `spawn ${left}`, to: random.pick(PLACES), offset: total, jobs, on_dead_child });
     total += jobs.length;
     if (random.chance(0.85)) wait('children', `join ${left}`, 0.25);
   }
