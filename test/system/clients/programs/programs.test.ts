@@ -1,6 +1,8 @@
 /** Tests the checker of the generated handlers that soak/programs.test.ts runs. */
 import test from 'ava';
+import { mutatedFiles } from '../../../support/mutants.js';
 import { findDifferentPaths, findRepeatedActions, type SeenEvent } from './checker.js';
+import { SAGA_MUTANTS } from './mutants.js';
 
 const process_of_test: SeenEvent['process'] = { was_killed: false };
 
@@ -37,4 +39,8 @@ test('the checker lets only a worker of release 0.4.0 repeat an action that bega
   t.is(repeats('error b x, begin a, success a', true), 0);
   t.is(repeats('error b x, begin a, success a', false), 1);
   t.is(repeats('begin a, error b x, success a', true), 1);
+});
+
+test('every mutant of the sagas applies to the compiled code', (t) => {
+  for (const mutant of SAGA_MUTANTS) t.notThrows(() => mutatedFiles(mutant));
 });

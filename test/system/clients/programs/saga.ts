@@ -20,7 +20,8 @@ export function generateSaga(random: Random, has_branches: boolean, height: numb
   const risk = (): Statement => ({ op: 'run', name: newName('do'), ms: 30, fails: 'sometimes', retry: 1 });
 
   function children(): Statement[] {
-    const call = { name: newName('send'), body: generateSaga(random, has_branches, height - 1) };
+    const waiting = random.chance(0.3) && ({ on_dead_child: 'wait' } as const);
+    const call = { name: newName('send'), body: generateSaga(random, has_branches, height - 1), ...waiting };
     if (random.chance(0.4)) return [{ op: 'invoke', ...call }];
     // The parent may fail while its children still run.
     return [{ op: 'spawn', count: random.integer(1, 2), ...call }, risk(), { op: 'join', name: newName('join') }];

@@ -67,12 +67,13 @@ class Operator {
     for await (const { id } of this.#queue.deadLetters()) dead.push(id);
     const of_dead = calls.filter(({ id }) => dead.includes(id));
     const sends = of_dead.filter(({ step }) => step.startsWith('send'));
+    const of_aborted = of_dead.filter(({ id }) => this.#aborted.includes(id));
     const withOne = <Item>(items: readonly Item[], act: (item: Item) => Promise<void>) =>
       items.length === 0 ? [] : [() => act(this.#random.pick(items))];
     const abort = (id: string) => this.#abort(id, dead.includes(id));
     const redrive = (call: WorkerEvent) => this.#redriveFrom(call);
     const aborts = [dead, dead, this.#aborted, calls.map(({ id }) => id)].flatMap((ids) => withOne(ids, abort));
-    const redrives = [of_dead, sends, sends].flatMap((some) => withOne(some, redrive));
+    const redrives = [of_dead, of_aborted, sends, sends].flatMap((some) => withOne(some, redrive));
     const is_abort = aborts.length > 0 && this.#random.chance(0.25);
     await this.#random.pick(is_abort ? aborts : [...redrives, () => this.redriveAll()])();
   }

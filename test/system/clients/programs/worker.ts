@@ -116,6 +116,7 @@ class Run {
   async #call(statement: StepStatement, suffix: string, last: number): Promise<number> {
     const { step } = this.#message;
     const name = statement.name + suffix;
+    const waiting = 'on_dead_child' in statement ? { onDeadChild: statement.on_dead_child } : undefined;
     switch (statement.op) {
       case 'run': {
         const retry = statement.retry && { maxAttempts: statement.retry, backoffMinMs: 1, backoffMaxMs: 20 };
@@ -132,11 +133,16 @@ class Run {
       case 'wait_for_any':
         return (await step.waitForAny<number>(name, statement.signals, { timeoutMs: statement.ms }))?.value ?? -1;
       case 'spawn':
-        return step.spawn(name, children, Array(statement.count).fill({ body: this.#toChild(name, statement.body) }));
+        return step.spawn(
+          name,
+          children,
+          Array(statement.count).fill({ body: this.#toChild(name, statement.body) }),
+          waiting,
+        );
       case 'join':
         return (await step.join(name, statement.spawn ? { spawn: statement.spawn + suffix } : {})).acknowledged;
       case 'invoke':
-        return step.invoke(name, children, this.#toChild(name, statement.body));
+        return step.invoke(name, children, this.#toChild(name, statement.body), waiting);
     }
   }
 

@@ -1,0 +1,47 @@
+/** Deliberate bugs that the generated sagas must reveal. */
+import type { Change, PlantedMutant } from '../../../support/mutants.js';
+
+const STORE = 'store/named/replicated';
+const NO_WAIT: Change = {
+  file: `${STORE}/workflows/state.js`,
+  from: 'this.awaitedChildrenOf(group, id).replaced > 0',
+  to: 'false',
+};
+
+/** The bugs in the server and in the Node.js SDK. */
+export const SAGA_MUTANTS: readonly PlantedMutant[] = [
+  {
+    name: 'a lost lease fails a call in Node.js',
+    violation: /^catch without a cause:/,
+    changes: [{ file: 'sdk/workflows/stop.js', from: '!may_suspend || call.parent !== undefined', to: 'true' }],
+  },
+  {
+    name: 'an abort misses a dead letter',
+    violation: /^step after an abort:/,
+    changes: [{ file: `${STORE}/leases/control/abort.js`, from: 'is_here || has_moved', to: 'false' }],
+  },
+  {
+    name: 'a redrive drops a pending abort',
+    violation: /^step after an abort:/,
+    changes: [{ file: `${STORE}/leases/lanes/lane_group.js`, from: '!keeps_abort && ', to: '' }],
+  },
+  {
+    name: 'a redrive from a step drops a caught abort',
+    violation: /^step after an abort:/,
+    changes: [{ file: `${STORE}/workflows/restarts.js`, from: 'uncatchAbort(id)', to: 'dropAbort(id)' }],
+  },
+  {
+    name: 'a replaced child is not aborted',
+    violation: /^step of a replaced child:/,
+    changes: [
+      NO_WAIT,
+      {
+        file: `${STORE}/workflows/child_lifecycle.js`,
+        from: 'this.#abortMessage(',
+        to: 'if (!are_replaced) this.#abortMessage(',
+      },
+      { file: `${STORE}/workflows/child_lifecycle.js`, from: 'is_forced || !group.isAbortRequested(id)', to: 'false' },
+    ],
+  },
+  { name: 'a replacement waits for no clean-up', violation: /^clean-up of a replaced child:/, changes: [NO_WAIT] },
+];

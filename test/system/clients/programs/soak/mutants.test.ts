@@ -1,0 +1,42 @@
+/** The checker of effects names the rule that each planted bug breaks. */
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import test, { type ExecutionContext } from 'ava';
+import { HAS_PYTHON, PYTHON } from '../../../../../harness/python.js';
+import type * as Testing from '../../../../../src/ts/testing.js';
+import { copyProject } from '../../../../support/mutants.js';
+import { SEED } from '../../../../support/seeded.js';
+import { TEST_TIMEOUT_MS } from '../../../../support/waiting.js';
+import { findWrongEffects, type History } from '../effects.js';
+import { SAGA_MUTANTS } from '../mutants.js';
+import { runSagas } from '../saga_campaign.js';
+import { nodeWorker } from '../worker_process.js';
+
+const WAVES_MAX = 100;
+const PYTHON_MUTANT = `
+import runpy
+from phxqueue._workflows.workflow import Workflow
+Workflow._stop_at_loss = lambda *_: False
+runpy.run_path("test/system/clients/programs/worker.py", run_name="__main__")`;
+
+async function assertCaught(t: ExecutionContext, checkout: string, command: string[], violation: RegExp) {
+  t.timeout(10 * TEST_TIMEOUT_MS);
+  const { startServer }: typeof Testing = await import(pathToFileURL(join(checkout, 'dist/src/ts/testing.js')).href);
+  const server = await startServer();
+  t.teardown(server.stop);
+  const isEnough = (history: History) => findWrongEffects(history).some((finding) => violation.test(finding));
+  t.true(
+    isEnough(await runSagas(t, server.url, { seed: SEED, command, has_branches: false, waves: WAVES_MAX, isEnough })),
+  );
+}
+
+for (const mutant of SAGA_MUTANTS) {
+  test.serial(mutant.name, (t) => {
+    const checkout = copyProject(t, mutant);
+    return assertCaught(t, checkout, nodeWorker(checkout), mutant.violation);
+  });
+}
+
+(HAS_PYTHON ? test.serial : test.serial.skip)('a lost lease fails a call in Python', (t) =>
+  assertCaught(t, '.', [PYTHON, '-c', PYTHON_MUTANT, 'sync'], /^catch without a cause:/),
+);
