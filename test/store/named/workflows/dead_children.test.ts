@@ -283,3 +283,27 @@ for (const on_dead_child of ['fail', 'wait'] as const) {
     like(t, await world.details(order.id), { dead_children, children: { failed: 1 - dead_children } });
   });
 }
+
+test('a redriven child keeps its result for a parent whose restore has removed the failure', async (t) => {
+  const world = await startWorkflows(t);
+  const { run, client } = world;
+  const order = await world.begin();
+  await order.spawn('ship', 1);
+  await order.wait('all', 'children');
+  const child = await world.next('parts');
+  await settle(world);
+  const restore = world.store.backUp();
+  await child.nack(DEAD);
+  await settle(world);
+  await redriveParts(world);
+  await settle(world);
+  restore();
+  const { receipt } = await world.next('parts');
+  await run(client.leases.ack('parts', [receipt], { results: [Buffer.from('7')] }));
+  t.deepEqual(await join(world), joined(1, 1, 0));
+  const { children } = await run(client.workflows.listChildren('orders', order.id, {}));
+  t.deepEqual(
+    children.map(({ result }) => String(Buffer.from(result))),
+    ['7'],
+  );
+});

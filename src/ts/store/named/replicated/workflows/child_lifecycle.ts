@@ -142,9 +142,9 @@ export class ChildLifecycle {
     }
   }
 
-  /** Reports a dead letter as the outcome of its child. The parent needs no later result. */
+  /** Reports a dead letter as the outcome of its child. A restored parent may still count a later result. */
   #fail(child: StoppedChild, details: Details): void {
-    this.#children.stop({ ...child, waits_if_dead: 0, shares_details: 0 });
+    this.#children.stop({ ...child, waits_if_dead: 0 });
     this.#children.report(child, ChildState.failed, 'dead_lettered', details);
   }
 
