@@ -86,3 +86,13 @@ test('an abort after the ack does not apply', async (t) => {
   await orders.result(id);
   like(t, await orders.abort(id), { abortApplied: false, groups: [{ outcome: 'acknowledged' }] });
 });
+
+test('a redrive from an early step does not skip the clean-up of an aborted saga', async (t) => {
+  const { orders, id, down, done } = await startDeadOrder(t, ['charge', 'free']);
+  await orders.abort(id);
+  await t.throwsAsync(orders.result(id), { message: /free is down/ });
+  down.clear();
+  await orders.redriveDeadLetters({ ids: [id] }, { fromStep: 'hold' });
+  await t.throwsAsync(orders.result(id), ABORTED);
+  t.deepEqual(done, ['hold', 'invoice', 'free']);
+});

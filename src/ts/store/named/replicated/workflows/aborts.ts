@@ -47,6 +47,14 @@ export class CaughtAborts {
     return step === undefined || step.position > (failure?.position ?? 0);
   }
 
+  /** Whether a message has an abort, and a step had succeeded before its clean-up began. */
+  follows(group: LeaseGroup, id: number, name_hash: number): boolean {
+    const journal = name_hash === 0 ? undefined : this.#journals.get(group, id);
+    if (journal === undefined || this.stateOf(group, id) === AbortState.none) return false;
+    const step = this.#journals.find(journal, name_hash);
+    return step !== undefined && !step.is_open && !step.is_failure && !this.precedes(journal, name_hash);
+  }
+
   /**
    * Whether an aborted dead letter has nothing left to clean up, given that its handler has ended with the error of this
    * step. A handler that rethrows a recorded failure is past its `catch`, and no redrive would let a call take the abort.

@@ -72,7 +72,10 @@ export function applyContinue(
  * and all that could depend on it. If the command has no steps left, that happens before the journal is next used.
  */
 export function restart(group: LeaseGroup, id: number, from_step_hash: number, now: CommandContext): void {
-  restartJournal(group, id, from_step_hash, now);
+  // An aborted workflow cannot repeat such a step, and would never reach the `catch` that undoes it.
+  const keeps_step =
+    hasFeature(now.level, 'lasting_aborts') && group.workflows?.aborts.follows(group, id, from_step_hash);
+  restartJournal(group, id, keeps_step ? 0 : from_step_hash, now);
   group.workflows?.child_lifecycle.abortAgain(group, id);
 }
 
