@@ -13,7 +13,7 @@ export const SAGA_MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'a lost lease fails a call in Node.js',
     violation: /^catch without a cause:/,
-    changes: [{ file: 'sdk/workflows/stop.js', from: '!may_suspend || call.parent !== undefined', to: 'true' }],
+    changes: [{ file: 'sdk/workflows/stop.js', from: '!may_suspend', to: 'true' }],
   },
   {
     name: 'an abort misses a dead letter',
