@@ -15,7 +15,9 @@ export function checkHistory({ command, partition, now, before, after }: Change,
     if (was.is_open && !is?.is_open) facts.add('finished', name, now.wall_ms);
     if (!command.tick || was.status === undefined || facts.last('trimmed', placeOf(partition))) continue;
     const is_recent = Number(facts.last('finished', name) ?? 0) + partition.settings.history_ms > now.wall_ms;
-    const is_kept = is?.status !== undefined && (is.status.outcome !== 'unknown' || was.status.outcome === 'unknown');
+    const is_kept =
+      is?.status !== undefined &&
+      (is.status.outcome !== 'unknown' || was.status.outcome === 'unknown' || predatesOutcomes(is));
     observer.check(is_kept || !is_recent, 'a status lasts for history_ms after the end', was);
   }
 }
@@ -42,6 +44,12 @@ export function checkPending({ command, result, partition, now, before, stored }
     const other = running.find(({ content, group }) => content.unique === String(dedup_digest) && !isBehind(group));
     observer.check(other === undefined, 'a pending id is stored once', other ?? '');
   }
+}
+
+/** A message that first ended below level 3 keeps the outcome `unknown` if its redriven copy expires. */
+function predatesOutcomes({ partition, group, original }: Job): boolean {
+  const { unknown } = partition.laneGroup(group.entry.group_id).outcomes.bulk;
+  return original !== undefined && unknown.has(original.position);
 }
 
 function isBehind(group: Job['group']): boolean {

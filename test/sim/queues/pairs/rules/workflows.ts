@@ -1,5 +1,6 @@
 /** Journals last as long as they must, joins count the first outcome of each child, and no wake-up is lost. */
 import { decode } from '../../../../../src/ts/protocol/messages.js';
+import { hasOutcome } from '../../../../../src/ts/protocol/queues/workflows.js';
 import { isUnread } from '../../../../../src/ts/store/named/replicated/workflows/journal_rows.js';
 import type { Facts } from '../facts.js';
 import type { Change, Observer } from '../observer.js';
@@ -66,9 +67,9 @@ export function checkChildren(change: Change, observer: Observer): void {
     const outcomes = causesOfEnd(change, was, observer).map(({ outcome }) => outcome);
     if (outcomes.length > 0) noteEnd(was, outcomes, facts);
   }
-  for (const { number, record } of command.children_ended?.children ?? []) {
+  for (const { number, record, state } of command.children_ended?.children ?? []) {
     const label = String(facts.last('child', `${placeOf(partition)} ${number}`));
-    if (facts.last('counted', label)) continue;
+    if (!hasOutcome(state) || facts.last('counted', label)) continue;
     facts.add('counted', label);
     const outcome = decode('ChildOutcome', record).outcome || 'acknowledged';
     // A purge reaches children in later steps, which a replay can overtake.
