@@ -1,6 +1,6 @@
 /** The option `onDeadChild`, and the order of a replaced child's clean-up. */
 import test from 'ava';
-import { untilIdle } from '../../../src/ts/testing.js';
+import { skipWaits, untilIdle } from '../../../src/ts/testing.js';
 import { like } from '../../support/like.js';
 import { nodeInProcess } from '../../support/node.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
@@ -58,6 +58,38 @@ for (const failure of ['inside a step', 'outside its steps']) {
     t.deepEqual(effects, ['reserve', 'release', 'reserve', 'ship']);
   });
 }
+
+test.serial('a saga that is replaced during its compensation lets its replacement start', async (t) => {
+  const client = await open(t, url);
+  const [orders, shipments] = [await client.createQueue(newName(), ONCE), await client.createQueue(newName(), ONCE)];
+  const effects: string[] = [];
+  let is_down = true;
+  const act = (name: string) => (is_down ? Promise.reject(new Error('down')) : effects.push(name));
+  shipments.work(
+    async ({ step }) => {
+      try {
+        await step.run('ship', () => act('ship'));
+      } catch (error) {
+        const retry = { maxAttempts: 5, backoffMinMs: 600_000, backoffMaxMs: 600_000 };
+        await step.run('release', () => act('release'), { abortable: false, retry });
+        throw error;
+      }
+    },
+    { onAbort: 'throw', ...QUIET },
+  );
+  orders.work(async ({ step }) => {
+    await step.spawn('ship', shipments, ONE);
+    if (is_down) throw new Error('down');
+  }, QUIET);
+  await orders.send(1);
+  await untilIdle(client, PATIENT);
+  is_down = false;
+  await orders.redriveDeadLetters({ all: true }, { fromStep: 'ship' });
+  await untilIdle(client, PATIENT);
+  await skipWaits(shipments);
+  await untilIdle(client, PATIENT);
+  t.deepEqual(effects, ['release', 'ship']);
+});
 
 test('a spawn that waits for dead children is not repeated without its option on an older server', async (t) => {
   const refusal = problem(400, 'invalid_argument', { detail: 'on_dead_child is not a known field' });

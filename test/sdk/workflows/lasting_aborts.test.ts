@@ -58,6 +58,32 @@ test('an abort ends a dead saga only once its clean-up has succeeded', async (t)
   t.deepEqual(done, ['hold', 'invoice', 'free']);
 });
 
+test('a redrive ends a saga whose abort came during a compensation that then failed', async (t) => {
+  const orders = await (await open(t, url)).createQueue(newName(), ONCE);
+  let frees = 0;
+  orders.work(
+    async ({ id, step }) => {
+      const free = async () => {
+        if (++frees > 1) return;
+        await orders.abort(id);
+        throw new Error('free is down');
+      };
+      try {
+        await step.run('charge', () => Promise.reject(new Error('declined')));
+      } catch (error) {
+        await step.run('free', free, { abortable: false });
+        throw error;
+      }
+    },
+    { onAbort: 'throw', onError: () => undefined },
+  );
+  const { id } = await orders.send('order');
+  await t.throwsAsync(orders.result(id), { message: /free is down/ });
+  await orders.redriveDeadLetters({ all: true });
+  await t.throwsAsync(orders.result(id), ABORTED);
+  t.is(frees, 2);
+});
+
 test('the Cancel button of release 0.6.0 ends a saga that has failed and cleaned up', async (t) => {
   const { orders, id, done } = await startDeadOrder(t, ['charge']);
   const job = await orders.abort(id);

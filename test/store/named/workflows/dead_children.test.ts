@@ -194,6 +194,17 @@ for (const [event, [outcome, end]] of Object.entries(ENDS)) {
   });
 }
 
+test('a forced abort ends the wait for a child in a dead-letter queue that is never empty', async (t) => {
+  const world = await startWorkflows(t);
+  await addDeadLetterQueue(world);
+  const { id, child } = await awaitDeadChild(world);
+  await world.run(world.client.status.abort('parts', child, { force: true }));
+  await settle(world);
+  like(t, await world.details(id), { dead_children: 0, children: { failed: 1 } });
+  await returnParts(world);
+  t.deepEqual([await world.poll('parts', { wait_ms: 3_000 }), await join(world)], [[], joined(1, 0, 1)]);
+});
+
 test("a parent's abort marks its dead child, which no redrive runs", async (t) => {
   const world = await startWorkflows(t);
   const order = await world.begin();

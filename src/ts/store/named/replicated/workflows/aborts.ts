@@ -56,12 +56,14 @@ export class CaughtAborts {
   }
 
   /**
-   * Whether an aborted dead letter has nothing left to clean up, given that its handler has ended with the error of this
-   * step. A handler that rethrows a recorded failure is past its `catch`, and no redrive would let a call take the abort.
+   * Whether an aborted dead letter or a replaced child has nothing left to clean up, given that its handler has ended
+   * with the error of this step. A handler that rethrows a recorded failure is past its `catch`, and no redrive would let
+   * a call take the abort.
    */
-  isCleanedUp(journal: JournalNumber, name_hash: number): boolean {
+  isCleanedUp(group: LeaseGroup, journal: Journal, name_hash: number): boolean {
     const row = this.#journals.sections.abort.get(journal);
-    if (row?.state !== AbortState.pending || row.was_dead === 0 || name_hash === 0) return false;
+    if (row?.state !== AbortState.pending || name_hash === 0) return false;
+    if (row.was_dead === 0 && !group.workflows?.child_lifecycle.isReplaced(group, journal.key)) return false;
     const step = this.#journals.find(journal, name_hash);
     if (step === undefined || step.is_open || !(step.is_failure || step.kind === StepKind.invoke)) return false;
     // A failure that follows another may be one of the clean-up.
@@ -90,6 +92,12 @@ export class CaughtAborts {
     const { abort } = this.#journals.sections;
     const row = abort.get(journal);
     if (row?.state === AbortState.pending) abort.put({ ...row, state: AbortState.caught, name_hash });
+  }
+
+  /** Notes that a dead letter has been redriven with its abort. */
+  redriven(group: LeaseGroup, id: number): void {
+    const row = this.of(group, id);
+    if (row !== undefined) this.#journals.sections.abort.put({ ...row, was_dead: 1 });
   }
 
   /** Reverses `caught`. */

@@ -91,6 +91,18 @@ export class ChildLifecycle {
     return count;
   }
 
+  /** Like `drop`, for a child that the dead-letter queue may still have. */
+  giveUp(group: LeaseGroup, id: number): void {
+    if (this.#children.stopped.get(id)?.group_id === group.entry.group_id)
+      this.drop({ ids: [id], through_ms: Number.POSITIVE_INFINITY });
+  }
+
+  /** Whether a message is a child whose replacement waits for its end. */
+  isReplaced(group: LeaseGroup, id: number): boolean {
+    const child = this.#children.get(id);
+    return child?.group_id === group.entry.group_id && child.abort === ChildAbort.replaced;
+  }
+
   /** Whether `abort` would change a child. */
   needsAbort(id: number, is_replaced: boolean): boolean {
     const child = this.#children.get(id);

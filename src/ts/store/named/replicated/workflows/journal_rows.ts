@@ -112,7 +112,7 @@ const ABORT = {
   name_hash: 'key_hash',
   /** 1 if a further abort has come since then. */
   is_repeated: 'time_ms',
-  /** 1 if the message was a dead letter when the abort came. */
+  /** 1 if the message has been a dead letter with this abort. */
   was_dead: 'lane',
   ...LOCATION,
 } as const;

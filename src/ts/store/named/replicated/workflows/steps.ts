@@ -123,7 +123,7 @@ export function applyFailure(
     const { failed_step } = workflows.journals.sections;
     failed_step.put({ key: failed_step.keyOf(journal), ...(name_hash === 0 ? NO_RECORD : record) });
     const result = writer.save();
-    if (is_abort || workflows.aborts.isCleanedUp(journal, name_hash)) workflows.aborts.stopCatching(group, id);
+    if (is_abort || workflows.aborts.isCleanedUp(group, journal, name_hash)) workflows.aborts.stopCatching(group, id);
     return result;
   }
   if (after === AfterFailure.retry) {

@@ -17,6 +17,7 @@ export function applyAbort(partition: Partition, group_id: number, command: Abor
   const reason = command.reason.length === 0 ? null : now.locate(command.reason);
   let is_first = control.abort(id, only, reason, is_forced);
   for (const group of dead_in) {
+    if (is_forced) group.workflows?.child_lifecycle.giveUp(group, id);
     if (!control.of(group).markDead(id, reason, is_forced)) {
       group.workflows?.aborts.repeat(group, id);
       continue;

@@ -154,6 +154,7 @@ export class GroupControl {
   resumeAbort(id: number): void {
     const group = this.#group;
     if (!group.isAbortRequested(id)) return;
+    group.workflows?.aborts.redriven(group, id);
     for (const ref of this.#partition.copiesOf(id)) this.#skip(ref);
     const abort = this.aborts.get(id);
     // A replay of the message may be running, and then its handler decides.
