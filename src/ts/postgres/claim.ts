@@ -149,16 +149,16 @@ async function claimWithWork(claim: Claim, work: () => unknown): Promise<boolean
   const member = new Member(claim, first.first_marker);
   const savepoint = `savepoint "phxqueue_${marker}"`;
   const usesSavepoint = (): boolean => first.is_skipped && !member.is_concurrent;
-  let is_in_work = false;
+  let is_running_work = false;
   try {
     if (usesSavepoint()) await database.query(savepoint, []);
     const { is_new, is_skipped } = first.is_skipped ? await record(claim, first.first_marker) : first;
     if (is_skipped)
       throw new PhxQueueError('rolled_back', 'the transaction has ended before its claim: await the claim');
     if (is_new) {
-      is_in_work = true;
+      is_running_work = true;
       await member.run(work);
-      is_in_work = false;
+      is_running_work = false;
       await confirm(claim, needs_lease);
       member.check();
     }
@@ -168,7 +168,7 @@ async function claimWithWork(claim: Claim, work: () => unknown): Promise<boolean
     return is_new;
   } catch (error) {
     // An error of `work` itself does not prevent the ack: a handler may catch a declined payment, and return.
-    if (!is_in_work) claims.noteFailure(claim, error);
+    if (!is_running_work) claims.noteFailure(claim, error);
     // A caller that catches the error must not be able to commit half of the work.
     const is_aborted = !(await succeeds(database.query(PREVENT_COMMIT, [marker, first.xid])));
     const is_contained = is_aborted && usesSavepoint() && (await succeeds(rollBackTo(database, savepoint)));

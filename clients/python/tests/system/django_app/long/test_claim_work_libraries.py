@@ -61,6 +61,6 @@ class TestKills(Cases):
 )
 def test_the_table_passes_with_other_versions(postgres, tool, cases):
     folder = subprocess.check_output(["node", ROOT / "scripts/tools.mjs", tool], text=True)
-    command = [sys.executable, "-m", "pytest", "--quiet", "-k", cases, __file__]
+    command = [sys.executable, "-m", "pytest", "--quiet", "-k", f"{cases} and not other_versions", __file__]
     path = os.pathsep.join([folder, *sys.path])
     subprocess.run(command, env={**os.environ, "PYTHONPATH": path}, check=True, timeout=10 * TIMEOUT_S)
