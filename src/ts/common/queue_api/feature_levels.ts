@@ -90,6 +90,7 @@ const FEATURE_LEVELS = {
   moves_at_level_7: [7, 'taking a partition from a store at feature level 7'],
   replaced_children: [7, 'aborting the children that a redrive replaces'],
   dead_children: [7, 'waiting for dead children'],
+  overlapping_leases: [7, 'overlapping the leases of a subscription'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */

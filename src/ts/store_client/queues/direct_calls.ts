@@ -30,6 +30,13 @@ export interface MasterSubscription {
   confirm(leases: readonly number[]): void;
 }
 
+/** Ends a subscription that may have leases under its next request ids. Its worker finds them by resuming. */
+export class LostDeliveriesError extends QueueError {
+  constructor() {
+    super('unavailable', 'the master has failed, and may have leased messages', true);
+  }
+}
+
 /** Takes what a `MasterSubscription` delivers. Neither function may throw. */
 export interface MasterRecipient {
   /** `limit` is the one under which the messages were leased, and the reply's `waited_ms` counts from its arrival. */

@@ -7,7 +7,7 @@ import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import { isWrongReplica } from '../../rpc/client/master_client.js';
 import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
 import type { QueueConnection } from './connection.js';
-import { type MasterSubscription, type OwnStore, PRESENT_MS } from './direct_calls.js';
+import { LostDeliveriesError, type MasterSubscription, type OwnStore, PRESENT_MS } from './direct_calls.js';
 import type { Leases, ReceiveOptions, Receiver } from './receiver.js';
 
 /** Each receive at another node waits this long. */
@@ -131,7 +131,7 @@ export class Subscription {
     const last = await this.#deliverAll();
     // An empty last reply would keep the worker from looking for those leases, and their expiry would count an attempt.
     if (last !== undefined || !this.#may_have_leases) return last;
-    throw new QueueError('unavailable', 'the master has failed, and may have leased messages', true);
+    throw new LostDeliveriesError();
   }
 
   async #deliverAll(): Promise<Delivery | undefined> {
@@ -199,7 +199,7 @@ export class Subscription {
     const earlier_ms = Math.floor(this.#connection.environment.monotonic_ms() - this.#limit_ms);
     const receives = this.#receiver.countWorker(target, worker);
     this.#wake = ignore;
-    return new Promise<Delivery | undefined>((resolve) => {
+    return new Promise<Delivery | undefined>((resolve, reject) => {
       const onDelivery = (reply: LeaseResponse, own_limit: number): void => {
         const confirm = subscription && reply.needs_confirmation ? confirmation(subscription, reply) : undefined;
         const limit = Math.max(first_limit, own_limit + offset);
@@ -212,6 +212,7 @@ export class Subscription {
       };
       const onEnd = (failure: QueueError | number | undefined): void => {
         this.#own = undefined;
+        if (failure instanceof LostDeliveriesError) reject(failure);
         if (failure !== undefined) {
           this.#is_in_doubt = true;
           // A cancellation waits only for a lease that is in progress.

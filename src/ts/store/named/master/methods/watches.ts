@@ -20,12 +20,16 @@ import type { RateLimits } from './rate_limits.js';
 const TURN_MS = 20;
 /** The part of `waits_max` that subscriptions may take. A client that is refused one needs a watch. */
 const SUBSCRIPTIONS_SHARE = 3 / 4;
+/** The part of its spare credit that an overlapping lease takes, in case the supply is underestimated. */
+const SPARE_CREDIT_SHARE = 1 / 4;
 
 /** What the line needs to know of a subscription. */
 export interface CreditWait {
   /** The most messages that the worker can start. */
   readonly credit: number;
   readonly per_key: number;
+  /** Whether it can use the rest of its credit while a lease is in progress. */
+  readonly overlaps?: boolean;
 }
 
 /** The messages that a subscription may lease now. Call `end` once its command has been applied or has failed. */
@@ -288,7 +292,11 @@ export class Watches {
     if (free === 0) return false;
     // The count leaves out the later messages of a key, so a worker that takes those too is not held to its part.
     const count = rivals === 1 || wait.per_key > 1 ? wait.credit : Math.min(wait.credit, Math.ceil(free / rivals));
-    answer([count], true, supply.promise(Math.min(count, free), available));
+    const needed = Math.min(count, free);
+    if (wait.overlaps) {
+      const part = needed + Math.floor((count - needed) * SPARE_CREDIT_SHARE);
+      answer([part], true, supply.promise(part, available));
+    } else answer([count], true, supply.promise(needed, available));
     return true;
   }
 

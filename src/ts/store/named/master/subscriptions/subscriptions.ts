@@ -21,6 +21,7 @@ import type { RpcCaller } from '../../../../rpc/server/connection.js';
 import type { QueueContext } from '../../context.js';
 import { type Leasing, requestDigest } from '../methods/leasing.js';
 import type { Watches } from '../methods/watches.js';
+import { CommitWaits } from './commit_waits.js';
 import { Repetitions } from './repetitions.js';
 import { type Recipient, Subscription, type SubscriptionTools } from './subscription.js';
 
@@ -32,7 +33,13 @@ export class Subscriptions {
   readonly #tools: SubscriptionTools;
 
   constructor(context: QueueContext, watches: Watches, leasing: Leasing) {
-    this.#tools = { context, watches, leasing, repetitions: new Repetitions() };
+    this.#tools = {
+      context,
+      watches,
+      leasing,
+      repetitions: new Repetitions(),
+      commits: new CommitWaits(context.options),
+    };
   }
 
   /** Returns a subscription that lasts until it is cancelled or fails. The caller starts it. Throws QueueError. */

@@ -31,9 +31,10 @@ export class Supply {
     return Math.max(0, available - this.#promised) + this.#expected;
   }
 
-  /** Reserves some of the `free` messages. Returns the function to call once their lease command has finished. */
+  /** Reserves up to `count` messages. Returns the function to call once their lease command has finished. */
   promise(count: number, available: number): () => void {
-    this.#expected -= Math.max(0, count - Math.max(0, available - this.#promised));
+    const unavailable = Math.max(0, count - Math.max(0, available - this.#promised));
+    this.#expected = Math.max(0, this.#expected - unavailable);
     this.#promised += count;
     return () => {
       this.#promised -= count;

@@ -36,9 +36,17 @@ export function grantLeases(
     }
     return repeated.map((delivery) => toGrant(delivery, delivery.ref));
   }
+  if (!followsDelivery(group, command)) return [];
   group.fill(reply, now, has_space);
   now.budget?.countLeases(reply.grants.length);
   return reply.grants;
+}
+
+/** A worker looks for lost deliveries only up to the first request id without leases, or with a message to isolate. */
+function followsDelivery({ unsettled }: LeaseGroup, { previous_digest }: LeaseCommand): boolean {
+  if (previous_digest.length === 0) return true;
+  const [first] = unsettled.leasedBy(digestText(previous_digest));
+  return first !== undefined && !isSuspect(first.expiries);
 }
 
 /** Collects the leases of one command. The group selects the messages, and this class applies the command's limits. */

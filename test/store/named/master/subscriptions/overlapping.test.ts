@@ -1,0 +1,276 @@
+/** Several lease commands of one subscription in progress, on a log with slow commits. */
+import test, { type ExecutionContext } from 'ava';
+import { FairBudget } from '../../../../../src/ts/common/throttling/fair_budget.js';
+import { sleep } from '../../../../../src/ts/common/time/environment.js';
+import { PhxError } from '../../../../../src/ts/errors.js';
+import { DirectCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
+import {
+  LARGE_LEASE,
+  PENDING_LEASES_MAX,
+} from '../../../../../src/ts/store/named/master/subscriptions/subscription.js';
+import { NamedQueues } from '../../../../../src/ts/store/named/named_queues.js';
+import { like } from '../../../../support/like.js';
+import { message, sendAll } from '../../fixture.js';
+import { startMaster } from '../fixture.js';
+
+const COMMIT_MS = 50;
+const LEASE_MS = 5_000;
+/** The deliveries from which the master learns that its commits are slow. The next one has the request id "w/8". */
+const WARM_UP = 8;
+const UNKNOWN = { reason: 'unavailable', outcome_unknown: true };
+
+/** Starts a worker beside a master whose thread is idle for `idle_share` of the time. */
+async function start(t: ExecutionContext, { credit = 100, idle_share = 1, level = 7, warm_up_ms = COMMIT_MS } = {}) {
+  const master = await startMaster(t, {}, level);
+  const { cluster, clock, store, client, call } = master;
+  cluster.createQueues = (_, options) =>
+    new NamedQueues({ idleMs: () => idle_share * clock.monotonic_ms(), ...options });
+  store.restart();
+  const replies = new FairBudget<number>({ bytes_max: Infinity, owner_bytes_max: Infinity });
+  const server = {
+    beginDirect: () => new DirectCaller(replies),
+    endDirect: () => undefined,
+    failDirect: () => t.fail(),
+  };
+  const own = store.service.direct(server, { ip: '127.0.0.1', port: 1, paxos_port: 0 });
+  const log = { commit_ms: warm_up_ms, leases: 0, refused: '' };
+  store.log.intercept = (operation) => {
+    if (operation === log.refused) throw new PhxError('PROPOSE_FAST_REJECT', 'the log is overloaded');
+    if (operation === 'lease') log.leases += 1;
+    return log.commit_ms > 1 && sleep(clock, log.commit_ms - 1);
+  };
+
+  /** A worker's `deliveries` number the messages from the first one after the warm-up. */
+  function work(request_id: string, max: number, repeated = false) {
+    const reader = { deliveries: [] as number[][], reads: true };
+    const subscription = client.subscribe('jobs', {
+      max,
+      request_id,
+      repeated,
+      lease_ms: LEASE_MS,
+      ownMaster: () => own,
+      onDelivery({ reply, confirm }) {
+        confirm?.();
+        reader.deliveries.push(numbersOf(reply));
+        if (reader.reads) subscription.resume(reply.messages.length);
+      },
+    });
+    const last = subscription.run().then(
+      (delivery) => delivery && numbersOf(delivery.reply),
+      (error: unknown) => error,
+    );
+    return Object.assign(reader, { subscription, last });
+  }
+
+  /** Sends a message with each key, 2 ms apart, and does not wait for their commits. */
+  async function trickle(...keys: string[]): Promise<void> {
+    for (const key of keys) {
+      void sendAll(cluster.connect(), 'jobs', message('a', { key }));
+      await clock.advance(2);
+    }
+    await clock.advance(5);
+  }
+
+  const worker = work('w', WARM_UP);
+  for (let count = 0; count < WARM_UP; count += 1) await master.send('a');
+  await call('PurgeGroup', {});
+  worker.subscription.raise(WARM_UP + credit);
+  worker.deliveries.length = 0;
+  Object.assign(log, { commit_ms: COMMIT_MS, leases: 0 });
+  return {
+    ...master,
+    log,
+    worker,
+    work,
+    trickle,
+    commits: (count: number) => clock.advance(count * COMMIT_MS),
+    /** The messages that a worker finds under each of the three request ids after the warm-up. */
+    async search() {
+      const found: number[][] = [];
+      for (const offset of [0, 1, 2])
+        found.push(numbersOf(await call('Lease', { max: 0, request_id: `w/${WARM_UP + offset}` })));
+      return found;
+    },
+    /** The attempts of the messages that another worker gets now. */
+    attempts: async () => (await master.receive()).map(({ attempt }) => attempt),
+  };
+}
+
+function numbersOf({ messages }: { messages: readonly { id: number }[] }): number[] {
+  return messages.map(({ id }) => id - WARM_UP);
+}
+
+function unkeyed(count: number): string[] {
+  return new Array<string>(count).fill('');
+}
+
+test('each message is leased in the commit of its send, under the next request id', async (t) => {
+  const { worker, trickle, commits, search } = await start(t);
+  await trickle(...unkeyed(3));
+  await commits(1);
+  t.deepEqual(worker.deliveries, [[1], [2], [3]]);
+  t.deepEqual(await search(), worker.deliveries);
+});
+
+for (const [when, options] of [
+  ['below feature level 7', { level: 6 }],
+  ['while commits are fast', { warm_up_ms: 1 }],
+  ['while the thread is busy', { idle_share: 0.3 }],
+] as const) {
+  test(`leases do not overlap ${when}`, async (t) => {
+    const { worker, trickle, commits } = await start(t, options);
+    await trickle(...unkeyed(3));
+    await commits(3);
+    t.deepEqual(worker.deliveries, [[1], [2, 3]]);
+  });
+}
+
+test('leases stop overlapping once commits have become fast', async (t) => {
+  const { log, send, trickle } = await start(t);
+  log.commit_ms = 1;
+  for (let count = 0; count < WARM_UP; count += 1) await send('a');
+  Object.assign(log, { commit_ms: COMMIT_MS, leases: 0 });
+  await trickle(...unkeyed(3));
+  t.is(log.leases, 1);
+});
+
+test('leases do not overlap after a large one', async (t) => {
+  const { log, send, trickle } = await start(t);
+  await send(...unkeyed(LARGE_LEASE));
+  await trickle(...unkeyed(3));
+  t.is(log.leases, 2);
+});
+
+test('the number of leases in progress is limited', async (t) => {
+  const { log, worker, trickle, commits } = await start(t);
+  await trickle(...unkeyed(PENDING_LEASES_MAX + 2));
+  t.is(log.leases, PENDING_LEASES_MAX);
+  await commits(3);
+  t.is(worker.deliveries.flat().length, PENDING_LEASES_MAX + 2);
+});
+
+test('overlapping leases stay within the credit', async (t) => {
+  const { worker, trickle, commits, attempts } = await start(t, { credit: 3 });
+  await trickle(...unkeyed(5));
+  await commits(3);
+  t.deepEqual(worker.deliveries, [[1], [2], [3]]);
+  t.deepEqual(await attempts(), [1, 1]);
+});
+
+test('an empty lease leaves no gap in the request ids, and needs no release', async (t) => {
+  const { store, worker, trickle, commits, search } = await start(t);
+  await trickle('k', 'k', '');
+  await commits(3);
+  t.deepEqual(worker.deliveries, [[1], [3]]);
+  t.deepEqual(await search(), [[1], [3], []]);
+  t.is(store.log.count('settle'), 0);
+});
+
+test('a command leases nothing if the leases of the previous one have ended before it', async (t) => {
+  const { begin, worker, trickle, commits, search } = await start(t);
+  await trickle('');
+  void begin('PurgeGroup', {});
+  await trickle('');
+  await commits(1);
+  t.deepEqual(worker.deliveries, [[1]]);
+  await commits(2);
+  t.deepEqual(await search(), [[], [2], []]);
+});
+
+test('a command leases nothing behind a message to isolate', async (t) => {
+  const { store, clock, worker, send, receive, trickle, commits, attempts } = await start(t, { credit: 0 });
+  await send('suspect');
+  for (let count = 0; count < 2; count += 1) {
+    await receive({ lease_ms: 100 });
+    await clock.advance(2_000);
+  }
+  worker.subscription.raise(100);
+  await trickle('');
+  await commits(3);
+  t.deepEqual(await worker.last, [1]);
+  t.deepEqual(await attempts(), [1]);
+  t.is(store.log.count('settle'), 0);
+});
+
+test('a cancelled subscription releases its later leases before its last delivery', async (t) => {
+  const { store, run, worker, trickle, attempts } = await start(t);
+  await trickle(...unkeyed(3));
+  worker.subscription.interrupt();
+  t.deepEqual(await run(worker.last), [1]);
+  t.is(store.log.count('settle'), 1);
+  t.deepEqual(await attempts(), [1, 1]);
+});
+
+test('a failed release makes the worker search, and it finds all leases', async (t) => {
+  const { log, run, worker, trickle, search } = await start(t);
+  await trickle(...unkeyed(3));
+  log.refused = 'settle';
+  worker.subscription.interrupt();
+  like(t, await run(worker.last), UNKNOWN);
+  t.deepEqual(await search(), [[1], [2], [3]]);
+});
+
+test('a worker that resumes after several commands of unknown outcome gets all their leases', async (t) => {
+  const { store, run, worker, work, send, commits } = await start(t, { credit: 0 });
+  await send('a', 'b', 'c');
+  const propose = store.log.propose.bind(store.log);
+  store.log.propose = (...proposal) =>
+    propose(...proposal).then(() => Promise.reject(new PhxError('PROPOSE_TIMEOUT', 'no majority')));
+  for (const credit of [1, 2, 3]) worker.subscription.raise(WARM_UP + credit);
+  store.log.propose = propose;
+  like(t, await run(worker.last), UNKNOWN);
+  store.restart();
+  const resumed = work(`w/${WARM_UP}`, 10, true);
+  await commits(5);
+  t.deepEqual(resumed.deliveries, [[1], [2], [3]]);
+});
+
+test('the leases behind a delivery that is not read go to other workers without losing an attempt', async (t) => {
+  const { worker, trickle, commits, attempts, search } = await start(t);
+  worker.reads = false;
+  await trickle(...unkeyed(3));
+  await commits(10);
+  t.deepEqual(await attempts(), [1, 1]);
+  worker.subscription.resume(1);
+  await trickle('');
+  await commits(2);
+  t.deepEqual(worker.deliveries, [[1], [4]]);
+  t.deepEqual(await search(), [[1], [4], []]);
+});
+
+test('a subscription that is cancelled during a delivery releases the leases behind it', async (t) => {
+  const { run, worker, trickle, commits, attempts } = await start(t);
+  worker.reads = false;
+  await trickle(...unkeyed(3));
+  await commits(1);
+  worker.subscription.interrupt();
+  t.is(await run(worker.last), undefined);
+  t.deepEqual(await attempts(), [1, 1]);
+});
+
+test('a stalled subscription leaves the leases that its worker has got on another stream', async (t) => {
+  const { worker, work, trickle, commits, attempts } = await start(t);
+  worker.reads = false;
+  await trickle(...unkeyed(3));
+  const resumed = work(`w/${WARM_UP}`, 10, true);
+  await commits(10);
+  t.deepEqual(resumed.deliveries, [[1], [2], [3]]);
+  t.deepEqual(await attempts(), []);
+});
+
+test('idle workers share a burst, whether it comes in one send or in many', async (t) => {
+  const { log, worker, work, send, trickle, commits } = await start(t);
+  const others = [work('x', 99), work('y', 99)];
+  const counts = () => [worker, ...others].map(({ deliveries }) => deliveries.splice(0).flat().length);
+  await commits(1);
+  for (const { subscription } of others) subscription.raise(100);
+  for (let round = 0; round < 2; round += 1) {
+    await commits(20);
+    await send(...unkeyed(12));
+    t.deepEqual(counts(), [4, 4, 4]);
+  }
+  t.is(log.leases, 6);
+  await trickle(...unkeyed(12));
+  await commits(1);
+  t.deepEqual(counts(), [4, 4, 4]);
+});
