@@ -1,5 +1,6 @@
 // Each program in this folder is a small script that calls `launch` with its compiled module.
 import { existsSync, statSync } from 'node:fs';
+import { usableBundle } from './serve_bundle.mjs';
 
 // Without a listener, Node.js answers SIGUSR1, which log rotation often sends, by opening its inspector. Anyone who
 // connects to that port can run code in the process. `--inspect` still opens it.
@@ -14,8 +15,9 @@ export async function launch(module) {
     process.exitCode = 1;
     return;
   }
-  const { main } = await import(program.href);
-  await main(process.argv.slice(2));
+  const args = process.argv.slice(2);
+  const { main } = await import((usableBundle(module, args) ?? program).href);
+  await main(args);
 }
 
 /** Whether a build is running or was interrupted. Comparing the stamp with the sources would slow down every start. */

@@ -27,7 +27,9 @@ const project = tests ? 'tsconfig.json' : 'tsconfig.package.json';
 const { status } = spawnSync(process.execPath, [compiler, '-p', project], { cwd: root, stdio: 'inherit' });
 const { buildConsole } = await import('./build_console.mjs');
 const { buildCommonJs } = await import('./build_commonjs.mjs');
-const [is_compiled] = status === 0 ? await Promise.all([buildConsole({ checks_types: tests }), buildCommonJs()]) : [];
+const { buildServeBundle } = await import('./build_serve_bundle.mjs');
+const [is_compiled] =
+  status === 0 ? await Promise.all([buildConsole({ checks_types: tests }), buildCommonJs(), buildServeBundle()]) : [];
 await native_built;
 if (!is_compiled) {
   console.error('the TypeScript does not compile; see above');

@@ -176,6 +176,8 @@ function createApp(serverFactory: (listener: RequestListener) => Server, logger:
   const app = fastify({
     serverFactory,
     ajv: { customOptions: VALIDATOR_OPTIONS },
+    // No route gives Fastify a schema for its replies, so Fastify need not load its compiler of serializers.
+    schemaController: { compilersFactory: { buildSerializer: () => () => JSON.stringify } },
     routerOptions: { maxParamLength: PARAMETER_LENGTH_MAX },
     return503OnClosing: false,
     clientErrorHandler: refuseConnection,

@@ -58,6 +58,15 @@ test('the package has the console', (t) => {
   }
 });
 
+test('the package has the bundle of a node, and the modules with which the launcher compares it', (t) => {
+  const folder = 'dist/src/serve_bundle';
+  const { main, modules } = JSON.parse(readFileSync(`${folder}/manifest.json`, 'utf8'));
+  t.deepEqual(
+    [`${folder}/manifest.json`, `${folder}/${main}`, ...modules].filter((path) => !packed.has(path)),
+    [],
+  );
+});
+
 test('the package has no tests, harness, benchmarks, build output of Rust or data', (t) => {
   const unwanted = /^(?:dist\/(?!src\/)|(?:test|harness|bench|demo|target|data|log|phxqueue-data)\/)/;
   t.deepEqual(

@@ -25,6 +25,7 @@ const STAND_INS = {
   'scripts/build_sdk_libraries.mjs': 'export const buildSdkLibraries = () => {};',
   'scripts/build_console.mjs': 'export const buildConsole = () => true;',
   'scripts/build_commonjs.mjs': 'export const buildCommonJs = () => {};',
+  'scripts/build_serve_bundle.mjs': 'export const buildServeBundle = () => {};',
   // The compiler writes the programs, and then waits until the test sends its exit code.
   'node_modules/typescript/bin/tsc': `require('fs').cpSync('src', 'dist/src', { recursive: true });
     require('net').connect('compiler.sock').on('data', (status) => process.exit(Number(status)));`,

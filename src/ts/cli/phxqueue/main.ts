@@ -2,8 +2,9 @@
 import { type Command, CommanderError } from 'commander';
 import { UsageError } from '../../common/options/command_line.js';
 import { AssertionError, errorMessage, errorStack } from '../../errors.js';
+import * as serve from './commands/serve.js';
 import { printable, printError } from './output.js';
-import { createProgram } from './program.js';
+import { createRootCommand } from './root_command.js';
 import { cleanVariables } from './variables.js';
 
 const EXIT_FAILED = 1;
@@ -18,7 +19,7 @@ export async function main(argv: readonly string[]): Promise<void> {
     process.exitCode = EXIT_FAILED;
   });
   try {
-    const program = createProgram();
+    const program = await programFor(argv);
     if (argv[0] === 'help') printNestedHelp(program, argv.slice(1));
     refuseEarlyOption(program, argv);
     cleanVariables(program);
@@ -26,6 +27,13 @@ export async function main(argv: readonly string[]): Promise<void> {
   } catch (error) {
     process.exitCode = report(error);
   }
+}
+
+/** A node starts sooner without the other commands. */
+async function programFor([name]: readonly string[]): Promise<Command> {
+  if (name === 'serve') return createRootCommand({ 'Run a server:': [serve] });
+  const { createProgram } = await import('./program.js');
+  return createProgram();
 }
 
 /** Commander's own help command reads only the first name of `help queue create`. */

@@ -40,9 +40,11 @@ export const OPENAPI_ROUTE = route({
 export async function buildOpenApi(routes: readonly Route[]): Promise<object> {
   const { default: swagger } = await import('@fastify/swagger');
   // This instance only collects the schemas, and never serves a request.
-  const app = fastify({ exposeHeadRoutes: false });
+  const app = fastify({
+    exposeHeadRoutes: false,
+    schemaController: { compilersFactory: { buildSerializer: () => () => () => '' } },
+  });
   app.setValidatorCompiler(() => () => true);
-  app.setSerializerCompiler(() => () => '');
   await app.register(swagger, {
     openapi: {
       openapi: '3.1.0',
