@@ -54,10 +54,14 @@ async function measure(options: Options, engine: Engine, builds: Build[], concur
   }
   const payload_bytes = options.number('size');
   const ratesOf = (rounds: Round[]): number[] => rounds.map(({ messages, seconds }) => messages / seconds);
+  const costsOf = (rounds: Round[]): number[] => rounds.map(({ messages, cpu_s }) => (1e6 * cpu_s) / messages);
   return clients.map(({ system, runs }) => {
     const [rounds = [], other] = runs.map((run) => run.rounds);
     const details = {
-      ...(other && { of_checkout: medianRatio(ratesOf(rounds), ratesOf(other)) }),
+      ...(other && {
+        of_checkout: medianRatio(ratesOf(rounds), ratesOf(other)),
+        client_cpu_of_checkout: medianRatio(costsOf(rounds), costsOf(other)),
+      }),
       ...(rounds[0]?.sends !== undefined && {
         messages_per_send_request: median(rounds.map(({ messages, sends = 1 }) => messages / sends)),
       }),
@@ -67,7 +71,7 @@ async function measure(options: Options, engine: Engine, builds: Build[], concur
       ...NO_LATENCIES,
       ...NO_COST,
       items_per_s: median(ratesOf(rounds)),
-      client_cpu_s_per_million: median(rounds.map(({ messages, cpu_s }) => (1e6 * cpu_s) / messages)),
+      client_cpu_s_per_million: median(costsOf(rounds)),
       ...(Object.keys(details).length > 0 && { details }),
     };
   });
