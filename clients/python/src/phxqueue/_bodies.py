@@ -7,11 +7,11 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, TypedDict, cast
+from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, TypedDict
 
 from . import _limits as limits
 from ._errors import PhxQueueError, argument_error
-from ._json import Json
+from ._json import Json, from_json
 from ._marks import MARKS_HEADER, Marked, apply_marks, read_header, to_header, to_marked_json
 from ._options import as_mapping, as_tenant, as_text, read_choice, read_integer, to_instant
 from ._schemas import Converter
@@ -125,6 +125,8 @@ _OUTBOX_ID = re.compile(r"[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{1
 def encode_message(codec: Codec[Body], body: Body, options: Mapping[str, Any]) -> Json:
     """Checks a message before it joins a request, where an invalid one would fail the messages of other callers."""
     message, data = encode_body(codec, body)
+    if not options and type(data) is bytes:
+        return message
     for name, value in options.items():
         if name not in MessageOptions.__optional_keys__:
             raise TypeError(f"{name!r} is not an option of a message: use {', '.join(MessageOptions.__annotations__)}")
@@ -177,7 +179,8 @@ def decode_body(codec: Codec[Body], message: Json) -> Body:
     """Returns the body of a message of the HTTP API, or raises `invalid_body`."""
     try:
         if codec is JSON and (text := message.get("body")) is not None:
-            return cast(Body, json.loads(text))
+            body: Body = from_json(text)
+            return body
         body = codec.decode(data := bytes_of(message))
         if header := (message.get("headers") or {}).get(MARKS_HEADER):
             apply_marks(body, data, read_header(header, data))

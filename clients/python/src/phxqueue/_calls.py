@@ -6,6 +6,8 @@ An operation checks its arguments on the caller's thread, hands the work to the 
 import asyncio
 import functools
 import inspect
+import itertools
+import operator
 import threading
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
@@ -32,17 +34,27 @@ class Awaiting:
 
 
 class Wakeups:
-    """Wakes the threads that wait for one reply, each through another. All at once, they would fight for the GIL."""
+    """Wakes the callers that wait for one reply.
+
+    The tasks of an event loop share one hand-over. Threads wake each other, or they would all fight for the GIL.
+    """
 
     def __init__(self) -> None:
         self.locks: deque[threading.Lock] = deque()
+        self.waiters: list[asyncio.Future[None]] = []
 
-    def begin(self, count: int = _FIRST_WAKEUPS) -> None:
-        """Runs on the I/O thread. It wakes ever more threads, because some may be slow or have stopped waiting."""
+    def begin(self) -> None:
+        """Runs on the I/O thread."""
+        for loop, waiters in itertools.groupby(self.waiters, operator.methodcaller("get_loop")):
+            mailbox_of(loop).post(_wake_all, list(waiters))
+        self._wake_threads(_FIRST_WAKEUPS)
+
+    def _wake_threads(self, count: int) -> None:
+        """Wakes ever more threads, because some may be slow or have stopped waiting."""
         for _ in range(min(count, len(self.locks))):
             self.wake_next()
         if self.locks:
-            asyncio.get_running_loop().call_later(_WAKEUPS_S, self.begin, 2 * count)
+            asyncio.get_running_loop().call_later(_WAKEUPS_S, self._wake_threads, 2 * count)
 
     def wake_next(self) -> None:
         """Any thread may call this."""
@@ -53,10 +65,15 @@ class Wakeups:
         lock.release()
 
 
+def _wake_all(waiters: "list[asyncio.Future[None]]") -> None:
+    for waiter in waiters:
+        wake(waiter)
+
+
 class LightFuture(Generic[Result]):
     """The future of a send. It has one waiter, and so needs no condition variable, which makes a `Future` costly."""
 
-    __slots__ = ("_callback", "_error", "_is_done", "_result", "_unfinished", "_wakeups", "is_cancelled", "on_end")
+    __slots__ = ("_error", "_is_done", "_result", "_unfinished", "_waiter", "_wakeups", "is_cancelled", "on_end")
 
     def __init__(self) -> None:
         self.is_cancelled = False
@@ -64,12 +81,12 @@ class LightFuture(Generic[Result]):
         self.on_end: Callable[[object], None] | None = None
         self._is_done = False
         self._error: BaseException | None = None
-        # How the waiter is woken: a thread waits for the lock, and a task for the function.
+        # How the waiter is woken: a thread waits for the lock, and a task for the future.
         self._unfinished: threading.Lock | None = None
-        self._callback: Callable[[Any], object] | None = None
+        self._waiter: asyncio.Future[None] | None = None
 
     def complete(self, result: Result, error: BaseException | None = None, wakeups: Wakeups | None = None) -> None:
-        """Passes the outcome to the waiter, or leaves the waking of a thread to `wakeups`. Call it only once."""
+        """Passes the outcome to the waiter, or leaves its waking to `wakeups`. Call it only once."""
         self._result, self._error = result, error
         # The waiter registers first and reads this flag then, so one of the two threads sees the other.
         self._is_done = True
@@ -79,14 +96,17 @@ class LightFuture(Generic[Result]):
                 self._unfinished.release()
             else:
                 wakeups.locks.append(self._unfinished)
-        if self._callback is not None:
-            self._callback(self)
+        elif self._waiter is not None:
+            if wakeups is None:
+                _post_wake(self._waiter)
+            else:
+                wakeups.waiters.append(self._waiter)
 
-    def add_done_callback(self, callback: Callable[[Any], object]) -> None:
-        """Sets the only callback, which may be called twice."""
-        self._callback = callback
+    def set_waiter(self, waiter: "asyncio.Future[None]") -> None:
+        """Sets the future that wakes a task once the outcome is there."""
+        self._waiter = waiter
         if self._is_done:
-            callback(self)
+            _post_wake(waiter)
 
     def cancel(self) -> None:
         """Notes that the caller has stopped waiting."""
@@ -144,17 +164,22 @@ async def wait_on(future: AnyFuture[Result]) -> Result:
     """Waits for an operation. A cancellation withdraws it, if that is still possible."""
     loop = asyncio.get_running_loop()
     waiter: asyncio.Future[None] = loop.create_future()
-    future.add_done_callback(functools.partial(_post_wake, waiter))
+    if isinstance(future, LightFuture):
+        future.set_waiter(waiter)
+    else:
+        future.add_done_callback(functools.partial(_post_wake, waiter))
     try:
         await waiter
+        result = future.result()
     except BaseException as error:
         future.cancel()
         _observe(future, error)
         raise
-    return block_on(future)
+    _observe(future, result)
+    return result
 
 
-def _post_wake(waiter: "asyncio.Future[None]", _: object) -> None:
+def _post_wake(waiter: "asyncio.Future[None]", _: object = None) -> None:
     mailbox_of(waiter.get_loop()).post(wake, waiter)
 
 

@@ -17,6 +17,8 @@ class ClaimOutcome:
 class ClaimOutcomes(dict[str, ClaimOutcome]):
     """The claims of a handler or of one attempt of a step, by name."""
 
+    __slots__ = ()
+
     def errors(self) -> list[PhxQueueError]:
         """Lists the errors because of which the handler or the step must not succeed."""
         return [error for each in self.copy().values() if (error := each.error or each.missing_commit) is not None]

@@ -82,12 +82,12 @@ class Mailbox:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        self._calls: deque[tuple[Callable[..., object], tuple[object, ...]]] = deque()
+        self._calls: deque[tuple[Any, ...]] = deque()
         self._is_awake = False
 
     def post(self, function: Callable[..., object], *args: object) -> bool:
         """Schedules a call. Returns False if the loop is closed."""
-        self._calls.append((function, args))
+        self._calls.append((function, *args))
         try:
             if not self._is_awake:
                 self._is_awake = True
@@ -104,8 +104,8 @@ class Mailbox:
         self._is_awake = False
         try:
             for _ in range(len(self._calls)):
-                function, args = self._calls.popleft()
-                function(*args)
+                call = self._calls.popleft()
+                call[0](*call[1:])
         except BaseException:
             # The loop reports the error, and the remaining calls follow in its next turn.
             self._loop.call_soon(self._deliver)

@@ -57,6 +57,7 @@ _PLAIN_ENCODER = json.JSONEncoder(
     separators=(",", ":"), allow_nan=False, ensure_ascii=False, default=_convert_unless_model
 )
 _ENCODER = json.JSONEncoder(separators=(",", ":"), allow_nan=False, ensure_ascii=False, default=_convert)
+_DECODER = json.JSONDecoder()
 
 
 def to_json(value: object) -> bytes:
@@ -84,14 +85,32 @@ def to_json_without_models(value: object) -> bytes | None:
     return text.encode(errors="backslashreplace")
 
 
+def text_to_json(text: str) -> bytes:
+    """Like `to_json`, for a text."""
+    return encode_basestring(text).encode("utf-8", "backslashreplace")
+
+
 def fields_to_json(fields: Json) -> bytes:
     """Like `to_json`, for a few fields of the HTTP API. The encoder sets itself up anew for anything but a text."""
+    if len(fields) == 1 and "body" in fields:
+        return b'{"body":%b}' % text_to_json(fields["body"])
     text = ""
     for name, value in fields.items():
         if type(value) is not str:
             return to_json(fields)
         text += f',"{name}":{encode_basestring(value)}'
     return f"{{{text[1:]}}}".encode(errors="backslashreplace")
+
+
+def from_json(text: str) -> Any:
+    """Like `json.loads`, but searches for white space around the value only if there must be some."""
+    try:
+        value, end = _DECODER.raw_decode(text)
+        if end == len(text):
+            return value
+    except ValueError:
+        pass
+    return json.loads(text)
 
 
 def may_mask_secret(value: object, data: bytes) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 from collections.abc import Callable, Generator, Iterable, Mapping
 from concurrent.futures import Future
 from datetime import datetime
@@ -463,7 +464,7 @@ class BaseQueue(QueueRef[Body]):
                 remove_handled_id(message["headers"], self.name)
         call = SendCall(encoded, is_batch=is_batch)
         if spans.ends:
-            call.future.on_end = spans.end
+            call.on_end = spans.end
         return session.send(self._path, call)
 
     def _schedule_message(self, body: Body, options: Json, stored: Json) -> Json:
@@ -563,7 +564,7 @@ class BaseQueue(QueueRef[Body]):
         session = self._client._session
         if session.is_closing:
             raise closed_error()
-        wrap = lambda lease: kind(self, session, group, lease)  # noqa: E731
+        wrap = functools.partial(kind, self, session, group)
         hooks = options.get("on_error"), options.get("on_dead_letter")
         throws, prefetch = throws_on_abort(options), read_prefetch(options)
         job = Job(

@@ -180,8 +180,8 @@ class Session:
         """Sends messages to the queue with this path."""
         # An empty batch has its result already.
         if call.sends:
-            self.io.post(self._add_send, path, call)
-        return call.future
+            self.io.post(Session._add_send, self, path, call)
+        return call
 
     def close(self, limit_s: float) -> Future[None]:
         """See `Client.close`. A later call can set a shorter limit."""
@@ -253,7 +253,7 @@ class Session:
 
     def _add_send(self, path: str, call: SendCall) -> None:
         if self.is_closed:
-            return call.future.complete(None, closed_error())
+            return call.complete(None, closed_error())
         if path not in self._senders:
             if len(self._senders) >= _SENDERS_MAX:
                 self._senders = {each: sender for each, sender in self._senders.items() if not sender.is_replaceable}
@@ -262,7 +262,7 @@ class Session:
         try:
             sender.add(call)
         except PhxQueueError as error:
-            return call.future.complete(None, error.with_traceback(None))
+            return call.complete(None, error.with_traceback(None))
         if not sender.is_running:
             sender.is_running = True
             self.start(sender.run())

@@ -45,37 +45,43 @@ class SendBatchError(PhxQueueError):
     """The outcome of each message, in the order of the call."""
 
 
-class SendCall:
-    """One call of `send` or `send_batch`."""
+class SendCall(LightFuture[Any]):
+    """One call of `send` or `send_batch`, and its outcome."""
+
+    __slots__ = ("_is_batch", "_open_sends", "sends", "size", "until")
 
     def __init__(self, messages: Sequence[Json], *, is_batch: bool) -> None:
-        self.future: LightFuture[Any] = LightFuture()
-        self.sends = [_Send(self, message) for message in messages]
+        super().__init__()
+        self.sends: list[_Send] = []
+        self.size = 0
+        for message in messages:
+            self.sends.append(send := _Send(self, message))
+            self.size += len(send.json)
         self.until = math.inf
         self._is_batch = is_batch
-        self._unfinished = len(messages)
+        self._open_sends = len(messages)
         if not messages:
-            self.future.complete([])
+            self.complete([])
 
     def finish_one(self, wakeups: Wakeups | None) -> None:
         """Gives the caller the outcome once every message has one."""
-        self._unfinished -= 1
-        if self._unfinished > 0:
+        self._open_sends -= 1
+        if self._open_sends > 0:
             return
         sends, self.sends = self.sends, []
         if not self._is_batch:
-            return self.future.complete(sends[0].sent, sends[0].error, wakeups)
+            return self.complete(sends[0].sent, sends[0].error, wakeups)
         results = [outcome for send in sends if (outcome := send.sent or send.error)]
         errors = [result for result in results if isinstance(result, PhxQueueError)]
         if not errors:
-            return self.future.complete(results)
+            return self.complete(results, None, wakeups)
         first = errors[0]
         # The server counts the messages of its request, which may be any part of the batch.
         detail = re.sub(r"^messages\[\d+\]", f"messages[{results.index(first)}]", first.detail)
         error = SendBatchError(first.code, f"{len(errors)} of {len(results)} messages failed: {detail}")
         error.retryable, error.status, error.results = first.retryable, first.status, results
         error.outcome_unknown = len(errors) < len(results) or any(each.outcome_unknown for each in errors)
-        self.future.complete(None, error)
+        self.complete(None, error, wakeups)
 
 
 class _Send:
@@ -120,7 +126,7 @@ class Sender:
 
     def add(self, call: SendCall) -> None:
         """Accepts all messages of a call, or raises `buffer_full` or `overloaded`."""
-        self._flow.admit(len(call.sends), sum(len(send.json) for send in call.sends))
+        self._flow.admit(len(call.sends), call.size)
         call.until = now() + self._transport.timeout_s
         self._backlog += call.sends
 
@@ -129,7 +135,7 @@ class Sender:
         while sends := self._take():
             self._producer_id = self._producer_ids.use()
             began = now()
-            self._flow.begin(len(sends), sum(len(send.json) for send in sends), began)
+            self._flow.begin(len(sends), sum([len(send.json) for send in sends]), began)
             await self._store(sends, self._settled_below, began)
             sizes = [len(send.json) for send in sends if send.sent]
             self._flow.end(len(sizes), sum(sizes), now())
@@ -149,7 +155,7 @@ class Sender:
             too_late += self._flow.needed_s
         while self._backlog and len(sends) < BATCH_MESSAGES_MAX:
             send = self._backlog[0]
-            if send.call.until <= too_late or send.call.future.is_cancelled:
+            if send.call.until <= too_late or send.call.is_cancelled:
                 problem = "the message waited too long for earlier sends, and was not sent"
                 send.error = PhxQueueError("timeout", problem, retryable=True)
                 self._flow.drop(1, len(send.json))

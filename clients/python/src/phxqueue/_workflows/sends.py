@@ -5,6 +5,7 @@ The step therefore records a note with the digests of those follow-ups, and the 
 """
 
 import hashlib
+from collections.abc import Iterable
 
 from .._errors import PhxQueueError, argument_error, mistake
 from .._json import Json
@@ -35,7 +36,7 @@ def find_lost_sends(lease: Lease) -> PhxQueueError | None:
     return mistake(argument_error(f"{problem}: call send_on_ack outside of steps, and redrive from that step"))
 
 
-def _digests(sends: list[Json]) -> set[str]:
+def _digests(sends: Iterable[Json]) -> set[str]:
     return {_digest(f"{each['queue']} {each.get('body', each.get('body_base64'))}") for each in sends}
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
 
@@ -12,11 +12,11 @@ from .. import _tracing as tracing
 from .._errors import PhxQueueError, is_final, is_suspension, members_of
 from .._session import Session
 from .._workflows.workflow import Workflow
-from .blocks import watch_of
+from .blocks import BlockWatch
 from .job import Held, Job
 from .message import result_fields, to_reason
-from .runners import Abandoned, LoopRunner, Runner
-from .starts import CallTimer, Stall
+from .runners import Abandoned, Runner
+from .starts import CallTimer, FirstChecks, Stall
 
 
 @dataclass(frozen=True)
@@ -28,54 +28,64 @@ class Caller:
     runner: Runner
     context: contextvars.Context
     stall: Stall
+    checks: FirstChecks
+    blocks: BlockWatch
     may_start: Callable[[Held], bool]
     # See `Handling.report`.
     report: Callable[..., None]
 
 
 class HandlerCall(CallTimer):
-    """The public methods run on the I/O thread. `_run` and `_note_return` run where the handler does."""
+    """`run` and `done` run where the handler does, and the other public methods on the I/O thread."""
 
     def __init__(
         self, caller: Caller, call: list[Held], held_count: int, on_end: Callable[[list[Held]], object]
     ) -> None:
         """`on_end` gets the messages once each of their leases has a choice."""
-        super().__init__([held.lease for held in call], held_count, caller.job.timeout_s, caller.stall)
+        super().__init__([held.lease for held in call], held_count, caller.checks, caller.stall)
         self._caller = caller
         self._held = call
         self._on_end = on_end
-        self._blocks = watch_of(caller.session.io.loop)
+        self._blocks = caller.blocks
         # The messages that the handler has got.
-        self._started: list[Held] = []
+        self._started: Sequence[Held] = ()
+        # How many of the first leases are known to have ended.
+        self._ended_leases = 0
         self._end_span: tracing.End | None = None
 
     def start(self) -> None:
         """Passes the call to the worker's runner."""
-        call, runner = self._held, self._caller.runner
-        if self._caller.job.supervisor is None:
-            self._blocks.add(self, runner._loop if isinstance(runner, LoopRunner) else None)
-        for held in call:
-            held.lease.timer, held.stop_waiting = self, self.end
-        if cancel := runner.start(self._run, self._note_return, self._caller.context.copy()):
-            if len(call) > 1:
-                cancel = _once_all_have_ended(call, cancel)
-            for held in call:
-                held.lease.on_abort.append(cancel)
+        caller = self._caller
+        if caller.job.supervisor is None:
+            self._blocks.add(self, caller.runner.loop)
+        for held in self._held:
+            held.lease.timer, held.stop_waiting = self, None
+        caller.runner.submit(self, caller.context)
+
+    def note_abort(self) -> None:
+        """Cancels the handler once all leases have ended. One lost lease must not cost a whole batch an attempt."""
+        while self._ended_leases < len(self.leases):
+            lease = self.leases[self._ended_leases]
+            if not (lease.abort_reason or lease.choice):
+                return
+            self._ended_leases += 1
+            if self._ended_leases == len(self.leases):
+                self._caller.runner.cancel(self)
 
     def end(self) -> None:
         """Stops waiting for the handler. It may be called twice."""
         if not self.has_ended:
-            self.cancel()
+            self.has_ended = True
+            self._cancel_check()
             self._blocks.remove(self)
-            for held in self._held:
-                held.stop_waiting = None
             self._on_end(self._held)
 
     def _check(self) -> None:
         self._blocks.check()
         super()._check()
 
-    def _run(self) -> object:
+    def run(self) -> object:
+        """Calls the handler with the messages that are still wanted."""
         caller = self._caller
         job, supervisor = caller.job, caller.job.supervisor
         if not self.claim():
@@ -90,8 +100,8 @@ class HandlerCall(CallTimer):
             self._end_span = tracing.tracer.process(messages, caller.session.transport.url, job.batching is not None)
         if job.batching is not None:
             return job.handler([held.message for held in started])
-        if isinstance(caller.runner, LoopRunner):
-            started[0].lease.task = asyncio.current_task()
+        if (loop := caller.runner.loop) is not None:
+            started[0].lease.task = asyncio.current_task(loop)
         return job.handler(started[0].message)
 
     def _select(self) -> list[Held]:
@@ -104,6 +114,9 @@ class HandlerCall(CallTimer):
             except PhxQueueError as error:
                 refusals[held] = error
         # A message may have been aborted while a slow codec ran.
+        if len(self._held) == 1 and not refusals and may_start(only := self._held[0]):
+            only.lease.is_unstarted = False
+            return self._held
         selected, stopped_keys = [], set()
         for held in self._held:
             if held.key not in stopped_keys and may_start(held):
@@ -119,8 +132,11 @@ class HandlerCall(CallTimer):
         refusals.clear()
         return selected
 
-    def _note_return(self, result: object, error: BaseException | None) -> None:
+    def done(self, result: object, error: BaseException | None) -> None:
+        """Chooses how the leases end, once the handler's steps have ended too."""
         self.leases[0].task = None
+        if error is None and len(self._held) == 1 and self._held[0].message._workflow is None:
+            return self._conclude([], result, None)
         if error is not None and not self.has_started:
             # A handler that has not run, for example for lack of a thread, has not failed.
             if not isinstance(error, Abandoned | asyncio.CancelledError):
@@ -137,7 +153,7 @@ class HandlerCall(CallTimer):
     def _resume(self, workflows: list[Workflow], result: object) -> None:
         caller = self._caller
         if not self.has_ended:
-            caller.runner.start(lambda: None, lambda *_: self._conclude(workflows, result, None), caller.context.copy())
+            caller.runner.start(lambda: None, lambda *_: self._conclude(workflows, result, None), caller.context)
         elif caller.job.supervisor is not None:
             caller.job.supervisor.end_call(self)
 
@@ -157,7 +173,7 @@ class HandlerCall(CallTimer):
         finally:
             if (supervisor := self._caller.job.supervisor) is not None:
                 supervisor.end_call(self)
-            self._post_after(ends, self.end)
+            self._post_after(ends, HandlerCall.end, self)
 
     def _post_after(self, ends: list[Future[None]], function: Callable[..., object], *args: object) -> None:
         """Calls a function on the I/O thread once all futures are done."""
@@ -167,7 +183,7 @@ class HandlerCall(CallTimer):
         else:
             post(function, *args)
 
-    def _choose(self, call: list[Held], result: object, error: BaseException | None) -> None:
+    def _choose(self, call: Sequence[Held], result: object, error: BaseException | None) -> None:
         """Chooses how the leases end that the handler has not settled itself."""
         first = call[0].lease
         action, fields = "nack", {}
@@ -233,7 +249,7 @@ def _given_back_claims(held: Held) -> list[PhxQueueError]:
     return held.message._claims.errors() if held.lease.is_given_back or held.lease.abort_reason else []
 
 
-def _release_bystanders(call: list[Held], errors: list[BaseException]) -> list[Held]:
+def _release_bystanders(call: Sequence[Held], errors: list[BaseException]) -> Sequence[Held]:
     """Returns the messages that fail. If only aborts and lost leases have stopped a batch, it releases the others."""
     owners = {
         id(reason): held
@@ -250,20 +266,7 @@ def _release_bystanders(call: list[Held], errors: list[BaseException]) -> list[H
     return [held for held in call if held in stopped]
 
 
-def _once_all_have_ended(call: list[Held], cancel: Callable[[], object]) -> Callable[[], None]:
-    """Delays a cancellation, because one lost lease must not cost the others of its batch an attempt."""
-    open_leases = [held.lease for held in call]
-
-    def check() -> None:
-        while open_leases and (open_leases[-1].abort_reason or open_leases[-1].choice):
-            open_leases.pop()
-            if not open_leases:
-                cancel()
-
-    return check
-
-
-def give_up(call: list[Held], action: str, reason: PhxQueueError) -> None:
+def give_up(call: Sequence[Held], action: str, reason: PhxQueueError) -> None:
     """Chooses how the leases end, tells their handlers to stop, and stops waiting for those."""
     fields = {"reason": to_reason(reason)} if action == "nack" else {}
     # A handler that sees the first abort could otherwise return and acknowledge the other messages.
@@ -271,5 +274,7 @@ def give_up(call: list[Held], action: str, reason: PhxQueueError) -> None:
         held.lease.choose(action, fields, reason)
     for held in call:
         held.lease.abort(reason)
-        if held.stop_waiting is not None:
+        if held.lease.timer is not None:
+            asyncio.get_running_loop().call_soon(held.lease.timer.end)
+        elif held.stop_waiting is not None:
             asyncio.get_running_loop().call_soon(held.stop_waiting)

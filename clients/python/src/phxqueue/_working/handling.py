@@ -16,6 +16,7 @@ from .._delivery import Host
 from .._errors import FULL_CODES, PhxQueueError, closed_error, logger
 from .._io import any_done, backoff, spawn, wake
 from .._session import Session, has_level_5, release_all
+from .blocks import watch_of
 from .handler_call import Caller, HandlerCall, give_up
 from .job import Held, Job, link_keys
 from .lease import Lease, keep_all, renew_all
@@ -24,7 +25,7 @@ from .prefetch import Prefetch, is_answered_soon
 from .repeats import Repeats, settle_repeatedly
 from .room import WaitingAcks
 from .runners import Abandoned, Runner
-from .starts import Stall
+from .starts import FirstChecks, Stall
 
 # How many more calls of hooks than handlers may run at once. A batch must not get a thread for each message.
 _EXTRA_REPORTS_MAX = 32
@@ -88,9 +89,12 @@ class Handling:
         self._gives_up = gives_up
         self._changes = session.changes
         self._host = Host(runner, job.throws_on_abort, is_closing)
-        self._caller = Caller(session, job, runner, context, self.stall, self._may_start, self.report)
+        checks, blocks = FirstChecks(job.timeout_s), watch_of(session.io.loop)
+        self._caller = Caller(session, job, runner, context, self.stall, checks, blocks, self._may_start, self.report)
         # The messages whose plain acks `_send_acks` has yet to send.
         self._acks: list[Held] = []
+        # All calls share this bound method.
+        self._on_end = self._finish_one
         self._is_closed = False
         self._has_asked_for_level = False
         # The calls of hooks that have yet to start, each with the name of its option and what follows its end.
@@ -98,11 +102,11 @@ class Handling:
 
     def hold(self, lease: Lease) -> Held:
         """Takes charge of a message, which must then be passed to `handle` or `handle_each`."""
-        held = Held(lease, self._job.wrap(lease))
+        held = Held(self, lease, self._job.wrap(lease))
         held.message._report, held.message._host = self._caller.report, self._host
         lease.is_unstarted = True
         lease.is_in_batch = self._job.batching is not None
-        lease.on_abort.append(functools.partial(self._note_loss, held))
+        lease.holder = held
         self.running.add(held)
         self.unsettled += 1
         self.last_attempts += lease.json.get("last_attempt", False)
@@ -123,7 +127,7 @@ class Handling:
                     self._free_slot(held)
             await request
             for held in messages:
-                self._forget(held)
+                self.forget(held)
 
         return spawn(release())
 
@@ -158,7 +162,7 @@ class Handling:
         supervisor = self._job.supervisor
         is_usual = self._may_start(held) and not (self.stall.is_active or held.lease.needs_confirmation(self.unsettled))
         if is_usual and (supervisor is None or supervisor.take_free_turn()):
-            HandlerCall(self._caller, [held], self.unsettled, self._finish_one).start()
+            HandlerCall(self._caller, [held], self.unsettled, self._on_end).start()
         else:
             spawn(self.handle([[held]]))
 
@@ -184,7 +188,7 @@ class Handling:
             await self._changes.until(lambda: not self.running, _ACK_DELAY_S)
         acks, self._acks, outcomes = self._acks, [], {}
         for held in acks:
-            if outcome := held.lease.send_ack(functools.partial(self._forget, held)):
+            if outcome := held.lease.send_ack(held.note_ack):
                 outcomes[held] = outcome
             else:
                 spawn(self._finish(held, None))
@@ -311,9 +315,10 @@ class Handling:
 
         self.reports += 1
         timer = None if limit_s == math.inf else self._session.io.loop.call_later(limit_s, time_out)
-        self._runner.start(call, done, self._context.copy())
+        self._runner.start(call, done, self._context)
 
-    def _note_loss(self, held: Held) -> None:
+    def note_loss(self, held: Held) -> None:
+        """Reports a message that was given up because its lease is lost."""
         if held.lease.abort_reason is not None and held.lease.abort_reason.code == "lease_lost":
             self.report(held.lease.abort_reason, held.message)
             # Nothing extends the lease any more, so its release cannot wait for the message's turn.
@@ -384,9 +389,10 @@ class Handling:
                 self.report(error, held.message)
             return False
         finally:
-            self._forget(held)
+            self.forget(held)
 
-    def _forget(self, held: Held, _result: object = None) -> None:
+    def forget(self, held: Held) -> None:
+        """Undoes `hold`, once the settlement of a message has ended."""
         held.is_forgotten = True
         held.lease.drop()
         self.waiting_acks.discard(held.lease)

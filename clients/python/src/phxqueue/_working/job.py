@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Protocol
 
 from .lease import Lease
 from .message import BaseMessage
@@ -39,10 +39,19 @@ class Job:
     prefetch: int = 0
 
 
+class Owner(Protocol):
+    """What a `Held` needs of `Handling`, which describes these methods."""
+
+    def note_loss(self, held: Held) -> None: ...
+
+    def forget(self, held: Held) -> None: ...
+
+
 class Held:
     """A message that a worker holds."""
 
     __slots__ = (
+        "_owner",
         "delivered_at",
         "is_forgotten",
         "key",
@@ -54,7 +63,8 @@ class Held:
         "timed_out_step",
     )
 
-    def __init__(self, lease: Lease, message: BaseMessage[Any]) -> None:
+    def __init__(self, owner: Owner, lease: Lease, message: BaseMessage[Any]) -> None:
+        self._owner = owner
         self.lease = lease
         self.message = message
         # Only a worker with `prefetch` sets this time.
@@ -63,14 +73,22 @@ class Held:
         self.key: object = lease if message.key is None else (message.tenant, message.key)
         # The next message of the key, if the worker holds it too.
         self.later: Held | None = None
-        # This function ends the wait for the handler, for a slot, or for the earlier messages of the key.
+        # This function ends the wait for a slot, or for the earlier messages of the key.
         self.stop_waiting: Callable[[], object] | None = None
-        # Resolving this future ends only the last of those waits.
+        # Resolving this future ends only the second of those waits.
         self.key_wait: asyncio.Future[None] | None = None
         # Whether the worker has finished with the message.
         self.is_forgotten = False
         # The step that was running when the handler's time ran out.
         self.timed_out_step: str | None = None
+
+    def note_abort(self) -> None:
+        """The lease calls this when the worker gives the message up."""
+        self._owner.note_loss(self)
+
+    def note_ack(self, _result: object) -> None:
+        """The settler calls this when the server has stored a plain ack."""
+        self._owner.forget(self)
 
     def with_later(self) -> Iterator[Held]:
         """Yields this message and the later ones of its key."""

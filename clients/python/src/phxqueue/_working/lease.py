@@ -1,7 +1,9 @@
 """The client's view of one delivery."""
 
 import asyncio
+import itertools
 import math
+import operator
 import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, Protocol
@@ -10,8 +12,9 @@ from .._errors import PhxQueueError, argument_error, is_transient, is_unexplaine
 from .._io import now, spawn
 from .._json import Json
 from .._limits import ACK_SENDS_MAX, ERROR_BYTES_MAX, LEASE_MS_MAX
+from .lazy import Lazy
 from .settler import Outcome, Settler
-from .timers import RoughTimer
+from .timers import SharedTimer
 
 # A lease is extended when this share of it is left, which leaves time for a failover.
 _DUE_SHARE = 2 / 3
@@ -31,8 +34,21 @@ Repeat = Callable[[Callable[[], Outcome]], Coroutine[Any, Any, PhxQueueError | N
 """Sends a settlement through its argument as often as it sees fit, and returns the last outcome."""
 
 
-class TimeLimit(Protocol):
-    """The time limit of a running handler. Its methods run on the I/O thread."""
+class Holder(Protocol):
+    """A worker's record of the message."""
+
+    def note_abort(self) -> None:
+        """Learns that the message has been given up."""
+
+
+class TimedCall(Protocol):
+    """The call of a handler, with its time limit. Its methods run on the I/O thread."""
+
+    def note_abort(self) -> None:
+        """Learns that one of its messages has been given up."""
+
+    def end(self) -> None:
+        """Stops waiting for the handler."""
 
     def restart(self) -> None:
         """Gives the handler its whole time again."""
@@ -65,6 +81,35 @@ class Uncommitted(Protocol):
 class Lease:
     """Any thread may call `choose` and `add_send`. The other methods run on the I/O thread."""
 
+    # Few leases change these attributes. CPython makes an object much slower once it has 30 attributes of its own.
+
+    # Those of the sends that threads of the application have added while no step was running.
+    thread_sends = Lazy[list[Json]](list)
+    uncommitted = Lazy[list[Uncommitted]](list)
+    # These functions tell the handler of `abort_reason` and of `abort_request`.
+    on_signal = Lazy[list[Callable[[], object]]](list)
+    # These functions cancel the tasks of steps once `abort_reason` is set.
+    on_abort = Lazy[list[Callable[[], object]]](list)
+    # The errors of the latest extensions and settlements that the server has refused because the lease is gone.
+    losses: tuple[PhxQueueError, ...] = ()
+    # Whether the reply to a nack has said that the message has ended as aborted.
+    has_ended_aborted = False
+    # With `has_claim`, it describes the new claims in SQLAlchemy that have not committed.
+    open_claims = Lazy[set[str]](set)
+    # Whether the application has called `nack`, `release` or `postpone`, even if that request has failed.
+    is_given_back = False
+    # Whether a step is asking the server to suspend the message, and whether a step has ended the lease.
+    is_suspending = False
+    is_suspended = False
+    # Whether the worker is stopping, so that a workflow should begin no further step.
+    is_winding_down = False
+    # The handler cannot time out before this time, because the I/O thread has yet to get an action's value.
+    value_due = 0.0
+    # How long other handlers may have kept this message's handler from running.
+    blocked_s = 0.0
+    # Concurrent extensions could reach the server in either order.
+    _extending = Lazy(asyncio.Lock)
+
     def __init__(self, settler: Settler, path: str, json: Json, lease_ms: int, asked_at: float) -> None:
         self.json = json
         self.lease_ms = lease_ms
@@ -76,50 +121,29 @@ class Lease:
         self.choice: tuple[str, Json] | None = None
         # The error behind a nack.
         self.failure: BaseException | None = None
-        self.sends: list[Json] = []
-        # Those of the sends that threads of the application have added while no step was running.
-        self.thread_sends: list[Json] = []
-        self.uncommitted: list[Uncommitted] = []
+        self.sends: tuple[Json, ...] = ()
         # Why the worker has given up the message.
         self.abort_reason: PhxQueueError | None = None
-        self.on_abort: list[Callable[[], object]] = []
         # Is set once somebody has called `Queue.abort`. The lease stays valid, and the handler decides.
         self.abort_request: PhxQueueError | None = None
-        # These functions tell the handler of either.
-        self.on_signal: list[Callable[[], object]] = []
-        # The errors of the latest extensions and settlements that the server has refused because the lease is gone.
-        self.losses: tuple[PhxQueueError, ...] = ()
-        # Whether the reply to a nack has said that the message has ended as aborted.
-        self.has_ended_aborted = False
         self.is_in_batch = False
         # Whether the handler has claimed the message in a database, outside of steps.
         self.has_claim = False
-        # Describes those of its new claims in SQLAlchemy that have not committed.
-        self.open_claims: set[str] = set()
         # Whether the client holds the message, and has not passed it to a handler.
         self.is_unstarted = False
-        # Whether the application has called `nack`, `release` or `postpone`, even if that request has failed.
-        self.is_given_back = False
-        # Whether a step is asking the server to suspend the message, and whether a step has ended the lease.
-        self.is_suspending = False
-        self.is_suspended = False
         # The task of a worker's async handler, unless that handles a batch.
         self.task: asyncio.Task[object] | None = None
-        # Whether the worker is stopping, so that a workflow should begin no further step.
-        self.is_winding_down = False
-        self.timer: TimeLimit | None = None
-        # The handler cannot time out before this time, because the I/O thread has yet to get an action's value.
-        self.value_due = 0.0
-        # How long other handlers may have kept this message's handler from running.
-        self.blocked_s = 0.0
+        self.holder: Holder | None = None
+        self.timer: TimedCall | None = None
+        # Whether a worker extends the lease.
+        self.is_kept = False
         self.keeper: Keeper | None = None
         self._settler = settler
         self._path = path
         self._lock = threading.Lock()
         self._settling: Outcome | None = None
         self._is_settled = False
-        self._extension_lock: asyncio.Lock | None = None
-        self._timer: RoughTimer | None = None
+        self._timer: SharedTimer[Lease] | None = None
 
     def choose(
         self, action: str, fields: Json | None = None, failure: BaseException | None = None, *, goes_on: bool = False
@@ -128,9 +152,9 @@ class Lease:
 
         A message whose step has lost its writes gets no further run. A handler that `goes_on` may still commit them.
         """
-        if self.open_claims and action == "ack" and self.choice is None:
+        if self.has_claim and self.open_claims and action == "ack" and self.choice is None:
             warn_of_claims(self.open_claims, "the handler")
-        if self.uncommitted and action != "ack":
+        if action != "ack" and self.uncommitted:
             lost = [each for each in self.uncommitted.copy() if not (goes_on and each.may_commit())]
             if lost:
                 error, cause = lost[0].explain(), (fields or {}).get("reason", "")
@@ -139,8 +163,9 @@ class Lease:
                 failure = error if failure is None else failure
         with self._lock:
             if self.choice is None:
-                sends = {"send": self.sends} if action == "ack" and self.sends else {}
-                self.choice = (action, {**(fields or {}), **sends})
+                if self.sends and action == "ack":
+                    fields = {**(fields or {}), "send": list(self.sends)}
+                self.choice = (action, fields or {})
                 self.failure = failure
             return self.choice[0]
 
@@ -155,25 +180,15 @@ class Lease:
         return self.choice is not None and self.choice[0] == "ack" and not self.sends
 
     @property
-    def _extending(self) -> asyncio.Lock:
-        """Concurrent extensions could reach the server in either order. Most leases never need this lock."""
-        self._extension_lock = self._extension_lock or asyncio.Lock()
-        return self._extension_lock
-
-    @property
     def until(self) -> float:
         """The lease cannot expire before this time."""
         return self._until if self.keeper is None else max(self._until, self.keeper.kept_at + self.lease_ms / 1000)
 
-    @property
-    def is_kept(self) -> bool:
-        """Whether a worker extends the lease."""
-        return self._timer is not None and not self._timer.is_cancelled
-
     def needs_confirmation(self, held_count: int) -> bool:
         """Whether the message may have been aborted or cancelled while it has waited among `held_count` messages."""
-        limit_s = _CONFIRMED_S + _CONFIRMED_S_PER_MESSAGE * min(held_count, _CONFIRMED_MESSAGES_MAX)
-        is_stale = now() - self.confirmed_at > limit_s or self.confirmed_at < self._settler.ended_at
+        late_s = now() - self.confirmed_at - _CONFIRMED_S
+        is_old = late_s > 0 and late_s > _CONFIRMED_S_PER_MESSAGE * min(held_count, _CONFIRMED_MESSAGES_MAX)
+        is_stale = is_old or self.confirmed_at < self._settler.ended_at
         return is_stale and self.choice is None and self.abort_reason is None
 
     def withdraw(self) -> None:
@@ -195,7 +210,7 @@ class Lease:
                 raise PhxQueueError("lease_lost", "call send_on_ack before the message is acknowledged or given back")
             if len(self.sends) == ACK_SENDS_MAX:
                 raise argument_error(f"an ack may send at most {ACK_SENDS_MAX} messages")
-            self.sends.append(message)
+            self.sends += (message,)
 
     def send_ack(self, on_stored: Callable[[Json], None]) -> Outcome | None:
         """Sends the chosen ack, or returns None if that has begun. After an error, the caller must call `settle`."""
@@ -271,24 +286,23 @@ class Lease:
         """Gives up the message, and tells the handler to stop."""
         if self.abort_reason is None:
             self.abort_reason = reason
-            for notify in [*self.on_signal, *self.on_abort]:
+            of_worker = [each.note_abort for each in (self.holder, self.timer) if each is not None]
+            for notify in [*self.on_signal, *of_worker, *self.on_abort]:
                 notify()
 
     def drop(self) -> None:
         """Stops extending the lease, and forgets its handler."""
-        self.on_abort.clear()
+        self.on_abort = []
         # The traceback of a failure refers to the message, which would form a cycle.
-        self.timer = self.failure = None
-        self._leave_keeper()
+        self.holder = self.timer = self.failure = None
         self._stop_extending()
-
-    def _leave_keeper(self) -> None:
         if self.keeper is not None:
             self.keeper.forget(self)
 
     def _stop_extending(self) -> None:
         if self._timer is not None:
-            self._timer.cancel()
+            self.is_kept = False
+            self._timer.discard(self)
 
     def _left_share(self) -> float:
         return (self.until - now()) * 1000 / self.lease_ms
@@ -296,10 +310,6 @@ class Lease:
     def _renewal_ms(self) -> int:
         """The duration of an extension that keeps what is left of a longer one."""
         return math.ceil(max(self.lease_ms, min((self.until - now()) * 1000, LEASE_MS_MAX)))
-
-    def _watch(self, pause_share: float, left_share: float) -> None:
-        wait_s = max(pause_share, left_share - _DUE_SHARE) * self.lease_ms / 1000
-        self._timer = RoughTimer(wait_s, self._start_tick)
 
     def _start_tick(self) -> None:
         spawn(self._tick())
@@ -314,7 +324,7 @@ class Lease:
             self._expire()
         if self._is_live():
             left_share = self._left_share()
-            self._watch(min(_RETRY_SHARE, left_share), left_share)
+            _watch([self], min(_RETRY_SHARE, left_share), left_share)
 
     def _is_live(self) -> bool:
         return self.abort_reason is None and self.is_kept
@@ -326,8 +336,8 @@ class Lease:
             # The handler may still be running, and its time limit must be able to cancel it.
             self._stop_extending()
             # The pool kills a retiring process without messages, which would end the repetitions of a settlement.
-            if self._is_settled or self.is_suspended:
-                self._leave_keeper()
+            if self.keeper is not None and (self._is_settled or self.is_suspended):
+                self.keeper.forget(self)
 
     async def _renew(self, *, needs_reply: bool) -> None:
         async with self._extending:
@@ -363,6 +373,14 @@ class Lease:
         raise error
 
 
+def _watch(leases: list[Lease], pause_share: float, left_share: float) -> None:
+    """Sets one timer for the next extension of leases that expire together, as those of one reply do."""
+    timer = SharedTimer(max(pause_share, left_share - _DUE_SHARE) * leases[0].lease_ms / 1000, Lease._start_tick)
+    for lease in leases:
+        timer.members[lease] = None
+        lease._timer, lease.is_kept = timer, True
+
+
 def read_leases(settler: Settler, path: str, reply: Json, asked_at: float) -> list[Lease]:
     """Converts the reply to a receive."""
     match reply:
@@ -380,18 +398,18 @@ async def renew_all(leases: list[Lease]) -> None:
 
 async def keep_all(leases: list[Lease]) -> None:
     """Extends leases until `drop`. It returns once enough of each lease is left, or the lease is lost."""
-    short = []
-    for lease in leases:
-        if lease.is_kept:
-            continue
-        if (left_share := lease._left_share()) < _FRESH_SHARE:
-            short.append(lease)
+    short: list[Lease] = []
+    new = [lease for lease in leases if not lease.is_kept]
+    for _, alike in itertools.groupby(new, operator.attrgetter("until", "lease_ms")):
+        group = list(alike)
+        if (left_share := group[0]._left_share()) < _FRESH_SHARE:
+            short += group
         else:
-            lease._watch(0, left_share)
+            _watch(group, 0, left_share)
     if short:
         await renew_all(short)
     # A prefetched message may have gone back meanwhile.
     for lease in (each for each in short if not each._is_settled):
-        lease._watch(0, left_share := lease._left_share())
+        _watch([lease], 0, left_share := lease._left_share())
         if left_share <= 0:
             lease._expire()

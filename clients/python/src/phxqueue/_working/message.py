@@ -30,6 +30,7 @@ from .._workflows.journal import UNFINISHED_KINDS
 from .._workflows.sends import find_lost_sends
 from .._workflows.steps import AsyncStep, Step
 from .._workflows.workflow import Workflow, is_foreign_thread
+from .lazy import Lazy
 from .lease import Lease
 from .room import ack_in_handler
 
@@ -48,6 +49,8 @@ class BaseMessage(Delivery, Generic[Body]):
 
     # It exists once the application has used `step`.
     _workflow: Workflow | None = None
+    # For each running claim with `work`: a function that tells whether it was told to stop, and cannot commit.
+    _running_claims = Lazy[list[Callable[[], bool]]](list)
 
     def __init__(self, queue: QueueRef[Body], session: Session, group: str, lease: Lease) -> None:
         super().__init__(queue, session, group, lease)
@@ -55,8 +58,6 @@ class BaseMessage(Delivery, Generic[Body]):
         self._decoded: tuple[Body] | None = None
         self._aborted: threading.Event | None = None
         self._claims = ClaimOutcomes()
-        # For each running claim with `work`: a function that tells whether it was told to stop, and cannot commit.
-        self._running_claims: list[Callable[[], bool]] = []
 
     @property
     def last_attempt(self) -> bool:

@@ -1,5 +1,6 @@
 """The two places where handlers run: threads, or the application's event loop."""
 
+import abc
 import asyncio
 import inspect
 import signal
@@ -7,7 +8,8 @@ import threading
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from contextvars import Context, ContextVar
-from types import AsyncGeneratorType, GeneratorType
+from dataclasses import dataclass
+from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any, Protocol
 
 from .._errors import logger
@@ -47,12 +49,41 @@ class Finally:
         self._on_exit()
 
 
-class Runner(Protocol):
-    """Runs an application's functions for one worker. The I/O thread calls `start` and `close`."""
+class Runnable(Protocol):
+    """One call of an application's function."""
 
-    def start(self, call: Call, done: Done, context: Context) -> Callable[[], object] | None:
-        """Starts `call`, and later passes its result or error to `done`. It may return a function that cancels it."""
+    def run(self) -> Any:
+        """Makes the call."""
 
+    def done(self, result: Any, error: BaseException | None, /) -> object:
+        """Takes the result or the error."""
+
+
+@dataclass(eq=False)
+class _FunctionCall:
+    run: Call
+    done: Done
+
+
+class Runner(abc.ABC):
+    """Runs an application's functions for one worker. The I/O thread calls its methods."""
+
+    # The event loop of the functions, or None if they run in threads.
+    loop: asyncio.AbstractEventLoop | None
+
+    def start(self, call: Call, done: Done, context: Context) -> None:
+        """Submits `call`, and later passes its result or error to `done`."""
+        self.submit(_FunctionCall(call, done), context)
+
+    @abc.abstractmethod
+    def submit(self, call: Runnable, context: Context) -> None:
+        """Starts a call in a copy of `context`."""
+
+    @abc.abstractmethod
+    def cancel(self, call: Runnable) -> None:
+        """Cancels a call, if it is running as a task."""
+
+    @abc.abstractmethod
     def close(self) -> None:
         """Frees the runner's resources."""
 
@@ -61,27 +92,31 @@ MakeRunner = Callable[[Callable[[], object]], Runner]
 """Runs on the thread that calls `work`. The runner calls the argument if it can run no more functions."""
 
 
-class ThreadRunner:
+class ThreadRunner(Runner):
     """A pool of daemon threads. With a ThreadPoolExecutor, a handler that hangs would keep the program from exiting."""
 
     def __init__(self, on_loop_end: Callable[[], object], around: Around | None = None) -> None:
         self._around = around
-        self._jobs: Channel[tuple[Call, Done, Context] | None] = Channel()
+        self.loop = None
+        self._jobs: Channel[tuple[Runnable, Context] | None] = Channel()
         # One entry for each idle thread. The I/O thread must not wait for a semaphore whose holder runs a finalizer.
         self._idle: list[None] = []
         self._threads = 0
 
-    def start(self, call: Call, done: Done, context: Context) -> None:
+    def submit(self, call: Runnable, context: Context) -> None:
         if self._idle:
             self._idle.pop()
         else:
             try:
                 threading.Thread(target=self._serve, name="phxqueue-handler", daemon=True).start()
             except RuntimeError as error:
-                done(None, error)
+                call.done(None, error)
                 return
             self._threads += 1
-        self._jobs.put((call, done, context))
+        self._jobs.put((call, context))
+
+    def cancel(self, call: Runnable) -> None:
+        """Python cannot stop a thread."""
 
     def close(self) -> None:
         for _ in range(self._threads):
@@ -100,86 +135,80 @@ class ThreadRunner:
     def _serve(self) -> None:
         _thread.is_runner = True
         while job := self._jobs.get():
-            call, done, context = job
+            call, context = job
             result, failure = None, None
             try:
-                result = context.run(self._call, call)
+                result = context.copy().run(self._call, call.run)
             except BaseException as error:
                 failure = error
             self._idle.append(None)
             try:
-                done(result, failure)
+                call.done(result, failure)
             except Exception:
                 # The thread counts as idle, so it must take the next call.
                 logger.exception("cannot finish a call of a handler or a hook")
             # An idle thread must not keep its last message in memory.
-            del job, call, done, context, result, failure
+            del job, call, context, result, failure
 
 
-class LoopRunner:
+class LoopRunner(Runner):
     """Runs each call as a task of the event loop that has created the runner."""
 
     def __init__(self, on_loop_end: Callable[[], object], around: AroundAsync | None = None) -> None:
         self._around = around
         self._on_loop_end = on_loop_end
-        self._loop = asyncio.get_running_loop()
-        self._post = mailbox_of(self._loop).post
-        self._tasks: dict[_LoopCall, asyncio.Task[Any]] = {}
+        self.loop: asyncio.AbstractEventLoop = asyncio.get_running_loop()
+        self._post = mailbox_of(self.loop).post
+        # A call does not keep its own task, because the task's error may refer to the call.
+        self._tasks: dict[Runnable, asyncio.Task[Any]] = {}
+        self._calls: dict[asyncio.Task[Any], Runnable] = {}
         # `asyncio.run` cancels all tasks when it ends, and this task tells that from a failure of a handler.
-        self._sentinel = self._loop.create_task(asyncio.Event().wait(), name="phxqueue-worker")
+        self._sentinel = self.loop.create_task(asyncio.Event().wait(), name="phxqueue-worker")
         self._sentinel.add_done_callback(lambda _: self._on_loop_end())
 
-    def start(self, call: Call, done: Done, context: Context) -> Callable[[], object]:
-        running = _LoopCall(self, call, done)
-        if not self._post(running.begin, context):
+    def submit(self, call: Runnable, context: Context) -> None:
+        if not self._post(LoopRunner._begin, self, call, context):
             self._on_loop_end()
-            done(None, Abandoned())
-        return running.cancel
+            call.done(None, Abandoned())
+
+    def cancel(self, call: Runnable) -> None:
+        self._post(lambda: (task := self._tasks.get(call)) and task.cancel())
 
     def close(self) -> None:
         self._post(self._sentinel.cancel)
 
-
-class _LoopCall:
-    """One call of a `LoopRunner`. The runner keeps its task, because the task's error may refer to this object."""
-
-    __slots__ = ("_call", "_done", "_runner")
-
-    def __init__(self, runner: LoopRunner, call: Call, done: Done) -> None:
-        self._runner = runner
-        self._call = call
-        self._done = done
-
-    def begin(self, context: Context) -> None:
-        runner = self._runner
-        if runner._sentinel.done():
-            self._done(None, Abandoned())
+    def _begin(self, call: Runnable, context: Context) -> None:
+        if self._sentinel.done():
+            call.done(None, Abandoned())
             return
-        task = runner._tasks[self] = context.run(runner._loop.create_task, self._run())
+        task = context.copy().run(self.loop.create_task, self._run(call))
+        self._tasks[call], self._calls[task] = task, call
         task.add_done_callback(self._finish)
 
-    def cancel(self) -> None:
-        self._runner._post(lambda: (task := self._runner._tasks.get(self)) and task.cancel())
-
-    async def _run(self) -> Any:
+    async def _run(self, call: Runnable) -> Any:
         _is_running.set(is_running := [True])
         try:
-            if self._runner._around is None:
-                return await await_call(self._call)
-            async with self._runner._around():
-                return await await_call(self._call)
+            if self._around is None:
+                result = call.run()
+                # The usual handler is a coroutine function without a result, and needs no further coroutine.
+                if type(result) is CoroutineType and (result := await result) is None:
+                    return None
+                return await _await_result(result)
+            async with self._around():
+                return await await_call(call.run)
         finally:
             is_running[0] = False
 
     def _finish(self, task: "asyncio.Task[Any]") -> None:
-        del self._runner._tasks[self]
+        call = self._calls.pop(task)
+        del self._tasks[call]
         if task.cancelled():
-            self._done(None, Abandoned() if self._runner._sentinel.done() else asyncio.CancelledError())
+            call.done(None, Abandoned() if self._sentinel.done() else asyncio.CancelledError())
         # An exception may be false, such as an empty collection of errors.
         elif (error := task.exception()) is None:
-            self._done(task.result(), None)
+            call.done(task.result(), None)
         else:
-            self._done(None, Abandoned() if isinstance(error, KeyboardInterrupt) and _gets_ctrl_c() else error)
+            call.done(None, Abandoned() if isinstance(error, KeyboardInterrupt) and _gets_ctrl_c() else error)
 
 
 def _gets_ctrl_c() -> bool:
@@ -240,7 +269,11 @@ def _runs_in_other_thread(loop: asyncio.AbstractEventLoop) -> bool:
 
 async def await_call(call: Call) -> Any:
     """Calls an application's function, which may be async."""
-    result, awaited = call(), None
+    return await _await_result(call())
+
+
+async def _await_result(result: Any) -> Any:
+    awaited = None
     # Awaiting some objects, such as a row of the Tortoise ORM, gives the object itself.
     while result is not None and result is not awaited and inspect.isawaitable(result):
         awaited, result = result, await result

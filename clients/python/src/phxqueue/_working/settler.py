@@ -4,12 +4,12 @@ import asyncio
 import re
 import weakref
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from typing import Any
 
 from .._errors import PhxQueueError, from_problem, is_transient, with_outcome
-from .._io import backoff, now
-from .._json import Json, to_json
+from .._io import backoff, now, wake
+from .._json import Json, text_to_json, to_json
 from .._limits import BATCH_MESSAGES_MAX
 from .._transport.transport import Transport
 
@@ -18,20 +18,37 @@ _REQUESTS_MAX = 4
 # The size of a request that has more than one ack. It is below the default limit of nginx.
 _REQUEST_BYTES_MAX = 512 * 1024
 
-Outcome = asyncio.Future[PhxQueueError | None]
+Outcome = Awaitable[PhxQueueError | None]
 
 
 class _Pending:
-    __slots__ = ("is_unknown", "json", "on_result", "outcome")
+    """One receipt and its outcome. It creates a future only if a task has to wait for that outcome."""
 
-    def __init__(self, json: bytes) -> None:
+    __slots__ = ("_ended", "_error", "is_done", "is_unknown", "json", "on_result")
+
+    def __init__(self, json: bytes, on_result: Callable[[Json], None] | None) -> None:
         self.json = json
+        self.on_result = on_result
         self.is_unknown = False
-        self.on_result: Callable[[Json], None] | None = None
-        self.outcome: Outcome = asyncio.get_running_loop().create_future()
+        self.is_done = False
+        self._error: PhxQueueError | None = None
+        self._ended: asyncio.Future[None] | None = None
+
+    def __await__(self) -> Generator[Any, None, PhxQueueError | None]:
+        if not self.is_done:
+            self._ended = self._ended or asyncio.get_running_loop().create_future()
+            yield from self._ended
+        return self._error
 
     def fail(self, error: PhxQueueError) -> None:
-        self.outcome.set_result(with_outcome(error, self.is_unknown or error.outcome_unknown))
+        self._error = with_outcome(error, self.is_unknown or error.outcome_unknown)
+        self.end()
+
+    def end(self) -> None:
+        # The lease keeps this object, so `on_result` would form a cycle, and the JSON may be large.
+        self.is_done, self.on_result, self.json = True, None, b""
+        if self._ended is not None:
+            wake(self._ended)
 
 
 class Settler:
@@ -53,22 +70,21 @@ class Settler:
         return self._transport.ended_at
 
     def add(self, path: str, receipt: str, fields: Json, on_result: Callable[[Json], None] | None = None) -> Outcome:
-        """Returns a future of the error, or of None once the action is durable. Nobody may cancel that future.
+        """The outcome is the error, or None once the action is durable. Nobody may cancel a wait for it.
 
         `on_result` gets the server's result if the action succeeds.
         """
         if not fields:
-            head, pending = b'{"receipts":[', _Pending(to_json(receipt))
+            head, json = b'{"receipts":[', text_to_json(receipt)
         elif path.endswith("/ack"):
-            head, pending = b'{"acks":[', _Pending(to_json({"receipt": receipt, **fields}))
+            head, json = b'{"acks":[', to_json({"receipt": receipt, **fields})
         else:
-            head, pending = to_json(fields)[:-1] + b',"receipts":[', _Pending(to_json(receipt))
-        pending.on_result = on_result
-        if (kind := (path, head, "send" in fields)) not in self._waiting:
-            self._waiting[kind] = deque()
+            head, json = to_json(fields)[:-1] + b',"receipts":[', text_to_json(receipt)
+        if (waiting := self._waiting.get(kind := (path, head, "send" in fields))) is None:
+            waiting = self._waiting[kind] = deque()
             self._start(self._drain(kind))
-        self._waiting[kind].append(pending)
-        return pending.outcome
+        waiting.append(pending := _Pending(json, on_result))
+        return pending
 
     async def _drain(self, kind: tuple[str, bytes, bool]) -> None:
         """Makes one request, and starts another task for the receipts that do not fit into it."""
@@ -91,8 +107,8 @@ class Settler:
 
     async def _send(self, path: str, head: bytes, batch: list[_Pending], until: float) -> None:
         pauses = backoff()
-        while batch := [pending for pending in batch if not pending.outcome.done()]:
-            body = head + b",".join(pending.json for pending in batch) + b"]}"
+        while batch := [pending for pending in batch if not pending.is_done]:
+            body = head + b",".join([pending.json for pending in batch]) + b"]}"
             try:
                 results = await self._transport.results(path, body, len(batch), until)
             except PhxQueueError as error:
@@ -108,11 +124,11 @@ class Settler:
                 if "error" not in result:
                     if pending.on_result is not None:
                         pending.on_result(result)
-                    pending.outcome.set_result(None)
+                    pending.end()
                     continue
                 failure = from_problem(result["error"])
                 pending.is_unknown |= failure.outcome_unknown
                 if not is_transient(failure) or now() + pause_s >= until:
                     pending.fail(failure)
-            if not all(pending.outcome.done() for pending in batch):
+            if batch := [pending for pending in batch if not pending.is_done]:
                 await self._transport.pause(pause_s)

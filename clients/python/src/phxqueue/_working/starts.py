@@ -12,12 +12,14 @@ from .._io import now, spawn
 from .._session import Session
 from .lease import Lease, renew_all
 from .runners import Runner
-from .timers import RoughTimer
+from .timers import SharedTimer
 
 # While a call waits for a blocked event loop or a codec, the worker asks this often about aborts of its messages.
 _CHECK_S = 0.25
 # After this long, it gives them back. The time doubles until a call starts, so that a slow loop still gets messages.
 _WAIT_S = 2
+# The calls that begin within this time share the timer of their first check.
+_SHARING_S = 0.01
 
 
 class Stall:
@@ -51,13 +53,31 @@ class Stall:
             self._session.changes.notify()
 
 
+class FirstChecks:
+    """Times the first check of each call of one worker. Most calls end before it."""
+
+    def __init__(self, timeout_s: float) -> None:
+        self.timeout_s = timeout_s
+        self._timer: SharedTimer[CallTimer] | None = None
+        self._shared_until = 0.0
+
+    def add(self, call: "CallTimer", time: float) -> "SharedTimer[CallTimer]":
+        """Takes a call that begins at this time, and returns the timer that it has joined."""
+        if self._timer is None or not self._timer.is_open or time > self._shared_until:
+            self._timer = SharedTimer(min(_CHECK_S, self.timeout_s), lambda each: each._check())
+            self._shared_until = time + _SHARING_S
+        self._timer.members[call] = None
+        return self._timer
+
+
 class CallTimer(abc.ABC):
     """Times one call. The handler's time counts from its start, so a message that waits cannot time out."""
 
-    def __init__(self, leases: list[Lease], held_count: int, timeout_s: float, stall: Stall) -> None:
+    def __init__(self, leases: list[Lease], held_count: int, checks: FirstChecks, stall: Stall) -> None:
+        time = now()
         self.leases = leases
         self._held_count = held_count
-        self.timeout_s = timeout_s
+        self.timeout_s = checks.timeout_s
         self._stall = stall
         self.has_started = False
         self.has_ended = False
@@ -66,10 +86,11 @@ class CallTimer(abc.ABC):
         self.excused_s = 0.0
         # A supervisor sets this, and learns of each change of `due`.
         self.on_change: Callable[[CallTimer], object] | None = None
-        self._give_up_at = now() + stall.wait_s
+        self._give_up_at = time + stall.wait_s
         # Either the handler takes this lock and starts, or the timer takes it and gives the messages back.
         self._claim = threading.Lock()
-        self._timer: RoughTimer | asyncio.TimerHandle = RoughTimer(min(_CHECK_S, timeout_s), self._check)
+        self._first_timer = checks.add(self, time)
+        self._timer: asyncio.TimerHandle | None = None
 
     @abc.abstractmethod
     def time_out(self) -> None:
@@ -107,13 +128,13 @@ class CallTimer(abc.ABC):
         if self.on_change is not None:
             self.on_change(self)
         if was_paused:
-            self._timer.cancel()
+            self._cancel_check()
             self._check()
 
-    def cancel(self) -> None:
-        """Stops the timer."""
-        self.has_ended = True
-        self._timer.cancel()
+    def _cancel_check(self) -> None:
+        self._first_timer.discard(self)
+        if self._timer is not None:
+            self._timer.cancel()
 
     def _check(self) -> None:
         if self.has_ended:
