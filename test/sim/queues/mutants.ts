@@ -337,4 +337,15 @@ export const MUTANTS: readonly PlantedMutant[] = [
       },
     ],
   },
+  {
+    name: 'a subscription keeps the overlapping leases that it cannot deliver',
+    violation: /abandoned lease:/,
+    changes: [
+      {
+        file: 'store/named/master/subscriptions/pending_leases.js',
+        from: '!is_known || grants.length === 0',
+        to: 'true',
+      },
+    ],
+  },
 ];

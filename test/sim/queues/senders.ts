@@ -13,6 +13,7 @@ const RECENT_MESSAGES = 8;
 /** How often a sender with its own sequence numbers tries one send. */
 const TRIES_MAX = 3;
 const OVERLAPPING_SENDS = 2;
+const [TRICKLE_SENDS, TRICKLE_MEAN_MS] = [6, 8];
 /** Probability that an attempt travels as records, as on the SDK's stream, and not as over HTTP. */
 const RECORDS_CHANCE = 0.6;
 
@@ -20,6 +21,15 @@ const RECORDS_CHANCE = 0.6;
 export async function produce(client: Client): Promise<void> {
   if (client.random.chance(0.5)) return sendRepeatedly(client, BigInt(client.environment.random() + 1));
   await Promise.all(Array.from({ length: OVERLAPPING_SENDS }, () => sendRepeatedly(client, null)));
+}
+
+/** Sends single messages, most without a key, in such quick succession that their commits overlap. */
+export async function sendTrickle(client: Client, queue: QueueSpec): Promise<void> {
+  const sendOne = async (): Promise<void> => {
+    await client.sleep(client.random.wait(TRICKLE_MEAN_MS));
+    await send(client, queue, drawMessages(client, queue, [1], 0.25), undefined);
+  };
+  await Promise.all(Array.from({ length: TRICKLE_SENDS }, sendOne));
 }
 
 /** `id` is the producer id, or null if the client numbers the messages. */
@@ -42,17 +52,22 @@ async function sendRepeatedly(client: Client, id: bigint | null): Promise<void> 
   }
 }
 
-function drawMessages({ history, environment, random }: Client, queue: QueueSpec): Sent[] {
+function drawMessages(
+  { history, environment, random }: Client,
+  queue: QueueSpec,
+  counts = [1, 1, 2, 3, 6],
+  key_chance = 0.75,
+): Sent[] {
   const { sent } = history;
   const resendable = queue.keeps_dedup_ids ? sent.filter((each) => each.queue === queue && each.content.dedup_id) : [];
   const batch = sent.length;
-  const messages = Array.from({ length: random.pick([1, 1, 2, 3, 6]) }, (): Sent => {
+  const messages = Array.from({ length: random.pick(counts) }, (): Sent => {
     const serial = sent.length;
     const delay = random.chance(0.12) ? random.pick([30, 300, 1_500, 6_000]) : 0;
     const timing = random.chance(0.3) ? { deliver_at_ms: environment.wall_ms() + delay } : { delay_ms: delay };
     const content: OutgoingMessage = {
       body: Buffer.from(`${serial}:`.padEnd(random.pick([8, 30, 120]), String.fromCharCode(97 + (serial % 26)))),
-      key: random.chance(0.75) ? random.pick(queue.keys) : '',
+      key: random.chance(key_chance) ? random.pick(queue.keys) : '',
       tenant: random.pick(queue.tenants),
       priority: random.pick(queue.priorities),
       headers: random.chance(0.1) ? [{ name: 'h', value: Uint8Array.of(serial % 256) }] : [],

@@ -19,11 +19,14 @@ import type { Random } from '../../support/random.js';
 import type { Replica } from '../replica/replica.js';
 import type { Service } from '../replica/scenario.js';
 import type { World } from '../replica/world.js';
+import { watchOverlaps } from './overlap_rules.js';
 import { checkRepeatedChanges } from './repeated_changes.js';
 import type { Listener, SimRpc } from './rpc.js';
 
 /** With a memory limit, each replica has it during one of every four periods of this length, and none otherwise. */
 const MEMORY_PERIOD_MS = 700;
+/** The probability that a master takes its commits to be slow, so that a lease may overlap. */
+const SLOW_CHANCE = 0.95;
 
 /** The configuration that all replicas of a run share. */
 export interface ServerSettings extends Pick<QueueView, 'history_bytes_max' | 'propose_wait_threshold_ms'> {
@@ -106,6 +109,11 @@ export class Server implements Service, Listener {
       onFatal,
     });
     watchBounds(this.#queues, (problem) => world.violation(`${this.name}: ${problem}`));
+    // Few simulated masters last long enough to measure their commits.
+    Object.defineProperty(this.#queues.subscriptions.commits, 'are_slow', {
+      get: () => world.random('slow commits').chance(SLOW_CHANCE),
+    });
+    watchOverlaps(world, this.#queues);
     const service = new QueueService();
     service.serve(this.#queues);
     this.methods = checkRepeatedChanges(world, service.methods);

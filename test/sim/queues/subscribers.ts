@@ -11,7 +11,8 @@ import type { Delivery } from '../../../src/ts/store_client/queues/subscription.
 import type { Client, Clients } from './clients.js';
 import { handle } from './consumers.js';
 import { describe, type Receive } from './history.js';
-import { anyQueue } from './queues.js';
+import { anyQueue, type QueueSpec } from './queues.js';
+import { sendTrickle } from './senders.js';
 import type { Server } from './server.js';
 
 const LATENCY_MEAN_MS = 1;
@@ -49,14 +50,15 @@ export class StreamWorker {
     this.#servers = servers;
     this.#clients = clients;
     this.#client = client;
-    this.#free_slots = client.random.pick([1, 3, 8]);
+    this.#free_slots = client.random.pick([1, 3, 8, 20]);
   }
 
   async run(): Promise<void> {
     const client = this.#client;
     const { random } = client;
     for (let count = 1; client.alive; count += 1) {
-      const queue = anyQueue(client.history.queues, random);
+      const { queues } = client.history;
+      const queue = (random.chance(0.4) && queues.find(hasOnePartition)) || anyQueue(queues, random);
       const [per_key, lease_ms] = [random.pick([1, 1, 3]), random.pick([150, 400, 800])];
       const request = { queue, group: queue.anyGroup(random), began_ms: client.history.now_ms, per_key, lease_ms };
       this.#request_id = `${client.name}.${count}`;
@@ -75,7 +77,10 @@ export class StreamWorker {
     const { timeline } = world;
     const random = world.random('streams');
     const { group, per_key, lease_ms } = request;
-    const fields = { group, per_key, lease_ms, max: this.#free_slots, request_id: this.#request_id, repeated };
+    // Leases overlap only after the limit has risen, so a worker may offer its slots one by one.
+    const max = !repeated && per_key === 1 && hasOnePartition(request.queue) ? 1 : this.#free_slots;
+    let held_back = this.#free_slots - max;
+    const fields = { group, per_key, lease_ms, max, request_id: this.#request_id, repeated };
     const gateway = this.#clients.run('gateway', async () => undefined);
     const is_beside_master = random.chance(BESIDE_MASTER_CHANCE);
     /** When each limit first reached the gateway. */
@@ -106,19 +111,33 @@ export class StreamWorker {
         client.deliver(() => resolve(is_complete));
       };
       this.#onFreeSlot = () => {
-        const stated = Math.max(limit, received + this.#free_slots);
+        const stated = Math.max(limit, received + this.#free_slots - held_back);
         limit = stated;
         tell(() => {
           if (!arrivals_ms.has(stated)) arrivals_ms.set(stated, timeline.now_ms);
           subscription.raise(stated);
         });
       };
+      const trickle = (): void => void (is_open && sendTrickle(client, request.queue).catch(reject));
+      const offerSlot = (): void => {
+        if (!is_open || held_back === 0) return;
+        held_back -= 1;
+        this.#onFreeSlot?.();
+        environment.after(random.wait(2 * LATENCY_MEAN_MS), offerSlot);
+      };
+      // The last trickle meets the cancellation.
+      if (held_back > 0)
+        for (const at_ms of [0, Math.max(0, stay_ms - random.wait(20))]) environment.after(at_ms, trickle);
       environment.after(stay_ms, () => tell(() => subscription.interrupt()));
       timeline.after(stay_ms + CANCEL_MS, () => end(false));
 
       const onReply = ({ messages, delivery, continues, has_failed }: Reply): void => {
         if (delivery !== undefined) {
           if (delivery.confirm !== undefined) tell(delivery.confirm);
+          if (received === 0 && held_back > 0) {
+            environment.after(0, offerSlot);
+            trickle();
+          }
           if (received > 0) world.sometimes('a subscription delivers again');
           received += messages.length;
           if (received > limit) history.violate('limit exceeded', `${this.#request_id} made ${received} of ${limit}`);
@@ -228,4 +247,9 @@ export class StreamWorker {
     this.#free_slots += deliveries.length;
     this.#onFreeSlot?.();
   }
+}
+
+/** Only such a queue keeps a subscription's credit at its master. */
+function hasOnePartition({ settings }: QueueSpec): boolean {
+  return settings.partitions === 1;
 }

@@ -66,7 +66,7 @@ export class Subscription implements MasterSubscription, CreditWait {
   /** The oldest lease is `busy` from the end of its command, and `sent` while its delivery awaits `resume`. */
   #state: 'open' | 'busy' | 'sent' | 'ended' = 'open';
   /** Whether the last lease was neither empty, which would void those behind it, nor large. */
-  #was_small = false;
+  #was_small = true;
   /** The release of the leases behind the oldest one. */
   #releasing: Promise<boolean> | undefined;
   #cancelStallTimer: (() => void) | undefined;

@@ -30,15 +30,17 @@ const OVERTAKING_MS_MAX = 10_000;
 
 /** The ways to receive from the partitions that one replica leads. */
 export class Subscriptions {
+  readonly commits: CommitWaits;
   readonly #tools: SubscriptionTools;
 
   constructor(context: QueueContext, watches: Watches, leasing: Leasing) {
+    this.commits = new CommitWaits(context.options);
     this.#tools = {
       context,
       watches,
       leasing,
       repetitions: new Repetitions(),
-      commits: new CommitWaits(context.options),
+      commits: this.commits,
     };
   }
 
