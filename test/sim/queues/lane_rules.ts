@@ -3,6 +3,7 @@
  * after each command. They recompute what is eligible, and do not trust the scheduler's own lists.
  */
 import { type Delivery, DeliveryState } from '../../../src/ts/store/named/replicated/leases/delivery.js';
+import type { LeaseReply } from '../../../src/ts/store/named/replicated/leases/grant.js';
 import { priorityOf, tenantOf } from '../../../src/ts/store/named/replicated/leases/lanes/lane.js';
 import type { LaneGroup } from '../../../src/ts/store/named/replicated/leases/lanes/lane_group.js';
 import { TENANT_BURST_MS } from '../../../src/ts/store/named/replicated/leases/limits.js';
@@ -28,6 +29,8 @@ interface Paced {
 export class LaneRules {
   readonly #history: History;
   readonly #watched = new WeakMap<LaneGroup, Watched>();
+  /** The reply of each group's last lease command. */
+  readonly #replies = new WeakMap<LaneGroup, LeaseReply>();
   /** By partition, group and tenant, and then by lease number. All replicas add to it, so it spans failovers. */
   readonly #leases = new Map<string, Map<number, Paced>>();
 
@@ -42,7 +45,10 @@ export class LaneRules {
       const watched = this.#watched.get(group);
       const last_lease = Math.max(watched?.last_lease ?? 0, ...deliveries.map(({ lease }) => lease));
       this.#watched.set(group, { last_lease, passed_by: watched?.passed_by ?? new Map() });
-      if (watched === undefined) continue;
+      if (watched === undefined) {
+        this.#watchReplies(group);
+        continue;
+      }
       const granted = deliveries.filter(({ lease }) => lease > watched.last_lease);
       if (granted.length === 0) continue;
       const name = `${partition.queue.name}/${group.entry.name}`;
@@ -71,6 +77,14 @@ export class LaneRules {
     }
   }
 
+  #watchReplies(group: LaneGroup): void {
+    const fill = group.fill.bind(group);
+    group.fill = (reply, now, has_space) => {
+      this.#replies.set(group, reply);
+      fill(reply, now, has_space);
+    };
+  }
+
   #checkSelection(
     name: string,
     group: LaneGroup,
@@ -96,7 +110,10 @@ export class LaneRules {
       return false;
     };
     const competing = open.filter(competes).map(({ ref }) => ref);
-    const left = startsOnlyChildren(group, granted) ? [] : competing;
+    // A worker that holds suspects must not get a last attempt, whatever its priority.
+    const suitsWorker = (ref: MessageRef): boolean =>
+      !this.#replies.get(group)?.skips(ref, group.unsettled.get(ref.id));
+    const left = startsOnlyChildren(group, granted) ? [] : competing.filter(suitsWorker);
     for (const { id, lane } of granted) {
       if (inFlight(tenantOf(lane)) > limitOf(tenantOf(lane)))
         this.#history.violate('tenant concurrency exceeded', `message ${id} of ${name}`);
