@@ -115,7 +115,7 @@ test('each message is leased in the commit of its send, under the next request i
 for (const [when, options] of [
   ['below feature level 7', { level: 6 }],
   ['while commits are fast', { warm_up_ms: 1 }],
-  ['while the thread is busy', { idle_share: 0.3 }],
+  ['while the thread is busy', { idle_share: 0.1 }],
 ] as const) {
   test(`leases do not overlap ${when}`, async (t) => {
     const { worker, trickle, commits } = await start(t, options);

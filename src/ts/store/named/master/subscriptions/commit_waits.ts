@@ -2,7 +2,7 @@ import type { NamedQueuesOptions } from '../../context.js';
 
 /** A commit has waited if the thread was idle for this long, and for this part of the commit's time. */
 const IDLE_MS_MIN = 1.5;
-const IDLE_SHARE_MIN = 0.5;
+const IDLE_SHARE_MIN = 0.2;
 /** A commit that has waited adds 1 to the score. Any other subtracts the penalty, so two in three must wait. */
 const PENALTY = 2;
 const SLOW_SCORE = 6;
