@@ -23,7 +23,7 @@ export async function produce(client: Client): Promise<void> {
   await Promise.all(Array.from({ length: OVERLAPPING_SENDS }, () => sendRepeatedly(client, null)));
 }
 
-/** Sends single messages, most without a key, in such quick succession that their commits overlap. */
+/** Sends single messages, most without a key, so close together that their commits overlap. */
 export async function sendTrickle(client: Client, queue: QueueSpec): Promise<void> {
   const sendOne = async (): Promise<void> => {
     await client.sleep(client.random.wait(TRICKLE_MEAN_MS));
