@@ -79,6 +79,14 @@ test('the thread claims only unread deliveries, also behind a gap, and repeats a
   t.deepEqual([requests, numbers[Receive.VERSION]], [['release a,b', 'release a'], -1]);
 });
 
+test('the thread counts the read deliveries of each channel apart', async (t) => {
+  const { requests, numbers, check } = oneReceive({ id: ['a'], 'id#1': ['read'], 'id#1/1': ['b'], 'id#2': ['c'] });
+  numbers[Receive.CHANNELS] = 2;
+  numbers[Receive.READ + 1] = 1;
+  await check(1_000);
+  t.deepEqual(requests, ['release a,b,c']);
+});
+
 test('the thread leaves a delivery alone that the event loop takes during the search', async (t) => {
   const { requests, numbers, check } = oneReceive({ id: ['a'] });
   const searched = check(1_000);

@@ -14,10 +14,10 @@ import { relay } from './relay.js';
 const url = await nodeInProcess();
 
 /** Returns a queue, and the same queue behind a proxy. */
-async function relayedQueue(t: ExecutionContext) {
+async function relayedQueue(t: ExecutionContext, partitions = 1) {
   const proxy = await relay(t, url);
   const client = await open(t, proxy.url, { transport: 'auto' });
-  const relayed = await client.createQueue<number>(newName(), { leaseMs: 3_600_000 });
+  const relayed = await client.createQueue<number>(newName(), { leaseMs: 3_600_000, partitions });
   return { proxy, relayed, queue: (await open(t, url)).queue<number>(relayed.name) };
 }
 
@@ -56,6 +56,32 @@ test('a worker that closes between two lost deliveries releases the second', asy
   await closed.opened;
   like(t, await queue.group().info(), { inFlight: 0 });
 });
+
+for (const closes of [false, true]) {
+  test(`a worker that ${closes ? 'closes' : 'resumes'} releases every delivery that its channels have lost`, async (t) => {
+    const { proxy, relayed, queue } = await relayedQueue(t, 2);
+    const attempts: number[] = [];
+    const worker = relayed.work(({ body, attempt }) => body > 0 && attempts.push(attempt), { concurrency: 100 });
+    let sent = 0;
+    const send = (body: number) => queue.send(body, { key: `k${sent++}` });
+    const onChannels = () => proxy.replies.flat().filter(({ channel }) => channel).length;
+    await until('the channels have delivered', () => send(0).then(() => onChannels() >= 4));
+    await until('all are acknowledged', async () => (await queue.group().info()).acknowledged === sent);
+    const read = onChannels();
+    proxy.drops_replies = true;
+    for (let left = 12; left > 0; left -= 1) await send(1);
+    await until('deliveries are lost', () => onChannels() > read);
+    const closed = closes ? worker.close() : undefined;
+    proxy.cut();
+    if (closes) {
+      await closed;
+      like(t, await queue.group().info(), { inFlight: 0, ready: 12 });
+    } else {
+      await until('the worker has all messages', () => attempts.length === 12);
+      t.deepEqual(new Set(attempts), new Set([1]));
+    }
+  });
+}
 
 test('a receive that gives up has its lost deliveries released once a server answers again', async (t) => {
   const requests: string[] = [];

@@ -4,6 +4,7 @@ import { WORKFLOW_PATHS } from './workflows/simulated.js';
 /** Labels of rare code paths and faults, as passed to `World.sometimes`. A large campaign must reach every one. */
 const RARE_PATHS: readonly string[] = [
   'a bit flips in: an entry',
+  'a channel delivers',
   'a client crashes: admin',
   'a client crashes: sender',
   'a client crashes: worker',
@@ -73,6 +74,7 @@ const RARE_PATHS: readonly string[] = [
   'a tenant waits for its rate',
   'a subscription waits and gets messages',
   'a wait has a result',
+  'a worker finds the lost delivery of a channel',
   'ack: lost',
   'all machines lose power after an acknowledgement',
   'all machines lose power at once',

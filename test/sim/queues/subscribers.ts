@@ -1,13 +1,14 @@
 /**
  * A worker on a stream of version 2. A gateway of its own runs the production `Subscription` for each of its streams,
  * either beside the master, which then keeps the credit, or as a relay. Limits get lost, delayed and repeated. A lost
- * reply breaks the stream, and the worker resumes with its request id.
+ * reply breaks the stream, and the worker resumes with its request id. It also releases what its channels have lost.
  */
 import { nextRequestId } from '../../../src/ts/common/stream/stream_versions.js';
 import type { QueueTarget } from '../../../src/ts/protocol/messages.js';
 import type { OwnStore } from '../../../src/ts/store_client/queues/direct_calls.js';
 import { type ReceivedMessage, readLeases } from '../../../src/ts/store_client/queues/receiver.js';
 import type { Delivery } from '../../../src/ts/store_client/queues/subscription.js';
+import { WorkerChannels } from './channels.js';
 import type { Client, Clients } from './clients.js';
 import { handle } from './consumers.js';
 import { describe, type Receive } from './history.js';
@@ -25,6 +26,8 @@ const NOTICE_MEANS_MS = [1, 300];
 const RESUMPTIONS_MAX = 3;
 /** The probability that a gateway shares the process of the master. */
 const BESIDE_MASTER_CHANCE = 0.7;
+/** Channels need spare slots and a subscription that lasts, so some workers have both. */
+const LARGE_WORKER = { chance: 0.4, slots: 48, stay_ms: 2_000 };
 
 /** A reply on the stream. */
 interface Reply {
@@ -41,6 +44,7 @@ export class StreamWorker {
   readonly #servers: ReadonlyMap<number, Server>;
   /** The receipts of the replies that broken streams have lost. */
   readonly #lost = new Set<string>();
+  readonly #is_large: boolean;
   #free_slots: number;
   #request_id = '';
   /** States the limit of the current stream. */
@@ -50,7 +54,8 @@ export class StreamWorker {
     this.#servers = servers;
     this.#clients = clients;
     this.#client = client;
-    this.#free_slots = client.random.pick([1, 3, 8, 20]);
+    this.#is_large = client.random.chance(LARGE_WORKER.chance);
+    this.#free_slots = this.#is_large ? LARGE_WORKER.slots : client.random.pick([1, 3, 8, 20]);
   }
 
   async run(): Promise<void> {
@@ -59,7 +64,7 @@ export class StreamWorker {
     for (let count = 1; client.alive; count += 1) {
       const { queues } = client.history;
       const queue = (random.chance(0.4) && queues.find(hasOnePartition)) || anyQueue(queues, random);
-      const [per_key, lease_ms] = [random.pick([1, 1, 3]), random.pick([150, 400, 800])];
+      const [per_key, lease_ms] = [this.#is_large ? 1 : random.pick([1, 1, 3]), random.pick([150, 400, 800])];
       const request = { queue, group: queue.anyGroup(random), began_ms: client.history.now_ms, per_key, lease_ms };
       this.#request_id = `${client.name}.${count}`;
       for (let resumptions = 0; resumptions <= RESUMPTIONS_MAX; resumptions += 1) {
@@ -78,11 +83,12 @@ export class StreamWorker {
     const random = world.random('streams');
     const { group, per_key, lease_ms } = request;
     // Leases overlap only after the limit has risen, so a worker may offer its slots one by one.
-    const max = !repeated && per_key === 1 && hasOnePartition(request.queue) ? 1 : this.#free_slots;
+    const max = !repeated && !this.#is_large && per_key === 1 && hasOnePartition(request.queue) ? 1 : this.#free_slots;
     let held_back = this.#free_slots - max;
     const fields = { group, per_key, lease_ms, max, request_id: this.#request_id, repeated };
     const gateway = this.#clients.run('gateway', async () => undefined);
-    const is_beside_master = random.chance(BESIDE_MASTER_CHANCE);
+    const is_beside_master = !this.#is_large && random.chance(BESIDE_MASTER_CHANCE);
+    const channels = new WorkerChannels(client, request, fields.request_id);
     /** When each limit first reached the gateway. */
     const arrivals_ms = new Map([[fields.max, timeline.now_ms]]);
     let [limit, received, last_reply_ms] = [fields.max, 0, 0];
@@ -93,13 +99,14 @@ export class StreamWorker {
       gateway.environment.after(latency(), onArrival);
       if (world.strikes('streams', REPEAT_CHANCE)) gateway.environment.after(random.wait(LATE_MEAN_MS), onArrival);
     };
-    const stay_ms = random.wait(STAY_MEAN_MS);
+    const stay_ms = random.wait(STAY_MEAN_MS) + (this.#is_large && !repeated ? LARGE_WORKER.stay_ms : 0);
     client.trace(`subscribes to ${request.queue.name} with ${JSON.stringify(fields)} at ${gateway.name}`);
 
     return new Promise((resolve, reject) => {
       const end = (is_complete: boolean): void => {
         if (!is_open) return;
         is_open = false;
+        if (!is_complete) client.deliver(() => void channels.releaseLost().catch(reject));
         this.#onFreeSlot = undefined;
         gateway.environment.after(random.wait(random.pick(NOTICE_MEANS_MS)), () => {
           is_closed_at_gateway = true;
@@ -128,6 +135,7 @@ export class StreamWorker {
       // The last trickle meets the cancellation.
       if (held_back > 0)
         for (const at_ms of [0, Math.max(0, stay_ms - random.wait(20))]) environment.after(at_ms, trickle);
+      if (this.#is_large && !repeated) for (const part of [0, 0.25, 0.5]) environment.after(part * stay_ms, trickle);
       environment.after(stay_ms, () => tell(() => subscription.interrupt()));
       timeline.after(stay_ms + CANCEL_MS, () => end(false));
 
@@ -138,6 +146,12 @@ export class StreamWorker {
             environment.after(0, offerSlot);
             trickle();
           }
+          const { channel, channels: offered } = delivery;
+          if (offered !== undefined && continues) {
+            channels.accept(offered);
+            tell(() => subscription.acceptChannels(offered));
+          }
+          if (channel !== undefined) channels.noteRead(channel);
           if (received > 0) world.sometimes('a subscription delivers again');
           received += messages.length;
           if (received > limit) history.violate('limit exceeded', `${this.#request_id} made ${received} of ${limit}`);
@@ -146,6 +160,7 @@ export class StreamWorker {
           const leased_ms =
             (arrivals_ms.get(delivery.limit) ?? Number.NaN) + delivery.waited_ms / (1 + world.plan.faults.drift);
           this.#start({ ...request }, messages, leased_ms, delivery.reply.needs_confirmation).catch(reject);
+          if (channel === undefined) this.#request_id = nextRequestId(this.#request_id);
         }
         if (!continues) end(!has_failed);
       };
@@ -158,6 +173,7 @@ export class StreamWorker {
           await gateway.attempt(request.queue, group, releasing);
           return;
         }
+        if (delivery?.channel !== undefined) channels.noteWritten(delivery.channel, receipts);
         const is_lost = world.strikes('streams', LOSS_CHANCE);
         // Replies keep their order. Those behind a lost one are lost too.
         last_reply_ms = Math.max(last_reply_ms + 0.001, timeline.now_ms + latency());
@@ -241,7 +257,6 @@ export class StreamWorker {
       delivery.needed_confirmation = needs_confirmation;
       client.trace(`gets ${describe(delivery)} as ${this.#request_id}, attempt ${delivery.attempt}`);
     }
-    this.#request_id = nextRequestId(this.#request_id);
     this.#free_slots -= deliveries.length;
     await handle(client, deliveries);
     this.#free_slots += deliveries.length;

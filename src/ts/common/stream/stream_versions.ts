@@ -47,6 +47,8 @@ export interface FramePart {
   readonly partitions?: readonly number[] | undefined;
   readonly timeout_ms?: number | undefined;
   readonly sent_ms?: number | undefined;
+  readonly channels?: number | undefined;
+  readonly channel?: number | undefined;
 }
 
 /** One version of the stream. */
@@ -72,7 +74,7 @@ const PART = new Table({
   retry_after_ms: [6, 'uint'], confirm_id: [7, 'uint'], waited_ms: [8, 'uint'], leader: [9, 'text'],
   limit: [10, 'uint'], continues: [11, 'bool'], age_ms: [12, 'uint'], handle: [13, 'uint'], opened: [14, HANDLE],
   partition: [15, 'uint'], reads_partitions: [16, 'bool'], partitions: [17, 'uint', 'list'], timeout_ms: [18, 'uint'],
-  sent_ms: [19, 'uint'],
+  sent_ms: [19, 'uint'], channels: [40, 'uint'], channel: [41, 'uint'],
 }, [], { is_envelope: true });
 
 /** The content of a WebSocket message of version 2. */

@@ -16,6 +16,8 @@ const NO_BYTES = Buffer.alloc(0);
 export interface ReplyLeases {
   readonly waited_ms: number;
   readonly limit?: number | undefined;
+  readonly channels?: number | undefined;
+  readonly channel?: number | undefined;
   /** If set, the client must confirm the leases. */
   readonly confirm: (() => void) | undefined;
 }
@@ -27,6 +29,8 @@ export type SubscribeCall = Call<{ queue: string }, unknown, ReceiveInput> & { r
 export interface SubscribeHandler {
   /** Takes the limit of a CREDIT. */
   raise(limit: number): void;
+  /** Takes the number of channels that a CREDIT accepts. */
+  acceptChannels(count: number): void;
   /** Resolves to the result of the last reply. */
   run(call: SubscribeCall): Promise<unknown>;
 }

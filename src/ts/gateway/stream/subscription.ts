@@ -36,6 +36,10 @@ export class StreamSubscription implements SubscribeHandler {
     else this.#subscription.raise(limit);
   }
 
+  acceptChannels(count: number): void {
+    this.#subscription?.acceptChannels(count);
+  }
+
   async run(call: SubscribeCall): Promise<unknown> {
     const { client, caller, exchange, params, body } = call;
     const { group, max, per_key, lease_ms, request_id, repeated } = body;
@@ -96,8 +100,8 @@ export class StreamSubscription implements SubscribeHandler {
     delivery: Delivery,
   ): HandleReply | Promise<object> {
     const { exchange, body } = call;
-    const { waited_ms, limit, confirm } = delivery;
-    exchange.leases = { waited_ms, limit, confirm };
+    const { waited_ms, limit, confirm, channels, channel } = delivery;
+    exchange.leases = { waited_ms, limit, confirm, channels, channel };
     const takes_records = exchange.part.kind === FrameKind.SUBSCRIBE_RECORDS;
     const reply = takes_records ? recordsReply(call, delivery, body, this.#known_handle) : undefined;
     if (reply === undefined)

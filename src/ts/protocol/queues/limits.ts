@@ -34,3 +34,5 @@ export function checkBatch(count: number, bytes = 0): void {
 
 /** A worker counts as idle once its receive has waited this long. Idle workers share a burst across partitions. */
 export const IDLE_WAIT_MS = 100;
+/** A burst lasts this long after an idle worker has got fewer messages than it could start. */
+export const BURST_MS = 250;

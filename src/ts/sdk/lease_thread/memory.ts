@@ -2,6 +2,7 @@
  * What the event loop and the lease thread share. A message costs a few stores to shared memory, because posting it
  * would cost more than handling it. All times are by the event loop's `now()`.
  */
+import { CHANNELS_MAX } from '../../common/stream/stream_channels.js';
 import type { ServerAccess } from '../transport/servers.js';
 
 /** The interval of the event loop's heartbeat, and of the thread's checks. */
@@ -33,11 +34,13 @@ export const Row = {
 export const Receive = {
   /** 0 without a receive, and new after each delivery. The thread negates it to claim all unread deliveries. */
   VERSION: 0,
-  /** The number of deliveries that the event loop has read. */
-  READ: 1,
+  /** The number of channels that the worker has accepted. */
+  CHANNELS: 1,
   /** The duration of the worker's leases, or 0 if that is still unknown. */
   LEASE_MS: 2,
-  LENGTH: 3,
+  /** The number of deliveries that the event loop has read. Those of a channel count at `READ + channel` instead. */
+  READ: 3,
+  LENGTH: 4 + CHANNELS_MAX,
 } as const;
 
 /** The room for a text, including one byte for its length. A receipt has at most 71 characters. */

@@ -54,13 +54,19 @@ export class SharedLeases {
   /** Lets the thread find the deliveries of a receive that the event loop does not read. */
   beginReceive(request_id: string): void {
     writeText(this.#request_id, 0, request_id);
-    this.#receive[Receive.READ] = 0;
+    this.#receive[Receive.CHANNELS] = 0;
+    this.#receive.fill(0, Receive.READ);
     Atomics.store(this.#receive, Receive.VERSION, this.#nextVersion());
   }
 
+  /** Makes the thread search this many channels of the receive too. */
+  noteChannels(count: number): void {
+    Atomics.store(this.#receive, Receive.CHANNELS, count);
+  }
+
   /** Takes the next delivery. Returns false if the thread may have released it, or any later one of its receive. */
-  takeDelivery(): boolean {
-    Atomics.add(this.#receive, Receive.READ, 1);
+  takeDelivery(channel: number): boolean {
+    Atomics.add(this.#receive, Receive.READ + channel, 1);
     return Atomics.exchange(this.#receive, Receive.VERSION, this.#nextVersion()) > 0;
   }
 

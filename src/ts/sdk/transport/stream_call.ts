@@ -1,5 +1,6 @@
 /** One call on a stream, from its first part to its last reply. */
 
+import { CHANNELS_MAX } from '../../common/stream/stream_channels.js';
 import { FrameKind } from '../../common/stream/stream_frames.js';
 import { PAYLOADS, type Payloads, PROBLEM } from '../../common/stream/stream_payloads.js';
 import type { FramePart, StreamVersion } from '../../common/stream/stream_versions.js';
@@ -47,6 +48,8 @@ export class StreamCall {
   readonly #limits: { readonly limit: number; readonly sent_ms: number }[];
   /** The number of messages that the call has got. */
   #received = 0;
+  /** The number of channels that the call has accepted. */
+  #channels = 0;
   #is_cancelled = false;
   /** Whether the stream will call `takeCredit`, so that further free slots need no notice. */
   #has_offered = false;
@@ -120,7 +123,10 @@ export class StreamCall {
       else this.#resolve(reply);
       return;
     }
-    const count = reply instanceof PhxQueueError ? 0 : this.#subscription.onDelivery(reply);
+    const { channels, channel = 0 } = part;
+    if (channels && !must_move) this.#acceptChannels(channels);
+    const is_malformed = reply instanceof PhxQueueError || channel > this.#channels;
+    const count = is_malformed ? 0 : this.#subscription.onDelivery(reply, channel);
     this.#received += count;
     if (count === 0) this.lose('unreachable', 'the stream has a malformed delivery');
     else if (must_move) this.cancel();
@@ -150,6 +156,14 @@ export class StreamCall {
 
   get #limit(): number {
     return this.#limits.at(-1)?.limit ?? 0;
+  }
+
+  #acceptChannels(channels: number): void {
+    const onChannels = this.#subscription?.onChannels;
+    if (onChannels === undefined || this.#channels > 0 || channels > CHANNELS_MAX) return;
+    this.#channels = channels;
+    onChannels(channels);
+    this.#host.write({ id: this.id, kind: FrameKind.CREDIT, limit: this.#limit, channels });
   }
 
   readonly #onCredit = (): void => {

@@ -1,8 +1,5 @@
 import type { Environment } from '../../common/time/environment.js';
-import { IDLE_WAIT_MS } from '../../protocol/queues/limits.js';
-
-/** A burst lasts this long after an idle worker has got fewer messages than it asked for. */
-const BURST_MS = 250;
+import { BURST_MS, IDLE_WAIT_MS } from '../../protocol/queues/limits.js';
 
 interface Waiting {
   readonly since_ms: number;
@@ -56,7 +53,13 @@ export class IdleReceives {
   noteSpareCredit({ since_ms, asks_again }: Waiting): void {
     if (!asks_again) return;
     const now_ms = this.#environment.monotonic_ms();
+    if (now_ms - since_ms >= IDLE_WAIT_MS) this.noteBurst();
     this.#returning = this.returning + 1;
-    if (now_ms - since_ms >= IDLE_WAIT_MS) this.#burst_until_ms = now_ms + BURST_MS;
+  }
+
+  /** Counts every worker as idle for the duration of a burst. */
+  noteBurst(): void {
+    this.#returning = this.returning;
+    this.#burst_until_ms = this.#environment.monotonic_ms() + BURST_MS;
   }
 }

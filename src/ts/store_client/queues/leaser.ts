@@ -58,6 +58,11 @@ export class Leaser {
     return fittingParts(found);
   }
 
+  /** Ends the earlier attempts of a request at one partition, and returns their leases. */
+  cancelAt(target: GroupOfQueue, index: number, request: Request): Promise<Leased> {
+    return this.#lease(target, index, { ...request, max: 0, cancels: true }, { timeout_ms: LOOK_UP_MS });
+  }
+
   /** Leases from the partitions that `Readiness` has chosen, all at once. */
   async leaseReported(
     target: GroupOfQueue,
@@ -108,7 +113,7 @@ export class Leaser {
   /** Gives leases back without an attempt, and resolves to whether all have ended. */
   async release(
     target: GroupOfQueue,
-    { index, reply }: Leased,
+    { index, reply }: Pick<Leased, 'index' | 'reply'>,
     { request_id, timeout_ms }: CallerOptions,
   ): Promise<boolean> {
     const ids = reply.messages.map(({ id }) => id);

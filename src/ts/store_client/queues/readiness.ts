@@ -159,6 +159,17 @@ export class Readiness {
     this.#dispatch();
   }
 
+  /** Makes the next receives watch as idle workers, so that they get only their shares of a burst. */
+  expectBurst(): void {
+    this.#latest = undefined;
+    this.#idle.noteBurst();
+  }
+
+  /** Ends the watches if no receive waits. They would otherwise stand in line before newer subscriptions. */
+  endUnusedWatches(): void {
+    if (this.#waiters.length === 0) this.#endWatches();
+  }
+
   /** Ends all waits and watches. */
   close(): void {
     this.#cancelRecount?.();

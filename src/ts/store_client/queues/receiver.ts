@@ -1,6 +1,6 @@
 import { ignoreFailure, PhxError } from '../../errors.js';
 import type { JournalEntry, QueueEntry } from '../../protocol/messages.js';
-import { checkArgument, checkInteger, hasReason } from '../../protocol/queues/errors.js';
+import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import {
   formatMessageId,
   type MessageAddress,
@@ -19,7 +19,7 @@ import type { Portion } from './credit_split.js';
 import { byPartition, type JointReply, joinParts, type Leased } from './joint_lease.js';
 import { Leaser, type Request } from './leaser.js';
 import { Readiness, type Wait } from './readiness.js';
-import { type Subscribed, Subscriber } from './subscriber.js';
+import { type Subscribed, Subscriber, type SubscribeWait } from './subscriber.js';
 import { type Receives, type WorkerName, WorkerReporter } from './worker_reporter.js';
 
 /** Options of a receive. */
@@ -46,6 +46,11 @@ export interface ReceiveOptions extends CallOptions {
    * @default false
    */
   readonly has_waited?: boolean;
+  /**
+   * Whether a receive that has only watched asks the partitions once more when its wait ends.
+   * @default true
+   */
+  readonly asks_at_end?: boolean;
   /**
    * Whether a receive that waits may lease from several partitions at once. A group that pushes never does.
    * @default true
@@ -149,7 +154,7 @@ export interface ReceivedMessage extends Message {
 /** How long an aborted receive looks for leases that it may have taken. It is short, because its caller waits. */
 const ABORTED_LOOK_UP_MS = 1_000;
 /** A master asks for a confirmation if a worker has waited this long. */
-const CONFIRMED_WAIT_MS = 2;
+export const CONFIRMED_WAIT_MS = 2;
 /** The number of `Readiness` objects from which idle ones are discarded. */
 const READINESS_CLEANUP_MIN = 64;
 
@@ -240,6 +245,39 @@ export class Receiver {
     });
   }
 
+  /** Makes way for a worker's channels. Returns false if the client has no room for them. */
+  admitChannels(target: GroupOfQueue): boolean {
+    if (!this.#subscriber.has_spare_room) return false;
+    if (target.queue.partitions.length > 1) this.#readinessOf(target).endUnusedWatches();
+    return true;
+  }
+
+  /** Records that a worker's channels have closed. They may have left the rest of a burst to its next receives. */
+  noteClosedChannels(target: GroupOfQueue): void {
+    if (target.queue.partitions.length > 1) this.#readinessOf(target).expectBurst();
+  }
+
+  /**
+   * Waits for leases at one partition, and returns them even after an abort. Resolves to undefined if the master had no
+   * messages, and to null if no master has taken the subscription.
+   */
+  async leaseAt(
+    target: GroupOfQueue,
+    index: number,
+    request: Request,
+    wait: SubscribeWait,
+  ): Promise<Leases | undefined | null> {
+    const { reply, sent_ms, is_in_doubt } = await this.#subscriber.subscribe({ index, ...target }, request, wait);
+    if (reply !== null) return this.#accept(target, reply.messages.length > 0 ? [{ index, reply, sent_ms }] : [], {});
+    const found = is_in_doubt ? await this.#leaser.cancelAt(target, index, request).catch(failInDoubt) : undefined;
+    return found?.reply.messages.length ? this.#accept(target, [found], {}) : null;
+  }
+
+  /** Gives back the leases of `leaseAt` without an attempt, even if a repeated request has returned them. */
+  async release(leases: Leases): Promise<void> {
+    await this.#leaser.release(leases.target, leases, {}).catch(failInDoubt);
+  }
+
   /** Returns an id that no other receive has. */
   newRequestId(): string {
     this.#count += 1;
@@ -276,6 +314,7 @@ export class Receiver {
         const portions: Portion[] | null = reported ?? (await this.#readinessOf(target).next(wait));
         if (portions === null && wait.signal?.aborted !== true)
           this.#connection.checkReachable(target.queue, is_in_doubt);
+        if (portions === null && options.asks_at_end === false) return [];
         if (portions === null) return this.#leaser.leaseAtEnd(target, request, wait, options);
         leased = await this.#leaser.leaseReported(target, portions, request, wait, options);
         reported = null;
@@ -364,6 +403,11 @@ export class Receiver {
     this.#readiness.set(key, readiness);
     return readiness;
   }
+}
+
+/** Leases may remain, although the call that should have found or ended them was refused. */
+function failInDoubt(error: unknown): never {
+  throw hasReason(error, 'unavailable', 'overloaded') ? new QueueError('unavailable', error.message, true) : error;
 }
 
 /** Decodes leased messages. Only many headers give a promise. */

@@ -23,6 +23,9 @@ const UNSUBSCRIBE_MS = 100;
 /** Confirmations are collected for this long, which keeps them out of the way of the next delivery. */
 const CONFIRM_MS = 20;
 
+/** How long a subscription waits. */
+export type SubscribeWait = Pick<Wait, 'since_ms' | 'until_ms' | 'signal' | 'master_wait_ms'>;
+
 /** How a subscription has ended. */
 export interface Subscribed {
   /** Null if the receive must continue with watches and Lease requests. */
@@ -48,11 +51,20 @@ export class Subscriber {
     setMaxListeners(0, this.#closing.signal);
   }
 
+  /** Whether half of the room is left, which channels leave to the workers that need just one subscription. */
+  get has_spare_room(): boolean {
+    return this.#count < SUBSCRIPTIONS_MAX / 2;
+  }
+
   /**
    * Waits for leases through any failover. After an abort, it still waits for the master's reply, which may have leases.
    * It gives up if the master is of an older release, has no room, or cannot be reached by the end of the wait.
    */
-  async subscribe(partition: PartitionTarget, request: ArgumentsOf<'Subscribe'>, wait: Wait): Promise<Subscribed> {
+  async subscribe(
+    partition: PartitionTarget,
+    request: ArgumentsOf<'Subscribe'>,
+    wait: SubscribeWait,
+  ): Promise<Subscribed> {
     const { environment } = this.#connection;
     const isOver = (): boolean => wait.signal?.aborted === true || environment.monotonic_ms() >= wait.until_ms - 1;
     let is_in_doubt = false;
@@ -118,7 +130,7 @@ export class Subscriber {
   async #call(
     partition: PartitionTarget,
     request: ArgumentsOf<'Subscribe'>,
-    wait: Wait,
+    wait: SubscribeWait,
     now_ms: number,
   ): Promise<LeaseResponse> {
     const { signal, since_ms, until_ms } = wait;

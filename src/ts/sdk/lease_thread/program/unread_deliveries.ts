@@ -3,13 +3,14 @@
  * loop can read, while their leases run out. The lease thread gives them back in three steps:
  *
  * 1. Search: it asks the server for the receipts of each delivery. A receive's deliveries have the request ids `ID`,
- *    `ID/1`, `ID/2` and so on.
+ *    `ID/1`, `ID/2` and so on. Each of its channels has such a series too.
  * 2. Claim: it marks the receive in shared memory, so that no handler starts these messages when the event loop resumes.
  * 3. Release: it returns the messages to the server.
  *
  * docs/internals/lease-thread.md also describes the event loop's side.
  */
 import { BATCH_MESSAGES_MAX } from '../../../common/queue_api/api_limits.js';
+import { channelRequestId } from '../../../common/stream/stream_channels.js';
 import { type Page, Receive, readText } from '../memory.js';
 import { type Block, USED_SHARE } from './block.js';
 import type { QueueCalls } from './queue_calls.js';
@@ -23,7 +24,7 @@ const ASSUMED_LEASE_MS = 1_500;
  * blocked for this long, so the thread completes one more search and then stops searching.
  */
 const DELIVERING_MS_MAX = 65_000;
-/** The most requests of one search. The next one then follows at once. */
+/** The most requests of one search in one channel. The next one then follows at once. */
 const LOOKUPS_MAX = 50;
 
 /** Releases one worker's unread deliveries, so that they lose no attempt and another worker can take them. */
@@ -32,8 +33,8 @@ export class UnreadDeliveries {
   readonly #receive: Page<Int32Array>;
   /** The receipts that the thread has claimed, and has yet to release. */
   readonly #claimed: string[] = [];
-  /** The latest delivery that a search has found. */
-  #found = { request_id: '', number: 0 };
+  /** The latest delivery that a search has found, by channel. */
+  readonly #found = new Map<number, { readonly request_id: string; readonly number: number }>();
   /** When the latest complete search began. */
   #searched_ms = Number.NEGATIVE_INFINITY;
   #is_busy = false;
@@ -61,14 +62,22 @@ export class UnreadDeliveries {
 
   /** Claims unread deliveries. Returns false if there may be more. */
   async #search(block: Block, lease_ms: number): Promise<boolean> {
-    const { numbers, texts } = this.#receive;
+    const { numbers } = this.#receive;
     // The version is negative if an earlier search has claimed the receive, and 0 if the worker has no receive.
     const version = Math.abs(Atomics.load(numbers, Receive.VERSION));
     if (version === 0) return true;
-    const request_id = readText(texts, 0);
+    const length = 1 + Atomics.load(numbers, Receive.CHANNELS);
+    const searches = Array.from({ length }, (_, channel) => this.#searchChannel(channel, version, block, lease_ms));
+    return !(await Promise.all(searches)).includes(false);
+  }
+
+  async #searchChannel(channel: number, version: number, block: Block, lease_ms: number): Promise<boolean> {
+    const { numbers, texts } = this.#receive;
+    const request_id = channelRequestId(readText(texts, 0), channel);
     // A gateway uses an id again if a search has cancelled its delivery, so the latest one is asked for once more.
-    const found = this.#found.request_id === request_id ? this.#found.number : 0;
-    const first = Math.max(Atomics.load(numbers, Receive.READ), found);
+    const latest = this.#found.get(channel);
+    const found = latest?.request_id === request_id ? latest.number : 0;
+    const first = Math.max(Atomics.load(numbers, Receive.READ + channel), found);
     let was_empty = false;
     for (let number = first; number < first + LOOKUPS_MAX; number += 1) {
       if (!block.lasts() || this.#claimed.length >= BATCH_MESSAGES_MAX) return false;
@@ -80,7 +89,7 @@ export class UnreadDeliveries {
       if (was_empty) continue;
       if (!this.#claim(version)) return false;
       this.#claimed.push(...receipts);
-      this.#found = { request_id, number };
+      this.#found.set(channel, { request_id, number });
     }
     return false;
   }

@@ -1,6 +1,7 @@
 import type { Init, QueueTarget, WatchRequest, WatchResponse } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import {
+  BURST_MS,
   DEFAULT_PRIORITY,
   IDLE_WAIT_MS,
   PUB_PARTITIONS_MAX,
@@ -12,6 +13,7 @@ import type { CommandTarget, QueueContext } from '../../context.js';
 import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { Partition } from '../../replicated/leases/partition.js';
+import { ChannelTurns } from '../subscriptions/channel_turns.js';
 import { Supply } from '../subscriptions/supply.js';
 import { BurstShares } from './burst_shares.js';
 import type { RateLimits } from './rate_limits.js';
@@ -25,6 +27,8 @@ const SPARE_CREDIT_SHARE = 1 / 4;
 
 /** What the line needs to know of a subscription. */
 export interface CreditWait {
+  /** Set if the worker waits with several channels, all of which have the same value. */
+  readonly channel_of?: string | undefined;
   /** The most messages that the worker can start. */
   readonly credit: number;
   readonly per_key: number;
@@ -58,8 +62,12 @@ interface Line {
   readonly group_id: number;
   /** The longest-waiting one comes first. */
   readonly waiters: Waiter[];
+  /** How many of the waiters are channels, by partition. Each stands for a worker that no watch has announced. */
+  readonly channels: Map<number, number>;
   /** Whether the clients of woken watches have the turn. */
   has_turn: boolean;
+  /** Until when the idle workers of a woken watch are expected back for the other partitions of their burst, or 0. */
+  returning_until_ms: number;
   /** Cancels the timer that ends the turn or the wait for a rate limit. */
   cancelTimer: (() => void) | null;
 }
@@ -75,6 +83,9 @@ export class Watches {
   /** By queue uid and group id. */
   readonly #lines = new Map<number, Map<number, Line>>();
   readonly #supplies = new WeakMap<LeaseGroup, Supply>();
+  /** How many workers have shared the latest burst with a channel. They leave the line while their channels close. */
+  readonly #bursts = new WeakMap<LeaseGroup, { readonly workers: number; readonly until_ms: number }>();
+  readonly #channel_turns = new ChannelTurns();
   #count = 0;
   #is_closed = false;
 
@@ -85,7 +96,7 @@ export class Watches {
 
   /** The number of watches and subscriptions that wait. */
   get count(): number {
-    return this.#count;
+    return this.#count + this.#channel_turns.count;
   }
 
   /** Handles a Watch request. The reply is empty if the time is up. */
@@ -123,11 +134,29 @@ export class Watches {
     onEnd: (share: Share | null) => void,
   ): () => void {
     this.#checkRoom(this.#context.options.wait_limits.waits_max * SUBSCRIPTIONS_SHARE);
+    if (wait.channel_of === undefined) return this.#enterForShare(target, wait, since_ms, onEnd);
+    const enter = (onLeft: typeof onEnd, has_stood_by: boolean): (() => void) => {
+      const now_ms = this.#now();
+      if (!this.#is_closed) return this.#enterForShare(target, wait, has_stood_by ? now_ms : since_ms, onLeft);
+      onLeft(null);
+      return () => undefined;
+    };
+    return this.#channel_turns.wait(`${target.queue_id} ${wait.channel_of}`, enter, onEnd);
+  }
+
+  #enterForShare(
+    target: QueueTarget,
+    wait: CreditWait,
+    since_ms: number,
+    onEnd: (share: Share | null) => void,
+  ): () => void {
     const waiter = { queue_ids: [target.queue_id], since_ms, idle_workers: 0, wait };
     return this.#enter(target, waiter, ([count], _is_share, onLeased) => {
       const end = (): void => {
         onLeased?.();
-        this.leaseFinished(target);
+        // A spare channel would take the shares of the woken watches if their turn ended now.
+        if (wait.channel_of === undefined) this.leaseFinished(target);
+        else this.changed(target.queue_uid);
       };
       onEnd(count === undefined ? null : { count, end });
     });
@@ -208,7 +237,7 @@ export class Watches {
 
   #checkRoom(count_max: number): void {
     if (this.#is_closed) throw new QueueError('unavailable', 'this replica is stopping');
-    if (this.#count >= count_max) throw new QueueError('overloaded', `this replica already has ${this.#count} watches`);
+    if (this.count >= count_max) throw new QueueError('overloaded', `this replica already has ${this.count} watches`);
   }
 
   /** Returns a function that ends the wait. */
@@ -224,6 +253,7 @@ export class Watches {
       has_ended = true;
       line.waiters.splice(line.waiters.indexOf(waiter), 1);
       this.#count -= 1;
+      countChannel(line, waiter, -1);
       this.#removeIfIdle(line);
       onEnd(counts, is_share, onLeased);
     };
@@ -231,6 +261,7 @@ export class Watches {
     const waiter = { queue_ids, since_ms, idle_workers, wait, answer };
     line.waiters.splice(line.waiters.findLastIndex((other) => other.since_ms <= since_ms) + 1, 0, waiter);
     this.#count += 1;
+    countChannel(line, waiter, 1);
     this.#serve(line);
     return leave;
   }
@@ -238,21 +269,29 @@ export class Watches {
   #serve(line: Line): void {
     if (line.has_turn) return;
     const { queue_uid, group_id, waiters } = line;
+    if (line.returning_until_ms > 0 && line.returning_until_ms <= this.#now()) line.returning_until_ms = 0;
     /** The partitions that have nothing for subscriptions, and the counts that watches are told. */
     const [exhausted, reported] = [new Set<number>(), new Map<number, number>()];
     // A subscription also leaves messages to the idle workers for which the watches stand.
     let unserved = 0;
     for (const waiter of waiters) if (waiter.wait === null) unserved += this.#idleWorkers(waiter);
+    // A worker has a channel at every partition, so only those at the same partition are rivals.
+    let channels_behind = 0;
+    for (const count of line.channels.values()) channels_behind += count;
     for (let at = 0; at < waiters.length && !line.has_turn; ) {
       const waiter = waiters[at];
       const [queue_id = 0] = waiter?.queue_ids ?? [];
+      const is_channel = waiter?.wait?.channel_of !== undefined;
+      const others = waiters.length - at - channels_behind;
+      if (is_channel) channels_behind -= 1;
       if (waiter?.wait === null) this.#serveWatch(line, waiter, reported);
       else if (waiter !== undefined && !exhausted.has(queue_id)) {
         const idle = unserved > 1 && this.#idleWorkers(waiter) > 0 ? unserved : 0;
         // A watch of this partition has waited longer, and learns of a message only after its commit.
-        const rivals = reported.has(queue_id) ? null : Math.max(waiters.length - at, idle);
+        const must_wait = reported.has(queue_id) || (is_channel && this.#yieldsToWatch(line, waiter, queue_id));
+        const rivals = must_wait ? null : Math.max(others, idle) + (line.channels.get(queue_id) ?? 0);
         if (this.#serveSubscription({ queue_uid, queue_id, group_id }, waiter, waiter.wait, rivals)) {
-          unserved -= 1;
+          if (!is_channel) unserved -= 1;
           continue;
         }
         exhausted.add(queue_id);
@@ -260,8 +299,9 @@ export class Watches {
       at += 1;
     }
     this.#removeIfIdle(line);
-    if (line.has_turn || waiters.length === 0) return;
-    let throttled_ms = Number.POSITIVE_INFINITY;
+    const is_holding = line.returning_until_ms > 0;
+    if (line.has_turn || (waiters.length === 0 && !is_holding)) return;
+    let throttled_ms = is_holding ? Math.max(1, line.returning_until_ms - this.#now()) : Number.POSITIVE_INFINITY;
     for (const queue_id of [...exhausted, ...reported.keys()]) {
       const group = this.#context.find({ queue_uid, queue_id })?.groups.get(group_id);
       throttled_ms = Math.min(throttled_ms, (group && this.#rates.throttledMs(group)) || throttled_ms);
@@ -290,6 +330,12 @@ export class Watches {
     const available = this.#availableIn(partition, group);
     const free = supply.free(available);
     if (free === 0) return false;
+    if (wait.channel_of !== undefined && rivals >= this.#workersOfBurst(group)) {
+      this.#bursts.set(group, {
+        workers: rivals,
+        until_ms: this.#now() + BURST_MS,
+      });
+    }
     // The count leaves out the later messages of a key, so a worker that takes those too is not held to its part.
     const count = rivals === 1 || wait.per_key > 1 ? wait.credit : Math.min(wait.credit, Math.ceil(free / rivals));
     const needed = Math.min(count, free);
@@ -310,8 +356,10 @@ export class Watches {
     if (counts.every((count) => count === 0)) return;
     line.has_turn = true;
     this.#resumeAfter(line, TURN_MS);
-    const workers = this.#idleWorkersIn(line);
+    const groups = watch.queue_ids.map((queue_id) => this.#context.find({ queue_uid, queue_id })?.groups.get(group_id));
+    const workers = Math.max(this.#idleWorkersIn(line), ...groups.map((group) => this.#workersOfBurst(group)));
     const own = this.#idleWorkers(watch);
+    if (own > 1 && line.channels.size > 0) line.returning_until_ms = this.#now() + TURN_MS;
     if (own > 0 && workers > own) this.#shareBurst(line, workers, reported);
     else watch.answer(counts);
   }
@@ -332,18 +380,30 @@ export class Watches {
   }
 
   /** With several partitions, a client's watch also counts those of its workers that have subscribed. */
-  #idleWorkersIn({ waiters }: Line): number {
+  #idleWorkersIn({ waiters, channels }: Line): number {
     let [watching, subscribed] = [0, 0];
     for (const waiter of waiters) {
       if (waiter.wait === null) watching += this.#idleWorkers(waiter);
-      else subscribed += this.#idleWorkers(waiter);
+      else if (waiter.wait.channel_of === undefined) subscribed += this.#idleWorkers(waiter);
     }
-    return Math.max(watching, subscribed);
+    return Math.max(watching, subscribed) + Math.max(0, ...channels.values());
+  }
+
+  /** A channel whose worker has just had a share lets idle workers go first, even if their watch is newer. */
+  #yieldsToWatch({ waiters, returning_until_ms }: Line, channel: Waiter, queue_id: number): boolean {
+    if (this.#idleWorkers(channel) > 0) return false;
+    if (returning_until_ms > 0) return true;
+    return waiters.some(({ idle_workers, queue_ids }) => idle_workers > 0 && queue_ids.includes(queue_id));
+  }
+
+  #workersOfBurst(group: LeaseGroup | undefined): number {
+    const burst = group && this.#bursts.get(group);
+    return burst !== undefined && this.#now() < burst.until_ms ? burst.workers : 0;
   }
 
   /** A waiter that has announced no idle worker stands for one once it has waited long enough. */
   #idleWorkers({ idle_workers, since_ms }: Waiter): number {
-    return idle_workers || Number(this.#context.options.environment.monotonic_ms() - since_ms >= IDLE_WAIT_MS);
+    return idle_workers || Number(this.#now() - since_ms >= IDLE_WAIT_MS);
   }
 
   /** The number of messages that a watch is told for a partition. */
@@ -381,18 +441,35 @@ export class Watches {
     this.#serve(line);
   }
 
+  #now(): number {
+    return this.#context.options.environment.monotonic_ms();
+  }
+
   #lineOf({ queue_uid, group_id }: QueueTarget): Line {
     const lines = this.#lines.get(queue_uid) ?? new Map<number, Line>();
-    const line = lines.get(group_id) ?? { queue_uid, group_id, waiters: [], has_turn: false, cancelTimer: null };
+    const line = lines.get(group_id) ?? {
+      queue_uid,
+      group_id,
+      waiters: [],
+      channels: new Map(),
+      has_turn: false,
+      returning_until_ms: 0,
+      cancelTimer: null,
+    };
     this.#lines.set(queue_uid, lines.set(group_id, line));
     return line;
   }
 
-  #removeIfIdle({ queue_uid, group_id, waiters, has_turn, cancelTimer }: Line): void {
-    if (waiters.length > 0 || has_turn) return;
+  #removeIfIdle({ queue_uid, group_id, waiters, has_turn, returning_until_ms, cancelTimer }: Line): void {
+    if (waiters.length > 0 || has_turn || returning_until_ms > 0) return;
     cancelTimer?.();
     const lines = this.#lines.get(queue_uid);
     lines?.delete(group_id);
     if (lines?.size === 0) this.#lines.delete(queue_uid);
   }
+}
+
+function countChannel({ channels }: Line, { wait, queue_ids }: Waiter, change: number): void {
+  if (wait?.channel_of === undefined) return;
+  for (const queue_id of queue_ids) channels.set(queue_id, (channels.get(queue_id) ?? 0) + change);
 }

@@ -110,6 +110,10 @@ export class Subscription implements MasterSubscription, CreditWait {
     return this.#request.per_key;
   }
 
+  get channel_of(): string | undefined {
+    return this.#request.is_channel ? this.id : undefined;
+  }
+
   /** The id by which Unsubscribe names this attempt of the request. */
   get id(): string {
     return this.#request.subscription_id;
