@@ -3,6 +3,7 @@
  * same thread must renew its leases. It works below HTTP and the stream, and so covers everything that a read starts.
  */
 import type { Socket } from 'node:net';
+import { countTraffic } from '../../common/throttling/buffer_collector.js';
 import { REQUESTS_MS_MAX, TurnBudget } from '../../common/throttling/turn_budget.js';
 
 /** A read is passed on in slices of this size, because it may hold a thousand small requests. */
@@ -75,6 +76,7 @@ export class PacedInput {
     const onRead = (bytes: Buffer | null): boolean => {
       const is_waiting = held.length > 0;
       if (bytes === null) ENDED.add(socket);
+      else countTraffic(bytes.length);
       if (is_waiting || !budget.hasTime()) {
         held.push(bytes);
         this.#held_bytes += bytes?.length ?? 0;
