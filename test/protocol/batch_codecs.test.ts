@@ -3,7 +3,7 @@ import test from 'ava';
 import protobuf from 'protobufjs';
 import { complete } from '../../src/ts/protocol/complete.js';
 import { BATCH_CODECS } from '../../src/ts/protocol/generated/batch_codecs.js';
-import { decode, encode, type MessageName } from '../../src/ts/protocol/messages.js';
+import { decode, encode, encodeInParts, type MessageName } from '../../src/ts/protocol/messages.js';
 import { fc } from '../support/seeded.js';
 import { IS_SOAK } from '../support/tiers.js';
 
@@ -127,5 +127,17 @@ test('a completed message has well-formed text and whole numbers, and shares onl
   t.deepEqual(
     complete('QueueResponse', { queue: {} }),
     decode('QueueResponse', encode('QueueResponse', { queue: {} })),
+  );
+});
+
+test('an encoding in parts has the same bytes, and copies no large record', (t) => {
+  const large = Buffer.alloc(5_000, 1);
+  const records = [large, Buffer.from('small'), large, Buffer.alloc(20_000, 2)];
+  const command = { queue_uid: 3, send: { messages: records.map((record, sequence) => ({ record, sequence })) } };
+  const parts = encodeInParts('PartitionCommand', command, records);
+  t.true(Buffer.concat(parts).equals(encode('PartitionCommand', command)));
+  t.deepEqual(
+    records.map((record) => parts.includes(record)),
+    [true, false, true, true],
   );
 });

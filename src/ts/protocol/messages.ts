@@ -45,6 +45,8 @@ interface BatchCodec {
   write(writer: WireWriter, message: object): void;
 }
 
+/** Copying a smaller record costs less than a part of its own. */
+const UNCOPIED_BYTES_MIN = 2 * 1024;
 const BATCH_CODEC_OF: ReadonlyMap<string, BatchCodec> = new Map(Object.entries(BATCH_CODECS));
 
 /**
@@ -71,11 +73,36 @@ export function decode<Name extends MessageName>(name: Name, bytes: Uint8Array):
 export function encode<Name extends MessageName>(name: Name, message: Init<Messages[Name]>): Uint8Array {
   const codec = BATCH_CODEC_OF.get(name);
   if (codec === undefined) return SCHEMAS[name].codec.encode(toGenerated(name, message as object)).finish();
+  return write(codec, message as object, []).buffer;
+}
+
+/**
+ * Like `encode`, but each large one of `records` becomes a part of the result without being copied. They must be fields
+ * of the message, in the order of its encoding.
+ */
+export function encodeInParts<Name extends MessageName>(
+  name: Name,
+  message: Init<Messages[Name]>,
+  records: readonly (Uint8Array | undefined)[],
+): Uint8Array[] {
+  const codec = BATCH_CODEC_OF.get(name);
+  return codec === undefined
+    ? [encode(name, message)]
+    : write(codec, message as object, records.filter(isLarge)).parts();
+}
+
+function isLarge(record: Uint8Array | undefined): record is Uint8Array {
+  return record !== undefined && record.length >= UNCOPIED_BYTES_MIN;
+}
+
+function write(codec: BatchCodec, message: object, uncopied: readonly Uint8Array[]): WireWriter {
   const lengths: number[] = [];
-  const writer = new WireWriter(codec.sizeOf(message as object, lengths), lengths);
-  codec.write(writer, message as object);
-  assert(writer.pos === writer.buffer.length, 'a message fills the buffer that was sized for it');
-  return writer.buffer;
+  let size = codec.sizeOf(message, lengths);
+  for (const { length } of uncopied) size -= length;
+  const writer = new WireWriter(size, lengths, uncopied);
+  codec.write(writer, message);
+  assert(writer.pos === size, 'a message fills the buffer that was sized for it');
+  return writer;
 }
 
 /**

@@ -24,11 +24,26 @@ export class WireWriter {
   pos = 0;
   readonly #lengths: readonly number[];
   #lengths_written = 0;
+  readonly #uncopied: readonly Uint8Array[];
+  /** The positions in `buffer` at which the values of `#uncopied` belong. */
+  readonly #gaps: number[] = [];
 
-  /** `lengths` has those of the sub-messages and packed lists, which the caller has measured to find the size. */
-  constructor(size: number, lengths: readonly number[] = []) {
+  /**
+   * `lengths` has those of the sub-messages and packed lists, which the caller has measured to find the size. `uncopied`
+   * has the values that the buffer and its size leave out, in the order in which they are written.
+   */
+  constructor(size: number, lengths: readonly number[] = [], uncopied: readonly Uint8Array[] = []) {
+    this.#uncopied = uncopied;
     this.buffer = Buffer.allocUnsafe(size);
     this.#lengths = lengths;
+  }
+
+  /** Returns all that was written, including the uncopied values. */
+  parts(): Uint8Array[] {
+    const gaps = this.#gaps;
+    if (gaps.length === 0) return [this.buffer];
+    const parts = this.#uncopied.flatMap((value, at) => [this.buffer.subarray(gaps[at - 1], gaps[at]), value]);
+    return [...parts, this.buffer.subarray(gaps.at(-1))];
   }
 
   /** Writes the length of the next sub-message or packed list. */
@@ -63,7 +78,9 @@ export class WireWriter {
 
   bytes(value: Uint8Array): void {
     this.uint32(value.length);
-    this.#raw(value);
+    const next = this.#gaps.length;
+    if (next < this.#uncopied.length && value === this.#uncopied[next]) this.#gaps.push(this.pos);
+    else this.#raw(value);
   }
 
   string(value: string): void {

@@ -29,6 +29,17 @@ interface Field {
 
 type Value = Record<string, unknown>;
 
+/** The value of a field of the type `bytes`, in pieces that the encoder joins. */
+export class Pieces {
+  readonly list: readonly Uint8Array[];
+  readonly length: number;
+
+  constructor(list: readonly Uint8Array[]) {
+    this.list = list;
+    this.length = list.reduce((sum, { length }) => sum + length, 0);
+  }
+}
+
 /** A decoded message, and its number of values at all depths. */
 export interface Decoded {
   readonly value: Value;
@@ -49,6 +60,8 @@ const VALUES_MAX = 100_000;
 /** The result of decoding a message that has more values than a node accepts. */
 export const TOO_MANY_VALUES = `it has more than ${VALUES_MAX} values`;
 const SCRATCH = Buffer.allocUnsafeSlow(512 * 1024);
+/** A value of this expected size is written to its own buffer instead of `SCRATCH`. */
+const OWN_BUFFER_BYTES_MIN = 32 * 1024;
 
 /** The fields of one protobuf message. */
 export class Table {
@@ -81,14 +94,17 @@ export class Table {
   }
 
   /** Returns null if the table cannot represent the value exactly, or if it needs more than `bytes_max`. */
-  encodeIfExact(value: unknown, bytes_max: number): Buffer | null {
-    const output = new Output(bytes_max, true);
+  encodeIfExact(value: unknown, bytes_max: number, expected_bytes = 0): Buffer | null {
+    const output = new Output(bytes_max, true, expected_bytes);
     return output.message(this, value) && output.at <= bytes_max ? output.take() : null;
   }
 
-  /** Encodes a value that has the table's fields. An unpaired surrogate, as in a cut text, becomes U+FFFD. */
-  encode(value: unknown): Buffer {
-    const output = new Output(Number.POSITIVE_INFINITY, false);
+  /**
+   * Encodes a value that has the table's fields. An unpaired surrogate, as in a cut text, becomes U+FFFD. A large
+   * value that stays within `expected_bytes` is copied only once.
+   */
+  encode(value: unknown, expected_bytes = 0): Buffer {
+    const output = new Output(Number.POSITIVE_INFINITY, false, expected_bytes);
     assert(output.message(this, value), 'the value has the fields of its table');
     return output.take();
   }
@@ -114,12 +130,13 @@ export class Table {
 
 /** Each method that returns a boolean returns whether the value could be written. */
 class Output {
-  bytes: Buffer = SCRATCH;
+  bytes: Buffer;
   at = 0;
   readonly #bytes_max: number;
   readonly #is_exact: boolean;
 
-  constructor(bytes_max: number, is_exact: boolean) {
+  constructor(bytes_max: number, is_exact: boolean, expected_bytes: number) {
+    this.bytes = expected_bytes < OWN_BUFFER_BYTES_MIN ? SCRATCH : Buffer.allocUnsafeSlow(expected_bytes);
     this.#bytes_max = bytes_max;
     this.#is_exact = is_exact;
   }
@@ -159,6 +176,7 @@ class Output {
     }
     if (type === 'bool') return typeof value === 'boolean' && this.#varint(Number(value));
     if (type === 'uint') return Number.isSafeInteger(value) && Number(value) >= 0 && this.#varint(Number(value));
+    if (value instanceof Pieces) return this.#varint(value.length) && value.list.every((piece) => this.#raw(piece));
     // In the realm of a test runner, a Buffer may be no instance of Uint8Array.
     if (typeof value !== 'string') return type !== 'text' && types.isUint8Array(value) && this.#copy(value);
     return type === 'base64' ? this.#copy(Buffer.from(value, 'base64')) : this.#text(value);
@@ -167,7 +185,8 @@ class Output {
   #text(text: string): boolean {
     // UTF-8 has no form for an unpaired surrogate.
     if (text.length > this.#bytes_max || (this.#is_exact && !text.isWellFormed())) return false;
-    this.#reserve(LENGTH_BYTES + (text.length < 4096 ? 3 * text.length : Buffer.byteLength(text)));
+    const fits = this.at + LENGTH_BYTES + 3 * text.length <= this.bytes.length;
+    this.#reserve(LENGTH_BYTES + (fits ? 0 : Buffer.byteLength(text)));
     const is_short = text.length <= SHORT_TEXT_LENGTH_MAX;
     const start = this.at + (is_short ? 1 : LENGTH_BYTES);
     this.at = start + this.bytes.write(text, start);
@@ -176,7 +195,10 @@ class Output {
   }
 
   #copy(bytes: Uint8Array): true {
-    this.#varint(bytes.length);
+    return this.#varint(bytes.length) && this.#raw(bytes);
+  }
+
+  #raw(bytes: Uint8Array): true {
     this.#reserve(bytes.length);
     this.bytes.set(bytes, this.at);
     this.at += bytes.length;

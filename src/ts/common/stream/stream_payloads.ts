@@ -7,6 +7,9 @@ import { type FieldEntry, Table } from '../encoding/table_codec.js';
 import type { FieldName, StoredField } from '../queue_api/message_fields.js';
 import { FrameKind } from './stream_frames.js';
 
+/** The media type of these payloads in HTTP. */
+export const PROTOBUF_TYPE = 'application/x-protobuf';
+
 const CONTENT = {
   body: [1, 'body'],
   body_base64: [1, 'base64'],

@@ -1,6 +1,6 @@
 /** How each version of the stream puts its calls and replies into WebSocket messages (docs/reference/stream.md). */
 import { createHash } from 'node:crypto';
-import { type Reader, Table } from '../encoding/table_codec.js';
+import { Pieces, type Reader, Table } from '../encoding/table_codec.js';
 import { KEY_BYTES_MAX } from '../queue_api/api_limits.js';
 import { decodeFrame, encodeFrame } from './stream_frames.js';
 
@@ -11,6 +11,8 @@ import { decodeFrame, encodeFrame } from './stream_frames.js';
 export const STREAM_PROTOCOLS = ['phxqueue.v1', 'phxqueue.v2'] as const;
 /** The header of the reply to an upgrade in which a node gives its name. */
 export const NODE_HEADER = 'phxqueue-node';
+/** The header in which an HTTP reply in protobuf names the node that leads its queue, if that is another one. */
+export const LEADER_HEADER = 'phxqueue-leader';
 /** Several parts share a WebSocket message up to this size, which is below the limits of common proxies. */
 const SHARED_BYTES_MAX = 16 * 1024;
 /** The estimated size of a part without its payload. */
@@ -51,12 +53,17 @@ export interface FramePart {
   readonly channel?: number | undefined;
 }
 
+/** A part that is about to be encoded. */
+export interface OutgoingPart extends Omit<FramePart, 'payload'> {
+  readonly payload?: Buffer | Pieces | undefined;
+}
+
 /** One version of the stream. */
 export interface StreamVersion {
   /** Version 1 has JSON payloads, and its subscriptions end with their first messages. */
   readonly number: 1 | 2;
   /** Returns the WebSocket messages that carry these parts. */
-  encode(parts: readonly FramePart[]): Buffer[];
+  encode(parts: readonly OutgoingPart[]): Buffer[];
   /** Returns the parts of a WebSocket message, whose payloads are views of it, or null for malformed input. */
   decode(bytes: Buffer, reader: Reader): readonly FramePart[] | null;
 }
@@ -85,7 +92,7 @@ const VERSION_1: StreamVersion = {
   encode: (parts) =>
     parts.map(({ id = 0, kind = 0, queue = '', payload, status = 0, retry_after_ms = 0, waited_ms = 0, ...rest }) => {
       const [needs_confirmation, relayed] = [rest.confirm_id !== undefined, rest.leader !== undefined];
-      const json = payload ?? '';
+      const json = payload instanceof Pieces ? Buffer.concat(payload.list) : (payload ?? '');
       return encodeFrame({ id, kind, queue, json, status, retry_after_ms, needs_confirmation, waited_ms, relayed });
     }),
   decode(bytes) {
@@ -100,7 +107,7 @@ const VERSION_1: StreamVersion = {
 const VERSION_2: StreamVersion = {
   number: 2,
   encode(all) {
-    const groups: FramePart[][] = [];
+    const groups: OutgoingPart[][] = [];
     let bytes = Number.POSITIVE_INFINITY;
     for (const part of all) {
       // The last part of a message may be large, so that the reply to an ack can travel with any delivery.
@@ -112,7 +119,7 @@ const VERSION_2: StreamVersion = {
       groups.at(-1)?.push(part);
       bytes += PART_BYTES + (part.payload?.length ?? 0);
     }
-    return groups.map((parts) => PARTS.encode({ parts }));
+    return groups.map((parts) => PARTS.encode({ parts }, parts.reduce(addSize, 0)));
   },
   decode(bytes, reader) {
     const decoded = PARTS.decode(bytes, reader);
@@ -120,6 +127,10 @@ const VERSION_2: StreamVersion = {
     return parts !== null && parts.length <= PARTS_MAX && parts.every(hasExactId) ? parts : null;
   },
 };
+
+function addSize(bytes: number, { payload, partitions }: OutgoingPart): number {
+  return bytes + 2 * PART_BYTES + (payload?.length ?? 0) + 4 * (partitions?.length ?? 0);
+}
 
 /** The codec may have lowered the largest id, and a reply must repeat the id of its call. */
 function hasExactId({ id }: FramePart): boolean {

@@ -3,9 +3,6 @@ import type { FastifyRequest } from 'fastify';
 import { STREAM_ROUTES } from '../../common/stream/stream_frames.js';
 import { PAYLOADS, type Payloads } from '../../common/stream/stream_payloads.js';
 
-/** The media type of a reply in protobuf. */
-export const PROTOBUF_TYPE = 'application/x-protobuf';
-
 /** HTTP libraries use both names, and some add parameters. */
 const PROTOBUF_TYPES = /^application\/(?:x-)?protobuf\s*(?:;|$)/i;
 

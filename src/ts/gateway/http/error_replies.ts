@@ -3,10 +3,10 @@ import type { ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Logger } from '../../common/diagnostics/logger.js';
-import { PROBLEM } from '../../common/stream/stream_payloads.js';
+import { PROBLEM, PROTOBUF_TYPE } from '../../common/stream/stream_payloads.js';
 import { errorStack } from '../../errors.js';
 import { ApiError, PROBLEM_TYPE, problemOf, retryAfterS } from '../api/problem.js';
-import { PROTOBUF_TYPE, payloadsOf } from './encodings.js';
+import { payloadsOf } from './encodings.js';
 
 const METHODS = ['GET', 'HEAD', 'PUT', 'POST', 'PATCH', 'DELETE'] as const;
 /** How much of an unknown path an error repeats. */

@@ -1,10 +1,11 @@
 /** This folder translates between HTTP and the operations. This file serves the route table with Fastify. */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { PROTOBUF_TYPE } from '../../common/stream/stream_payloads.js';
+import { LEADER_HEADER } from '../../common/stream/stream_versions.js';
 import { runRoute } from '../api/dispatch.js';
 import { encodeReply } from '../api/json_reply.js';
 import { encodeProtobuf, withBodiesAsBytes } from '../api/protobuf.js';
 import { type GatewayContext, Reply, type Route } from '../api/route.js';
-import { PROTOBUF_TYPE } from './encodings.js';
 import { sendError } from './error_replies.js';
 import { HttpExchange } from './http_exchange.js';
 
@@ -27,6 +28,8 @@ export function addRoutes(scope: FastifyInstance, context: GatewayContext): void
     try {
       const result = await runRoute(context, route, request, exchange, Object(request.params), request.url);
       if (traffic.is_closing) reply.header('connection', 'close');
+      const leader = exchange.payloads && context.client.leaderElsewhere(exchange.queue);
+      if (leader !== undefined) reply.header(LEADER_HEADER, leader);
       if (!reply.sent) await sendResult(exchange, result);
     } catch (error) {
       if (traffic.is_closing) reply.header('connection', 'close');

@@ -19,7 +19,7 @@ import { JSON_ROUTES, PROTOBUF_ROUTES } from './routes.js';
 /** The outcome of a call. */
 export interface Answer {
   readonly status: number;
-  readonly payload: Buffer;
+  readonly payload: HandleReply['payload'];
   readonly retry_after_ms?: number | undefined;
   /** Set if the client reads the payload with a handle. */
   readonly fields?: HandleReply['fields'];

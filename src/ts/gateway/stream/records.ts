@@ -1,12 +1,12 @@
 /** Decodes the calls of the extension `records`, and encodes their replies. Messages keep their stored form. */
 
-import type { Table } from '../../common/encoding/table_codec.js';
+import { Pieces, type Table } from '../../common/encoding/table_codec.js';
 import { checkText } from '../../common/queue_api/message_check.js';
 import { ACK_RECORDS, OUTCOMES, type Outcomes, SEND_RECORDS } from '../../common/stream/stream_records.js';
 import type { FramePart } from '../../common/stream/stream_versions.js';
 import { mapInTurns } from '../../common/throttling/turn_budget.js';
 import { PhxError } from '../../errors.js';
-import { encode } from '../../protocol/messages.js';
+import { encodeInParts } from '../../protocol/messages.js';
 import { CheckedRecord, hasOnlyClientFields } from '../../protocol/queues/checked_record.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY, QUEUE_ERRORS } from '../../protocol/queues/limits.js';
@@ -40,12 +40,17 @@ const RECORD_BYTES = 4 * VALUE_BYTES;
 
 /** An encoded reply that its client reads with a handle. */
 export class HandleReply {
-  readonly payload: Buffer;
+  readonly payload: Buffer | Pieces;
   /** The fields of the reply's part. */
   readonly fields: Pick<FramePart, 'handle' | 'opened' | 'partition' | 'partitions'>;
 
   /** `is_known` says that the client has the handle's description already. */
-  constructor(payload: Buffer, { number, queue, group_id }: Handle, is_known: boolean, leased?: LeasedMessages) {
+  constructor(
+    payload: Buffer | Pieces,
+    { number, queue, group_id }: Handle,
+    is_known: boolean,
+    leased?: LeasedMessages,
+  ) {
     // A sender formats no receipts.
     const { nonce, cluster_id, queue_uid } = queue;
     const opened = is_known ? undefined : group_id === 0 ? { nonce } : { nonce, cluster_id, queue_uid, group_id };
@@ -148,7 +153,8 @@ export function recordsReply(
   // Other replies may have used up the share meanwhile. This check saves building a reply that would be refused.
   exchange.checkReplyShare();
   const handle = exchange.handles.open(caller, target.queue, target.group_id);
-  const payload = encode('LeaseResponse', { messages, lease_ms }) as Buffer;
+  const records = messages.map(({ message }) => message);
+  const payload = new Pieces(encodeInParts('LeaseResponse', { messages, lease_ms }, records));
   return new HandleReply(payload, handle, handle.number === known, leases);
 }
 

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import type { WebSocket } from 'ws';
-import type { FramePart, StreamVersion } from '../../common/stream/stream_versions.js';
+import type { OutgoingPart, StreamVersion } from '../../common/stream/stream_versions.js';
 import type { Traffic } from '../api/traffic.js';
 import type { StreamExchange } from './exchange.js';
 
@@ -19,7 +19,7 @@ export class ReplyWriter {
   readonly #version: StreamVersion;
   readonly #traffic: Traffic;
   readonly #onWritten: () => void;
-  readonly #waiting: [call: StreamExchange, reply: FramePart][] = [];
+  readonly #waiting: [call: StreamExchange, reply: OutgoingPart][] = [];
   /** The calls whose replies wait or are being written. */
   readonly #unwritten = new Set<StreamExchange>();
   /** Whether a flush is scheduled, or will follow the reply with leases that is being written. */
@@ -46,7 +46,7 @@ export class ReplyWriter {
   }
 
   /** Closes the call once its reply is written or lost. A patient reply waits a moment to share the next one's write. */
-  write(call: StreamExchange, reply: FramePart, is_patient: boolean): void {
+  write(call: StreamExchange, reply: OutgoingPart, is_patient: boolean): void {
     this.#unwritten.add(call);
     this.#traffic.unwritten_replies += 1;
     // A reply that has nothing to do with leases may overtake those that have, and so share their write.

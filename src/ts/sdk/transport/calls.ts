@@ -27,6 +27,13 @@ export interface CheckedMessage {
     | undefined;
 }
 
+/** The total length of the bodies of some messages. A text that is not ASCII has more bytes than that. */
+export function bodyLengthOf(messages: readonly CheckedMessage[]): number {
+  let length = 0;
+  for (const { body, body_base64 } of messages) length += (body ?? body_base64)?.length ?? 0;
+  return length;
+}
+
 /** The body of a SEND whose messages the SDK has checked and numbered. */
 export class CheckedSends {
   readonly messages: readonly CheckedMessage[];

@@ -64,6 +64,22 @@ test('senders and workers reach the leader, pass a dead server, and follow a fai
   t.deepEqual(await readyBodies(queue), range(sent));
 });
 
+test('a sender of large bodies reaches the leader, although it uses HTTP', async (t) => {
+  const cluster = await ServeCluster.start({ nodes: 3 });
+  t.teardown(() => cluster.close());
+  await (await open(t, cluster.urls)).createQueue('large');
+  const queues = await Promise.all(
+    [cluster.urls, cluster.urls.toReversed()].map(async (urls) => (await open(t, urls)).queue('large')),
+  );
+  const counts = () => Promise.all(cluster.nodes.map((node) => countAt(node, 'sendMessages')));
+  const reachOneNode = async () => {
+    const before = await counts();
+    for (const queue of queues) await queue.send('.'.repeat(300_000));
+    return (await counts()).some((count, at) => count - (before[at] ?? 0) === queues.length);
+  };
+  await t.notThrowsAsync(until('both clients send to the same node', reachOneNode, 100));
+});
+
 test('one relayed reply sends the next call to the leader, and so does one after a failover', async (t) => {
   const opened: string[] = [];
   const endpoints = ['a', 'dead', 'b', 'c'].map((name) => ({

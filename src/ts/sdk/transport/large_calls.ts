@@ -1,0 +1,42 @@
+/** Over HTTP, a call with large bodies uses protobuf, which needs neither escapes nor base64. */
+import { PAYLOADS, PROBLEM, PROTOBUF_TYPE } from '../../common/stream/stream_payloads.js';
+import { bodyLengthOf, type CallName, type CheckedMessage } from './calls.js';
+import { badReply, type ReplyHead, readContent, readReply } from './reply.js';
+
+/** A call with shorter bodies stays JSON, which every release and every proxy accepts. */
+const LARGE_LENGTH_MIN = 64 * 1024;
+/** The usual size of the other fields of a message. */
+const FIELD_BYTES = 256;
+/** The statuses with which a node before release 0.7.0, or a firewall, refuses protobuf. */
+const REFUSALS: ReadonlySet<number> = new Set([400, 403, 406, 415]);
+
+/** The fields of a call that can have messages. */
+interface WithMessages {
+  readonly messages?: readonly CheckedMessage[];
+  readonly acks?: readonly { readonly send?: readonly CheckedMessage[] }[];
+}
+
+/** Returns null for a call without large bodies, or with an invalid value, which the server explains in JSON. */
+export function encodeIfLarge({ kind }: CallName, body: unknown): Buffer | null {
+  const { acks = [], messages = acks.flatMap(({ send }) => send ?? []) } = (body ?? {}) as WithMessages;
+  const length = bodyLengthOf(messages);
+  if (length < LARGE_LENGTH_MIN) return null;
+  return PAYLOADS[kind]?.call.encodeIfExact(body, Infinity, length + FIELD_BYTES * messages.length) ?? null;
+}
+
+/** Whether a call in protobuf has had no effect, and may succeed in JSON. */
+export function refusesProtobuf(head: ReplyHead): boolean {
+  return REFUSALS.has(head.status) && !isProtobuf(head);
+}
+
+/** Like `readReply`, for the reply to a call in protobuf. */
+export function readProtobufReply({ kind }: CallName, head: ReplyHead, bytes: Buffer): unknown {
+  const table = head.status < 400 ? PAYLOADS[kind]?.reply : PROBLEM;
+  if (table === undefined || !isProtobuf(head)) return readReply(head, bytes.toString());
+  const decoded = table.decode(bytes, 'client');
+  return typeof decoded === 'string' ? badReply(head, 'a malformed payload') : readContent(head, decoded.value);
+}
+
+function isProtobuf({ headers }: ReplyHead): boolean {
+  return String(headers['content-type']).includes(PROTOBUF_TYPE);
+}

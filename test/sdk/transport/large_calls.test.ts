@@ -1,0 +1,68 @@
+/** Large bodies between the SDK and a real node. */
+import { randomBytes } from 'node:crypto';
+import test, { type ExecutionContext } from 'ava';
+import { bytesCodec } from '../../../src/ts/index.js';
+import { nodeInProcess } from '../../support/node.js';
+import { FaultProxy } from '../../support/proxy.js';
+import { assertEventually, until } from '../../support/waiting.js';
+import { newName, open, range, readyBodies, SETTINGS } from '../client/fixture.js';
+
+const url = await nodeInProcess();
+const KIB = 1024;
+
+/** `types` gets the media type of each send over HTTP. The node sees `seen_as` in the place of protobuf's. */
+async function start(t: ExecutionContext, seen_as = 'x-protobuf', settings = {}) {
+  const types: string[] = [];
+  const proxy = await FaultProxy.start(url, (_, direction, bytes) => {
+    const text = direction === 'requests' ? bytes.toString('latin1') : '';
+    const [, type] = /^POST \S+\/messages .*?content-type: application\/(\S+)/s.exec(text) ?? [];
+    if (type === undefined) return bytes;
+    types.push(type);
+    return Buffer.from(text.replace('x-protobuf', seen_as), 'latin1');
+  });
+  t.teardown(() => proxy.close());
+  const client = await open(t, proxy.url, { transport: 'stream' });
+  const queue = await client.createQueue(newName(), { ...SETTINGS, ...settings, codec: bytesCodec });
+  await queue.receive({ waitMs: 0 });
+  return { queue, types, proxy };
+}
+
+const textOf = (bodies: Uint8Array[]) => bodies.map((body) => Buffer.from(body).toString('base64'));
+
+test('large messages share one request in protobuf, and reach a worker unchanged between small ones', async (t) => {
+  const { queue, types } = await start(t);
+  const bodies = range(12).map((at) => randomBytes(at % 3 === 1 ? at : 64 * KIB + at));
+  bodies.push(Buffer.from('€'.repeat(60 * KIB)));
+  await Promise.all(bodies.map((body) => queue.send(body)));
+  t.deepEqual(types, ['x-protobuf']);
+  const handled: Uint8Array[] = [];
+  queue.work(({ body }) => void handled.push(body), { concurrency: bodies.length });
+  await assertEventually(t, () => handled.length, bodies.length);
+  t.deepEqual(textOf(handled), textOf(bodies));
+});
+
+test('a large send whose reply is lost is stored once', async (t) => {
+  const { queue, types, proxy } = await start(t);
+  await proxy.set('hold_replies');
+  const sending = queue.send(randomBytes(300 * KIB));
+  await until('the node has replied', () => proxy.holds('replies'));
+  proxy.cut();
+  await proxy.set('pass');
+  await sending;
+  t.deepEqual(types, ['x-protobuf', 'x-protobuf']);
+  t.is((await readyBodies(queue)).length, 1);
+});
+
+test('a server that refuses protobuf gets that send and the next one in JSON', async (t) => {
+  const { queue, types } = await start(t, 'unknown');
+  const bodies = [randomBytes(300 * KIB), randomBytes(300 * KIB)];
+  for (const body of bodies) await queue.send(body);
+  t.deepEqual(types, ['x-protobuf', 'json', 'json']);
+  t.deepEqual(textOf(await readyBodies(queue)), textOf(bodies));
+});
+
+test('the refusal of a large message keeps its code, and is not repeated in JSON', async (t) => {
+  const { queue, types } = await start(t, undefined, { maxBytes: 100 * KIB });
+  await t.throwsAsync(queue.send(randomBytes(300 * KIB)), { code: 'message_too_large' });
+  t.deepEqual(types, ['x-protobuf']);
+});
