@@ -17,7 +17,14 @@ import { withQueueClient } from './peers/queue_client.js';
 import { withRabbitMq } from './peers/rabbitmq.js';
 import { slowDiskRows } from './peers/slow_disk.js';
 import { withApplication, withFailedNode } from './peers/variants.js';
-import { measureRound, SINGLE_SENDS, WHOLE_CYCLE, WORKLOADS, type Workload } from './peers/workloads.js';
+import {
+  measureRound,
+  SINGLE_SENDS,
+  SLOW_DISK_WORKLOADS,
+  WHOLE_CYCLE,
+  WORKLOADS,
+  type Workload,
+} from './peers/workloads.js';
 
 const PEERS = [
   { program: 'rabbitmq-server', start: withRabbitMq, install: 'micromamba install -c conda-forge rabbitmq-server' },
@@ -25,6 +32,7 @@ const PEERS = [
 ];
 const VARIANTS: readonly Variant[] = [
   { part: 'application', start: withApplication },
+  { part: 'application', start: (engine, use) => withApplication(engine, use, OWN_CHECKOUT, 1) },
   { part: 'degraded', start: (engine, use) => withFailedNode(engine, 'SIGKILL', use) },
   { part: 'degraded', start: (engine, use) => withFailedNode(engine, 'SIGSTOP', use) },
 ];
@@ -78,8 +86,6 @@ function withPeers<T>([peer, ...rest]: typeof PEERS, use: (brokers: readonly Bro
 }
 
 async function warmUp(broker: Broker, workload: Workload, seconds: number): Promise<void> {
-  // At a low rate a round warms up nothing, and the other workloads run the same code.
-  if (workload.length !== undefined) return;
   const rounds = workload.warm_ups ?? (workload.concurrency > 1 ? 1 : UNBATCHED_WARM_UPS);
   for (let round = 0; round < rounds; round += 1) await measureRound(broker, workload, seconds);
 }
@@ -211,10 +217,10 @@ await runSubject(
       seconds: '2.5',
       'warm-up': '2.5',
     },
-    parts: PARTS,
+    parts: [...PARTS, ...SLOW_DISK_WORKLOADS.map(({ part }) => part)],
   },
   async (options) => {
-    const workloads = WORKLOADS.filter(({ part }) => options.runs(part));
+    const workloads = [...WORKLOADS, ...SLOW_DISK_WORKLOADS].filter(({ part }) => options.runs(part));
     const rows: Row[] = [];
     for (const engine of options.engines) {
       const run = { options, engine };

@@ -6,18 +6,25 @@ import { withSlowSyncs } from '../common/slow_syncs.js';
 import { runSubprocess } from '../common/subprocess.js';
 import { findProgram } from './broker.js';
 
-const SYNC_MS = 2;
+const RUNS = [
+  { parts: 'cycle,latency', sync_ms: 2 },
+  { parts: 'paced', sync_ms: 4 },
+];
 
-/** Measures the whole cycle and the latency in a process of their own, whose syncs take `SYNC_MS` longer. */
+/** Measures the whole cycle and the latency in processes of their own, whose syncs take `sync_ms` longer. */
 export async function slowDiskRows(options: Options, engine: Engine): Promise<Row[]> {
   if (process.platform !== 'linux' || findProgram('cc') === undefined) {
     console.error('slow-disk skipped: it needs Linux and a C compiler');
     return [];
   }
   const lengths = (['rounds', 'seconds', 'warm-up'] as const).map((name) => `--${name} ${options.number(name)}`);
-  const command = `peers --only cycle,latency --engine ${engine} ${lengths.join(' ')}`;
-  const rows = await withSlowSyncs((program) =>
-    runSubprocess(OWN_CHECKOUT, command, [program, String(1_000 * SYNC_MS)]),
-  );
-  return rows.filter(({ system }) => system).map((row) => ({ ...row, case: `${row.case}, syncs of ${SYNC_MS} ms` }));
+  const rows: Row[] = [];
+  for (const { parts, sync_ms } of RUNS) {
+    const command = `peers --only ${parts} --engine ${engine} ${lengths.join(' ')}`;
+    const measured = await withSlowSyncs((program) =>
+      runSubprocess(OWN_CHECKOUT, command, [program, String(1_000 * sync_ms)]),
+    );
+    for (const row of measured) if (row.system) rows.push({ ...row, case: `${row.case}, syncs of ${sync_ms} ms` });
+  }
+  return rows;
 }

@@ -18,15 +18,17 @@ export async function withApplication<T>(
   engine: Engine,
   use: (broker: Broker) => Promise<T>,
   checkout = OWN_CHECKOUT,
+  partitions = PARTITIONS,
 ): Promise<T> {
   const { connect, textCodec } = await sdkOf(checkout);
-  const label = checkout === OWN_CHECKOUT ? 'application' : `application of ${basename(resolve(checkout))}`;
+  const kind = partitions === 1 ? 'application with one partition' : 'application';
+  const label = checkout === OWN_CHECKOUT ? kind : `${kind} of ${basename(resolve(checkout))}`;
   return withSecurity(({ env, client: options }) =>
     withServeCluster({ checkout: resolve(checkout), engine, env }, async ({ urls, nodes }) => {
       const secure_urls = urls.map((url) => url.replace('http:', 'https:'));
       const client = await connect(secure_urls, options);
       const createQueue = async (name: string): Promise<BrokerQueue> => {
-        const queue = await client.createQueue(name, { partitions: PARTITIONS, codec: textCodec });
+        const queue = await client.createQueue(name, { partitions, codec: textCodec });
         const plain = queueOf(queue);
         return {
           send: (body, key) => queue.send(body, { key, headers: HEADERS }),

@@ -34,6 +34,8 @@ export interface Workload {
 }
 
 const CYCLE = { concurrency: 1_000, consumed: true } as const;
+/** At 30 MB/s and with `--seconds 1.5`, such a round fills the default history of 256 MiB. */
+const LONG_CYCLE = { consumed: true, length: 5, warm_ups: 1 } as const;
 const DRAIN = { payload_bytes: 100, concurrency: 1, consumed: true, drains: true } as const;
 const OPEN_LOOP = { payload_bytes: 100, concurrency: 0, consumed: true } as const;
 
@@ -53,11 +55,27 @@ export const WORKLOADS: readonly Workload[] = [
   WHOLE_CYCLE,
   { part: 'keyed', name: 'whole cycle, 1,000 keys', payload_bytes: 100, keyed: true, ...CYCLE },
   { part: 'large', name: 'whole cycle, 1 KiB', payload_bytes: 1_024, ...CYCLE },
+  { part: '4k', name: 'whole cycle, 4 KiB', payload_bytes: 4 * 1024, concurrency: 1_000, ...LONG_CYCLE },
+  { part: '64k', name: 'whole cycle, 64 KiB', payload_bytes: 64 * 1024, concurrency: 100, ...LONG_CYCLE },
+  { part: '512k', name: 'whole cycle, 512 KiB', payload_bytes: 512 * 1024, concurrency: 16, ...LONG_CYCLE },
   SINGLE_SENDS,
   { part: 'drain', name: 'one slot drains a backlog', ...DRAIN },
   { part: 'prefetch', name: 'one slot with a prefetch of 32', prefetch: 32, ...DRAIN },
   { part: 'latency', name: 'send to handler at 500/s', rate_per_s: 500, ...OPEN_LOOP },
-  { part: 'rare', name: 'send to handler at 10/s', rate_per_s: 10, length: 2, ...OPEN_LOOP },
+  // At a low rate a round warms up nothing, and the other workloads run the same code.
+  { part: 'rare', name: 'send to handler at 10/s', rate_per_s: 10, length: 2, warm_ups: 0, ...OPEN_LOOP },
+];
+
+/** The workloads for a disk with slow syncs. They run only if `--only` names them. */
+export const SLOW_DISK_WORKLOADS: readonly Workload[] = [
+  { ...OPEN_LOOP, part: 'paced', name: 'send to handler at 200/s', rate_per_s: 200 },
+  {
+    ...OPEN_LOOP,
+    part: 'paced-16k',
+    name: 'send to handler at 200/s, 16 KiB',
+    rate_per_s: 200,
+    payload_bytes: 16 * 1024,
+  },
 ];
 
 type Call = MeasuredCalls['call'];

@@ -22,6 +22,7 @@ const APPLICATION = 'whole cycle, application';
 /** The labels of the table of conditions, by the case of `peers`. */
 const CONDITIONS = {
   [APPLICATION]: "an application's cycle",
+  'whole cycle, application with one partition': "an application's cycle with one partition",
   'whole cycle, one node down': 'whole cycle, one node killed',
   'whole cycle, one node frozen': 'whole cycle, one node frozen',
   'one send at a time, new master': 'one send at a time, in the first seconds of a cluster',
