@@ -6,7 +6,12 @@ use napi_derive::napi;
 
 /// Blocks from this size on are given back when they are freed: above the values of a store, which come and go too often for that.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
-const LARGE_BYTES: i32 = 640 * 1024;
+const LARGE_BYTES: i32 = 10 * 1024 * 1024;
+
+/// The free memory that stays at the top of the heap until `give_gaps_back`. With the default of 128 KiB, the buffers
+/// of large bodies would need fresh pages after every garbage collection.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+const KEPT_BYTES: i32 = 64 * 1024 * 1024;
 
 /// The allocator of glibc keeps ever larger blocks for later, once blocks of their size were freed. Bodies of requests and values come
 /// and go in all sizes: what lies between those that stay would never be given back.
@@ -14,11 +19,14 @@ const LARGE_BYTES: i32 = 640 * 1024;
 pub(crate) fn give_large_blocks_back() {
     /// As in malloc.h.
     const M_MMAP_THRESHOLD: i32 = -3;
+    const M_TRIM_THRESHOLD: i32 = -1;
     unsafe extern "C" {
         fn mallopt(parameter: i32, value: i32) -> i32;
     }
     // SAFETY: it may be called at any time, from any thread. Where it refuses all stays as it was.
     unsafe { mallopt(M_MMAP_THRESHOLD, LARGE_BYTES) };
+    // SAFETY: as above.
+    unsafe { mallopt(M_TRIM_THRESHOLD, KEPT_BYTES) };
 }
 
 /// Gives back what lies empty between smaller blocks.

@@ -9,7 +9,7 @@ import type { CallDeadline, Waiter } from './call_deadline.js';
 /**
  * Size limits of a batch that several calls share, if the store supports AddMany. Such a batch may exceed the topic's
  * `batch_limit`. Larger batches would save little, and consumers would have to read more at once. A batch becomes one
- * Paxos value, and every replica needs fresh memory pages for a value of 640 KiB or more
+ * Paxos value, and a store's cache of applied values holds only 1 MiB
  * (docs/internals/optimisations.md).
  */
 const SHARED_ITEMS_MAX = 1_000;

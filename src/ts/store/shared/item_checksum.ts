@@ -4,7 +4,10 @@
  * (docs/internals/optimisations.md). Four 32-bit accumulators consume four bytes each in turn. Every step is a
  * bijection of its accumulator, so a change within one 4-byte word always changes the checksum.
  */
+import { nativeInUse } from '../../wal/native_binding.js';
 
+/** From this size on, the addon computes the same checksum faster. */
+const NATIVE_BYTES_MIN = 2048;
 const WORD_BYTES = 4;
 const ROUND_BYTES = 4 * WORD_BYTES;
 const PRIME_A = 0x9e37_79b1;
@@ -14,6 +17,8 @@ const PRIME_D = 0x27d4_eb2f;
 
 /** The checksum of the bytes [start, end), as a signed 32-bit integer. */
 export function itemChecksum(view: DataView, start: number, end: number): number {
+  const native = end - start < NATIVE_BYTES_MIN || end > view.byteLength ? null : nativeInUse();
+  if (native !== null) return native.itemChecksum(new Uint8Array(view.buffer, view.byteOffset + start, end - start));
   let a = end - start;
   let b = PRIME_B | 0;
   let c = PRIME_C | 0;

@@ -38,6 +38,9 @@ export declare function crc32(bytes: Uint8Array, before: number): number
 /** Takes another thread a tenth of a millisecond for each MiB that there is to give back; who wants memory meanwhile waits for it. */
 export declare function giveMemoryBack(): Promise<void>
 
+/** The checksum of an item or a record, as `src/ts/store/shared/item_checksum.ts` defines it. */
+export declare function itemChecksum(bytes: Uint8Array): number
+
 export interface NativeCorruptRecord {
   segment: number
   offset: number
