@@ -13,6 +13,7 @@ use crate::recovery::{Recovered, recover};
 use crate::segment_file::OpenFiles;
 use crate::shared::{InWork, KeeperState, Shared, SharedFiles, State, closed};
 use crate::spare_segments::SpareSegments;
+use crate::write_pattern::WritePattern;
 use crate::writer::Writer;
 use std::io;
 use std::path::PathBuf;
@@ -168,7 +169,7 @@ impl Log {
             settled_calls: 0,
             written_bytes: 0,
             syncs: 0,
-            usual_batch_bytes: 0,
+            write_pattern: WritePattern::default(),
         };
         if state.low_on_space {
             committed(&Event { low_on_space: Some(true), ..Event::default() });

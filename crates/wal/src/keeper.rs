@@ -20,9 +20,6 @@ const COPY_BYTES_MAX: u64 = 1024 * 1024;
 /// `REST_MAX`.
 const REST_FACTOR: u32 = 4;
 const REST_MAX: Duration = Duration::from_millis(50);
-/// Where a segment is full after so many batches, blocks of a spare are only reserved. Zeros written in advance make each sync a
-/// little faster, but all bytes go to the disk twice, and syncs wait behind them (docs/internals/optimisations.md, "Reserved segments").
-const FEW_BATCHES: u64 = 8192;
 
 pub(crate) struct Keeper {
     shared: Arc<Shared>,
@@ -205,7 +202,7 @@ impl Keeper {
         let mut unfinished = self.unfinished_spare.take().map_or_else(|| self.begin_spare(), Ok)?;
         let began = Instant::now();
         let filled_before = unfinished.filled_bytes;
-        let at_once = self.shared.state().usual_batch_bytes * FEW_BATCHES >= self.shared.options.segment_bytes.into();
+        let at_once = self.shared.state().write_pattern.prefers_reserving(self.shared.options.segment_bytes);
         let spare = self.shared.spare_work().go_on(&mut unfinished, at_once)?;
         let written_bytes = match spare {
             None => unfinished.filled_bytes - filled_before,

@@ -27,6 +27,7 @@ mod segment_reader;
 mod shared;
 mod spare_segments;
 mod states;
+mod write_pattern;
 mod writer;
 
 /// The binding is the only place that touches memory of JavaScript.

@@ -12,6 +12,7 @@ use crate::queue::{AppendQueue, Batch};
 use crate::recovery::marks_record;
 use crate::segment_file::OpenFiles;
 use crate::spare_segments::{SpareSegments, SpareWork};
+use crate::write_pattern::WritePattern;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -112,8 +113,7 @@ pub(crate) struct State {
     pub settled_calls: u64,
     pub written_bytes: u64,
     pub syncs: u64,
-    /// Mean of the last batches of appends; newer ones count more.
-    pub usual_batch_bytes: u64,
+    pub write_pattern: WritePattern,
 }
 
 impl State {

@@ -9,9 +9,7 @@ use crate::queue::{Batch, Chain};
 use crate::shared::{InWork, Shared, State, poisoned};
 use std::io;
 use std::sync::{Arc, MutexGuard};
-
-/// How many batches `usual_batch_bytes` remembers.
-const MEMORY: u64 = 32;
+use std::time::{Duration, Instant};
 
 pub(crate) struct Writer {
     shared: Arc<Shared>,
@@ -72,8 +70,8 @@ impl Writer {
             // Before the wait for a spare, which the keeper makes: it may wait to see the records.
             self.show_work(&batch);
             let file = self.segment(batch.segment)?;
-            self.write(file.as_ref(), &batch).map_err(|error| poisoned(&error))?;
-            self.finish(batch)?;
+            let sync = self.write(file.as_ref(), &batch).map_err(|error| poisoned(&error))?;
+            self.finish(batch, sync)?;
         }
         if appends > 0 {
             (self.shared.committed)(&Event { appends, ..Event::default() });
@@ -90,12 +88,17 @@ impl Writer {
         }
     }
 
-    fn write(&self, file: &dyn LogFile, batch: &Batch) -> io::Result<()> {
+    /// Returns how long the sync took.
+    fn write(&self, file: &dyn LogFile, batch: &Batch) -> io::Result<Duration> {
         file.write(&batch.bytes, batch.start)?;
-        if self.shared.options.sync { file.sync() } else { Ok(()) }
+        let began = Instant::now();
+        if self.shared.options.sync {
+            file.sync()?;
+        }
+        Ok(began.elapsed())
     }
 
-    fn finish(&self, batch: Arc<Batch>) -> Result<()> {
+    fn finish(&self, batch: Arc<Batch>, sync: Duration) -> Result<()> {
         let mut state = self.shared.state();
         state.syncs += u64::from(self.shared.options.sync);
         state.in_work = InWork::Reporting;
@@ -105,7 +108,7 @@ impl Writer {
         }
         let end = batch.start + batch.bytes.len() as u64;
         if batch.copied_from == 0 {
-            state.usual_batch_bytes = (state.usual_batch_bytes * (MEMORY - 1) + batch.bytes.len() as u64) / MEMORY;
+            state.write_pattern.add_batch(batch.bytes.len() as u64, sync);
         }
         state.written_bytes += block_bytes(batch.start, end);
         state.written = LogPosition { segment: batch.segment, offset: end as u32 };
@@ -155,6 +158,7 @@ impl Writer {
             .map_err(|error| poisoned(&error))?;
         let mut state = self.shared.state();
         state.spares.taken();
+        state.write_pattern.begin_segment();
         // From now on it is only read.
         state.contents.segments.get(state.active).file.release();
         let held = self.shared.open_files.hold(self.shared.folder.path().join(segment_name(id)), Arc::clone(&file));
