@@ -88,7 +88,9 @@ function load(): Loaded {
 function isBinding(addon: unknown): addon is NativeBinding {
   if (typeof addon !== 'object' || addon === null) return false;
   if (!('BINDING_VERSION' in addon) || addon.BINDING_VERSION !== BINDING_VERSION) return false;
-  return ['openLog', 'scanAddRequestBody', 'crc32', 'giveMemoryBack', 'beginCollection'].every((name) => name in addon);
+  return ['openLog', 'scanAddRequestBody', 'crc32', 'itemChecksum', 'giveMemoryBack', 'beginCollection'].every(
+    (name) => name in addon,
+  );
 }
 
 function describeLoadError(error: unknown, platform: string): string {

@@ -154,8 +154,17 @@ export function recordsReply(
   exchange.checkReplyShare();
   const handle = exchange.handles.open(caller, target.queue, target.group_id);
   const records = messages.map(({ message }) => message);
-  const payload = new Pieces(encodeInParts('LeaseResponse', { messages, lease_ms }, records));
+  const payload = toPayload(encodeInParts('LeaseResponse', { messages, lease_ms }, records));
   return new HandleReply(payload, handle, handle.number === known, leases);
+}
+
+/** A reply may wait for a slow reader, so it must not keep much more memory alive than its own size, which is counted. */
+function toPayload(parts: readonly Uint8Array[]): Buffer | Pieces {
+  if (parts.length === 1) return parts[0] as Buffer;
+  const pieces = new Pieces(parts);
+  let held_bytes = 0;
+  for (const { byteLength } of new Set(parts.map(({ buffer }) => buffer))) held_bytes += byteLength;
+  return held_bytes > 2 * pieces.length ? Buffer.concat(parts) : pieces;
 }
 
 /** Checks the records of a send. Only a batch with many headers gives a promise. */

@@ -1,6 +1,6 @@
 /** Over HTTP, a call with large bodies uses protobuf, which needs neither escapes nor base64. */
 import { PAYLOADS, PROBLEM, PROTOBUF_TYPE } from '../../common/stream/stream_payloads.js';
-import { bodyLengthOf, type CallName, type CheckedMessage } from './calls.js';
+import { bodyLengthOf, type CallName, type CheckedMessage, PlainAcks } from './calls.js';
 import { badReply, type ReplyHead, readContent, readReply } from './reply.js';
 
 /** A call with shorter bodies stays JSON, which every release and every proxy accepts. */
@@ -16,9 +16,17 @@ interface WithMessages {
   readonly acks?: readonly { readonly send?: readonly CheckedMessage[] }[];
 }
 
+/** The messages that the body of a call sends. */
+export function messagesOf(body: unknown): readonly CheckedMessage[] {
+  // These acks refer to the messages that they settle.
+  if (body instanceof PlainAcks) return [];
+  const { acks, messages } = (body ?? {}) as WithMessages;
+  return messages ?? acks?.flatMap(({ send }) => send ?? []) ?? [];
+}
+
 /** Returns null for a call without large bodies, or with an invalid value, which the server explains in JSON. */
 export function encodeIfLarge({ kind }: CallName, body: unknown): Buffer | null {
-  const { acks = [], messages = acks.flatMap(({ send }) => send ?? []) } = (body ?? {}) as WithMessages;
+  const messages = messagesOf(body);
   const length = bodyLengthOf(messages);
   if (length < LARGE_LENGTH_MIN) return null;
   return PAYLOADS[kind]?.call.encodeIfExact(body, Infinity, length + FIELD_BYTES * messages.length) ?? null;

@@ -1,5 +1,6 @@
 /** The attempts of one request: which server gets each, how long it may take, and when to give up. */
 
+import { STREAM_JSON_BYTES_MAX } from '../../common/stream/stream_frames.js';
 import { Backoff, type BackoffLimits } from '../../common/time/backoff.js';
 import { TIMER_MS_MAX } from '../../common/time/timers.js';
 import { now, STALL_MS_MIN, startTimer, stopTimer } from '../clock.js';
@@ -7,8 +8,10 @@ import { abortError, closedError, isTransient, PhxQueueError, withOutcome } from
 import { newId } from '../ids.js';
 import { onAbort, pause } from '../waiting.js';
 import { pathOf } from '../wire.js';
+import { bodyLengthOf } from './calls.js';
 import { diagnose, isTlsFailure } from './connector.js';
 import type { Attempt, Endpoint, Receiving, Target } from './endpoint.js';
+import { messagesOf } from './large_calls.js';
 import type { Servers } from './servers.js';
 import { type Slot, Slots } from './slots.js';
 
@@ -262,7 +265,11 @@ export class Request {
     // Two attempts of a receive could lease different messages, and two long polls would each wait in full.
     const may_overlap = this.#wait_ms === 0 && this.#options.receiving === undefined;
     if (!may_overlap && share_ms < left_ms && this.#hasUntried(is_moved)) left_ms = share_ms;
-    if (is_moved) left_ms = Math.min(left_ms, this.#wait_ms + LEADER_PATIENCE_MS);
+    if (is_moved) {
+      // A request that exceeds a frame needs more time for its upload.
+      const frames = Math.max(1, bodyLengthOf(messagesOf(this.#body)) / STREAM_JSON_BYTES_MAX);
+      left_ms = Math.min(left_ms, this.#wait_ms + frames * LEADER_PATIENCE_MS);
+    }
     const timeout_ms = Math.max(1, Math.min(this.#wait_ms + this.#patience_ms, left_ms, TIMER_MS_MAX));
     const overdue_ms = may_overlap && share_ms < timeout_ms ? share_ms : undefined;
     return { endpoint, address_changes: endpoint.address_changes, is_moved, timeout_ms, overdue_ms, slot };

@@ -1,6 +1,6 @@
 /**
- * A checksum that is cheap enough to compute for every item on every replica. It is written in JavaScript because, for
- * a typical item, calling zlib or the native addon costs more than the checksum itself
+ * A checksum that is cheap enough to compute for every item on every replica. A typical item's is computed in
+ * JavaScript, because calling zlib or the native addon costs more than the checksum itself
  * (docs/internals/optimisations.md). Four 32-bit accumulators consume four bytes each in turn. Every step is a
  * bijection of its accumulator, so a change within one 4-byte word always changes the checksum.
  */
