@@ -16,7 +16,6 @@ import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { DurableSources } from '../durable_sources.js';
 import { WaitingSends } from '../forwarding/waiting_sends.js';
 import { Schedules } from '../schedules/state.js';
-import { isUnfinished } from '../workflows/state.js';
 import { rescheduleWait } from '../workflows/waits.js';
 import type { CommandContext } from './command.js';
 import { JobControl } from './control/job_control.js';
@@ -33,6 +32,7 @@ import { equalShare, LimitShares, MAX_BYTES_ID } from './limit_shares.js';
 import { STATE_WEIGHTS } from './limits.js';
 import { type MessageRef, type MessageRun, MessageSum, movedRef } from './message_ref.js';
 import { MessageTable, type RecordCopy, type Relocatable, TableId } from './message_table.js';
+import { isUnfinished } from './unfinished.js';
 
 /** The bit of the encoded number of sources that announces the control state. */
 const HAS_CONTROL = 2 ** 31;

@@ -9,8 +9,9 @@ import type { LeaseGroup } from '../leases/lease_group.js';
 import type { RecordLocation } from '../leases/message_ref.js';
 import { type Details, NO_DETAILS } from '../leases/outcomes.js';
 import type { Partition } from '../leases/partition.js';
+import { isUnfinished } from '../leases/unfinished.js';
 import { type Child, ChildAbort, type Children, type StoppedChild } from './children.js';
-import { isUnfinished, type Workflows } from './state.js';
+import type { Workflows } from './state.js';
 
 /** Keeps the `Children` of a partition in step with their messages. It has no state of its own. */
 export class ChildLifecycle {

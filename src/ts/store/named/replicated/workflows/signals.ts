@@ -9,11 +9,11 @@ import type { LeaseGroup } from '../leases/lease_group.js';
 import type { RecordLocation } from '../leases/message_ref.js';
 import type { Partition } from '../leases/partition.js';
 import { NO_RECORD } from '../leases/row_table.js';
+import { isUnfinished } from '../leases/unfinished.js';
 import { ENTRY_PLACES, type Entry, isUnread, type Signal } from './journal_rows.js';
 import type { Moment } from './journal_writer.js';
 import { type Journal, type Journals, Phase } from './journals.js';
 import { finishRestart } from './restarts.js';
-import { isUnfinished } from './state.js';
 import { watchSignal } from './watched_signals.js';
 
 /** The result of a signal's command is the number of groups that did not have it, plus this if it is late. */

@@ -12,6 +12,7 @@ import { type MessageTable, TableId } from '../leases/message_table.js';
 import { NO_DETAILS } from '../leases/outcomes.js';
 import type { NamedTable, Partition } from '../leases/partition.js';
 import { NO_RECORD } from '../leases/row_table.js';
+import { isUnfinished } from '../leases/unfinished.js';
 import { CaughtAborts } from './aborts.js';
 import { ChildLifecycle } from './child_lifecycle.js';
 import { Children } from './children.js';
@@ -317,13 +318,4 @@ export class Workflows {
     // After a redrive, the later end keeps another position.
     return !has_later || this.#partition.copiesOf(id).at(-1)?.position !== position;
   }
-}
-
-/** Whether a group has yet to finish a message. */
-export function isUnfinished(partition: Partition, group: LeaseGroup, id: number): boolean {
-  if (group.unsettled.get(id) !== undefined) return true;
-  const copies = partition.copiesOf(id);
-  if (copies.length > 0) return group.backlogWith(id, copies).length > 0;
-  const delayed = partition.delayed.table.firstWithId(id);
-  return delayed !== undefined && group.control?.isAborted(id) !== true && !group.hasPurgedDelayed(delayed.position);
 }

@@ -3,10 +3,10 @@ import type { SignalCommand, SignalTicket } from '../../../../protocol/messages.
 import { StepKind } from '../../../../protocol/queues/workflows.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import type { Partition } from '../leases/partition.js';
+import { isUnfinished } from '../leases/unfinished.js';
 import { isUnread, type Signal } from './journal_rows.js';
 import { type Journal, type Journals, Phase } from './journals.js';
 import { isSameSignal, SIGNAL_READS_KEPT } from './signal_reads.js';
-import { isUnfinished } from './state.js';
 
 /**
  * A signal is `pending` while an unfinished workflow may still read it, and `kept` if a dead letter may read it after a
