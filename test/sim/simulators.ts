@@ -31,7 +31,7 @@ interface Simulator {
 }
 
 /** `batched` is the replica simulator with followers that get and apply values in batches. */
-export type SimulatorName = 'replica' | 'batched' | 'core' | 'queues' | 'moves' | 'pairs';
+export type SimulatorName = 'replica' | 'batched' | 'core' | 'queues' | 'streams' | 'moves' | 'pairs';
 
 /** The simulators, by their names on the command line. */
 export const SIMULATORS: Readonly<Record<SimulatorName, Simulator>> = {
@@ -58,6 +58,12 @@ export const SIMULATORS: Readonly<Record<SimulatorName, Simulator>> = {
     acknowledged_floor: 20,
     run: async (options) => runReplicas(options, (await import('./queues/scenario.js')).QUEUES_SCENARIO),
     rarePaths: () => import('./queues/rare_paths.js'),
+  },
+  streams: {
+    faults_ms: 4_000,
+    acknowledged_floor: 50,
+    run: async (options) => runReplicas(options, (await import('./queues/streams/scenario.js')).STREAMS_SCENARIO),
+    rarePaths: () => import('./queues/streams/rare_paths.js'),
   },
   moves: {
     faults_ms: 6_000,

@@ -13,14 +13,23 @@ interface Channel {
   readonly unread: (readonly string[])[];
 }
 
+/** Learns what a worker has seen of its channels. */
+export interface ChannelObserver {
+  onRead(request_id: string, receipts: readonly string[]): void;
+  /** Unless the subscription is complete, its worker searches the channels or has died. */
+  onEnd(first_id: string, is_complete: boolean): void;
+}
+
 /** The worker's side of one subscription's channels. It checks that its search finds a lost delivery. */
 export class WorkerChannels {
   readonly #client: Client;
   readonly #receive: Receive;
   readonly #request_id: string;
+  readonly #observer: ChannelObserver | undefined;
   #channels: Channel[] = [];
 
-  constructor(client: Client, receive: Receive, request_id: string) {
+  constructor(client: Client, receive: Receive, request_id: string, observer?: ChannelObserver) {
+    this.#observer = observer;
     this.#client = client;
     this.#receive = receive;
     this.#request_id = request_id;
@@ -36,9 +45,14 @@ export class WorkerChannels {
 
   noteRead(number: number): void {
     const channel = this.#channel(number);
+    const receipts = channel.unread.shift() ?? [];
+    this.#observer?.onRead(channel.request_id, receipts);
     channel.request_id = nextRequestId(channel.request_id);
-    channel.unread.shift();
     this.#client.world.sometimes('a channel delivers');
+  }
+
+  noteEnd(is_complete: boolean): void {
+    this.#observer?.onEnd(this.#request_id, is_complete);
   }
 
   /** Searches all channels, as the SDK does after a failure. */

@@ -173,11 +173,11 @@ export class Clients {
   readonly #counts = new Map<string, number>();
   #has_stopped = false;
 
-  constructor(world: World, rpc: SimRpc, history: History) {
+  constructor(world: World, rpc: SimRpc, history: History, crash_means_ms = [2_000, 6_000, 30_000]) {
     this.#world = world;
     this.#rpc = rpc;
     this.#history = history;
-    this.#crash_mean_ms = world.random('client crashes').pick([2_000, 6_000, 30_000]);
+    this.#crash_mean_ms = world.random('client crashes').pick(crash_means_ms);
   }
 
   /** Runs a program once, in a new process that does not crash. */

@@ -2,6 +2,8 @@
 import type { QueueEntry } from '../../../src/ts/protocol/messages.js';
 import { hasReason } from '../../../src/ts/protocol/queues/errors.js';
 import { settingsOf } from '../../../src/ts/protocol/queues/settings.js';
+import { WALL_START_MS } from '../replica/faults.js';
+import type { World } from '../replica/world.js';
 import { listDeadLetters, unblockKeys } from './administrator.js';
 import type { Client } from './clients.js';
 import { receive, settle } from './consumers.js';
@@ -81,6 +83,13 @@ export class Drain {
     if (stats.groups.some(({ expired }) => expired > 0)) client.world.sometimes('messages expire');
     this.survivors.push({ queue, entry, dead_letters });
     return true;
+  }
+}
+
+/** Corrects the wall clocks that are behind, which would keep a drain waiting for a `deliver_at_ms`. */
+export function advanceLateClocks({ machines, timeline }: World): void {
+  for (const machine of machines) {
+    machine.setWallClock(Math.max(0, WALL_START_MS + timeline.now_ms - machine.wall_ms()));
   }
 }
 

@@ -7,6 +7,7 @@ import { formatMessageId } from '../../../src/ts/protocol/queues/ids.js';
 import { DEFAULT_PRIORITY } from '../../../src/ts/protocol/queues/limits.js';
 import type { Message, ReceivedMessage } from '../../../src/ts/store_client/queues/receiver.js';
 import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sender.js';
+import type { Counts } from '../replica/scenario.js';
 import type { World } from '../replica/world.js';
 import type { QueueSpec } from './queues.js';
 
@@ -128,6 +129,12 @@ export class History {
 
   get now_ms(): number {
     return this.world.timeline.now_ms;
+  }
+
+  counts(): Counts {
+    const { sent, stored, deliveries } = this;
+    const acknowledged = [...stored.values()].filter(({ acknowledged_ms }) => Number.isFinite(acknowledged_ms)).length;
+    return { proposed: sent.length, acknowledged, reads: deliveries.length };
   }
 
   /** Records that a rule is broken. The run continues, so that its report names every broken rule. */
@@ -262,6 +269,11 @@ export function scopedKey({ key, tenant }: OutgoingMessage): string {
 /** Names a delivery in the trace and in violations. */
 export function describe({ message, receive, lease }: Delivery): string {
   return `lease ${lease} of message ${message.sent.serial} in ${message.queue.name}/${receive.group}`;
+}
+
+/** The lease number in a receipt. */
+export function leaseOf(receipt: string): number {
+  return numbersOf(receipt)[5] ?? 0;
 }
 
 function numbersOf(receipt: string): number[] {

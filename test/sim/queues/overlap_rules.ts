@@ -12,12 +12,17 @@ import type { LeaseGrant } from '../../../src/ts/store/named/replicated/leases/g
 import { LostDeliveriesError } from '../../../src/ts/store_client/queues/direct_calls.js';
 import type { World } from '../replica/world.js';
 
-/** Checks the lasting subscriptions of one process. */
-export function watchOverlaps(world: World, { context, subscriptions }: NamedQueues): void {
+/** Checks the lasting subscriptions of one process. `onOverlap` gets the first request id of one whose leases overlap. */
+export function watchOverlaps(
+  world: World,
+  { context, subscriptions }: NamedQueues,
+  onOverlap: (first_id: string) => void,
+): void {
   /** The digests of the request ids that have had leases. */
   const used = new Set<string>();
   /** The undelivered leases of overlapping commands, by number. Each subscription has a target object of its own. */
   const undelivered = new WeakMap<CommandTarget, Map<number, LeaseGrant>>();
+  const first_ids = new WeakMap<CommandTarget, string>();
 
   function batchOf(target: QueueTarget, { id, lease }: Pick<LeaseGrant, 'id' | 'lease'>) {
     const delivery = context.find(target)?.groups.get(target.group_id)?.unsettled.get(id);
@@ -41,6 +46,7 @@ export function watchOverlaps(world: World, { context, subscriptions }: NamedQue
     let request_id = first_id;
     const isNext = (request: string): boolean => request === digestText(digestOf(request_id));
     undelivered.set(target, grants);
+    first_ids.set(target, first_id);
     return {
       onDelivery(reply, limit) {
         for (const message of reply.messages) {
@@ -73,6 +79,7 @@ export function watchOverlaps(world: World, { context, subscriptions }: NamedQue
     const applying = apply(target, operation, fields, change);
     const check = (result: unknown): void => onLeased(target, fields as Init<LeaseCommand>, result as LeaseGrant[]);
     if (operation === 'lease') applying.then(check, () => undefined).catch((error: Error) => world.report(error));
+    if ((fields as Init<LeaseCommand>).previous_digest) onOverlap(first_ids.get(target) ?? '');
     return applying;
   };
   subscriptions.open = (shared, request, caller, recipient) => {

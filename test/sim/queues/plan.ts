@@ -24,6 +24,30 @@ const PERIODIC = [
   'members_mean_ms',
 ] as const;
 
+/** The faults that strike single packets and operations. */
+const PER_OPERATION = [
+  'drop',
+  'delay',
+  'stall',
+  'crash_after_promise',
+  'crash_after_accepted',
+  'crash_after_grant',
+  'power_cut_after_acknowledgement',
+  'crash_at_name',
+  'crash_at_sync',
+  'write_error',
+  'sync_error',
+] as const;
+
+/** Makes the faults that interrupt the service `factor` times as rare. */
+export function rarerFaults(faults: Faults, factor: number): Faults {
+  return {
+    ...faults,
+    ...Object.fromEntries(PERIODIC.map((name) => [name, faults[name] * factor])),
+    ...Object.fromEntries(PER_OPERATION.map((name) => [name, faults[name] / factor])),
+  };
+}
+
 /**
  * Keeps every kind of fault, but shortens the outages, so that a short run sees several failovers and load between
  * them.

@@ -79,6 +79,8 @@ class Call implements RpcCaller {
 export class SimRpc {
   /** One replica set, whose replica N listens on port N. Further stores are other names for it. */
   readonly topology: Topology;
+  /** Called when the network duplicates a request. */
+  onCopy: ((method: string, body: Uint8Array) => void) | undefined;
   readonly #world: World;
   readonly #nemesis: Nemesis;
   readonly #faults: Readonly<Record<'loss' | 'duplicate' | 'delay' | 'delay_mean_ms', number>>;
@@ -206,6 +208,7 @@ export class SimRpc {
     from.onDoubt?.();
     world.sometimes(is_change ? 'an administrative request arrives twice' : 'a request arrives twice');
     const delay_mean_ms = is_change ? world.random('rpc').pick(CHANGE_DELAYS_MEAN_MS) : this.#faults.delay_mean_ms;
+    this.onCopy?.(method, body);
     const copy = new Call(from, to, method, body, () => undefined);
     world.timeline.after(world.random('rpc').wait(delay_mean_ms), () => {
       if (!world.healing) this.#arrive(copy);

@@ -8,7 +8,6 @@ import type { Environment } from '../../../src/ts/common/time/environment.js';
 import type { PaxosNode } from '../../../src/ts/paxos/node.js';
 import type { Command } from '../../../src/ts/paxos/replicated_log.js';
 import { Violation } from '../replica/checker.js';
-import { WALL_START_MS } from '../replica/faults.js';
 import type { Nemesis } from '../replica/nemesis.js';
 import type { Replica } from '../replica/replica.js';
 import type { Application, Counts, Scenario } from '../replica/scenario.js';
@@ -19,7 +18,7 @@ import { Clients } from './clients.js';
 import { consume } from './consumers.js';
 import { ControlledQueue } from './controls.js';
 import { Conversations } from './conversations/programs.js';
-import { Drain } from './drain.js';
+import { advanceLateClocks, Drain } from './drain.js';
 import { History } from './history.js';
 import { LaneRules } from './lane_rules.js';
 import { adjustPlan } from './plan.js';
@@ -150,11 +149,7 @@ export class QueueApplication implements Application {
   }
 
   heal(): void {
-    const { machines, timeline } = this.#world;
-    // A clock that stayed behind would keep the drain waiting for a `deliver_at_ms`.
-    for (const machine of machines) {
-      machine.setWallClock(Math.max(0, WALL_START_MS + timeline.now_ms - machine.wall_ms()));
-    }
+    advanceLateClocks(this.#world);
     this.#clients.killAll();
     this.#clients.run('drain', async (client) => {
       await this.#drain.run(client);
@@ -196,8 +191,6 @@ export class QueueApplication implements Application {
   }
 
   counts(): Counts {
-    const { sent, stored, deliveries } = this.#history;
-    const acknowledged = [...stored.values()].filter(({ acknowledged_ms }) => Number.isFinite(acknowledged_ms)).length;
-    return { proposed: sent.length, acknowledged, reads: deliveries.length };
+    return this.#history.counts();
   }
 }

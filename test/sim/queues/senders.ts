@@ -27,9 +27,14 @@ export async function produce(client: Client): Promise<void> {
 export async function sendTrickle(client: Client, queue: QueueSpec): Promise<void> {
   const sendOne = async (): Promise<void> => {
     await client.sleep(client.random.wait(TRICKLE_MEAN_MS));
-    await send(client, queue, drawMessages(client, queue, [1], 0.25), undefined);
+    await sendSingle(client, queue);
   };
   await Promise.all(Array.from({ length: TRICKLE_SENDS }, sendOne));
+}
+
+/** Sends one new message, usually without a key. */
+export function sendSingle(client: Client, queue: QueueSpec): Promise<boolean> {
+  return send(client, queue, drawMessages(client, queue, [1], 0.25), undefined);
 }
 
 /** `id` is the producer id, or null if the client numbers the messages. */

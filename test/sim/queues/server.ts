@@ -61,6 +61,8 @@ export class Server implements Service, Listener {
   readonly replica_id: number;
   readonly methods: Listener['methods'];
   readonly own_store: OwnStore;
+  /** Called when a subscription has proposed an overlapping lease. */
+  onOverlap: ((request_id: string) => void) | undefined;
   readonly #replica: Replica;
   readonly #rpc: SimRpc;
   readonly #queues: NamedQueues;
@@ -113,7 +115,7 @@ export class Server implements Service, Listener {
     Object.defineProperty(this.#queues.subscriptions.commits, 'are_slow', {
       get: () => world.random('slow commits').chance(SLOW_CHANCE),
     });
-    watchOverlaps(world, this.#queues);
+    watchOverlaps(world, this.#queues, (request_id) => this.onOverlap?.(request_id));
     const service = new QueueService();
     service.serve(this.#queues);
     this.methods = checkRepeatedChanges(world, service.methods);

@@ -12,22 +12,20 @@ import { WorkerChannels } from './channels.js';
 import type { Client, Clients } from './clients.js';
 import { handle } from './consumers.js';
 import { describe, type Receive } from './history.js';
-import { anyQueue, type QueueSpec } from './queues.js';
 import { sendTrickle } from './senders.js';
 import type { Server } from './server.js';
+import { drawMixedProfile, type StreamProfile } from './stream_profile.js';
 
 const LATENCY_MEAN_MS = 1;
-/** The probabilities of the faults of one frame, and the delay of a late one. */
-const [LOSS_CHANCE, LATE_CHANCE, REPEAT_CHANCE, LATE_MEAN_MS] = [0.12, 0.15, 0.2, 150];
-/** How long a worker stays with one queue and group, and how long it then waits for the last reply. */
-const [STAY_MEAN_MS, CANCEL_MS] = [700, 500];
+/** The probability that a frame arrives twice, and the delay of a late one. */
+const [REPEAT_CHANCE, LATE_MEAN_MS] = [0.2, 150];
+/** The probability that a gateway dies after its stream has ended. */
+const GATEWAY_CRASH_CHANCE = 0.12;
+/** How long a worker waits for the last reply. */
+const CANCEL_MS = 500;
 /** A gateway notices a broken stream late, so the old subscription may run beside the resumed one. */
 const NOTICE_MEANS_MS = [1, 300];
 const RESUMPTIONS_MAX = 3;
-/** The probability that a gateway shares the process of the master. */
-const BESIDE_MASTER_CHANCE = 0.7;
-/** Channels need spare slots and a subscription that lasts, so some workers have both. */
-const LARGE_WORKER = { chance: 0.4, slots: 48, stay_ms: 2_000 };
 
 /** A reply on the stream. */
 interface Reply {
@@ -44,28 +42,30 @@ export class StreamWorker {
   readonly #servers: ReadonlyMap<number, Server>;
   /** The receipts of the replies that broken streams have lost. */
   readonly #lost = new Set<string>();
-  readonly #is_large: boolean;
+  readonly #profile: StreamProfile;
   #free_slots: number;
   #request_id = '';
   /** States the limit of the current stream. */
   #onFreeSlot: (() => void) | undefined;
 
-  constructor(clients: Clients, client: Client, servers: ReadonlyMap<number, Server>) {
+  constructor(
+    clients: Clients,
+    client: Client,
+    servers: ReadonlyMap<number, Server>,
+    profile = drawMixedProfile(client),
+  ) {
     this.#servers = servers;
     this.#clients = clients;
     this.#client = client;
-    this.#is_large = client.random.chance(LARGE_WORKER.chance);
-    this.#free_slots = this.#is_large ? LARGE_WORKER.slots : client.random.pick([1, 3, 8, 20]);
+    this.#profile = profile;
+    this.#free_slots = profile.slots;
   }
 
   async run(): Promise<void> {
     const client = this.#client;
     const { random } = client;
     for (let count = 1; client.alive; count += 1) {
-      const { queues } = client.history;
-      const queue = (random.chance(0.4) && queues.find(hasOnePartition)) || anyQueue(queues, random);
-      const [per_key, lease_ms] = [this.#is_large ? 1 : random.pick([1, 1, 3]), random.pick([150, 400, 800])];
-      const request = { queue, group: queue.anyGroup(random), began_ms: client.history.now_ms, per_key, lease_ms };
+      const request = this.#profile.drawReceive();
       this.#request_id = `${client.name}.${count}`;
       for (let resumptions = 0; resumptions <= RESUMPTIONS_MAX; resumptions += 1) {
         do await client.sleep(random.wait(20));
@@ -82,35 +82,34 @@ export class StreamWorker {
     const { timeline } = world;
     const random = world.random('streams');
     const { group, per_key, lease_ms } = request;
-    // Leases overlap only after the limit has risen, so a worker may offer its slots one by one.
-    const max = !repeated && !this.#is_large && per_key === 1 && hasOnePartition(request.queue) ? 1 : this.#free_slots;
+    const plan = this.#profile.drawStream(request, this.#free_slots, repeated);
+    const { max, is_beside_master, stay_ms, faults } = plan;
     let held_back = this.#free_slots - max;
     const fields = { group, per_key, lease_ms, max, request_id: this.#request_id, repeated };
     const gateway = this.#clients.run('gateway', async () => undefined);
-    const is_beside_master = !this.#is_large && random.chance(BESIDE_MASTER_CHANCE);
-    const channels = new WorkerChannels(client, request, fields.request_id);
+    const channels = new WorkerChannels(client, request, fields.request_id, this.#profile.channel_observer);
     /** When each limit first reached the gateway. */
     const arrivals_ms = new Map([[fields.max, timeline.now_ms]]);
     let [limit, received, last_reply_ms] = [fields.max, 0, 0];
     let [is_open, is_closed_at_gateway] = [true, false];
-    const latency = (): number => random.wait(world.strikes('streams', LATE_CHANCE) ? LATE_MEAN_MS : LATENCY_MEAN_MS);
-    const tell = (onArrival: () => void): void => {
-      if (world.strikes('streams', LOSS_CHANCE)) return;
+    const latency = (): number => random.wait(world.strikes('streams', faults.delay) ? LATE_MEAN_MS : LATENCY_MEAN_MS);
+    const tell = (onArrival: () => void, loss = faults.loss): void => {
+      if (world.strikes('streams', loss)) return;
       gateway.environment.after(latency(), onArrival);
       if (world.strikes('streams', REPEAT_CHANCE)) gateway.environment.after(random.wait(LATE_MEAN_MS), onArrival);
     };
-    const stay_ms = random.wait(STAY_MEAN_MS) + (this.#is_large && !repeated ? LARGE_WORKER.stay_ms : 0);
     client.trace(`subscribes to ${request.queue.name} with ${JSON.stringify(fields)} at ${gateway.name}`);
 
     return new Promise((resolve, reject) => {
       const end = (is_complete: boolean): void => {
         if (!is_open) return;
         is_open = false;
+        channels.noteEnd(is_complete);
         if (!is_complete) client.deliver(() => void channels.releaseLost().catch(reject));
         this.#onFreeSlot = undefined;
         gateway.environment.after(random.wait(random.pick(NOTICE_MEANS_MS)), () => {
           is_closed_at_gateway = true;
-          if (world.strikes('streams', LOSS_CHANCE)) gateway.kill();
+          if (world.strikes('streams', GATEWAY_CRASH_CHANCE)) gateway.kill();
           else subscription.interrupt();
         });
         // Its watches would otherwise outlast it.
@@ -132,10 +131,7 @@ export class StreamWorker {
         this.#onFreeSlot?.();
         environment.after(random.wait(2 * LATENCY_MEAN_MS), offerSlot);
       };
-      // The last trickle meets the cancellation.
-      if (held_back > 0)
-        for (const at_ms of [0, Math.max(0, stay_ms - random.wait(20))]) environment.after(at_ms, trickle);
-      if (this.#is_large && !repeated) for (const part of [0, 0.25, 0.5]) environment.after(part * stay_ms, trickle);
+      for (const at_ms of plan.trickles_ms) environment.after(at_ms, trickle);
       environment.after(stay_ms, () => tell(() => subscription.interrupt()));
       timeline.after(stay_ms + CANCEL_MS, () => end(false));
 
@@ -149,7 +145,7 @@ export class StreamWorker {
           const { channel, channels: offered } = delivery;
           if (offered !== undefined && continues) {
             channels.accept(offered);
-            tell(() => subscription.acceptChannels(offered));
+            tell(() => subscription.acceptChannels(offered), faults.acceptance_loss);
           }
           if (channel !== undefined) channels.noteRead(channel);
           if (received > 0) world.sometimes('a subscription delivers again');
@@ -174,7 +170,7 @@ export class StreamWorker {
           return;
         }
         if (delivery?.channel !== undefined) channels.noteWritten(delivery.channel, receipts);
-        const is_lost = world.strikes('streams', LOSS_CHANCE);
+        const is_lost = world.strikes('streams', faults.loss);
         // Replies keep their order. Those behind a lost one are lost too.
         last_reply_ms = Math.max(last_reply_ms + 0.001, timeline.now_ms + latency());
         environment.after(last_reply_ms - timeline.now_ms, () => {
@@ -182,7 +178,12 @@ export class StreamWorker {
           if (is_open) onReply({ messages, delivery, continues, has_failed });
           else for (const receipt of receipts) this.#lost.add(receipt);
         });
-        if (continues) subscription.resume(messages.length);
+        if (!continues) return;
+        if (world.strikes('streams', faults.stall)) {
+          world.sometimes('a delivery stalls');
+          await gateway.sleep(random.wait(LATE_MEAN_MS));
+        }
+        subscription.resume(messages.length);
       };
       // After a break, two subscriptions share their request ids, and each gets the leases of the other's credit.
       const mayFindLeases = (): boolean => repeated || !is_open;
@@ -190,6 +191,10 @@ export class StreamWorker {
         ...fields,
         onDelivery: (delivery) => void write(delivery, true).catch(reject),
         ownMaster: (target) => (is_beside_master ? this.#masterOf(target, gateway, mayFindLeases) : undefined),
+      });
+      this.#profile.onOpen?.(fields.request_id, {
+        cancel: () => gateway.deliver(() => subscription.interrupt()),
+        disconnect: () => end(false),
       });
       const running = gateway.attempt(request.queue, group, subscription.run());
       running.then((last) => write(last ?? undefined, false, last === null)).catch(reject);
@@ -262,9 +267,4 @@ export class StreamWorker {
     this.#free_slots += deliveries.length;
     this.#onFreeSlot?.();
   }
-}
-
-/** Only such a queue keeps a subscription's credit at its master. */
-function hasOnePartition({ settings }: QueueSpec): boolean {
-  return settings.partitions === 1;
 }
