@@ -4,6 +4,7 @@ import { MUTANTS as CORE } from './core/mutants.js';
 import { MUTANTS as MOVES } from './moves/mutants.js';
 import { CONVERSATION_MUTANTS, SIGNAL_LOST_IN_MOVE } from './queues/conversations/mutants.js';
 import { MUTANTS as QUEUES } from './queues/mutants.js';
+import { STREAM_MUTANTS } from './queues/streams/mutants.js';
 import { WORKFLOW_MUTANTS } from './queues/workflows/mutants.js';
 import { MUTANTS as REPLICA } from './replica/mutants.js';
 import type { SimulatorName } from './simulators.js';
@@ -17,6 +18,7 @@ export const MUTANT_SETS: readonly {
   { simulator: 'core', seeds_max: 2_000, mutants: CORE },
   { simulator: 'replica', seeds_max: 200, mutants: REPLICA },
   { simulator: 'queues', seeds_max: 200, mutants: [...QUEUES, ...WORKFLOW_MUTANTS, ...CONVERSATION_MUTANTS] },
+  { simulator: 'streams', seeds_max: 200, mutants: STREAM_MUTANTS },
   { simulator: 'moves', seeds_max: 200, mutants: [...MOVES, SIGNAL_LOST_IN_MOVE] },
 ];
 

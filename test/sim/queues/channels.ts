@@ -16,8 +16,8 @@ interface Channel {
 /** Learns what a worker has seen of its channels. */
 export interface ChannelObserver {
   onRead(request_id: string, receipts: readonly string[]): void;
-  /** Unless the subscription is complete, its worker searches the channels or has died. */
-  onEnd(first_id: string, is_complete: boolean): void;
+  /** With `must_search`, the worker searches the channels, unless it has died. */
+  onEnd(first_id: string, must_search: boolean): void;
 }
 
 /** The worker's side of one subscription's channels. It checks that its search finds a lost delivery. */
@@ -51,8 +51,8 @@ export class WorkerChannels {
     this.#client.world.sometimes('a channel delivers');
   }
 
-  noteEnd(is_complete: boolean): void {
-    this.#observer?.onEnd(this.#request_id, is_complete);
+  noteEnd(must_search: boolean): void {
+    this.#observer?.onEnd(this.#request_id, must_search);
   }
 
   /** Searches all channels, as the SDK does after a failure. */

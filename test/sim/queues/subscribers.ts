@@ -101,11 +101,11 @@ export class StreamWorker {
     client.trace(`subscribes to ${request.queue.name} with ${JSON.stringify(fields)} at ${gateway.name}`);
 
     return new Promise((resolve, reject) => {
-      const end = (is_complete: boolean): void => {
+      const end = (is_complete: boolean, must_search = !is_complete): void => {
         if (!is_open) return;
         is_open = false;
-        channels.noteEnd(is_complete);
-        if (!is_complete) client.deliver(() => void channels.releaseLost().catch(reject));
+        channels.noteEnd(must_search);
+        if (must_search) client.deliver(() => void channels.releaseLost().catch(reject));
         this.#onFreeSlot = undefined;
         gateway.environment.after(random.wait(random.pick(NOTICE_MEANS_MS)), () => {
           is_closed_at_gateway = true;
@@ -158,7 +158,8 @@ export class StreamWorker {
           this.#start({ ...request }, messages, leased_ms, delivery.reply.needs_confirmation).catch(reject);
           if (channel === undefined) this.#request_id = nextRequestId(this.#request_id);
         }
-        if (!continues) end(!has_failed);
+        // Only an empty last reply proves that the channels have no leases.
+        if (!continues) end(!has_failed, has_failed || delivery !== undefined);
       };
       const write = async (delivery: Delivery | undefined, continues: boolean, has_failed = false): Promise<void> => {
         const messages = delivery === undefined ? [] : await readLeases(delivery);

@@ -77,12 +77,12 @@ export class ChannelRule implements ChannelObserver {
     if (request.open.size === 0) this.#requests.delete(request_id);
   }
 
-  onEnd(first_id: string, is_complete: boolean): void {
+  onEnd(first_id: string, must_search: boolean): void {
     this.#ended.add(first_id);
     for (const [request_id, request] of this.#requests) {
       if (firstIdOf(request_id) !== first_id) continue;
       this.#requests.delete(request_id);
-      if (!is_complete) this.#close(request, request.open, "is left to its worker's search");
+      if (must_search) this.#close(request, request.open, "is left to its worker's search");
       if (this.#copied.has(request_id)) this.#close(request, request.open, 'may belong to a late copy');
       for (const lease of request.open)
         this.#history.violate('abandoned channel lease', `${request_id} has ended with lease ${lease}`);
