@@ -80,7 +80,12 @@ test('the thread claims only unread deliveries, also behind a gap, and repeats a
 });
 
 test('the thread counts the read deliveries of each channel apart', async (t) => {
-  const { requests, numbers, check } = oneReceive({ id: ['a'], 'id#1': ['read'], 'id#1/1': ['b'], 'id#2': ['c'] });
+  const { requests, numbers, check } = oneReceive({
+    id: ['a'],
+    'id#phxqueue.channel.1': ['read'],
+    'id#phxqueue.channel.1/1': ['b'],
+    'id#phxqueue.channel.2': ['c'],
+  });
   numbers[Receive.CHANNELS] = 2;
   numbers[Receive.READ + 1] = 1;
   await check(1_000);

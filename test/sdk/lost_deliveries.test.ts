@@ -1,4 +1,5 @@
 import { mock } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
 import { PhxQueueError } from '../../src/ts/sdk/errors.js';
 import { LostDeliveries, type LostReceive } from '../../src/ts/sdk/lost_deliveries.js';
@@ -44,6 +45,23 @@ test('the last search before a close stops at the first outage', async (t) => {
   await lost.releaseWaiting();
   t.deepEqual([first.counts.searches, second.counts.searches], [1, 0]);
   await until('the background has released both', () => second.counts.released > 0);
+});
+
+test('a close waits for a search that is running', async (t) => {
+  const [lost, { receive, counts }] = [new LostDeliveries(), lostReceive([])];
+  void lost.release({ ...receive, repeat: (...call) => nextTurn().then(() => receive.repeat(...call)) });
+  await lost.releaseWaiting();
+  t.is(counts.released, 1);
+});
+
+test('a search that fails goes behind the others', async (t) => {
+  const [lost, first, second] = [new LostDeliveries(), lostReceive([OUTAGE]), lostReceive([])];
+  const order: string[] = [];
+  for (const [name, { receive }] of Object.entries({ first, second })) {
+    lost.releaseLater({ ...receive, repeat: (...call) => receive.repeat(...call).finally(() => order.push(name)) });
+  }
+  await until('both are released', () => first.counts.released + second.counts.released === 2);
+  t.deepEqual(order, ['first', 'second', 'first']);
 });
 
 test.serial('a search that keeps finding messages ends at its time limit', async (t) => {

@@ -1,13 +1,13 @@
-/** Priorities hold while a gateway shares a burst with others. */
-import test from 'ava';
+/** Priorities and shares hold while a gateway shares a burst with others. */
+import test, { type ExecutionContext } from 'ava';
 import { sleep } from '../../src/ts/common/time/environment.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { QueueConnection } from '../../src/ts/store_client/queues/connection.js';
-import { Readiness } from '../../src/ts/store_client/queues/readiness.js';
+import { Readiness, type Wait } from '../../src/ts/store_client/queues/readiness.js';
 import { TOPIC_ID } from '../store/requests.js';
 import { startVirtual } from '../support/virtual_store.js';
 
-test("a partition's urgent remainder comes before the share of a less urgent one", async (t) => {
+async function start(t: ExecutionContext) {
   const { cluster, clock, client, run } = startVirtual(t, 1, 4);
   await run(client.catalog.createQueue('jobs', { partitions: 2 }));
   const target = await run(client.catalog.withGroup('jobs', 'default', {}, async (found) => found));
@@ -17,12 +17,25 @@ test("a partition's urgent remainder comes before the share of a less urgent one
   const connection = new QueueConnection({ rpc: cluster.rpc, topology, environment: clock });
   const readiness = new Readiness(connection, { call }, target);
   t.teardown(() => readiness.close());
-  const nextPartition = async () => {
+  const nextPartition = async (worker?: Wait['worker']) => {
     const since_ms = clock.monotonic_ms();
     const wait = { max: 10, per_key: 1, signal: undefined, joins_partitions: false, asks_again: true };
-    return (await run(readiness.next({ since_ms, until_ms: since_ms + 1_000, ...wait })))?.[0]?.index;
+    return (await run(readiness.next({ since_ms, until_ms: since_ms + 1_000, worker, ...wait })))?.[0]?.index;
   };
+  return { readiness, nextPartition };
+}
+
+test("a partition's urgent remainder comes before the share of a less urgent one", async (t) => {
+  const { readiness, nextPartition } = await start(t);
   t.is(await nextPartition(), 0);
   readiness.reportReply(0, decode('LeaseResponse', encode('LeaseResponse', { available: 5, next_priority: 9 })));
   t.is(await nextPartition(), 0);
+});
+
+test('a worker whose channels have had its share gets the rest if the other worker does not return', async (t) => {
+  const { readiness, nextPartition } = await start(t);
+  const worker = { name: 'w', is_shared: false };
+  t.is(await nextPartition(), 0);
+  readiness.expectBurst(worker, 10);
+  t.is(await nextPartition(worker), 1);
 });

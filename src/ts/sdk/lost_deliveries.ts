@@ -25,11 +25,16 @@ export interface LostReceive {
 /** Releases lost deliveries, which would otherwise block their keys for a whole lease and then lose an attempt. */
 export class LostDeliveries {
   readonly #waiting: LostReceive[] = [];
+  /** The first searches that are in progress. */
+  readonly #running = new Set<Promise<boolean>>();
   readonly #backoff = new Backoff(SEARCH_BACKOFF);
 
   /** Searches once, and continues in the background if no server answers. It never rejects. */
   async release(receive: LostReceive): Promise<void> {
-    if (!(await search(receive))) this.releaseLater(receive);
+    const searching = search(receive);
+    this.#running.add(searching);
+    if (!(await searching)) this.releaseLater(receive);
+    this.#running.delete(searching);
   }
 
   /** Searches until a server answers or the client is closed. The pauses do not keep the process alive. */
@@ -37,10 +42,11 @@ export class LostDeliveries {
     if (this.#waiting.length < RECEIVES_MAX && this.#waiting.push(receive) === 1) this.#searchAfter(0);
   }
 
-  /** Searches once for each receive that waits. It stops at the first failure, and never rejects. */
+  /** Searches once for each receive that waits, up to the first failure, and awaits running searches. It never rejects. */
   async releaseWaiting(): Promise<void> {
     // The background may be searching for the same receive.
-    for (const receive of [...this.#waiting]) if (!(await search({ ...receive }))) return;
+    for (const receive of [...this.#waiting]) if (!(await search({ ...receive }))) break;
+    await Promise.all(this.#running);
   }
 
   #searchAfter(wait_ms: number): void {
@@ -49,9 +55,14 @@ export class LostDeliveries {
 
   async #searchNext(): Promise<void> {
     const [receive] = this.#waiting;
-    if (receive !== undefined && !(await search(receive))) return this.#searchAfter(this.#backoff.next());
-    this.#backoff.reset();
+    const has_failed = receive !== undefined && !(await search(receive));
     this.#waiting.shift();
+    if (has_failed) {
+      // A channel whose partition has no master must not hold up the others.
+      this.#waiting.push(receive);
+      return this.#searchAfter(this.#backoff.next());
+    }
+    this.#backoff.reset();
     if (this.#waiting.length > 0) this.#searchAfter(0);
   }
 }

@@ -253,14 +253,15 @@ async function deliverOnce(
   };
   const exchange = calls.begin({ kind: FrameKind.SUBSCRIBE_RECORDS, queue: 'q' });
   if (is_cancelled) exchange.interrupt();
-  const call = { ...context, client: { subscribe }, caller, exchange, params: { queue: 'q' }, body: {} };
+  const leases = { release: async () => reached.push('release') };
+  const call = { ...context, client: { subscribe, leases }, caller, exchange, params: { queue: 'q' }, body: {} };
   const deliveries: StreamExchange[] = [];
   const running = new StreamSubscription(calls, (delivery) => deliveries.push(delivery)).run(call as never);
   running.catch(() => undefined);
   const reply = { messages: [{ id: 1, lease: 1, message: Buffer.of(), steps: [] }], lease_ms: 1 };
   options.onDelivery?.({ target: { queue: QUEUE, group_id: 1 }, index: 0, reply } as never);
   await nextTurn();
-  return { exchange, running, interrupt, written: () => deliveries[0]?.close(true) };
+  return { exchange, running, interrupt, written: (is_delivered = true) => deliveries[0]?.close(is_delivered) };
 }
 
 test('a subscription counts as a waiting call until it ends, and is refused if too many wait', async (t) => {
@@ -295,6 +296,14 @@ test('a subscription leases again only after its delivery has left', async (t) =
   t.deepEqual(gateway.reached, []);
   written();
   t.deepEqual(gateway.reached, ['resume']);
+});
+
+test('a subscription ends instead of leasing again if the write of its delivery fails', async (t) => {
+  const gateway = startGateway();
+  const { running, written } = await deliverOnce(gateway);
+  written(false);
+  t.deepEqual(gateway.reached, ['release']);
+  like(t, await running, { messages: [] });
 });
 
 test('a cancelled subscription ends without an error, although its key would be refused a further delivery', async (t) => {

@@ -2,10 +2,13 @@
 import { EventEmitter } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
+import { channelRequestIds } from '../../../src/ts/common/stream/stream_channels.js';
 import { FrameKind, STREAM_CALLS_MAX } from '../../../src/ts/common/stream/stream_frames.js';
+import { PROBLEM } from '../../../src/ts/common/stream/stream_payloads.js';
 import { HANDLE_CLOSED_STATUS, HANDLES_MAX, OUTCOMES } from '../../../src/ts/common/stream/stream_records.js';
 import { type FramePart, versionOf } from '../../../src/ts/common/stream/stream_versions.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
+import { QueueLink, type ReceiveRequest } from '../../../src/ts/sdk/link.js';
 import { CheckedSends, PlainAcks } from '../../../src/ts/sdk/transport/calls.js';
 import type { Attempt, Endpoint, Subscription } from '../../../src/ts/sdk/transport/endpoint.js';
 import { Handles } from '../../../src/ts/sdk/transport/handles.js';
@@ -213,6 +216,53 @@ test('a broken stream fails a subscription only if it may have missed a delivery
   t.deepEqual(await used_up.outcome, { messages: [] });
   like(t, await t.throwsAsync(async () => with_credit.outcome), { outcomeUnknown: true });
 });
+
+const UNAVAILABLE = {
+  status: 503,
+  payload: PROBLEM.encode({ code: 'unavailable', detail: 'no master', retryable: true }),
+};
+
+test('a retryable error fails a subscription only if its worker has a free slot to resume with', async (t) => {
+  const [full, waiting] = [startStream(t), startStream(t)];
+  const [used_up, with_credit] = [await full.subscribe(1), await waiting.subscribe(2)];
+  for (const { reply } of [full, waiting]) {
+    reply(1, { ...leased(1), continues: true });
+    reply(1, UNAVAILABLE);
+  }
+  t.deepEqual(await used_up.outcome, { messages: [] });
+  await t.throwsAsync(async () => with_credit.outcome, { code: 'unavailable' });
+});
+
+for (const [ending, max, last, searches] of [
+  ['an empty reply', 2, leased(0), false],
+  ['a last delivery', 2, leased(1), true],
+  ['an error without credit', 1, UNAVAILABLE, true],
+  ['a broken stream without credit', 1, undefined, true],
+] as const) {
+  test(`a worker ${searches ? 'searches' : 'does not search'} its channels after ${ending}`, async (t) => {
+    const { stream, call, reply } = startStream(t);
+    const searched: unknown[] = [];
+    const transport = {
+      async call({ kind }: { kind: number }, { body, receiving }: Attempt & { body: ReceiveRequest }) {
+        if (kind === FrameKind.SUBSCRIBE) return call(kind, body, { receiving });
+        searched.push(body.request_id);
+        return { messages: [] };
+      },
+    };
+    const link = new QueueLink(transport as never, 'q');
+    const subscriber = { credit: () => max - 1, onLeases: () => undefined };
+    const receiving = link.receive(
+      { max, request_id: 'w' } as ReceiveRequest,
+      new AbortController().signal,
+      subscriber,
+    );
+    reply(1, { ...leased(1), continues: true, channels: 2 });
+    if (last === undefined) stream.close();
+    else reply(1, last);
+    await receiving;
+    t.deepEqual(searched, searches ? channelRequestIds('w', 2) : []);
+  });
+}
 
 test('the client remembers the leaders of its latest 1,000 queues, and none if it has one server', (t) => {
   const endpoints = ['a', 'b'].map((node_name) => ({ node_name, has_stream: true })) as Endpoint[];

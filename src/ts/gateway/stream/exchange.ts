@@ -46,7 +46,7 @@ export class StreamExchange extends Exchange {
   /** Set once a receive has leased messages. */
   leases: ReplyLeases | undefined;
   /** Is called once the reply has been written or lost. */
-  onClosed: (() => void) | undefined;
+  onClosed: ((is_delivered: boolean) => void) | undefined;
 
   constructor(traffic: Traffic, part: FramePart, version: StreamVersion, handles: Handles) {
     super(traffic, false);
@@ -96,6 +96,6 @@ export class StreamExchange extends Exchange {
 
   override close(is_delivered: boolean): void {
     super.close(is_delivered);
-    this.onClosed?.();
+    this.onClosed?.(is_delivered);
   }
 }

@@ -76,8 +76,12 @@ export class StreamSubscription implements SubscribeHandler {
     const exchange = this.#calls.begin(subscribe.exchange.part);
     const write = (answer: Answer): void => {
       const count = exchange.delivers?.count ?? 0;
-      const resume = (): void => this.#resume(subscribe, count);
-      exchange.onClosed = resume;
+      const onClosed = (is_delivered: boolean): void => {
+        // A write can fail before the stream learns that its connection has ended.
+        if (is_delivered) this.#resume(subscribe, count);
+        else subscribe.exchange.interrupt();
+      };
+      exchange.onClosed = onClosed;
       this.#write?.(exchange, answer);
     };
     const fail = (error: unknown): void => {

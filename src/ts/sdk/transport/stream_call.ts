@@ -17,6 +17,8 @@ const CLOCK_SHARE = 0.999;
 /** How long an aborted subscription waits for its last reply, which may have messages. */
 const CANCEL_MS = 1_000;
 const NO_BYTES = Buffer.alloc(0);
+/** The result of a subscription that has failed after it had used up its credit. */
+export const NO_REPLY = { messages: [] } as const;
 
 /** What a call needs of its stream. */
 export interface CallHost {
@@ -119,8 +121,9 @@ export class StreamCall {
     const reply = this.#read(part);
     if (part.continues !== true || this.#subscription === undefined) {
       this.#finish();
-      if (reply instanceof PhxQueueError) this.#reject(reply);
-      else this.#resolve(reply);
+      if (!(reply instanceof PhxQueueError)) this.#resolve(reply);
+      else if (reply.retryable) this.#fail(reply);
+      else this.#reject(reply);
       return;
     }
     const { channels, channel = 0 } = part;
@@ -186,8 +189,12 @@ export class StreamCall {
   #abandon(error: PhxQueueError): void {
     this.#finish();
     this.cancel();
-    // A subscription that has used up its credit cannot have missed a delivery.
-    if (this.#subscription !== undefined && this.#received >= this.#limit) this.#resolve({ messages: [] });
+    this.#fail(error);
+  }
+
+  #fail(error: PhxQueueError): void {
+    // Without credit, only channels can have lost leases. A resumption would ask for a message that has no free slot.
+    if (this.#subscription !== undefined && this.#received >= this.#limit) this.#resolve(NO_REPLY);
     else this.#reject(error);
   }
 

@@ -9,7 +9,7 @@ const SPARE_LIMITS = { per_partition_max: 4, total_max: 12 };
 export const OPENING_DELAY_MS = BURST_MS;
 /** Above this many messages per `OPENING_DELAY_MS`, large batches save more time than channels do. */
 const MESSAGES_MAX = 200;
-/** How long channels stay closed after a partition has failed to answer. */
+/** How long channels stay closed after they were refused, or a partition has failed to answer. */
 const SUSPENSION_MS = 10_000;
 
 /** The number of channels for a worker with this much credit, or 0 if it must make one receive at a time. */
@@ -37,6 +37,11 @@ export class ChannelPolicy {
   /** The time until the channels should open. It is Infinity if that takes a further delivery. */
   get delay_ms(): number {
     return Math.max(0, Math.ceil(this.#open_at_ms - this.#environment.monotonic_ms()));
+  }
+
+  /** The number of messages that the worker has got in the current interval, which is as long as a burst. */
+  get recent_messages(): number {
+    return this.#environment.monotonic_ms() < this.#interval_end_ms ? this.#messages : 0;
   }
 
   /** Records a delivery, and returns whether channels suit the traffic. */

@@ -5,12 +5,14 @@
  */
 import { setMaxListeners } from 'node:events';
 import { nextRequestId } from '../../common/stream/stream_versions.js';
-import type { Environment } from '../../common/time/environment.js';
-import { QueueError } from '../../protocol/queues/errors.js';
+import { Backoff } from '../../common/time/backoff.js';
+import { type Environment, sleep } from '../../common/time/environment.js';
+import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import type { GroupOfQueue } from './catalog_client.js';
 import { type ChannelPolicy, OPENING_DELAY_MS } from './channel_policy.js';
 import type { Request } from './leaser.js';
 import { CONFIRMED_WAIT_MS, type Leases, type Receiver } from './receiver.js';
+import type { SubscribeWait } from './subscriber.js';
 
 /** The duration of one receive. The worker remembers every limit that it has stated since the oldest one began. */
 const WAIT_MS = 10_000;
@@ -20,6 +22,8 @@ const IDLE_MS = 30_000;
 const STALLED_MS = 20;
 /** How long closing channels may keep their credit. Later leases are released, so that one partition stalls no other. */
 const CLOSING_MS = 500;
+/** The pauses between the attempts to find or release a channel's leases while its partition has no master. */
+const RETRY_BACKOFF = { first_ms: 100, longest_ms: 2_000 };
 
 /** A limit of a subscription, and when it arrived by the monotonic clock. */
 export interface Limit {
@@ -38,6 +42,7 @@ export interface ChannelHost {
   /** The request id of each channel's next delivery. The channels advance them. */
   readonly request_ids: string[];
   readonly master_wait_ms: number | undefined;
+  /** Fires when the subscription is interrupted or has ended. */
   readonly signal: AbortSignal;
   limit(): Limit;
   /** The number of further messages that the worker may get. It is valid only while the subscription is not paused. */
@@ -163,7 +168,7 @@ export class Channels {
     const request = { max, request_id: host.request_ids[channel], is_first: true, is_channel: true, ...host.request };
     this.#busy.set(channel, host.limit());
     this.#reserve(index, max);
-    const leases = await host.receiver.leaseAt(host.target, index, request, wait).catch(this.#onFailure);
+    const leases = await this.#lease(index, request, wait).catch(this.#onFailure);
     this.#reserve(index, -max);
     if (leases) this.#accept(channel, leases, max);
     else {
@@ -171,6 +176,31 @@ export class Channels {
       if (leases === null || environment.monotonic_ms() - this.#delivered_ms >= IDLE_MS) this.close();
     }
     this.advance();
+  }
+
+  async #lease(index: number, request: Request, wait: SubscribeWait): Promise<Leases | undefined> {
+    const { receiver, target, policy } = this.#host;
+    const outcome = await receiver.leaseAt(target, index, request, wait);
+    if (typeof outcome !== 'string') return outcome;
+    // Unless the closing has ended the wait, the master is missing or has no room.
+    if (!this.#closing.signal.aborted) policy.suspend();
+    this.close();
+    return outcome === 'in_doubt' ? this.#retry(() => receiver.cancelAt(target, index, request)) : undefined;
+  }
+
+  /** Repeats a call through the outage of one of several partitions, because a failure would stall the others too. */
+  async #retry<Result>(call: () => Promise<Result>): Promise<Result> {
+    const { environment, signal, target } = this.#host;
+    const backoff = new Backoff(RETRY_BACKOFF, () => environment.random() / 2 ** 48);
+    for (;;) {
+      try {
+        return await call();
+      } catch (error) {
+        if (target.queue.partitions.length === 1 || !hasReason(error, 'unavailable')) throw error;
+        if (!signal.aborted) await sleep(environment, Math.ceil(backoff.next()));
+        if (signal.aborted) throw error;
+      }
+    }
   }
 
   /** Counts a receive that begins, or with a negative `credit` one that ends. */
@@ -204,7 +234,10 @@ export class Channels {
 
   async #release(channel: number, leases: Leases): Promise<void> {
     // After a failure the channel stays busy. A late release would otherwise end the leases of its next delivery.
-    await this.#host.receiver.release(leases).then(() => this.#busy.delete(channel), this.#host.fail);
+    await this.#retry(() => this.#host.receiver.release(leases)).then(
+      () => this.#busy.delete(channel),
+      this.#host.fail,
+    );
     this.advance();
   }
 

@@ -3,6 +3,7 @@
  * older release or has no room for a subscription, and one that a watch has directed to some partitions.
  */
 
+import { partitionOfChannel } from '../../common/stream/stream_channels.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { type ArgumentsOf, SettleAction } from '../../protocol/queues/methods.js';
 import { settingsOf } from '../../protocol/queues/settings.js';
@@ -49,9 +50,12 @@ export class Leaser {
     const { partitions } = target.queue;
     const { signal, timeout_ms = LOOK_UP_MS } = options;
     const limits = partitions.length === 1 ? options : { signal, timeout_ms: Math.min(timeout_ms, LOOK_UP_MS) };
-    const lookUps = Array.from(partitions.keys(), (index) =>
+    // A partition without a master must not delay the search for the channels of the others.
+    const only = request.cancels ? partitionOfChannel(request.request_id ?? '', partitions.length) : undefined;
+    const indexes = only === undefined ? [...partitions.keys()] : [only];
+    const lookUps = indexes.map((index) =>
       this.#lease(target, index, { ...request, max: 0 }, limits).catch((error: unknown) =>
-        partitions.length > 1 && hasReason(error, 'unavailable') ? undefined : Promise.reject(error),
+        indexes.length > 1 && hasReason(error, 'unavailable') ? undefined : Promise.reject(error),
       ),
     );
     const found = (await Promise.all(lookUps)).flatMap((leased) => (leased?.reply.messages.length ? leased : []));

@@ -153,6 +153,8 @@ export interface ReceivedMessage extends Message {
 
 /** How long an aborted receive looks for leases that it may have taken. It is short, because its caller waits. */
 const ABORTED_LOOK_UP_MS = 1_000;
+/** The time limit of the call that asks a store for its feature level. */
+const LEVEL_CHECK_MS = 1_000;
 /** A master asks for a confirmation if a worker has waited this long. */
 export const CONFIRMED_WAIT_MS = 2;
 /** The number of `Readiness` objects from which idle ones are discarded. */
@@ -226,7 +228,7 @@ export class Receiver {
     const now_ms = this.#connection.environment.monotonic_ms();
     const since_ms = options.has_waited === true ? now_ms - CONFIRMED_WAIT_MS : now_ms;
     const [until_ms, asks_again] = [now_ms + wait_ms, worker?.is_shared === false];
-    const wait = { max, per_key, since_ms, until_ms, asks_again, signal, master_wait_ms, joins_partitions };
+    const wait = { max, per_key, since_ms, until_ms, asks_again, signal, master_wait_ms, joins_partitions, worker };
     return this.#catalog.withGroup(name, group, options, async (target) => {
       options.checkQueue?.(target.queue);
       this.#connection.checkReachable(target.queue);
@@ -245,32 +247,49 @@ export class Receiver {
     });
   }
 
-  /** Makes way for a worker's channels. Returns false if the client has no room for them. */
+  /**
+   * Whether a queue's stores are known to support channels. If not, it asks them in the background. A master of release
+   * 0.6.0 would count each channel as a worker.
+   */
+  checkChannelSupport(queue: QueueEntry): boolean {
+    const { levels, placements } = this.#connection;
+    const stores = queue.partitions.map((_, index) => placements.addressOf(queue, index));
+    if (levels.knows('channels', stores)) return true;
+    void levels.has('channels', { timeout_ms: LEVEL_CHECK_MS }, stores).catch(ignoreFailure);
+    return false;
+  }
+
+  /** Makes way for a worker's channels. Returns false if the client has no room for them, or a store may lack them. */
   admitChannels(target: GroupOfQueue): boolean {
-    if (!this.#subscriber.has_spare_room) return false;
+    if (!this.#subscriber.has_spare_room || !this.checkChannelSupport(target.queue)) return false;
     if (target.queue.partitions.length > 1) this.#readinessOf(target).endUnusedWatches();
     return true;
   }
 
-  /** Records that a worker's channels have closed. They may have left the rest of a burst to its next receives. */
-  noteClosedChannels(target: GroupOfQueue): void {
-    if (target.queue.partitions.length > 1) this.#readinessOf(target).expectBurst();
+  /** Records that a worker's channels have closed. They may have `taken` a part of a burst, and left the rest. */
+  noteClosedChannels(target: GroupOfQueue, worker: WorkerName | undefined, taken: number): void {
+    if (target.queue.partitions.length > 1) this.#readinessOf(target).expectBurst(worker, taken);
   }
 
   /**
    * Waits for leases at one partition, and returns them even after an abort. Resolves to undefined if the master had no
-   * messages, and to null if no master has taken the subscription.
+   * messages. If no master has taken the subscription, the result says whether an attempt may still have leased any.
    */
   async leaseAt(
     target: GroupOfQueue,
     index: number,
     request: Request,
     wait: SubscribeWait,
-  ): Promise<Leases | undefined | null> {
+  ): Promise<Leases | undefined | 'refused' | 'in_doubt'> {
     const { reply, sent_ms, is_in_doubt } = await this.#subscriber.subscribe({ index, ...target }, request, wait);
-    if (reply !== null) return this.#accept(target, reply.messages.length > 0 ? [{ index, reply, sent_ms }] : [], {});
-    const found = is_in_doubt ? await this.#leaser.cancelAt(target, index, request).catch(failInDoubt) : undefined;
-    return found?.reply.messages.length ? this.#accept(target, [found], {}) : null;
+    if (reply === null) return is_in_doubt ? 'in_doubt' : 'refused';
+    return this.#accept(target, reply.messages.length > 0 ? [{ index, reply, sent_ms }] : [], {});
+  }
+
+  /** Ends the attempts of a `leaseAt` that is in doubt, and returns their leases. */
+  async cancelAt(target: GroupOfQueue, index: number, request: Request): Promise<Leases | undefined> {
+    const found = await this.#leaser.cancelAt(target, index, request).catch(failInDoubt);
+    return this.#accept(target, found.reply.messages.length > 0 ? [found] : [], {});
   }
 
   /** Gives back the leases of `leaseAt` without an attempt, even if a repeated request has returned them. */

@@ -151,7 +151,8 @@ export class Subscription {
 
   /** Delivers messages, and resolves to the last delivery, if there is one. Rejects as a receive does. */
   async run(): Promise<Delivery | undefined> {
-    const last = await this.#deliverAll();
+    const last = await this.#deliverAll().finally(() => this.#channels && this.#interruption.abort());
+    // A worker searches its channels after a last delivery too.
     if (last !== undefined) return last;
     if (this.#failure !== undefined) throw this.#failure.error;
     // An empty last reply would keep the worker from looking for those leases, and their expiry would count an attempt.
@@ -265,6 +266,7 @@ export class Subscription {
     const count = channelCount(target.queue, Math.min(this.#credit, ids.length));
     const may_open = count > 0 && !this.#is_in_doubt && !this.#channels?.may_have_leases;
     if (may_open && this.#receiver.admitChannels(target)) return this.#runChannels(target, ids, count);
+    if (may_open) this.#policy.suspend();
     return this.#receive(RELAY_WAIT_MS);
   }
 
@@ -300,7 +302,7 @@ export class Subscription {
     this.#channels = channels;
     this.#wake = advance;
     await channels.run();
-    this.#receiver.noteClosedChannels(target);
+    this.#receiver.noteClosedChannels(target, worker, this.#policy.recent_messages);
     this.#wake = ignore;
     this.#policy.reset();
     if (receives !== undefined) receives.active -= 1;
@@ -337,6 +339,8 @@ export class Subscription {
     // A part of the credit would cut a key's run of messages short.
     if (per_key > 1 || !request_id || Buffer.byteLength(request_id) > CHANNEL_ID_BYTES_MAX) return undefined;
     this.#offered = channelCount(queue, this.#credit) || undefined;
+    // The stores' answers then arrive before the channels are due.
+    if (this.#offered !== undefined) this.#receiver.checkChannelSupport(queue);
     return this.#offered;
   }
 

@@ -1,20 +1,33 @@
 /** Subscriptions whose gateways divide their credit among channels, in virtual time. */
 import test, { type ExecutionContext } from 'ava';
-import { channelRequestIds } from '../../../../../src/ts/common/stream/stream_channels.js';
+import { channelRequestId, channelRequestIds } from '../../../../../src/ts/common/stream/stream_channels.js';
 import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { PhxError } from '../../../../../src/ts/errors.js';
+import { decode } from '../../../../../src/ts/protocol/messages.js';
+import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
 import type { Delivery } from '../../../../../src/ts/store_client/queues/subscription.js';
 import { like } from '../../../../support/like.js';
 import { startVirtual } from '../../../../support/virtual_store.js';
+import { TOPIC_ID } from '../../../requests.js';
 import { message, sendAll } from '../../fixture.js';
 
 const COMMIT_MS = 50;
 const sum = (counts: readonly number[]) => counts.reduce((total, count) => total + count, 0);
 
-async function start(t: ExecutionContext, partitions = 4) {
+async function start(t: ExecutionContext, partitions = 4, { waits_max = 1_000, level = 7 } = {}) {
   const virtual = startVirtual(t, 1, 4);
   const { clock, client, run, store, cluster } = virtual;
+  store.log.level = level;
+  Object.assign(store.queues.context.options.wait_limits, { waits_max });
   await run(client.catalog.createQueue('q', { partitions }));
+  const { queue, group_id } = await run(client.catalog.withGroup('q', 'default', {}, async (found) => found));
+  const {
+    queue_uid,
+    cluster_id,
+    partitions: [address],
+  } = queue;
+  /** The first partition. */
+  const target = { topic_id: TOPIC_ID, store_id: 1, queue_id: address?.queue_id ?? 0, queue_uid, cluster_id, group_id };
   let [workers, keys] = [0, 0];
   function work(slots: number, accepts = true, gateway = client) {
     const name = `w${workers++}`;
@@ -55,18 +68,27 @@ async function start(t: ExecutionContext, partitions = 4) {
   }
   /** `onReply` may delay or lose the next reply to a Subscribe. */
   const faults: { onReply?: (() => unknown) | undefined } = {};
+  /** During the outage, the first partition answers no receive. */
+  const outage = { is_on: false };
+  const calls = { of_channels: 0 };
   const { call } = cluster.rpc;
   cluster.rpc.call = async (...request) => {
+    const [, , method, body] = request;
+    const lease = method === 'Subscribe' || method === 'Lease' ? decode('LeaseRequest', body) : undefined;
+    const isDown = () => outage.is_on && lease?.target?.queue_id === target.queue_id;
+    if (lease?.is_channel) calls.of_channels += 1;
+    if (isDown()) throw new PhxError('RPC_CONNECT', 'connection refused');
     const reply = await call(...request);
+    if (isDown()) throw new PhxError('RPC_TIMEOUT', 'the reply is lost');
     const { onReply } = faults;
-    if (request[2] !== 'Subscribe') return reply;
+    if (method !== 'Subscribe') return reply;
     faults.onReply = undefined;
     await onReply?.();
     return reply;
   };
   /** Resolves to the attempts of the messages that are ready in one partition. */
   const readyAttempts = async () => (await run(client.receive('q', { max: 100 }))).map(({ attempt }) => attempt);
-  return { ...virtual, work, warmWorker, send, sendAndWait, slowDown, faults, readyAttempts };
+  return { ...virtual, work, warmWorker, send, sendAndWait, slowDown, faults, outage, calls, target, readyAttempts };
 }
 
 for (const [partitions, slots, overlapping] of [
@@ -146,7 +168,7 @@ for (const [partitions, with_channels, gateways, burst] of [
       t.is(sum(counts), burst);
 
       // Each of several partitions may round a share up, also without channels.
-      const share_max = burst / 6 + (partitions === 1 ? 0 : partitions);
+      const share_max = burst / 6 + (partitions === 1 ? 0 : 3);
       t.true(Math.max(...counts) <= share_max, `the workers got ${counts} in round ${round}`);
     }
     t.true(has_used_channels);
@@ -240,4 +262,109 @@ test('a message to isolate is the last delivery, and has no channel', async (t) 
   await run(client.receive('q', { lease_ms: 3_000 }));
   const { running } = await warmWorker(20);
   like(t, await run(running), { channel: undefined, reply: { messages: { 0: { isolate: true, attempt: 3 } } } });
+});
+
+test('a subscription outlasts the outage of one partition, and its lost leases lose no attempt', async (t) => {
+  const { clock, warmWorker, sendAndWait, outage } = await start(t);
+  const worker = await warmWorker(100);
+  const errors: unknown[] = [];
+  worker.running.catch((error) => errors.push(error));
+  outage.is_on = true;
+  await sendAndWait(12);
+  await clock.advance(25_000);
+  const before = worker.take();
+  await sendAndWait(12);
+  await clock.advance(1_000);
+  const during = worker.take();
+  t.deepEqual(errors, []);
+  t.true(before < 12 && during > 0);
+  outage.is_on = false;
+  await clock.advance(5_000);
+  t.true(worker.deliveries.every(({ reply }) => reply.messages.every(({ attempt }) => attempt === 1)));
+  t.is(before + during + worker.take(), 24);
+});
+
+test('a subscription outlasts a release that keeps failing', async (t) => {
+  const { clock, store, warmWorker, sendAndWait, readyAttempts } = await start(t);
+  const worker = await warmWorker(20);
+  const errors: unknown[] = [];
+  worker.running.catch((error) => errors.push(error));
+  worker.reads = false;
+  store.log.refuse('settle');
+  await sendAndWait();
+  await sendAndWait();
+  await clock.advance(35_000);
+  store.log.refuse(null);
+  await clock.advance(5_000);
+  t.deepEqual([errors, await readyAttempts()], [[], [1]]);
+});
+
+test('a channel stops looking for its leases once the subscription has ended', async (t) => {
+  const { clock, run, warmWorker, outage, calls } = await start(t);
+  const { subscription, running } = await warmWorker(4);
+  const failure = t.throwsAsync(running);
+  outage.is_on = true;
+  await clock.advance(25_000);
+  subscription.interrupt();
+  like(t, await run(failure), { reason: 'unavailable', outcome_unknown: true });
+  await clock.advance(11_000);
+  calls.of_channels = 0;
+  await clock.advance(5_000);
+  t.is(calls.of_channels, 0);
+});
+
+test("the search for a channel's delivery depends only on its own partition", async (t) => {
+  const { clock, client, run, warmWorker, sendAndWait, outage } = await start(t);
+  const { deliveries } = await warmWorker(100);
+  await sendAndWait(12);
+  const { channel = 0 } = deliveries.findLast(({ channel, index }) => channel && index > 0) ?? {};
+  const search = (of: number) => client.receive('q', { request_id: channelRequestId('w0', of), cancel: true });
+  outage.is_on = true;
+  t.truthy((await run(Promise.race([search(channel), sleep(clock, 1_000).then(() => [])]))).length);
+  like(t, await run(t.throwsAsync(search(5))), { reason: 'unavailable' });
+});
+
+test("a cancel finds the leases of an application's id with a # in any partition", async (t) => {
+  const { client, run, send } = await start(t);
+  for (const request_id of ['worker#1', 'worker#2/1']) {
+    await run(send(1, 'hot'));
+    await run(client.receive('q', { request_id }));
+    t.is((await run(client.receive('q', { request_id, cancel: true }))).length, 1);
+  }
+});
+
+test('channels open only once the store has feature level 7', async (t) => {
+  const { clock, store, warmWorker, sendAndWait, calls } = await start(t, 4, { level: 6 });
+  const worker = await warmWorker(100);
+  await sendAndWait();
+  t.deepEqual([worker.take(), calls.of_channels], [1, 0]);
+  store.log.level = 7;
+  for (let round = 0; round < 3; round += 1) {
+    await clock.advance(11_000);
+    await sendAndWait();
+  }
+  t.truthy(worker.deliveries.at(-1)?.channel);
+});
+
+test("channels that exceed half of a master's room for subscriptions stay closed for a while", async (t) => {
+  const { warmWorker, sendAndWait, calls } = await start(t, 4, { waits_max: 20 });
+  const worker = await warmWorker(100);
+  for (let round = 0; round < 4; round += 1) await sendAndWait();
+  t.deepEqual([worker.take(), calls.of_channels], [4, 12]);
+});
+
+test('a channel that has left does not make the master keep messages for a watch', async (t) => {
+  const { clock, store, run, send, target } = await start(t, 1);
+  const { watches } = store.queues;
+  const request = { target, queue_ids: [target.queue_id], wait_ms: 1_000, waited_ms: 0, idle_workers: 2 };
+  const watching = watches.watch(target, request, new SingleCaller());
+  const counts: unknown[] = [];
+  const wait = { channel_of: 'w', credit: 1, per_key: 1 };
+  const enter = () => watches.waitForShare(target, wait, clock.monotonic_ms(), (share) => counts.push(share?.count));
+  const leave = enter();
+  leave();
+  await run(Promise.all([send(), watching]));
+  watches.leaseFinished(target);
+  enter();
+  t.deepEqual(counts, [undefined, 1]);
 });

@@ -238,6 +238,17 @@ test('the leases behind a delivery that is not read go to other workers without 
   t.deepEqual(await search(), [[1], [4], []]);
 });
 
+test('each delivery to a slow reader does not renew the wait of the leases behind it', async (t) => {
+  const { worker, trickle, commits, attempts } = await start(t);
+  worker.reads = false;
+  await trickle(...unkeyed(4));
+  await commits(4);
+  worker.subscription.resume(1);
+  await commits(4);
+  t.deepEqual(await attempts(), [1, 1]);
+  t.deepEqual(worker.deliveries, [[1], [2]]);
+});
+
 test('a subscription that is cancelled during a delivery releases the leases behind it', async (t) => {
   const { run, worker, trickle, commits, attempts } = await start(t);
   worker.reads = false;

@@ -22,6 +22,8 @@ import type { RateLimits } from './rate_limits.js';
 const TURN_MS = 20;
 /** The part of `waits_max` that subscriptions may take. A client that is refused one needs a watch. */
 const SUBSCRIPTIONS_SHARE = 3 / 4;
+/** Channels leave half of that to the workers that need just one subscription. */
+const CHANNELS_SHARE = SUBSCRIPTIONS_SHARE / 2;
 /** The part of its spare credit that an overlapping lease takes, in case the supply is underestimated. */
 const SPARE_CREDIT_SHARE = 1 / 4;
 
@@ -133,7 +135,8 @@ export class Watches {
     since_ms: number,
     onEnd: (share: Share | null) => void,
   ): () => void {
-    this.#checkRoom(this.#context.options.wait_limits.waits_max * SUBSCRIPTIONS_SHARE);
+    const share = wait.channel_of === undefined ? SUBSCRIPTIONS_SHARE : CHANNELS_SHARE;
+    this.#checkRoom(this.#context.options.wait_limits.waits_max * share);
     if (wait.channel_of === undefined) return this.#enterForShare(target, wait, since_ms, onEnd);
     const enter = (onLeft: typeof onEnd, has_stood_by: boolean): (() => void) => {
       const now_ms = this.#now();
@@ -471,5 +474,9 @@ export class Watches {
 
 function countChannel({ channels }: Line, { wait, queue_ids }: Waiter, change: number): void {
   if (wait?.channel_of === undefined) return;
-  for (const queue_id of queue_ids) channels.set(queue_id, (channels.get(queue_id) ?? 0) + change);
+  for (const queue_id of queue_ids) {
+    const count = (channels.get(queue_id) ?? 0) + change;
+    if (count > 0) channels.set(queue_id, count);
+    else channels.delete(queue_id);
+  }
 }

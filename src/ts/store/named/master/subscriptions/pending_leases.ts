@@ -19,6 +19,8 @@ export interface PendingLease extends LeaseWait {
   readonly granting: Promise<readonly LeaseGrant[]>;
   /** Undefined until `granting` has settled. */
   outcome: readonly LeaseGrant[] | { readonly error: unknown } | undefined;
+  /** When its leases were granted, by the monotonic clock. */
+  granted_ms: number | undefined;
 }
 
 /**

@@ -20,7 +20,7 @@ import type { Repetitions } from './repetitions.js';
 export const PENDING_LEASES_MAX = 8;
 /** Leases of this many messages do not overlap, because smaller batches would lower the throughput. */
 export const LARGE_LEASE = 32;
-/** Leases wait behind a delivery that has not left for this long, and for at most this part of their duration. */
+/** Leases wait behind earlier deliveries for this long after their grant, and for at most this part of their duration. */
 const STALL_MS_MAX = 250;
 const STALL_SHARE_MAX = 1 / 4;
 
@@ -236,7 +236,7 @@ export class Subscription implements MasterSubscription, CreditWait {
     // biome-ignore format: the fields share lines.
     const lease: PendingLease = {
       request_id, digest, granting, count: share?.count ?? 0, limit: this.#limit, outcome: undefined,
-      waited_ms: now_ms - this.#limit_ms, may_have_vanished: now_ms >= this.#present_until_ms,
+      waited_ms: now_ms - this.#limit_ms, may_have_vanished: now_ms >= this.#present_until_ms, granted_ms: undefined,
     };
     this.#pending.push(lease);
     const finish = (outcome: PendingLease['outcome']): void => {
@@ -248,6 +248,7 @@ export class Subscription implements MasterSubscription, CreditWait {
     const onGranted = (grants: readonly LeaseGrant[]): void => {
       if (grants.length > 0) commits.record(now_ms, idle_ms);
       this.#was_small = grants.length > 0 && grants.length < LARGE_LEASE;
+      lease.granted_ms = this.#now();
       finish(grants);
     };
     granting.then(onGranted, (error: unknown) => finish({ error }));
@@ -285,10 +286,12 @@ export class Subscription implements MasterSubscription, CreditWait {
     });
   }
 
-  /** Leases behind a worker that does not read would expire, and that would count an attempt. */
+  /** Leases behind a worker that reads slowly would expire, and that would count an attempt. */
   #startStallTimer(): void {
     const lease_ms = this.#request.lease_ms || (this.#settings?.lease_ms ?? 0);
-    const delay_ms = Math.min(STALL_MS_MAX, Math.ceil(lease_ms * STALL_SHARE_MAX));
+    const now_ms = this.#now();
+    const due_ms = (this.#pending[1]?.granted_ms ?? now_ms) + Math.min(STALL_MS_MAX, lease_ms * STALL_SHARE_MAX);
+    const delay_ms = Math.max(0, Math.ceil(due_ms - now_ms));
     this.#cancelStallTimer = this.#tools.context.options.environment.after(delay_ms, () => this.#releaseSuccessors());
   }
 
