@@ -3,7 +3,6 @@
  * collection. V8 would instead mark the whole heap several times a second, which can take half of a node's CPU time.
  */
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 
 /** The size of all buffers is checked after this many bytes of traffic. */
 const CHECK_BYTES = 512 * 1024;
@@ -14,26 +13,34 @@ const HEAP_GROWTH_BYTES = 96 * 1024 * 1024;
 /** The usual limit of that growth returns after this long without a collection. */
 const QUIET_MS = 3_000;
 const GROWTH_OPTION = '--heap-growing-percent=';
+/** The reported size of the heap can fall by less than this without a collection. */
+const FREED_BYTES_MIN = 512 * 1024;
+/** An array of this length takes 64 KiB. So many of them fill a young generation of 16 MiB. */
+const FILLER = { length: 8 * 1024, count_max: 256 } as const;
 
 let unchecked_bytes = 0;
 /** The lowest size of all buffers since the last collection. */
 let lowest_bytes = Number.POSITIVE_INFINITY;
+let last_heap_bytes = 0;
 let quiet_timer: NodeJS.Timeout | undefined;
-let collect: ((options: { type: 'minor' }) => void) | undefined;
+/** Holds the latest filler, so that the compiler cannot remove its allocation. */
+const fillers: unknown[] = [];
 
-/** Counts bytes that a server has received, written or read, and runs a minor collection if buffers have piled up. */
+/** Counts bytes that a server has received, written or read, and causes a minor collection if buffers have piled up. */
 export function countTraffic(bytes: number): void {
   unchecked_bytes += bytes;
   if (unchecked_bytes < CHECK_BYTES) return;
   unchecked_bytes = 0;
   const { external_memory, used_heap_size } = getHeapStatistics();
-  lowest_bytes = Math.min(lowest_bytes, external_memory);
+  // A heap that has shrunk shows a collection of V8's own. Small messages cause enough of those.
+  lowest_bytes =
+    last_heap_bytes - used_heap_size > FREED_BYTES_MIN ? external_memory : Math.min(lowest_bytes, external_memory);
+  last_heap_bytes = used_heap_size;
   if (external_memory - lowest_bytes < GROWTH_BYTES_MAX) return;
   lowest_bytes = external_memory;
   if (quiet_timer !== undefined) allowGrowth((100 * HEAP_GROWTH_BYTES) / used_heap_size);
   quiet_timer = quiet_timer?.refresh() ?? setTimeout(onQuiet, QUIET_MS).unref();
-  collect ??= loadCollector();
-  collect({ type: 'minor' });
+  fillYoungGeneration();
 }
 
 function onQuiet(): void {
@@ -47,12 +54,12 @@ function allowGrowth(percent: number): void {
   if (usual !== undefined) setFlagsFromString(GROWTH_OPTION + Math.max(Number(usual), Math.round(percent)));
 }
 
-/** V8 adds `gc` to the contexts that are created while its option is set. */
-function loadCollector(): NonNullable<typeof collect> {
-  const exposed = runInNewContext('globalThis.gc');
-  if (exposed !== undefined) return exposed;
-  setFlagsFromString('--expose-gc');
-  const gc = runInNewContext('gc');
-  setFlagsFromString('--no-expose-gc');
-  return gc;
+/** Allocates garbage until V8 collects it. A call of `gc` would instead finish a major collection in one long pause. */
+function fillYoungGeneration(): void {
+  for (let count = 0; count < FILLER.count_max; count += 1) {
+    const before_bytes = last_heap_bytes;
+    fillers[0] = new Array(FILLER.length);
+    last_heap_bytes = getHeapStatistics().used_heap_size;
+    if (before_bytes - last_heap_bytes > FREED_BYTES_MIN) return;
+  }
 }
