@@ -21,7 +21,7 @@ const FILLER = { length: 8 * 1024, count_max: 256 } as const;
 let unchecked_bytes = 0;
 /** The lowest size of all buffers since the last collection. */
 let lowest_bytes = Number.POSITIVE_INFINITY;
-let last_heap_bytes = 0;
+let last_bytes = Number.POSITIVE_INFINITY;
 let quiet_timer: NodeJS.Timeout | undefined;
 /** Holds the latest filler, so that the compiler cannot remove its allocation. */
 const fillers: unknown[] = [];
@@ -32,15 +32,14 @@ export function countTraffic(bytes: number): void {
   if (unchecked_bytes < CHECK_BYTES) return;
   unchecked_bytes = 0;
   const { external_memory, used_heap_size } = getHeapStatistics();
-  // A heap that has shrunk shows a collection of V8's own. Small messages cause enough of those.
-  lowest_bytes =
-    last_heap_bytes - used_heap_size > FREED_BYTES_MIN ? external_memory : Math.min(lowest_bytes, external_memory);
-  last_heap_bytes = used_heap_size;
+  // A fall shows a collection. Small messages cause enough of those, while old buffers pile up slowly.
+  if (external_memory < last_bytes) lowest_bytes = external_memory;
+  last_bytes = external_memory;
   if (external_memory - lowest_bytes < GROWTH_BYTES_MAX) return;
   lowest_bytes = external_memory;
   if (quiet_timer !== undefined) allowGrowth((100 * HEAP_GROWTH_BYTES) / used_heap_size);
   quiet_timer = quiet_timer?.refresh() ?? setTimeout(onQuiet, QUIET_MS).unref();
-  fillYoungGeneration();
+  fillYoungGeneration(used_heap_size);
 }
 
 function onQuiet(): void {
@@ -55,7 +54,8 @@ function allowGrowth(percent: number): void {
 }
 
 /** Allocates garbage until V8 collects it. A call of `gc` would instead finish a major collection in one long pause. */
-function fillYoungGeneration(): void {
+function fillYoungGeneration(used_bytes: number): void {
+  let last_heap_bytes = used_bytes;
   for (let count = 0; count < FILLER.count_max; count += 1) {
     const before_bytes = last_heap_bytes;
     fillers[0] = new Array(FILLER.length);
