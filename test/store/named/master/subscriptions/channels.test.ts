@@ -153,7 +153,8 @@ for (const [partitions, with_channels, gateways, burst] of [
   [4, 3, 2, 12],
   [4, 1, 1, 12],
 ] as const) {
-  test(`six idle workers at ${gateways} gateways share bursts of ${burst} on ${partitions} partitions, if ${with_channels} have channels`, async (t) => {
+  const workers = `six idle workers at ${gateways} gateways, ${with_channels} of them with channels,`;
+  test(`${workers} share bursts of ${burst} on ${partitions} partitions`, async (t) => {
     const { clock, cluster, work, sendAndWait } = await start(t, partitions);
     const clients = Array.from({ length: gateways }, () => cluster.connect());
     const workers = Array.from({ length: 6 }, (_, at) =>
