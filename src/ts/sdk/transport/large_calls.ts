@@ -16,12 +16,20 @@ interface WithMessages {
   readonly acks?: readonly { readonly send?: readonly CheckedMessage[] }[];
 }
 
-/** The messages that the body of a call sends. */
+/** The messages that a call sends. It returns none if one of them needs the checks that a node applies to JSON. */
 export function messagesOf(body: unknown): readonly CheckedMessage[] {
   // These acks refer to the messages that they settle.
   if (body instanceof PlainAcks) return [];
   const { acks, messages } = (body ?? {}) as WithMessages;
-  return messages ?? acks?.flatMap(({ send }) => send ?? []) ?? [];
+  const sent = messages ?? acks?.flatMap(({ send }) => send ?? []) ?? [];
+  return sent.every(hasPlainContent) ? sent : [];
+}
+
+/** A row of the outbox can hold any JSON value, including invalid base64. */
+function hasPlainContent(message: CheckedMessage | null): boolean {
+  if (typeof message !== 'object' || message === null || 'headers_base64' in message) return false;
+  const { body, body_base64 } = message;
+  return body === undefined ? ArrayBuffer.isView(body_base64) : typeof body === 'string' && body_base64 === undefined;
 }
 
 /** Returns null for a call without large bodies, or with an invalid value, which the server explains in JSON. */
