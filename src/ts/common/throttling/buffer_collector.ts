@@ -15,7 +15,7 @@ const QUIET_MS = 3_000;
 const GROWTH_OPTION = '--heap-growing-percent=';
 /** The reported size of the heap can fall by less than this without a collection. */
 const FREED_BYTES_MIN = 512 * 1024;
-/** An array of this length takes 64 KiB. So many of them fill a young generation of 16 MiB. */
+/** An array of this length takes 64 KiB. `count_max` of them fill a young generation of 16 MiB. */
 const FILLER = { length: 8 * 1024, count_max: 256 } as const;
 
 let unchecked_bytes = 0;
@@ -32,7 +32,7 @@ export function countTraffic(bytes: number): void {
   if (unchecked_bytes < CHECK_BYTES) return;
   unchecked_bytes = 0;
   const { external_memory, used_heap_size } = getHeapStatistics();
-  // A fall shows a collection. Small messages cause enough of those, while old buffers pile up slowly.
+  // If the buffers have shrunk, V8 has collected by itself, as it often does with small messages.
   if (external_memory < last_bytes) lowest_bytes = external_memory;
   last_bytes = external_memory;
   if (external_memory - lowest_bytes < GROWTH_BYTES_MAX) return;

@@ -1,7 +1,7 @@
 /** Over HTTP, a call with large bodies uses protobuf, which needs neither escapes nor base64. */
-import { PAYLOADS, PROBLEM, PROTOBUF_TYPE } from '../../common/stream/stream_payloads.js';
+import { PAYLOADS, PROTOBUF_TYPE } from '../../common/stream/stream_payloads.js';
 import { bodyLengthOf, type CallName, type CheckedMessage, PlainAcks } from './calls.js';
-import { badReply, type ReplyHead, readContent, readReply } from './reply.js';
+import { type ReplyHead, readPayload, readReply } from './reply.js';
 
 /** A call with shorter bodies stays JSON, which every release and every proxy accepts. */
 const LARGE_LENGTH_MIN = 64 * 1024;
@@ -47,10 +47,8 @@ export function refusesProtobuf(head: ReplyHead): boolean {
 
 /** Like `readReply`, for the reply to a call in protobuf. */
 export function readProtobufReply({ kind }: CallName, head: ReplyHead, bytes: Buffer): unknown {
-  const table = head.status < 400 ? PAYLOADS[kind]?.reply : PROBLEM;
-  if (table === undefined || !isProtobuf(head)) return readReply(head, bytes.toString());
-  const decoded = table.decode(bytes, 'client');
-  return typeof decoded === 'string' ? badReply(head, 'a malformed payload') : readContent(head, decoded.value);
+  const payloads = isProtobuf(head) ? PAYLOADS[kind] : undefined;
+  return payloads === undefined ? readReply(head, bytes.toString()) : readPayload(head, payloads, bytes);
 }
 
 function isProtobuf({ headers }: ReplyHead): boolean {

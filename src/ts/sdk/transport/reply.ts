@@ -2,6 +2,7 @@
 
 import type { IncomingHttpHeaders } from 'node:http';
 import { parseHttpDate } from '../../common/net/http_date.js';
+import { type Payloads, PROBLEM } from '../../common/stream/stream_payloads.js';
 import { cutToLength } from '../../common/text/error_text.js';
 import { fromProblem, PhxQueueError, type Problem } from '../errors.js';
 
@@ -33,8 +34,13 @@ export function readReply(head: ReplyHead, text: string): unknown {
   return readContent(head, content);
 }
 
-/** Like `readReply`, for a reply that has been decoded. */
-export function readContent(head: ReplyHead, content: unknown): unknown {
+/** Like `readReply`, for a reply in protobuf. */
+export function readPayload(head: ReplyHead, { reply }: Payloads, bytes: Buffer): unknown {
+  const decoded = (head.status < 400 ? reply : PROBLEM).decode(bytes, 'client');
+  return typeof decoded === 'string' ? badReply(head, 'a malformed payload') : readContent(head, decoded.value);
+}
+
+function readContent(head: ReplyHead, content: unknown): unknown {
   const { status } = head;
   if (status >= 200 && status < 300) return content;
   if (isProblem(content)) {

@@ -2,7 +2,7 @@
 
 import { CHANNELS_MAX } from '../../common/stream/stream_channels.js';
 import { FrameKind } from '../../common/stream/stream_frames.js';
-import { PAYLOADS, type Payloads, PROBLEM } from '../../common/stream/stream_payloads.js';
+import { PAYLOADS, type Payloads } from '../../common/stream/stream_payloads.js';
 import type { FramePart, StreamVersion } from '../../common/stream/stream_versions.js';
 import { now, stallGraceMs } from '../clock.js';
 import { abortError, PhxQueueError } from '../errors.js';
@@ -10,7 +10,7 @@ import { onAbort } from '../waiting.js';
 import type { CallName } from './calls.js';
 import type { Attempt, Subscription } from './endpoint.js';
 import type { CompactCall, Handle, Handles } from './handles.js';
-import { badReply, type ReplyHead, readContent, readReply } from './reply.js';
+import { badReply, type ReplyHead, readPayload, readReply } from './reply.js';
 
 /** The server's clock may run faster than this one. A wait that it reports counts only with this share. */
 const CLOCK_SHARE = 0.999;
@@ -214,8 +214,7 @@ export class StreamCall {
     if (status === 200 && part.handle !== undefined) return this.#readCompact(part, part.handle);
     const head = this.#headOf(part);
     if (this.#payloads === undefined) return readReply(head, payload.toString());
-    const decoded = (status < 400 ? this.#payloads.reply : PROBLEM).decode(payload, 'client');
-    return typeof decoded === 'string' ? badReply(head, 'a malformed payload') : readContent(head, decoded.value);
+    return readPayload(head, this.#payloads, payload);
   }
 
   #readCompact(part: FramePart, handle_number: number): unknown {
