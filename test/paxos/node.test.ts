@@ -81,6 +81,19 @@ test.serial('a request that needs several turns of the event loop lengthens the 
   await until('the lease has grown', () => node.status(0).lease_ms === 40_000);
 });
 
+test.serial('frequent short stalls, as under a CPU limit, lengthen the lease', async (t) => {
+  const one = await cluster(t, 1);
+  one.core = { ...STABLE_CORE, lease_max_ms: 60_000 };
+  await one.start(1);
+  await one.propose('a');
+  await until('the lease has grown', () => {
+    // This is longer than the time between two ticks, and far too short to count as a delay of this lease.
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 160);
+    return one.at(1).node.status(0).lease_ms === 40_000;
+  });
+  t.is(one.at(1).node.mastership(0).role, 'master');
+});
+
 test.serial('a large checkpoint lengthens the lease', async (t) => {
   const one = await cluster(t, 1);
   one.core = { ...STABLE_CORE, lease_max_ms: 60_000 };
