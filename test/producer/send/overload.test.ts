@@ -24,7 +24,7 @@ class Entry extends BatchEntry {
   }
 }
 
-function setUp(t: ExecutionContext, queues = 1) {
+function setUp(t: ExecutionContext, queues = 1, is_master_known = queues > 1) {
   const clock = new VirtualClock();
   performance.now = () => clock.monotonic_ms();
   t.teardown(() => void Reflect.deleteProperty(performance, 'now'));
@@ -35,7 +35,7 @@ function setUp(t: ExecutionContext, queues = 1) {
     return {};
   };
   const addMany = (_master: object, adds: { items: unknown[] }[]) => adds.map(({ items }) => add({}, items));
-  const master = queues === 1 ? null : { ip: '127.0.0.1', port: 1 };
+  const master = is_master_known ? { ip: '127.0.0.1', port: 1 } : null;
   const accumulator = new Accumulator({ add, addMany, masterForAddMany: () => master } as never, null);
   /** Offers a multiple of the disk's rate. */
   async function offer(factor: number, duration_ms: number) {
@@ -83,6 +83,12 @@ test.serial('a new master does not get the whole backlog at once', async (t) => 
     await offer(3, 100);
     t.true(queuedMs() < 1_000, `${queuedMs()}`);
   }
+});
+
+test.serial('the queues of an unknown master begin with small windows', async (t) => {
+  const { offer, queuedMs } = setUp(t, 10, false);
+  await offer(100, 100);
+  t.true(queuedMs() < 1_200, `${queuedMs()}`);
 });
 
 test.serial('a burst that needs almost all of its time is stored whole', async (t) => {

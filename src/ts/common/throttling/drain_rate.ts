@@ -4,7 +4,7 @@ const SAMPLES = { min: 3, usual: 6, max: 18 } as const;
 const COVERED_MS = 6_000;
 /** A sample lasts at least this share of a send's time limit. */
 const SAMPLE_SHARE = 1 / 30;
-/** A backlog must drain within this share of a send's time limit, because the rate varies. */
+/** A backlog must drain within this share of a send's time limit. */
 const DRAIN_SHARE = 0.9;
 /** New sends may always replace this share of the confirmed ones, so that a falling estimate never refuses all of them. */
 const REFILL_SHARE = 0.75;
@@ -57,7 +57,7 @@ export class DrainRate {
       current.bytes += bytes;
       if (current.duration_ms < SAMPLE_SHARE * this.#timeout_ms) return;
       this.#samples = [...this.#samples, current].slice(-this.#samples_max);
-      if (this.#samples.length >= SAMPLES.min) this.#total = sumWithoutLongest(this.#samples);
+      if (this.#samples.length >= SAMPLES.min) this.#total = sumOfSlowerHalf(this.#samples);
     }
     this.#current = { duration_ms: 0, messages: 0, bytes: 0 };
     this.#began_ms = now_ms;
@@ -85,11 +85,13 @@ export class DrainRate {
   }
 }
 
-/** A sample ends with a confirmation, so a failover or a stall of this process lies within a single, long one. */
-function sumWithoutLongest(samples: readonly Sample[]): Sample {
+/** Sums the samples that a backlog can rely on. The more the rate varies, the further they lie below its average. */
+function sumOfSlowerHalf(samples: readonly Sample[]): Sample {
+  // A sample ends with a confirmation, so a failover or a stall of this process lies within a single, long one.
+  const usual = samples.toSorted((one, other) => one.duration_ms - other.duration_ms).slice(0, -1);
+  usual.sort((one, other) => one.messages / one.duration_ms - other.messages / other.duration_ms);
   const total = { duration_ms: 0, messages: 0, bytes: 0 };
-  const sorted = [...samples].sort((one, other) => one.duration_ms - other.duration_ms);
-  for (const { duration_ms, messages, bytes } of sorted.slice(0, -1)) {
+  for (const { duration_ms, messages, bytes } of usual.slice(0, Math.ceil(usual.length / 2))) {
     total.duration_ms += duration_ms;
     total.messages += messages;
     total.bytes += bytes;

@@ -18,6 +18,11 @@ type Stalls = Pick<StallMeter, 'begin' | 'end'>;
 export interface RequestLimits {
   readonly items_max: number;
   readonly target_ms: number;
+  /**
+   * The window before the first reply, without its extra bytes.
+   * @default no limit
+   */
+  readonly first_bytes_max?: number;
 }
 
 /** A number of messages, and their size. */
@@ -37,11 +42,12 @@ export class FlowControl {
   #items_in_flight = 0;
 
   /** `waiting` is the caller's own count of the unsent messages. `timeout_ms` is the usual time limit of a send. */
-  constructor(waiting: Amount, { items_max, target_ms }: RequestLimits, timeout_ms: number, stalls: Stalls = STALLS) {
+  constructor(waiting: Amount, limits: RequestLimits, timeout_ms: number, stalls: Stalls = STALLS) {
+    const { items_max, target_ms, first_bytes_max = Number.POSITIVE_INFINITY } = limits;
     this.#stalls = stalls;
     this.#waiting = waiting;
     this.#request_items_max = items_max;
-    this.#window = new CongestionWindow(Math.min(target_ms, TARGET_SHARE * timeout_ms), Number.POSITIVE_INFINITY);
+    this.#window = new CongestionWindow(Math.min(target_ms, TARGET_SHARE * timeout_ms), first_bytes_max);
     this.#rate = new DrainRate(timeout_ms);
   }
 

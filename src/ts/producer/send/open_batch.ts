@@ -254,7 +254,10 @@ export class SendQueue {
 
   /** `timeout_ms` is the usual time limit of a call. */
   constructor(key: string, master: Addr | null, timeout_ms: number) {
-    this.flow = new FlowControl(this, { items_max: REQUEST_ITEMS_MAX, target_ms: REQUEST_TARGET_MS }, timeout_ms);
+    // While a master is unknown, each of its queues has a window. Together they must not flood it.
+    const first_bytes_max = master === null ? 0 : Number.POSITIVE_INFINITY;
+    const limits = { items_max: REQUEST_ITEMS_MAX, target_ms: REQUEST_TARGET_MS, first_bytes_max };
+    this.flow = new FlowControl(this, limits, timeout_ms);
     this.key = key;
     this.master = master;
   }

@@ -10,7 +10,7 @@ _SAMPLES_MIN, _SAMPLES_USUAL, _SAMPLES_MAX = 3, 6, 18
 _COVERED_S = 6
 # A sample lasts at least this share of a send's time limit.
 _SAMPLE_SHARE = 1 / 30
-# A backlog must drain within this share of a send's time limit, because the rate varies.
+# A backlog must drain within this share of a send's time limit.
 _DRAIN_SHARE = 0.9
 # New sends may always replace this share of the confirmed ones, so that a falling estimate never refuses all of them.
 _REFILL_SHARE = 0.75
@@ -90,5 +90,8 @@ class DrainRate:
             return
         self._total = _Sample()
         # A sample ends with a confirmation, so a failover or a stall of this process lies within a single, long one.
-        for each in sorted(self._samples, key=lambda each: each.duration_s)[:-1]:
+        usual = sorted(self._samples, key=lambda each: each.duration_s)[:-1]
+        # The more the rate varies, the further its slower half lies below its average.
+        usual.sort(key=lambda each: each.messages / each.duration_s)
+        for each in usual[: math.ceil(len(usual) / 2)]:
             self._total.add(each.duration_s, each.messages, each.size)
