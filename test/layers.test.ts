@@ -35,8 +35,12 @@ const SUBSYSTEMS: Readonly<Record<string, string>> = {
   console: '',
 };
 
-/** Single files that may import one more subsystem. A consumer enqueues only to retry, and a store may host a gateway. */
+/**
+ * Single files that may import one more subsystem. Listeners accept connections through the addon, a consumer
+ * enqueues only to retry, and a store may host a gateway.
+ */
 const EXCEPTIONS: Readonly<Record<string, string>> = {
+  'common/net/accepted_connection.ts': 'wal',
   'console/api_types.ts': 'gateway',
   'consumer/retry/retry.ts': 'producer',
   'consumer/runtime.ts': 'producer',

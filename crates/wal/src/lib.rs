@@ -38,6 +38,10 @@ mod node;
 #[cfg(feature = "node")]
 #[allow(unsafe_code)]
 #[cfg_attr(test, allow(dead_code))]
+mod node_accept;
+#[cfg(feature = "node")]
+#[allow(unsafe_code)]
+#[cfg_attr(test, allow(dead_code))]
 mod node_add;
 #[cfg(feature = "node")]
 #[cfg_attr(test, allow(dead_code))]

@@ -140,7 +140,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const { server } = app;
   if (tls !== undefined) acceptTls(server, tls);
   acceptStreams(app, server);
-  server.on('connection', (socket) => connections.noteAccepted(socket));
+  connections.accept(server, tls !== undefined);
 
   async function close(): Promise<void> {
     server.close();
@@ -202,7 +202,6 @@ function createHttpServer(listener: RequestListener, limits: typeof GATEWAY_LIMI
   };
   const server = node_http.createServer({ IncomingMessage: ApiRequest, ...timeouts }, listener);
   connections.pace(server);
-  server.maxConnections = limits.connections_max;
   server.timeout = limits.silence_timeout_ms;
   return server;
 }

@@ -35,7 +35,7 @@ export type NativeCommitted = (
 export type NativeBinding = typeof Addon;
 
 /** Increment it here and in crates/wal/src/node.rs whenever the interface changes. */
-const BINDING_VERSION = 10;
+const BINDING_VERSION = 11;
 
 type Loaded = { readonly binding: NativeBinding } | { readonly reason: string };
 

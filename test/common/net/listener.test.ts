@@ -1,4 +1,5 @@
 import { mkdtemp, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -7,6 +8,7 @@ import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { canonicalHost, formatAddress, isLoopback, parseAddress } from '../../../src/ts/common/net/address.js';
 import { Listener, type ListenerOptions } from '../../../src/ts/common/net/listener.js';
 import { readSocket } from '../../../src/ts/common/net/socket_reader.js';
+import { loadNative } from '../../../src/ts/wal/native_binding.js';
 import { RawConnection } from '../../support/raw_connection.js';
 
 /** Starts a listener whose handlers answer a line with their protocol and that line. */
@@ -98,4 +100,24 @@ test('only addresses that other machines cannot reach count as loopback', (t) =>
   for (const host of ['127.0.0.2', '::1', '[::1]', '::ffff:127.0.0.1', 'LocalHost', '/a'])
     t.true(isLoopback(host), host);
   for (const host of ['0.0.0.0', '::', '10.0.0.1', '127.example.com', 'db1', '']) t.false(isLoopback(host), host);
+});
+
+const withAddon = 'binding' in loadNative() ? test : test.skip;
+
+withAddon('accepts several waiting connections in one turn, up to its limit', async (t) => {
+  let [accepted, dropped] = [0, 0];
+  const listener = await listen(t, { protocol: 'rpc', connections_max: 15, onDrop: () => (dropped += 1) });
+  const first = new Promise<void>((resolve) =>
+    listener.handle('rpc', ({ socket }) => {
+      t.teardown(() => void socket.destroy());
+      accepted += 1;
+      resolve();
+    }),
+  );
+  for (let count = 0; count < 20; count += 1) {
+    const socket = connect(listener.port, '127.0.0.1').on('error', () => undefined);
+    t.teardown(() => void socket.destroy());
+  }
+  await first;
+  t.deepEqual([accepted, dropped], [15, 5]);
 });

@@ -3,6 +3,7 @@ import type { PeerCertificate, TLSSocket } from 'node:tls';
 import { SettingsError } from '../../errors.js';
 import type { Logger } from '../diagnostics/logger.js';
 import { ThrottledLogger } from '../diagnostics/throttled_logger.js';
+import { acceptorOf, SOCKETS_PER_TURN_MAX } from './accepted_connection.js';
 import { isSocketPath } from './address.js';
 import { type BindOptions, bind } from './bind.js';
 import { Credentials, type Role, roleOf, unitOf } from './credentials.js';
@@ -65,6 +66,7 @@ export class Listener {
   readonly #detector: ProtocolDetector;
   readonly #log: ThrottledLogger;
   #port = 0;
+  #connections = 0;
 
   /** Throws PhxError CONFIG if the TLS files are invalid. */
   constructor(options: ListenerOptions) {
@@ -80,9 +82,17 @@ export class Listener {
       onSecure: (socket) => this.#onSecure(socket),
       onFailure: (address, { message }) => this.#log.warn('tls', { address, error: message }, 'TLS handshake failed'),
     });
-    this.#server = createServer({ noDelay: true, allowHalfOpen: true }, (socket) => this.#onConnection(socket));
-    if (options.connections_max !== undefined) this.#server.maxConnections = options.connections_max;
-    this.#server.on('drop', () => options.onDrop?.());
+    this.#server = createServer({ noDelay: true, allowHalfOpen: true });
+    const acceptNext = isSocketPath(options.host) ? undefined : acceptorOf(this.#server);
+    this.#server.on('connection', (socket) => {
+      this.#onConnection(socket);
+      // A replica without CPU time has only a few turns in a second, and each would accept one connection.
+      for (let left = SOCKETS_PER_TURN_MAX; left > 0; left -= 1) {
+        const next = acceptNext?.();
+        if (next === undefined) return;
+        this.#onConnection(next.toSocket());
+      }
+    });
   }
 
   /** The TCP port, or 0 on a Unix socket. */
@@ -126,7 +136,16 @@ export class Listener {
   #onConnection(socket: Socket): void {
     // A 'close' event follows every error.
     socket.on('error', () => undefined);
-    const { protocol } = this.#options;
+    const { protocol, connections_max = Infinity, onDrop } = this.#options;
+    if (this.#connections >= connections_max) {
+      socket.destroy();
+      onDrop?.();
+      return;
+    }
+    this.#connections += 1;
+    socket.once('close', () => {
+      this.#connections -= 1;
+    });
     if (protocol === 'both' || this.#tls !== undefined) this.#detector.accept(socket);
     else this.#deliver(protocol, { socket, first_bytes: NO_BYTES, role: null });
   }

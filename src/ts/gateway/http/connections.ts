@@ -2,6 +2,7 @@
 import type { Server } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
+import { type AcceptedConnection, acceptorOf, SOCKETS_PER_TURN_MAX } from '../../common/net/accepted_connection.js';
 import { REQUESTS_MS_MAX, TurnBudget } from '../../common/throttling/turn_budget.js';
 import { errorStack } from '../../errors.js';
 import type { GatewayContext } from '../api/route.js';
@@ -14,11 +15,15 @@ import type { SendMatcher } from './unparsed_send.js';
 
 /** Beyond this share of the limit on connections, a burst would lock out probes and workers. */
 const CROWDED_SHARE = 0.8;
+/** The most connections that one turn accepts, with or without a socket. */
+const CONNECTIONS_PER_TURN_MAX = 512;
 
 /** The connections of one HTTP server. */
 export class Connections implements ListenerState {
   readonly #connections_max: number;
   readonly #sockets = new Set<Socket>();
+  /** The connections without a socket, whose sends wait for their turn. */
+  readonly #waiting = new Set<AcceptedConnection>();
   readonly #listen_backlog = new ListenBacklog();
   readonly #shedder: LoadShedder;
   readonly #input: PacedInput;
@@ -43,22 +48,68 @@ export class Connections implements ListenerState {
     return this.#listen_backlog.needs_turn;
   }
 
-  get lacks_connections(): boolean {
-    return this.#sockets.size > CROWDED_SHARE * this.#connections_max || this.#listen_backlog.is_behind;
+  get is_behind(): boolean {
+    return this.#listen_backlog.is_behind;
+  }
+
+  get is_crowded(): boolean {
+    return this.#count > CROWDED_SHARE * this.#connections_max;
+  }
+
+  get #count(): number {
+    return this.#sockets.size + this.#waiting.size;
   }
 
   /** Paces the input of a new server. Call this before TLS is added, so that it sees the decrypted input. */
   pace(server: Server): void {
     server.on('connection', (socket) => this.#input.add(socket));
     server.on('request', (_request, response) => this.#shedder.noteRequest(response));
-    server.on('drop', () => this.#listen_backlog.noteAccepted());
   }
 
-  /** Call this for each TCP connection, before any TLS handshake. */
-  noteAccepted(socket: Socket): void {
-    this.#listen_backlog.noteAccepted();
-    this.#sockets.add(socket);
-    socket.on('close', () => this.#sockets.delete(socket));
+  /** Limits the TCP connections of a server, and accepts them in time. Call this after TLS is added. */
+  accept(server: Server, has_tls: boolean): void {
+    const listeners = server.listeners('connection');
+    const serve = (socket: Socket): Socket => {
+      this.#sockets.add(socket);
+      socket.on('close', () => this.#sockets.delete(socket));
+      for (const listener of listeners) listener.call(server, socket);
+      return socket;
+    };
+    // The first bytes of a TLS connection do not tell a send from a probe.
+    const acceptNext = has_tls ? undefined : acceptorOf(server);
+    server.removeAllListeners('connection').on('connection', (socket) => {
+      if (this.#count < this.#connections_max) serve(socket);
+      else socket.destroy();
+      if (acceptNext === undefined || !this.#acceptAll(acceptNext, serve)) this.#listen_backlog.noteAccepted();
+    });
+  }
+
+  /** Accepts the connections that wait behind the one that Node.js has accepted. Returns false if some may be left. */
+  #acceptAll(acceptNext: () => AcceptedConnection | undefined, serve: (socket: Socket) => Socket): boolean {
+    let sockets = 0;
+    for (let left = CONNECTIONS_PER_TURN_MAX; left > 0 && sockets < SOCKETS_PER_TURN_MAX; left -= 1) {
+      const connection = acceptNext();
+      if (connection === undefined) return true;
+      if (this.#count >= this.#connections_max) {
+        connection.close();
+      } else if (!this.#holdSend(connection, serve)) {
+        serve(connection.toSocket());
+        sockets += 1;
+      }
+    }
+    return false;
+  }
+
+  /** Returns true if a send has arrived on a connection, and now waits for its turn. */
+  #holdSend(connection: AcceptedConnection, serve: (socket: Socket) => Socket): boolean {
+    // A closed gateway has already ended the connection.
+    const take = (): boolean => this.#waiting.delete(connection);
+    const is_held = this.#shedder.holdWithoutSocket(connection.peek(), {
+      open: (bytes) => (take() ? serve(connection.toSocket(bytes)) : undefined),
+      answer: (reply) => void (take() && connection.answer(reply)),
+    });
+    if (is_held) this.#waiting.add(connection);
+    return is_held;
   }
 
   /** Handles the server's `clientError` event. */
@@ -71,5 +122,7 @@ export class Connections implements ListenerState {
   /** Ends all connections at once. */
   close(): void {
     for (const socket of this.#sockets) socket.destroy();
+    for (const connection of this.#waiting) connection.close();
+    this.#waiting.clear();
   }
 }

@@ -25,7 +25,7 @@ export class ListenBacklog {
     return this.#began_ms !== undefined && performance.now() - this.#began_ms > allowed_ms;
   }
 
-  /** Call this for each new connection. */
+  /** Call this for each new connection behind which further ones may wait. */
   noteAccepted(): void {
     this.#has_accepted = true;
     if (this.#began_ms !== undefined) return;

@@ -29,6 +29,14 @@ export interface HeldInput {
   readonly skip: (bytes: number) => void;
 }
 
+/** A new connection that has no socket yet. */
+export interface HeldConnection {
+  /** Passes the connection and its first `bytes` to the HTTP server. Returns the socket, unless the server has closed. */
+  readonly open: (bytes: number) => Socket | undefined;
+  /** Writes the reply, and closes the connection. */
+  readonly answer: (reply: Uint8Array) => void;
+}
+
 /** Moves the sends of one server's connections to a backlog, and writes their refusals. */
 export class LoadShedder {
   readonly #backlog: SendBacklog;
@@ -105,6 +113,26 @@ export class LoadShedder {
     // With TLS, the first read is one record, in which many clients put only the head.
     const bytes = send.bytes === Infinity ? read.length : Math.min(send.bytes, READ_BYTES_MAX);
     return this.#backlog.add(send.target.queue, { bytes, arrived_ms, is_first, start, refuse });
+  }
+
+  /** Like `hold`, for the bytes that have arrived on a new connection. They must be a whole send. */
+  holdWithoutSocket(arrived: Buffer, { open, answer }: HeldConnection): boolean {
+    const send = peekSend(arrived, this.#matchers);
+    if (send?.bytes !== arrived.length) return false;
+    const { queue, refusal } = send.target;
+    const arrived_ms = performance.now();
+    const start = (onEnd: () => void): void => {
+      const socket = open(send.bytes);
+      const connection = socket && this.#connections.get(socket);
+      if (connection === undefined) onEnd();
+      else connection.onSendEnd = onEnd;
+    };
+    const refuse = (): void => {
+      answer(refusal.closing);
+      this.#onRefusal(refusal, performance.now() - arrived_ms);
+    };
+    // The send stays in the kernel, so only the limit on connections bounds it.
+    return this.#backlog.add(queue, { bytes: 0, arrived_ms, is_first: true, start, refuse });
   }
 }
 

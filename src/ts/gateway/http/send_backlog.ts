@@ -28,8 +28,10 @@ export interface HeldSend {
 export interface ListenerState {
   /** Whether new connections need this turn of the event loop, so that even refusals must wait. */
   readonly is_accepting: boolean;
-  /** Each waiting send occupies a connection, so no burst may wait while clients cannot get further ones. */
-  readonly lacks_connections: boolean;
+  /** Whether connections arrive faster than they are accepted. Each waiting send makes its client open another one. */
+  readonly is_behind: boolean;
+  /** Whether few connections are left, so that no burst may occupy further ones. */
+  readonly is_crowded: boolean;
 }
 
 interface QueueBacklog {
@@ -74,7 +76,7 @@ export class SendBacklog {
     queue.arrivals += 1;
     queue.has_reuse ||= !send.is_first;
     if (!this.#listener.is_accepting) this.#refuseOverdue(queue, send.arrived_ms);
-    const has_room = this.#bytes < BYTES_MAX;
+    const has_room = send.bytes === 0 || this.#bytes < BYTES_MAX;
     if (has_room) {
       queue.sends.push(send);
       this.#count += 1;
@@ -91,7 +93,9 @@ export class SendBacklog {
     queue.has_reuse = false;
     // A single burst of connections takes seconds to accept, so its sends only seem to keep arriving.
     const burst_ms = has_reuse ? WAIT_MS_MAX.burst : WAIT_MS_MAX.new_connections;
-    this.#is_overloaded = now_ms - this.#refused_ms < OVERLOAD_MS || (has_reuse && this.#listener.lacks_connections);
+    const listener = this.#listener;
+    const lacks_connections = listener.is_crowded || (has_reuse && listener.is_behind);
+    this.#is_overloaded = now_ms - this.#refused_ms < OVERLOAD_MS || lacks_connections;
     // A queue with less than the average backlog is not the cause of the overload.
     if (queue.sends.length * this.#queues.size < this.#count) return;
     const wait_ms_max = this.#is_overloaded ? WAIT_MS_MAX.overload : burst_ms;

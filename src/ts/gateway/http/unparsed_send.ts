@@ -8,6 +8,7 @@ import { ApiError, PROBLEM_TYPE, problemOf, retryAfterS } from '../api/problem.j
 
 /** The head of a request must end within this many bytes. */
 const SEARCHED_BYTES_MAX = 16 * 1024;
+const HEAD_END = Buffer.from('\r\n\r\n');
 /** A well-formed head. Any other is left to the HTTP server, so that the two never disagree about a request's end. */
 const HEAD = /^POST \/[!-~]* HTTP\/1\.[01]\r\n(?:[\w-]+:[^\r\n]*\r\n)*\r\n/;
 const LENGTH = /\ncontent-length: *(\d{1,7})\r/i;
@@ -37,8 +38,8 @@ export interface SendTarget {
   readonly refusal: Refusal;
 }
 
-/** Recognizes the sends of one protocol. `text` has the head and the beginning of the body. */
-export type SendMatcher = (head: string, text: string) => SendTarget | undefined;
+/** Recognizes the sends of one protocol. `read` has the head and the beginning of the body. */
+export type SendMatcher = (head: string, read: Buffer) => SendTarget | undefined;
 
 /** What the first bytes of a send say. */
 export interface UnparsedSend {
@@ -51,11 +52,12 @@ export interface UnparsedSend {
 
 /** Returns the send with which a read begins, unless further requests are pipelined behind it. */
 export function peekSend(read: Buffer, matchers: readonly SendMatcher[]): UnparsedSend | undefined {
-  const text = read.toString('latin1', 0, SEARCHED_BYTES_MAX);
-  const head = HEAD.exec(text)?.[0];
-  if (head === undefined) return undefined;
+  const head_bytes = read.indexOf(HEAD_END) + HEAD_END.length;
+  if (head_bytes > SEARCHED_BYTES_MAX) return undefined;
+  const head = read.toString('latin1', 0, head_bytes);
+  if (!HEAD.test(head)) return undefined;
   let target: SendTarget | undefined;
-  for (const match of matchers) target ??= match(head, text);
+  for (const match of matchers) target ??= match(head, read);
   if (target === undefined) return undefined;
   const length = OTHER_FRAMING.test(head) ? undefined : LENGTH.exec(head)?.[1];
   const bytes = head.length + Number(length ?? Infinity);

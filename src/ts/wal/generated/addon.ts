@@ -24,6 +24,12 @@ export declare class NativeLog {
 }
 
 /**
+ * Accepts a connection of a non-blocking listener, and returns its non-blocking descriptor, which the caller must
+ * close. Returns null if none waits, and after an error, which the listener's own next attempt then reports.
+ */
+export declare function acceptConnection(listener: number): number | null
+
+/**
  * Has V8 begin a collection of its whole heap, which goes on in steps and on other threads. Node.js has no call for that: its `gc()`
  * stops the event loop until all is done. No memory is taken.
  */
@@ -82,6 +88,12 @@ export interface NativeStats {
 }
 
 export declare function openLog(options: NativeOptions, committed: NativeCommitted): Promise<NativeLog>
+
+/**
+ * Copies the bytes that have arrived on a connection from `acceptConnection`, without consuming them. Returns their
+ * number, which is 0 if there are none or the connection has failed.
+ */
+export declare function peekConnection(connection: number, into: Buffer): number
 
 /**
  * Fills `result` with topic, store, queue, number and bytes of the items, those of another topic, where an item is
