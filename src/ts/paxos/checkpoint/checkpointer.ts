@@ -82,7 +82,7 @@ const REPLAY_SHARE_MIN = 1 / 4;
  * Small commands take far longer to replay than their size suggests, and a start replays all groups. Once those have
  * this many commands to replay, a group with an equal part of that number need not reach `REPLAY_BYTES_MIN`.
  */
-export const REPLAY_COMMANDS_MIN = 100_000;
+export const REPLAY_COMMANDS_MIN = 40_000;
 /** Replaying an instance costs about as much as this many more bytes of values. */
 const REPLAY_INSTANCE_BYTES = 512;
 /** On a full disk, a checkpoint up to this size is written if it frees any entry. Larger ones wait for `compact`. */
