@@ -4,7 +4,7 @@ import { SendBacklog } from '../../../src/ts/gateway/http/send_backlog.js';
 function setUp() {
   const tasks: (() => void)[] = [];
   const running: (() => void)[] = [];
-  const listener = { is_accepting: false, is_behind: false, is_crowded: false };
+  const listener = { is_accepting: false, lacks_connections: false, is_full_of_sends: false };
   const backlog = new SendBacklog({ defer: (task) => tasks.push(task) }, listener);
   const [started, refused]: [string[], string[]] = [[], []];
   const add = (queue: string, arrived_ms: number, count = 1, is_first = false): void => {
@@ -41,7 +41,7 @@ test('a lasting overload costs only the excess of its own queue, and a later bur
 
 test('a burst of new connections may take longer to arrive, but not for ever', (t) => {
   const { listener, refused, add } = setUp();
-  listener.is_behind = true;
+  listener.lacks_connections = true;
   for (const now_ms of [0, 4_000]) add('busy', now_ms, 100, true);
   t.is(refused.length, 0);
   add('busy', 6_000, 1, true);
@@ -50,7 +50,7 @@ test('a burst of new connections may take longer to arrive, but not for ever', (
 
 test('a slow turn refuses nothing of a queue with few sends', (t) => {
   const { listener, refused, add } = setUp();
-  listener.is_behind = true;
+  listener.lacks_connections = true;
   add('busy', 0, 100);
   add('quiet', 0);
   add('quiet', 500);
@@ -71,7 +71,7 @@ test('refusals wait while the server accepts connections, and then catch up', (t
 
 test('in an overload, a queue starts further sends only as earlier ones end', (t) => {
   const { listener, started, add, serve } = setUp();
-  listener.is_behind = true;
+  listener.lacks_connections = true;
   add('busy', 0, 300);
   serve();
   t.is(started.length, 256);

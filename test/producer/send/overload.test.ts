@@ -24,7 +24,7 @@ class Entry extends BatchEntry {
   }
 }
 
-function setUp(t: ExecutionContext, queues = 1, is_master_known = queues > 1) {
+function setUp(t: ExecutionContext, queues = 1) {
   const clock = new VirtualClock();
   performance.now = () => clock.monotonic_ms();
   t.teardown(() => void Reflect.deleteProperty(performance, 'now'));
@@ -35,8 +35,9 @@ function setUp(t: ExecutionContext, queues = 1, is_master_known = queues > 1) {
     return {};
   };
   const addMany = (_master: object, adds: { items: unknown[] }[]) => adds.map(({ items }) => add({}, items));
-  const master = is_master_known ? { ip: '127.0.0.1', port: 1 } : null;
-  const accumulator = new Accumulator({ add, addMany, masterForAddMany: () => master } as never, null);
+  const master = queues === 1 ? null : { ip: '127.0.0.1', port: 1 };
+  const cache = { master };
+  const accumulator = new Accumulator({ add, addMany, masterForAddMany: () => cache.master } as never, null);
   /** Offers a multiple of the disk's rate. */
   async function offer(factor: number, duration_ms: number) {
     const entries = [];
@@ -56,7 +57,7 @@ function setUp(t: ExecutionContext, queues = 1, is_master_known = queues > 1) {
     for (const { outcome } of entries) counts[outcome] = (counts[outcome] ?? 0) + 1;
     return counts;
   }
-  return { offer, countOutcomes, master, queuedMs: () => free_ms - clock.monotonic_ms() };
+  return { offer, countOutcomes, master, cache, queuedMs: () => free_ms - clock.monotonic_ms() };
 }
 
 test.serial('a lasting overload is refused at once, and costs only the excess', async (t) => {
@@ -85,8 +86,10 @@ test.serial('a new master does not get the whole backlog at once', async (t) => 
   }
 });
 
-test.serial('the queues of an unknown master begin with small windows', async (t) => {
-  const { offer, queuedMs } = setUp(t, 10, false);
+test.serial('the queues of a lost master begin with small windows', async (t) => {
+  const { offer, countOutcomes, cache, queuedMs } = setUp(t, 10);
+  await countOutcomes(await offer(1, 100));
+  cache.master = null;
   await offer(100, 100);
   t.true(queuedMs() < 1_200, `${queuedMs()}`);
 });

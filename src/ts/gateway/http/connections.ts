@@ -48,11 +48,15 @@ export class Connections implements ListenerState {
     return this.#listen_backlog.needs_turn;
   }
 
-  get is_behind(): boolean {
-    return this.#listen_backlog.is_behind;
+  get lacks_connections(): boolean {
+    return this.#is_crowded || this.#listen_backlog.is_behind;
   }
 
-  get is_crowded(): boolean {
+  get is_full_of_sends(): boolean {
+    return this.#is_crowded && this.#waiting.size > this.#connections_max - this.#count;
+  }
+
+  get #is_crowded(): boolean {
     return this.#count > CROWDED_SHARE * this.#connections_max;
   }
 

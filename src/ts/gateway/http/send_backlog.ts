@@ -28,10 +28,10 @@ export interface HeldSend {
 export interface ListenerState {
   /** Whether new connections need this turn of the event loop, so that even refusals must wait. */
   readonly is_accepting: boolean;
-  /** Whether connections arrive faster than they are accepted. Each waiting send makes its client open another one. */
-  readonly is_behind: boolean;
-  /** Whether few connections are left, so that no burst may occupy further ones. */
-  readonly is_crowded: boolean;
+  /** Each waiting send occupies a connection, so no burst may wait while clients cannot get further ones. */
+  readonly lacks_connections: boolean;
+  /** Whether the sends of new connections are about to take the last ones, so that even such a burst may not wait. */
+  readonly is_full_of_sends: boolean;
 }
 
 interface QueueBacklog {
@@ -94,7 +94,7 @@ export class SendBacklog {
     // A single burst of connections takes seconds to accept, so its sends only seem to keep arriving.
     const burst_ms = has_reuse ? WAIT_MS_MAX.burst : WAIT_MS_MAX.new_connections;
     const listener = this.#listener;
-    const lacks_connections = listener.is_crowded || (has_reuse && listener.is_behind);
+    const lacks_connections = has_reuse ? listener.lacks_connections : listener.is_full_of_sends;
     this.#is_overloaded = now_ms - this.#refused_ms < OVERLOAD_MS || lacks_connections;
     // A queue with less than the average backlog is not the cause of the overload.
     if (queue.sends.length * this.#queues.size < this.#count) return;

@@ -72,6 +72,8 @@ export class Accumulator {
   readonly #spare_controllers: AbortController[] = [];
   /** The time limit of the latest call, which a new send queue takes for the usual one. */
   #timeout_ms = 0;
+  /** Whether a master has supported AddMany. Otherwise a send queue for each queue is the usual case. */
+  #has_known_master = false;
 
   /** `sequences` is null if the producer is not idempotent. */
   constructor(client: StoreClient, sequences: Sequences | null) {
@@ -154,7 +156,10 @@ export class Accumulator {
     const queue_key = master === null ? key : `${master.ip}:${master.port}`;
     let send_queue = this.#send_queues.get(queue_key);
     if (send_queue === undefined) {
-      send_queue = new SendQueue(queue_key, master, this.#timeout_ms);
+      if (master !== null) this.#has_known_master = true;
+      // While a master is lost, each of its queues has a window. Together they must not flood it.
+      const first_bytes_max = master === null && this.#has_known_master ? 0 : Number.POSITIVE_INFINITY;
+      send_queue = new SendQueue(queue_key, master, this.#timeout_ms, first_bytes_max);
       this.#send_queues.set(queue_key, send_queue);
     }
     return send_queue;

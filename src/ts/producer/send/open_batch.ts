@@ -253,9 +253,7 @@ export class SendQueue {
   readonly flow: FlowControl;
 
   /** `timeout_ms` is the usual time limit of a call. */
-  constructor(key: string, master: Addr | null, timeout_ms: number) {
-    // While a master is unknown, each of its queues has a window. Together they must not flood it.
-    const first_bytes_max = master === null ? 0 : Number.POSITIVE_INFINITY;
+  constructor(key: string, master: Addr | null, timeout_ms: number, first_bytes_max = Number.POSITIVE_INFINITY) {
     const limits = { items_max: REQUEST_ITEMS_MAX, target_ms: REQUEST_TARGET_MS, first_bytes_max };
     this.flow = new FlowControl(this, limits, timeout_ms);
     this.key = key;
