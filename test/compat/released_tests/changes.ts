@@ -28,6 +28,20 @@ export const PATCHES: readonly Patch[] = [
   const { errors } = await handle(t, lose, refusing('spawn ship', problem(409, 'lease_lost')));
   t.regex(errors.join(), /lease_lost/);`,
   },
+  {
+    file: 'test/store/named/master/background/rate_limits.test.ts',
+    wrong_result: 'A group got twice its rate in the second after a quiet time.',
+    outdated: 'total >= 105 && total <= 110',
+    replacement: 'total >= 98 && total <= 103',
+  },
+  {
+    file: 'test/store/named/master/methods/rate_limits.test.ts',
+    wrong_result: 'A token was used up to a second after its grant, which added to the deliveries of a later second.',
+    outdated: `await clock.advance(999);
+  t.is(await take(1), 1);`,
+    replacement: `await clock.advance(999);
+  t.is(await take(1), 0);`,
+  },
 ];
 
 /**

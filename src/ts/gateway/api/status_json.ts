@@ -57,7 +57,9 @@ export const Status = Type.Object({
     errors: Type.Array(FailedAttempt, { description: 'The last five failed attempts, oldest first.' }),
     errors_omitted: Type.Boolean({ description: 'Set if the store had no space for some errors.' }),
     worker: Type.String({ description: 'The holder of the lease. A failover loses it.' }),
-    progress: Type.String({ description: 'The last text that the holder has reported. A failover loses it.' }),
+    progress: Type.String({
+      description: 'The last text that a holder has reported, until the message is acknowledged. A failover loses it.',
+    }),
     ...RESULT_FIELDS,
     steps: Type.Array(Step, {
       description: "The finished steps of the message's workflow. A listing leaves them out.",

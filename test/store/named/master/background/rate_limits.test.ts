@@ -42,9 +42,8 @@ for (const [partitions, max] of [
     };
     for (let worker = 0; worker < 3; worker += 1) work().catch((error) => cluster.fatal.push(error));
     await clock.advance(10_000);
-    // The bucket held one second's worth at the start.
     const total = counts.reduce((sum, count) => sum + count);
-    t.true(total >= 105 && total <= 110, `${total} messages`);
+    t.true(total >= 98 && total <= 103, `${total} messages`);
     t.true(Math.min(...counts) >= total / partitions / 3, `by partition: ${counts}`);
   });
 }
@@ -85,6 +84,20 @@ test('tokens that a blocked key leaves unused go to the next receive', async (t)
   t.is((await run(client.receive('jobs', { max: 10 }))).length, 1);
   await run(sendAll(client, 'jobs', ...Array(10).fill(message('b'))));
   t.is((await run(client.receive('jobs', { max: 10 }))).length, 4);
+});
+
+test('tokens that stay unused for a while cost nothing, and add nothing to a later second', async (t) => {
+  const { clock, client, run } = startVirtual(t);
+  const receiveNow = async () => (await run(client.receive('jobs', { max: 100 }))).length;
+  await run(client.catalog.createQueue('jobs', { rate_per_s: 20 }));
+  await run(sendAll(client, 'jobs', ...Array(20).fill(message('a', { key: 'k' }))));
+  await clock.advance(2_000);
+  t.is(await receiveNow(), 1);
+  await run(sendAll(client, 'jobs', ...Array(100).fill(message('b'))));
+  await clock.advance(700);
+  const late = await receiveNow();
+  await clock.advance(600);
+  t.deepEqual([late >= 19, late + (await receiveNow()) <= 23], [true, true]);
 });
 
 for (const partitions of [1, 4]) {

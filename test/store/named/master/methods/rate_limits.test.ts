@@ -1,6 +1,7 @@
 /** The tokens that one partition holds. ../background/rate_limits.test.ts checks the rate that workers get. */
 import test, { type ExecutionContext } from 'ava';
 import { RateLimits } from '../../../../../src/ts/store/named/master/methods/rate_limits.js';
+import { like } from '../../../../support/like.js';
 import { startMaster } from '../fixture.js';
 
 /** The second partition of a queue. The first one has no token for the next 500 ms. */
@@ -8,8 +9,9 @@ async function startThrottled(t: ExecutionContext) {
   const { store, clock, queue } = await startMaster(t, { rate_per_s: 2, partitions: 2 });
   const partition = store.state.get(queue.queue_uid, queue.partitions[1]?.queue_id ?? 0);
   const group = partition.group(1);
-  const calls = { count: 0 };
-  const callPartition = async () => {
+  const calls = { count: 0, last: {} };
+  const callPartition = async (_method: string, _target: object, request: object) => {
+    calls.last = request;
     calls.count += 1;
     return { granted: 0, wait_ms: 500 };
   };
@@ -36,13 +38,16 @@ test('a token that was given back can be used at once, and only once', async (t)
   t.true(rates.throttledMs(group) > 0);
 });
 
-test('tokens that were given back expire after a second', async (t) => {
-  const { clock, group, rates, take } = await startThrottled(t);
+test('tokens that were given back return to the first partition, unless they are a second old', async (t) => {
+  const { clock, calls, group, rates, take } = await startThrottled(t);
   rates.giveBack(group, 2);
   await clock.advance(999);
-  t.is(await take(1), 1);
-  await clock.advance(1);
   t.is(await take(1), 0);
+  like(t, calls.last, { unused: 2, unused_ms: 999 });
+  rates.giveBack(group, 2);
+  await clock.advance(1_000);
+  await take(1);
+  like(t, calls.last, { unused: 0 });
 });
 
 test('a repeated request that returns more leases than it has tokens leaves no debt', async (t) => {

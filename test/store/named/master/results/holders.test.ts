@@ -63,6 +63,28 @@ test('a sweep forgets the progress of the leases that have ended', (t) => {
   );
 });
 
+test('a sweep keeps the progress of a waiting message and of a dead letter', (t) => {
+  const { queue, holders, group, lease } = start();
+  const leased = lease('ada', 2);
+  for (const each of leased) holders.reported(group, each.id, each.lease, 'half');
+  queue.nack(leased.slice(0, 1));
+  queue.nack(leased.slice(1), { dead: true });
+  holders.sweep();
+  t.deepEqual(
+    leased.map(({ id }) => holders.progressOf(group, id)),
+    ['half', 'half'],
+  );
+});
+
+test('a sweep forgets a step without a progress once its lease has ended', (t) => {
+  const { queue, holders, group, lease } = start();
+  const leased = lease('ada');
+  holders.runs(group, 1, 1, 'charge');
+  queue.nack(leased);
+  holders.sweep();
+  t.is(holders.of(group, 1).running_step, '');
+});
+
 test('a report beyond the limit takes the place of the one that was renewed longest ago', (t) => {
   const { holders, group } = start();
   const report = (lease: number) => holders.reported(group, lease, lease, 'half');

@@ -1,12 +1,15 @@
-import { TokenBucket } from '../../../../common/throttling/token_bucket.js';
-import type { TakeRateResponse } from '../../../../protocol/messages.js';
+import { sleep } from '../../../../common/time/environment.js';
+import type { TakeRateRequest, TakeRateResponse } from '../../../../protocol/messages.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection.js';
 import type { QueueContext } from '../../context.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { Partition } from '../../replicated/leases/partition.js';
+import { DeliveryRate } from './delivery_rate.js';
 
 /** Tokens that a partition took but could not use stay valid for this long. */
 const SPARE_TOKENS_MS = 1_000;
+/** Older ones go back with the next request, because their deliveries would fall into a later second. */
+const FRESH_TOKENS_MS = 30;
 const TAKE_TIMEOUT_MS = 1_000;
 /** A partition without tokens asks again after at most this long, so that a raised limit takes effect soon. */
 const THROTTLE_MS_MAX = 1_000;
@@ -16,16 +19,17 @@ const JITTER_MS = 20;
 /** A group's use of its rate limit in one partition. */
 interface Allowance {
   /** Exists only in the queue's first partition. */
-  bucket: TokenBucket | null;
+  rate: DeliveryRate | null;
   spare_tokens: number;
-  spare_until_ms: number;
+  /** When the oldest of them was given back. */
+  spare_since_ms: number;
   /** No token will be available before this time. */
   throttled_until_ms: number;
 }
 
 /**
- * Enforces `rate_per_s`. The master of a queue's first partition keeps each group's token bucket in memory, and the
- * masters of the other partitions call it. A bucket fills from the moment when its replica became master, so a failover
+ * Enforces `rate_per_s`. The master of a queue's first partition keeps each group's {@link DeliveryRate} in memory,
+ * and the masters of the other partitions call it. A bucket fills from the moment when its replica became master, so a failover
  * grants no extra burst. Only a group that has never delivered gets its first token at once.
  */
 export class RateLimits {
@@ -64,17 +68,21 @@ export class RateLimits {
   /** Takes up to `wanted` tokens for a group of a partition, and resolves to their number. */
   async take(partition: Partition, group: LeaseGroup, wanted: number): Promise<number> {
     const allowance = this.#allowanceOf(group);
-    const spare = Math.min(wanted, this.#spareTokens(allowance));
-    if (spare > 0 || this.throttledMs(group) > 0) {
-      allowance.spare_tokens -= spare;
-      return spare;
+    const unused = this.#spareTokens(allowance);
+    const unused_ms = unused === 0 ? 0 : Math.floor(this.#now_ms() - allowance.spare_since_ms);
+    if (unused > 0 && unused_ms <= FRESH_TOKENS_MS) {
+      allowance.spare_tokens -= Math.min(wanted, unused);
+      return Math.min(wanted, unused);
     }
+    if (this.throttledMs(group) > 0) return 0;
+    allowance.spare_tokens = 0;
+    const request = { wanted, unused, unused_ms };
     const { queue, index } = partition;
     const target = { queue, index: 0, group_id: group.entry.group_id };
     const { granted, wait_ms } =
       index === 0
-        ? this.takeFromBucket(partition, group, wanted)
-        : await this.#connection.callPartition('TakeRate', target, { wanted }, { timeout_ms: TAKE_TIMEOUT_MS });
+        ? await this.grant(partition, group, request)
+        : await this.#connection.callPartition('TakeRate', target, request, { timeout_ms: TAKE_TIMEOUT_MS });
     const jitter_ms = wait_ms === 0 ? 0 : this.#context.options.environment.random() % JITTER_MS;
     allowance.throttled_until_ms = this.#now_ms() + Math.min(wait_ms, THROTTLE_MS_MAX) + jitter_ms;
     return granted;
@@ -85,38 +93,59 @@ export class RateLimits {
     if (tokens <= 0) return;
     const allowance = this.#allowanceOf(group);
     allowance.spare_tokens = this.#spareTokens(allowance) + tokens;
-    if (allowance.spare_tokens === tokens) allowance.spare_until_ms = this.#now_ms() + SPARE_TOKENS_MS;
+    if (allowance.spare_tokens === tokens) allowance.spare_since_ms = this.#now_ms();
   }
 
-  /** Takes tokens from the bucket of a group in the queue's first partition. */
+  /** Answers a partition's request for tokens, in the queue's first partition. */
+  async grant(
+    partition: Partition,
+    group: LeaseGroup,
+    { wanted, unused, unused_ms }: Omit<TakeRateRequest, 'target'>,
+  ): Promise<TakeRateResponse> {
+    const rate = this.#rateOf(partition, group);
+    if (unused > 0) rate?.refund(unused, this.#now_ms() - unused_ms);
+    rate?.noteRequest(this.#now_ms());
+    for (;;) {
+      const wait_ms = this.#rateOf(partition, group)?.waitMs(wanted, this.#now_ms()) ?? 0;
+      if (wait_ms === 0) return this.takeFromBucket(partition, group, wanted);
+      await sleep(this.#context.options.environment, wait_ms);
+    }
+  }
+
+  /** Takes the tokens that a group has at once, in the queue's first partition. */
   takeFromBucket(partition: Partition, group: LeaseGroup, wanted: number): TakeRateResponse {
-    const limit_per_min = group.settings.rate_per_s * 60;
-    if (limit_per_min === 0) return { granted: wanted, wait_ms: 0 };
-    const allowance = this.#allowanceOf(group);
-    const now_ms = this.#now_ms();
-    allowance.bucket ??= new TokenBucket(limit_per_min, this.#fillsSinceMs(partition, group, now_ms));
-    // A bucket adopts a new rate only after a call, and would otherwise pay out all that it saved under a higher one.
-    allowance.bucket.take(0, limit_per_min, now_ms);
-    return allowance.bucket.take(wanted, limit_per_min, now_ms);
+    return this.#rateOf(partition, group)?.take(wanted, this.#now_ms()) ?? { granted: wanted, wait_ms: 0 };
   }
 
-  #fillsSinceMs(partition: Partition, group: LeaseGroup, now_ms: number): number {
+  /** Returns a group's rate as of now, or undefined if the group has no limit. */
+  #rateOf(partition: Partition, group: LeaseGroup): DeliveryRate | undefined {
+    const { rate_per_s } = group.settings;
+    if (rate_per_s === 0) return undefined;
+    const allowance = this.#allowanceOf(group);
+    allowance.rate ??= this.#newRate(partition, group);
+    allowance.rate.advance(rate_per_s, this.#now_ms());
+    return allowance.rate;
+  }
+
+  #newRate(partition: Partition, group: LeaseGroup): DeliveryRate {
+    const { rate_per_s } = group.settings;
     const since_ms = this.#leading_since_ms.get(this.#context.paxosGroupOf(partition));
-    if (since_ms === undefined) return now_ms;
     // This partition does not know of the leases in the others.
     const may_have_delivered =
       group.leases.last > 0 || (this.#inherited.has(group) && partition.settings.partitions > 1);
-    return may_have_delivered ? since_ms : Math.min(since_ms, now_ms - 1_000 / group.settings.rate_per_s - 1);
+    if (since_ms === undefined || may_have_delivered)
+      return new DeliveryRate(rate_per_s, since_ms ?? this.#now_ms(), may_have_delivered);
+    return new DeliveryRate(rate_per_s, Math.min(since_ms, this.#now_ms() - 1_000 / rate_per_s - 1), false);
   }
 
-  #spareTokens({ spare_tokens, spare_until_ms }: Allowance): number {
-    return this.#now_ms() < spare_until_ms ? spare_tokens : 0;
+  #spareTokens({ spare_tokens, spare_since_ms }: Allowance): number {
+    return this.#now_ms() < spare_since_ms + SPARE_TOKENS_MS ? spare_tokens : 0;
   }
 
   #allowanceOf(group: LeaseGroup): Allowance {
     let allowance = this.#allowances.get(group);
     if (allowance === undefined) {
-      allowance = { bucket: null, spare_tokens: 0, spare_until_ms: 0, throttled_until_ms: 0 };
+      allowance = { rate: null, spare_tokens: 0, spare_since_ms: 0, throttled_until_ms: 0 };
       this.#allowances.set(group, allowance);
     }
     return allowance;

@@ -2,7 +2,7 @@ import { lowerBound } from '../../../../common/binary_search.js';
 import type { LeaseGrant } from '../../replicated/leases/grant.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 
-/** Maximum number of leases whose reports a replica keeps. It forgets those that were reported longest ago. */
+/** Maximum number of messages whose reports a replica keeps. It forgets those that were reported longest ago. */
 const PROGRESS_TEXTS_MAX = 20_000;
 /** Old ranges are pruned once their number exceeds twice the messages in flight plus this, so pruning is rare. */
 const SPARE_RANGES = 64;
@@ -17,19 +17,27 @@ interface Range {
 /** What the holder of a lease has reported. */
 interface Progress {
   readonly group: WeakRef<LeaseGroup>;
+  readonly keys: { readonly lease: string; readonly id: string };
   readonly id: number;
   readonly lease: number;
   readonly text: string;
   /** The name of the step that it runs. */
   readonly step: string;
+  /** Set once the message has been found among the dead letters. That search is too slow for every sweep. */
+  is_dead: boolean;
 }
 
-/** The worker that holds each lease, and its last report. Only the master's memory has this, so a failover loses it. */
+/**
+ * The worker that holds each lease, and the last report on each unfinished message. Only the master's memory has this,
+ * so a failover loses it.
+ */
 export class Holders {
   /** In ascending order. */
   readonly #ranges = new WeakMap<LeaseGroup, Range[]>();
-  /** By `#keyOf`, oldest report first. */
+  /** By the `#keyOf` of the lease, oldest report first. A message has at most one. */
   readonly #progress = new Map<string, Progress>();
+  /** The same reports, by the `#keyOf` of the message's id. */
+  readonly #by_id = new Map<string, Progress>();
   readonly #numbers = new WeakMap<LeaseGroup, number>();
   #last_number = 0;
 
@@ -64,25 +72,48 @@ export class Holders {
     return { worker, progress: text, running_step: step };
   }
 
-  /** Forgets the progress of the leases that have ended. */
+  /** The last progress that any holder of a message has reported. It is empty if it is not known. */
+  progressOf(group: LeaseGroup, id: number): string {
+    return this.#by_id.get(this.#keyOf(group, id))?.text ?? '';
+  }
+
+  /** Forgets the reports on finished messages, and those without a progress once their leases have ended. */
   sweep(): void {
-    for (const [key, { group, id, lease }] of this.#progress) {
-      if (group.deref()?.unsettled.get(id)?.lease !== lease) this.#progress.delete(key);
+    for (const report of this.#progress.values()) {
+      const group = report.group.deref();
+      const delivery = group?.unsettled.get(report.id);
+      if (delivery?.lease === report.lease) continue;
+      report.is_dead = delivery === undefined && (report.is_dead || (group?.dead.withId(report.id).length ?? 0) > 0);
+      if (group === undefined || report.text === '' || (delivery === undefined && !report.is_dead))
+        this.#forget(report);
     }
   }
 
-  #put(group: LeaseGroup, id: number, lease: number, report: Partial<Pick<Progress, 'text' | 'step'>>): void {
-    const key = this.#keyOf(group, lease);
-    const { text = '', step = '' } = this.#progress.get(key) ?? {};
-    this.#progress.delete(key);
-    this.#progress.set(key, { group: new WeakRef(group), id, lease, text, step, ...report });
-    const [oldest] = this.#progress.size > PROGRESS_TEXTS_MAX ? this.#progress.keys() : [];
-    if (oldest !== undefined) this.#progress.delete(oldest);
+  /** Hides the reports of a group from later calls. Another master may get newer ones before this one leads again. */
+  forgetGroup(group: LeaseGroup): void {
+    this.#numbers.delete(group);
   }
 
-  #keyOf(group: LeaseGroup, lease: number): string {
+  #put(group: LeaseGroup, id: number, lease: number, news: Partial<Pick<Progress, 'text' | 'step'>>): void {
+    const keys = { lease: this.#keyOf(group, lease), id: this.#keyOf(group, id) };
+    const earlier = this.#by_id.get(keys.id);
+    if (earlier !== undefined) this.#forget(earlier);
+    const [text, step] = [earlier?.text ?? '', earlier?.lease === lease ? earlier.step : ''];
+    const report = { group: new WeakRef(group), keys, id, lease, text, step, is_dead: false, ...news };
+    this.#progress.set(keys.lease, report);
+    this.#by_id.set(keys.id, report);
+    const [oldest] = this.#progress.size > PROGRESS_TEXTS_MAX ? this.#progress.values() : [];
+    if (oldest !== undefined) this.#forget(oldest);
+  }
+
+  #forget({ keys }: Progress): void {
+    this.#progress.delete(keys.lease);
+    this.#by_id.delete(keys.id);
+  }
+
+  #keyOf(group: LeaseGroup, number: number): string {
     if (!this.#numbers.has(group)) this.#numbers.set(group, ++this.#last_number);
-    return `${this.#numbers.get(group)}/${lease}`;
+    return `${this.#numbers.get(group)}/${number}`;
   }
 }
 

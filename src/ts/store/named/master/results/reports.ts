@@ -2,6 +2,7 @@
  * This folder serves what has happened to messages: their status, errors and results, the waits for an outcome, and the
  * changes that an operator makes because of them. This file turns a status into the element of a reply.
  */
+import { hash } from 'node:crypto';
 import {
   type ChildCounts,
   decode,
@@ -24,6 +25,8 @@ import { reasonOf } from './settlement.js';
 
 /** The error of an attempt that has no stored one. */
 export const LEASE_EXPIRED = 'the lease expired';
+
+const TAG_LENGTH = 16;
 
 /** The status of a message in one group at one moment. It stays valid when the state changes. */
 export interface Report {
@@ -59,16 +62,20 @@ export class Reporter {
     } else if (group !== undefined && status.waiting_for === 'worker' && this.#rates.throttledMs(group) > 0) {
       local = { waiting_for: 'rate' };
     }
+    if (group !== undefined && status.state !== 'settled' && status.outcome !== 'acknowledged')
+      local = { ...local, progress: this.#context.holders.progressOf(group, id) };
     const parent = group?.workflows?.parentOf(group, id);
     const children = parent && { total: parent.total, acknowledged: parent.acknowledged, failed: parent.failed };
     const awaited = group?.workflows?.awaitedChildrenOf(group, id);
     return { group_id: group?.entry.group_id ?? 0, status, local, children, awaited, steps: stepRecordsOf(group, id) };
   }
 
-  /** Reports on a message in every group. There is no report if the partition does not have the message. */
-  reportAll(partition: Partition, id: number): Report[] {
+  /** Reports on a message in every group, or in one. There is no report if the partition does not have the message. */
+  reportAll(partition: Partition, id: number, group_id?: number): Report[] {
     const now = this.#context.now(this.#context.paxosGroupOf(partition));
-    return statusesOf(partition, id, now).map(({ group, status }) => this.report(group, status));
+    return statusesOf(partition, id, now)
+      .filter(({ group }) => group_id === undefined || group?.entry.group_id === group_id)
+      .map(({ group, status }) => this.report(group, status));
   }
 
   /** Converts reports for a reply. The first `with_record` of them get the record of their message. */
@@ -124,6 +131,15 @@ export class Reporter {
 export function textsOf({ status: { failures, reason, result }, steps }: Report): RecordLocation[] {
   const errors = failures.map(({ location }) => location);
   return [...errors, reason, result, steps?.waiting_step, steps?.failed_step].flatMap((location) => location ?? []);
+}
+
+/** A digest that changes with a report. It leaves out the times, because each extension of a lease moves one. */
+export function tagOf({ status, local, steps, children, awaited }: Report): string {
+  const { state, outcome, waiting_for, ref, failures, abort_requested } = status;
+  const step = steps?.waiting_step && [steps.waiting_step.instance, steps.waiting_step.offset];
+  const replicated = [state, outcome, waiting_for, ref.attempts, failures.at(-1)?.at_ms, abort_requested];
+  const text = JSON.stringify([replicated, step, children, awaited, local]);
+  return hash('sha256', text, 'base64url').slice(0, TAG_LENGTH);
 }
 
 /** The size of a report's message and of its texts. */
