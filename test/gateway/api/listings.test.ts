@@ -24,6 +24,7 @@ const OTHER_LIMITS: Readonly<Record<string, readonly string[]>> = {
     'getQueueStats',
     'getMessage',
     'getMessageByDedupId',
+    'followStatus',
     'getSource',
     'whoami',
   ],

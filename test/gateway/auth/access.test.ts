@@ -28,7 +28,7 @@ const RULES: Readonly<Record<string, string>> = {
   send: 'sendMessages sendRaw listSources getSource deleteSource signalMessage signalMessageByDedupId awaitSignalRead',
   receive:
     'receive ack nack extend release watchLeases recordStep suspend spawn checkWorkflowSupport failStep continueAsNew reportRunningSteps',
-  read: 'listMessages getMessage getMessageByDedupId listDeadLetters listChildren',
+  read: 'listMessages getMessage getMessageByDedupId followStatus listDeadLetters listChildren',
   monitor: 'getQueueStats getPush listWorkers getCluster reconcileCluster listMembers listStores listTenants',
   'monitor or control': 'listSchedules getSchedule',
   control:

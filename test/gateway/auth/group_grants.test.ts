@@ -76,7 +76,14 @@ test('a grant for one group opens only the routes that show or settle messages, 
   of_any_key.push('getQueueCluster');
   // A service confirms its group at its start. control.test.ts checks that this can change nothing.
   of_any_key.push('putGroup');
-  const reads = ['listMessages', 'getMessage', 'getMessageByDedupId', 'listDeadLetters', 'listChildren'];
+  const reads = [
+    'listMessages',
+    'getMessage',
+    'getMessageByDedupId',
+    'followStatus',
+    'listDeadLetters',
+    'listChildren',
+  ];
   const work = ['receive', 'ack', 'nack', 'extend', 'release', 'watchLeases', 'recordStep', 'suspend', 'spawn'];
   work.push('checkWorkflowSupport', 'failStep', 'continueAsNew', 'reportRunningSteps');
   const opened = { read: reads, receive: [...reads, ...work] };

@@ -95,6 +95,7 @@ const FEATURE_LEVELS = {
   overlapping_leases: [7, 'overlapping the leases of a subscription'],
   large_states: [7, 'a Paxos group with a large state'],
   channels: [7, 'dividing the credit of a subscription among channels'],
+  kind_listings: [7, 'selecting by kind'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */

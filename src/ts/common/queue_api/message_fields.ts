@@ -19,12 +19,20 @@ interface MessageField {
 const TEXT = { type: 'string', minLength: 1, maxLength: KEY_BYTES_MAX } as const;
 const DURATION = { type: 'integer', minimum: 0, maximum: DELAY_MS_MAX } as const;
 
+/** The header that names the kind of a message, by which a worker selects its handler. */
+export const KIND_HEADER = 'phxqueue-kind';
 /** The header that identifies a row of the outbox. Unlike a message's id, it survives a repetition after a restore. */
 export const OUTBOX_ID_HEADER = 'outbox-id';
 /** The ids of the sources of an outbox's relay begin with this. */
 export const OUTBOX_SOURCE_PREFIX = 'outbox-';
 /** An `outboxId` is a UUID of version 4, while a message id has version 8. */
 export const OUTBOX_ID: RegExp = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/;
+
+/** The `dedup_id` that clients send for a message of a kind, so that different kinds do not suppress each other. */
+export function dedupIdOfKind(kind: string, dedup_id: string): string {
+  // The length keeps "a:b" with "c" apart from "a" with "b:c".
+  return `${new TextEncoder().encode(kind).length}:${kind}:${dedup_id}`;
+}
 
 /** The values of `dedup_mode`, with their numbers in replicated commands. */
 export const DedupMode = { window: 0, pending: 1, replace: 2 } as const;

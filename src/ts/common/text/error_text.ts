@@ -1,7 +1,13 @@
 /** The form of the text of a failed attempt. The SDK writes it, and stores read it. */
 
+/** The error of a nack that names none. */
+export const NO_REASON = 'the worker rejected the message';
+
 /** Separates the description of an error from its stack. */
 export const STACK_HEADING = '\n\nStack trace:\n';
+
+/** Separates the stack, which may be empty, from the lines that the attempt has logged. */
+export const LOG_HEADING = '\n\nLog:\n';
 
 /** The description of an error, without the stack that the SDK has added. */
 export function withoutStack(text: string): string {

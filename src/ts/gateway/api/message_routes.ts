@@ -36,6 +36,7 @@ import { type Static, Type } from './schema.js';
 import { Status, statusJson } from './status_json.js';
 
 const PAGE_SIZE = 100;
+const STATUS_TAG_LENGTH_MAX = 64;
 const READ = { right: 'read', on_queue: true, by_group: true } as const;
 const CONTROL = { right: 'control', on_queue: true } as const;
 const ADMIN = { right: 'admin', on_queue: true } as const;
@@ -46,13 +47,16 @@ export const Page = Type.Object({
   next: Next,
   ...Type.AllOptional({
     scanned: Type.Integer({
-      description: 'With `contains`: the number of messages of the state that this request has examined.',
+      description: 'With `contains` or `kind`: the number of messages of the state that this request has examined.',
     }),
   }),
 });
 const Contains = shortText(
   "Selects the messages that have this text in their body, their key or a header's value, also with the escapes of " +
     'JSON. It ignores the case of ASCII letters. A page may be short or empty without being the last.',
+);
+const Kind = shortText(
+  'Selects the messages whose header `phxqueue-kind` has this value. A page may be short or empty without being the last.',
 );
 const Reason = Type.String({
   minLength: 1,
@@ -87,6 +91,7 @@ const listMessages = route({
       ...KEY_FILTER,
       waiting_step: shortText('Selects the workflows that wait at this step. It implies the state `delayed`.'),
       contains: Contains,
+      kind: Kind,
     }),
     ...PAGE_QUERY,
   }),
@@ -141,6 +146,52 @@ const getMessageByDedupId = route({
   }),
   replies: { 200: MessageWithStatus },
   handle: (call) => showMessage(call, call.query),
+});
+
+const followStatus = route({
+  method: 'GET',
+  url: '/v1/queues/:queue/messages/:id/status',
+  name: 'followStatus',
+  summary: "Show a message's status in one group, or wait until it changes",
+  access: READ,
+  params: MessageParams,
+  query: Type.Object(
+    Type.AllOptional({
+      group: GroupOrDefault,
+      changed_from: Type.String({
+        maxLength: STATUS_TAG_LENGTH_MAX,
+        description: 'The `status_tag` of the previous reply. Without it, the reply comes at once.',
+      }),
+      wait_ms: Type.Integer({
+        minimum: 0,
+        maximum: RECEIVE_WAIT_MS_MAX,
+        default: 0,
+        description: 'How long to wait for another tag or an `outcome`. After that, the reply has the status as it is.',
+      }),
+    }),
+  ),
+  replies: {
+    200: Type.Object({
+      ...Status.properties,
+      ...Type.AllOptional({
+        status_tag: Type.String({
+          description:
+            'Changes with the status, except for its times and its `steps`. During a failover it may be absent.',
+        }),
+      }),
+    }),
+  },
+  async handle({ client, caller, params: { queue, id }, query, exchange }) {
+    const { group = DEFAULT_GROUP, changed_from = '' } = query;
+    requireGroup(caller, 'read', queue, group);
+    const wait_ms = (changed_from !== '' && query.wait_ms) || 1;
+    const { groups } = await exchange.whileWaiting(queue, () =>
+      client.status.awaitOutcome(queue, id, { group, wait_ms, changed_from, signal: exchange.signal }),
+    );
+    const status = groups.find((each) => each.group === group);
+    if (status === undefined) throw new ApiError('group_not_found', `the group "${group}" has been deleted`);
+    return { ...statusJson(status), status_tag: status.details?.status_tag || undefined };
+  },
 });
 
 const rescheduleMessage = route({
@@ -246,7 +297,7 @@ const listDeadLetters = route({
   access: READ,
   params: QueueParams,
   query: Type.Object({
-    ...Type.AllOptional({ group: Name, reason: Reason, ...KEY_FILTER, contains: Contains }),
+    ...Type.AllOptional({ group: Name, reason: Reason, ...KEY_FILTER, contains: Contains, kind: Kind }),
     ...PAGE_QUERY,
   }),
   replies: { 200: Page },
@@ -311,6 +362,7 @@ export const MESSAGE_ROUTES: readonly Route[] = [
   listMessages,
   getMessage,
   getMessageByDedupId,
+  followStatus,
   rescheduleMessage,
   abortMessage,
   cancelMessage,
@@ -360,14 +412,14 @@ async function deadLettersOfAllGroups(
     limit = PAGE_SIZE,
     contains,
     ...filter
-  }: Pick<ListOptions, 'after' | 'limit' | 'reason' | 'key' | 'tenant' | 'contains'>,
+  }: Pick<ListOptions, 'after' | 'limit' | 'reason' | 'key' | 'tenant' | 'contains' | 'kind'>,
 ): Promise<MessagePage> {
   checkKey('contains', contains ?? '');
   const [first_group = '', position] = after.split('~');
   if (after !== '' && position === undefined) throw invalidField('after', 'must be the next of an earlier page');
   const messages: MessagePage['messages'] = [];
   let bytes = 0;
-  const totals = new ScanTotals({ contains });
+  const totals = new ScanTotals({ contains, kind: filter.kind });
   for (const group of leaseGroups(await client.catalog.getQueue(queue))) {
     if (group < first_group || !caller.may('read', queue, group)) continue;
     if (messages.length === limit || totals.is_exhausted) return totals.page(messages, `${group}~`);

@@ -1,12 +1,15 @@
 /** The headers and the signatures of a pushed request, as the Standard Webhooks specification defines them. */
 import { createHmac, createSecretKey, type KeyObject } from 'node:crypto';
+import { KEY_BYTES_MAX } from '../../common/queue_api/api_limits.js';
+import { KIND_HEADER } from '../../common/queue_api/message_fields.js';
 import { packageVersion } from '../../common/version.js';
 import type { PushAssignment, PushSettings } from '../../protocol/messages.js';
 import { replacedSecretsOf, signingKeyOf } from '../../protocol/queues/push.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
 
 /** The parts of a message that a request depends on. */
-export type PushedMessage = Pick<ReceivedMessage, 'id' | 'key' | 'body' | 'attempt' | 'first_received_at_ms'>;
+export type PushedMessage = Pick<ReceivedMessage, 'id' | 'key' | 'body' | 'attempt' | 'first_received_at_ms'> &
+  Partial<Pick<ReceivedMessage, 'headers'>>;
 
 /** Builds the headers for the messages of one group. */
 export class WebhookHeaders {
@@ -37,7 +40,7 @@ export class WebhookHeaders {
   }
 
   /** Returns the names and values, in turn, for a request that is sent at `now_ms`. */
-  of({ id, key, body, attempt, first_received_at_ms }: PushedMessage, now_ms: number): string[] {
+  of({ id, key, body, attempt, first_received_at_ms, headers: own = [] }: PushedMessage, now_ms: number): string[] {
     // The time of the first delivery stays through retries, and a replay or a redrive resets it.
     const webhook_id = `msg_${id}_${this.#group_id}_${first_received_at_ms.toString(36)}`;
     const timestamp = String(Math.floor(now_ms / 1_000));
@@ -55,6 +58,10 @@ export class WebhookHeaders {
       ...this.#constant,
     ];
     if (key !== '') headers.push('phxqueue-key', encodeURIComponent(key));
+    const kind = own.find(({ name }) => name === KIND_HEADER)?.value;
+    // A longer value is no kind, and a receiver could refuse the request because of it.
+    if (kind !== undefined && kind.length <= KEY_BYTES_MAX)
+      headers.push(KIND_HEADER, encodeURIComponent(Buffer.from(kind).toString()));
     return headers;
   }
 }

@@ -172,6 +172,7 @@ export class AdminClient {
     checkArgument(state === 'settled' || !is_for_finished, 'state must be settled with outcome or order=desc', 'state');
     checkArgument(state === 'delayed' || !waiting_step, 'state must be delayed with waiting_step', 'state');
     if (options.contains !== undefined) checkText('contains', options.contains, QUEUE_ERRORS);
+    if (options.kind !== undefined) checkText('kind', options.kind, QUEUE_ERRORS);
     const read = state === 'settled' ? readFinishedPage : readPage;
     const list = (target: GroupOfQueue): Promise<MessagePage> =>
       read(this.#connection, target, limit, { ...options, state });

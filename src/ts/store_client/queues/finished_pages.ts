@@ -18,9 +18,10 @@ export async function readFinishedPage(
   limit: number,
   options: ListOptions,
 ): Promise<MessagePage> {
-  const { key, tenant, outcome, contains, after = '' } = options;
+  const { key, tenant, outcome, contains, kind, after = '' } = options;
   checkArgument(/^(?:\d{1,15}-\d{1,4}-\d{1,16})?$/.test(after), 'after must be the next of an earlier page', 'after');
   await connection.levels.check(contains ? 'search' : 'finished_messages', options, queue.partitions);
+  if (kind) await connection.levels.check('kind_listings', options, queue.partitions);
   const descending = options.order === 'desc';
   const step = descending ? -1 : 1;
   const compare = (one: Place, other: Place): number =>
@@ -30,13 +31,13 @@ export async function readFinishedPage(
     // Within one millisecond, the partitions follow each other.
     const from_ms = after_ms > 0 && step * (index - after_index) < 0 ? after_ms + step : after_ms;
     const start = index === after_index ? { after: after_position, from_ms } : { from_ms };
-    const request = { state: 'settled', key, tenant, outcome, contains, through_ms, descending, limit, ...start };
+    const request = { state: 'settled', key, tenant, outcome, contains, kind, through_ms, descending, limit, ...start };
     return connection.callPartition('ListMessages', { queue, index, group_id }, request, options);
   };
   // What a partition searches beyond the end of the page is searched again for the next. So the partition that has ended
   // the previous page goes first, and the others search only as far as it has come.
   const first_index = Math.min(Math.max(after_index, 0), queue.partitions.length - 1);
-  const first = contains ? await read(first_index) : undefined;
+  const first = contains || kind ? await read(first_index) : undefined;
   const pages = await eachPartition(queue, (index) => {
     if (first !== undefined && index === first_index) return Promise.resolve(first);
     if (first === undefined || first.next === 0) return read(index);

@@ -48,6 +48,8 @@ export interface ListOptions extends CallOptions {
   readonly waiting_step?: string | undefined;
   /** A text that the body, the key or a header's value must contain, ignoring the case of ASCII letters. */
   readonly contains?: string | undefined;
+  /** @default all kinds, and the messages without one */
+  readonly kind?: string | undefined;
   /** The `next` of the previous page. */
   readonly after?: string;
   /** @default 100 */
@@ -58,7 +60,7 @@ export interface ListOptions extends CallOptions {
 export interface MessagePage {
   readonly messages: (Message & MessageStatus)[];
   readonly next: string;
-  /** With `contains`: the number of messages of the state that were examined, and the size of the searched records. */
+  /** With `contains` or `kind`: the number of messages of the state that were examined, and the size of the searched records. */
   readonly scanned?: number;
   readonly scanned_bytes?: number;
 }
@@ -68,8 +70,8 @@ export class ScanTotals {
   readonly #is_search: boolean;
   readonly #totals = { scanned: 0, scanned_bytes: 0 };
 
-  constructor({ contains }: Pick<ListOptions, 'contains'>) {
-    this.#is_search = contains !== undefined;
+  constructor({ contains, kind }: Pick<ListOptions, 'contains' | 'kind'>) {
+    this.#is_search = (contains ?? kind) !== undefined;
   }
 
   /** Whether the page has searched so much that it must not begin a further part. */
@@ -98,9 +100,10 @@ export async function readPage(
   limit: number,
   options: ListOptions,
 ): Promise<MessagePage> {
-  const { state = 'ready', key, tenant, reason, waiting_step, contains, after = '' } = options;
+  const { state = 'ready', key, tenant, reason, waiting_step, contains, kind, after = '' } = options;
   checkArgument(/^(?:\d{1,4}-\d{1,16})?$/.test(after), 'after must be the next of an earlier page', 'after');
   if (contains) await connection.levels.check('search', options, queue.partitions);
+  if (kind) await connection.levels.check('kind_listings', options, queue.partitions);
   if (tenant || reason)
     await connection.levels.check(
       { feature: 'errors', subject: 'selecting by tenant or by error' },
@@ -121,6 +124,7 @@ export async function readPage(
       reason,
       waiting_step,
       contains,
+      kind,
       after: position,
       limit: limit - messages.length,
     };

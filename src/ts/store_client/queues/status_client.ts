@@ -43,6 +43,8 @@ export interface FindOptions extends CallOptions {
 export interface WaitOptions extends FindOptions {
   readonly group: string;
   readonly wait_ms: number;
+  /** Also ends the wait once the group's status has another tag. The result then has only that status, and no content. */
+  readonly changed_from?: string | undefined;
 }
 
 /** The new time of a message, and the group whose retry moves. Without a group, the retries of all groups move. */
@@ -89,6 +91,7 @@ export class StatusClient {
     const until_ms = environment.monotonic_ms() + options.wait_ms;
     return this.#catalog.withGroup(name, options.group, options, async ({ queue, group_id }) => {
       const { index, fields } = locate(queue, which);
+      const { steps_since_ms, changed_from } = options;
       await this.#connection.levels.check(
         { feature: 'status', subject: 'waiting for an outcome' },
         options,
@@ -102,11 +105,12 @@ export class StatusClient {
           const reply = await this.#waiting.callPartition(
             'AwaitMessage',
             { queue, index, group_id },
-            { wait_ms, steps_since_ms: options.steps_since_ms, ...fields },
+            { wait_ms, steps_since_ms, follows: changed_from !== undefined, changed_from, ...fields },
             limits,
           );
-          const is_decided = reply.messages.some((each) => each.group_id === group_id && each.details?.outcome);
-          if (is_decided || environment.monotonic_ms() + PAUSE_MS >= until_ms)
+          const { outcome, status_tag } = reply.messages.find((each) => each.group_id === group_id)?.details ?? {};
+          const has_changed = status_tag && status_tag !== changed_from;
+          if (outcome || has_changed || environment.monotonic_ms() + PAUSE_MS >= until_ms)
             return await this.#toFound(queue, index, reply, options);
         } catch (error) {
           if (!hasReason(error, 'unavailable') || this.#connection.is_closed) throw error;

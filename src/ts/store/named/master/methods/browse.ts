@@ -44,7 +44,7 @@ export function checkListing(request: ListMessagesRequest): MessageState {
   return state;
 }
 
-/** Handles a ListMessages request without `contains`. Pages are in the order of the messages' positions. */
+/** Handles a ListMessages request without `contains` and `kind`. Pages are in the order of the messages' positions. */
 export async function listMessages(
   context: QueueContext,
   reader: RecordReader,

@@ -4,7 +4,7 @@ import { RECEIVE_WAIT_MS_MAX } from '../../../../protocol/queues/limits.js';
 import type { RpcCaller } from '../../../../rpc/server/connection.js';
 import type { QueueContext } from '../../context.js';
 import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
-import { messageNotFound, type Report, type Reporter } from './reports.js';
+import { messageNotFound, type Report, type Reporter, tagOf } from './reports.js';
 
 /**
  * A message stays watched this long after its last caller has left. A caller that waits in several requests therefore
@@ -13,12 +13,23 @@ import { messageNotFound, type Report, type Reporter } from './reports.js';
 const LINGER_MS = 5_000;
 /** The waits may use this multiple of the limit on watches, which leaves room for the store's other requests. */
 const WAITS_SHARE = 1.5;
+/** How often the statuses that callers follow are compared with their tags. A faster change may go unseen. */
+const COMPARE_MS = 250;
+const COMPARISONS_PER_TURN_MAX = 100;
 
 type Ending = readonly Report[] | QueueError;
 
+/** One request that waits. */
+interface Wait {
+  readonly wait_ms: number;
+  readonly caller: RpcCaller;
+  readonly known_tag: string | undefined;
+}
+
 /** A message that is watched in one group. */
 interface Watched {
-  readonly callers: Set<(ending: Ending | null) => void>;
+  /** Ends each caller's wait. A caller that follows the status has the tag that it knows. */
+  readonly callers: Map<(ending: Ending | null) => void, string | undefined>;
   /** By the local monotonic clock: when the message is forgotten, unless it has callers. */
   until_ms: number;
   /** Its status when it last had an outcome. */
@@ -41,7 +52,10 @@ export class OutcomeWaits {
   /** By queue uid. */
   readonly #queues = new Map<number, Map<LaneGroup, WatchedGroup>>();
   #count = 0;
+  /** The waits that have a tag. */
+  #followers = 0;
   #is_closed = false;
+  #cancelComparison: (() => void) | undefined;
 
   constructor(context: QueueContext, reporter: Reporter) {
     this.#context = context;
@@ -53,8 +67,17 @@ export class OutcomeWaits {
     return this.#count;
   }
 
-  /** Resolves to the status of a message in all groups, once the target's group has an outcome or the time is up. */
-  async wait(target: QueueTarget, id: number, wait_ms: number, caller: RpcCaller): Promise<readonly Report[]> {
+  /**
+   * Resolves to the status of a message in all groups, once the target's group has an outcome or the time is up. With
+   * `known_tag`, any other tag of that group's status ends the wait too.
+   */
+  async wait(
+    target: QueueTarget,
+    id: number,
+    wait_ms: number,
+    caller: RpcCaller,
+    known_tag?: string,
+  ): Promise<readonly Report[]> {
     checkInteger('wait_ms', wait_ms, 1, RECEIVE_WAIT_MS_MAX);
     const partition = this.#context.partition(target);
     const group = partition.group(target.group_id);
@@ -67,10 +90,14 @@ export class OutcomeWaits {
     if (reports.length === 0) {
       const last = this.#queues.get(target.queue_uid)?.get(group)?.messages.get(id)?.last;
       if (last === undefined) throw messageNotFound(partition);
-      return this.#follow(target, group, last);
+      return this.#watchReplacement(target, group, last);
     }
-    if (outcomeIn(reports, target) !== undefined) return this.#follow(target, group, reports);
-    const ending = await this.#hold(target, group, id, wait_ms, caller);
+    if (outcomeIn(reports, target) !== undefined) return this.#watchReplacement(target, group, reports);
+    if (known_tag !== undefined && known_tag !== tagIn(reports, target)) {
+      this.#linger(target, group, id);
+      return reports;
+    }
+    const ending = await this.#hold(target, group, id, { wait_ms, caller, known_tag });
     if (ending instanceof QueueError) throw ending;
     return ending ?? this.#reporter.reportAll(this.#context.partition(target), id);
   }
@@ -94,8 +121,8 @@ export class OutcomeWaits {
           const reports = this.#reporter.reportAll(partition, id);
           if (reports.length > 0 && outcomeIn(reports, target) === undefined) continue;
           if (reports.length > 0) message.last = reports;
-          this.#follow(target, group, reports, message.callers.size > 0 ? undefined : message.until_ms);
-          for (const end of message.callers) end(message.last ?? messageNotFound(partition));
+          this.#watchReplacement(target, group, reports, message.callers.size > 0 ? undefined : message.until_ms);
+          for (const end of message.callers.keys()) end(message.last ?? messageNotFound(partition));
         }
         settled.clear();
       }
@@ -121,24 +148,56 @@ export class OutcomeWaits {
   /** Ends all waits, and refuses new ones. */
   close(): void {
     this.#is_closed = true;
+    this.#cancelComparison?.();
     this.sweep();
   }
 
-  /** Resolves to null if the time is up or the caller has left. */
-  #hold(target: QueueTarget, group: LaneGroup, id: number, wait_ms: number, caller: RpcCaller): Promise<Ending | null> {
+  /** Starts the next round of comparisons, unless one is due or running. Progress is no command, so nothing announces it. */
+  #compareLater(): void {
+    this.#cancelComparison ??= this.#context.options.environment.after(COMPARE_MS, () =>
+      this.#compareSome(this.#compareTags()),
+    );
+  }
+
+  #compareSome(round: Iterator<void>): void {
+    let left = COMPARISONS_PER_TURN_MAX;
+    while (left > 0 && !round.next().done) left -= 1;
+    const { environment } = this.#context.options;
+    this.#cancelComparison = left > 0 ? undefined : environment.after(0, () => this.#compareSome(round));
+    if (this.#followers > 0) this.#compareLater();
+  }
+
+  /** Ends the waits of the callers whose tags are out of date. It yields after each followed message. */
+  *#compareTags(): Generator<void> {
+    for (const { target, messages } of [...this.#queues.values()].flatMap((groups) => [...groups.values()])) {
+      for (const [id, { callers }] of messages) {
+        const followers = [...callers].filter(([, known_tag]) => known_tag !== undefined);
+        if (followers.length === 0) continue;
+        const partition = this.#context.find(target);
+        const tag = partition && tagIn(this.#reporter.reportAll(partition, id, target.group_id), target);
+        for (const [end, known_tag] of followers) if (known_tag !== tag) end(null);
+        yield;
+      }
+    }
+  }
+
+  /** Resolves to null if the time is up, the tag has changed or the caller has left. */
+  #hold(target: QueueTarget, group: LaneGroup, id: number, wait: Wait): Promise<Ending | null> {
+    const { wait_ms, caller, known_tag } = wait;
     const { environment, wait_limits } = this.#context.options;
     const waits_max = WAITS_SHARE * wait_limits.waits_max;
     if (this.#is_closed) throw new QueueError('unavailable', 'this replica is stopping');
     if (this.#count >= waits_max)
       throw new QueueError('overloaded', `${waits_max} callers already wait on this replica: try again later`);
     const { messages } = this.#watch(target, group);
-    const message: Watched = messages.get(id) ?? { callers: new Set(), until_ms: 0, last: undefined };
+    const message: Watched = messages.get(id) ?? { callers: new Map(), until_ms: 0, last: undefined };
     message.last = undefined;
     messages.set(id, message);
     return new Promise((resolve) => {
       const end = (ending: Ending | null): void => {
         if (!message.callers.delete(end)) return;
         this.#count -= 1;
+        if (known_tag !== undefined) this.#followers -= 1;
         cancelTimeout();
         unsubscribe();
         if (ending === null) message.until_ms = environment.monotonic_ms() + LINGER_MS;
@@ -148,8 +207,11 @@ export class OutcomeWaits {
       };
       const cancelTimeout = environment.after(Math.min(wait_ms, wait_limits.wait_max_ms), () => end(null));
       const unsubscribe = caller.onGone(() => end(null));
-      message.callers.add(end);
+      message.callers.set(end, known_tag);
       this.#count += 1;
+      if (known_tag === undefined) return;
+      this.#followers += 1;
+      this.#compareLater();
     });
   }
 
@@ -157,18 +219,29 @@ export class OutcomeWaits {
    * The caller of a replaced message asks for its replacement next, which may have left the history by then. This watches
    * the newest replacement meanwhile, and returns reports that name it.
    */
-  #follow(target: QueueTarget, group: LaneGroup, reports: readonly Report[], until_ms?: number): readonly Report[] {
+  #watchReplacement(
+    target: QueueTarget,
+    group: LaneGroup,
+    reports: readonly Report[],
+    until_ms?: number,
+  ): readonly Report[] {
     let id = replacementIn(reports);
     if (id === 0) return reports;
-    const { environment, wait_limits } = this.#context.options;
     const { messages } = this.#watch(target, group);
     for (let next = id; next !== 0; next = replacementIn(messages.get(id)?.last)) id = next;
-    const message: Watched = messages.get(id) ?? { callers: new Set(), until_ms: 0, last: undefined };
-    message.until_ms = Math.max(message.until_ms, until_ms ?? environment.monotonic_ms() + LINGER_MS);
-    if (messages.size < wait_limits.waits_max) messages.set(id, message);
+    this.#linger(target, group, id, until_ms);
     return reports.map((each) =>
       each.status.replaced_by ? { ...each, status: { ...each.status, replaced_by: id } } : each,
     );
+  }
+
+  /** Watches a message for a caller that is about to ask for it. */
+  #linger(target: QueueTarget, group: LaneGroup, id: number, until_ms?: number): void {
+    const { environment, wait_limits } = this.#context.options;
+    const { messages } = this.#watch(target, group);
+    const message: Watched = messages.get(id) ?? { callers: new Map(), until_ms: 0, last: undefined };
+    message.until_ms = Math.max(message.until_ms, until_ms ?? environment.monotonic_ms() + LINGER_MS);
+    if (messages.size < wait_limits.waits_max) messages.set(id, message);
   }
 
   #watch(target: QueueTarget, group: LaneGroup): WatchedGroup {
@@ -193,7 +266,7 @@ export class OutcomeWaits {
   }
 
   #endAll({ target, group, messages }: WatchedGroup, error: QueueError): void {
-    for (const { callers } of messages.values()) for (const end of callers) end(error);
+    for (const { callers } of messages.values()) for (const end of callers.keys()) end(error);
     group.onSettled = null;
     const groups = this.#queues.get(target.queue_uid);
     groups?.delete(group);
@@ -207,4 +280,9 @@ function replacementIn(reports: readonly Report[] = []): number {
 
 function outcomeIn(reports: readonly Report[], { group_id }: QueueTarget): string | undefined {
   return reports.find((report) => report.group_id === group_id)?.status.outcome;
+}
+
+function tagIn(reports: readonly Report[], { group_id }: QueueTarget): string | undefined {
+  const report = reports.find((each) => each.group_id === group_id);
+  return report && tagOf(report);
 }

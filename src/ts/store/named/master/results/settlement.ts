@@ -1,5 +1,5 @@
 /** A master's checks of the results, errors and progress in a settlement, and its choice of what to replicate. */
-import { cutText, withoutStack } from '../../../../common/text/error_text.js';
+import { cutText, NO_REASON, withoutStack } from '../../../../common/text/error_text.js';
 import type { Init, QueueTarget, Settlement } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
 import {
@@ -13,7 +13,7 @@ import { ResultNote, SettleAction } from '../../../../protocol/queues/methods.js
 import type { QueueContext } from '../../context.js';
 
 /** Distinguishes a dead letter that was rejected from one whose last lease expired, which has no stored reason. */
-const DEFAULT_REASON = Buffer.from('the worker rejected the message');
+const DEFAULT_REASON = Buffer.from(NO_REASON);
 const OMITTED_REASON = Buffer.from('the store had no space for the error');
 
 /**

@@ -31,7 +31,7 @@ import { optionalHash } from '../workflows/names.js';
 import { recordRemoval } from './dead_letter_removal.js';
 import { removeMatchingDead } from './dead_letter_search.js';
 import { OutcomeWaits } from './outcome_waits.js';
-import { messageNotFound, type Report, Reporter, textsOf } from './reports.js';
+import { messageNotFound, type Report, Reporter, sizeOfReport, tagOf, textsOf } from './reports.js';
 import { returnMessages } from './returner.js';
 import { hasRoomForDetails } from './settlement.js';
 
@@ -68,11 +68,15 @@ export class StatusMethods {
         return this.#reply(target, reporter.reportAll(context.partition(target), id), caller, request.steps_since_ms);
       },
       AwaitMessage: async (target, request, caller) => {
-        const reports = await this.waits.wait(target, idOfRequest(context, target, request), request.wait_ms, caller);
-        return this.#reply(target, reports, caller, request.steps_since_ms);
+        const { wait_ms, follows, changed_from, steps_since_ms } = request;
+        const id = idOfRequest(context, target, request);
+        const reports = await this.waits.wait(target, id, wait_ms, caller, follows ? changed_from : undefined);
+        return follows
+          ? this.#statusReply(target, reports, caller)
+          : this.#reply(target, reports, caller, steps_since_ms);
       },
       async ListMessages(target, request, caller) {
-        if (request.contains !== '') return searches.list(target, request, caller);
+        if (request.contains !== '' || request.kind !== '') return searches.list(target, request, caller);
         await reserveReply(caller, target, BATCH_BYTES_MAX);
         return listMessages(context, reader, reporter, target, request);
       },
@@ -107,6 +111,19 @@ export class StatusMethods {
     return {
       messages: await this.#reporter.read(target, reports, 1, await journals.read(this.#reader, target.queue_id)),
     };
+  }
+
+  /** The reply to a caller that follows a status. It asks after each change, so it gets neither record nor journal. */
+  async #statusReply(
+    target: QueueTarget,
+    reports: readonly Report[],
+    caller: RpcCaller,
+  ): Promise<Init<MessagesResponse>> {
+    const report = reports.find(({ group_id }) => group_id === target.group_id);
+    if (report === undefined) throw messageNotFound(this.#context.partition(target));
+    await reserveReply(caller, target, sizeOfReport(report) - report.status.ref.length);
+    const [stored] = await this.#reporter.read(target, [report], 0);
+    return { messages: [{ ...stored, details: { ...stored?.details, status_tag: tagOf(report) } }] };
   }
 
   /** Resolves to the status of the message afterwards. */

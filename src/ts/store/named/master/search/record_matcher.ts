@@ -1,4 +1,5 @@
 import { NO_BYTES, WireReader } from '../../../../common/encoding/wire_reader.js';
+import { KIND_HEADER } from '../../../../common/queue_api/message_fields.js';
 import { RecordTag } from '../../../../common/stream/stream_records.js';
 import { gzip, hasZstd, zstd } from '../../../../protocol/compression.js';
 import { BODY_BYTES_MAX } from '../../../../protocol/queues/limits.js';
@@ -9,21 +10,61 @@ const COMPRESSORS = (hasZstd() ? [gzip, zstd] : [gzip]).map((create) =>
   create({ decompressed_bytes_max: BODY_BYTES_MAX }),
 );
 
-/** Finds a text in the body, the key or a header's value of a record, without decoding the record. */
+const KIND_HEADER_BYTES = Buffer.from(KIND_HEADER);
+
+/** Checks the kind of a record, and finds a text in its body, its key or a header's value, without decoding it. */
 export class RecordMatcher {
   /** The total size of the items of pubs that it has decompressed. */
   decompressed_bytes = 0;
-  readonly #text: TextMatcher;
+  readonly #text: TextMatcher | undefined;
+  readonly #kind: Buffer | undefined;
   readonly #reader = new WireReader(NO_BYTES);
 
-  constructor(text: string) {
-    this.#text = new TextMatcher(text);
+  /** An empty text or kind matches every record. */
+  constructor(text: string, kind = '') {
+    this.#text = text === '' ? undefined : new TextMatcher(text);
+    this.#kind = kind === '' ? undefined : Buffer.from(kind);
   }
 
   matches(record: Uint8Array): boolean {
+    this.#reader.bytes = record;
+    this.#reader.end = record.length;
+    if (this.#kind !== undefined && !this.#hasKind(this.#kind)) return false;
+    return this.#text === undefined || this.#hasText(record, this.#text);
+  }
+
+  #hasKind(kind: Buffer): boolean {
     const reader = this.#reader;
-    reader.bytes = record;
-    reader.end = record.length;
+    for (reader.pos = 0; reader.pos < reader.end; ) {
+      const tag = reader.tag();
+      if (tag !== RecordTag.header) reader.skip(tag);
+      else if (this.#isKindHeader(kind)) return true;
+    }
+    return false;
+  }
+
+  #isKindHeader(kind: Buffer): boolean {
+    const reader = this.#reader;
+    let [has_name, has_value] = [false, false];
+    for (const end = reader.contentEnd(); reader.pos < end; ) {
+      const tag = reader.tag();
+      if (tag === RecordTag.header_name) has_name = this.#isField(KIND_HEADER_BYTES);
+      else if (tag === RecordTag.header_value) has_value = this.#isField(kind);
+      else reader.skip(tag);
+    }
+    return has_name && has_value;
+  }
+
+  #isField(expected: Buffer): boolean {
+    const reader = this.#reader;
+    const end = reader.contentEnd();
+    const start = reader.pos;
+    reader.pos = end;
+    return end - start === expected.length && expected.compare(reader.bytes, start, end) === 0;
+  }
+
+  #hasText(record: Uint8Array, text: TextMatcher): boolean {
+    const reader = this.#reader;
     let body_start = 0;
     let body_end = 0;
     let buffer_type = 0;
@@ -34,30 +75,30 @@ export class RecordMatcher {
         body_start = reader.pos;
         reader.pos = body_end;
       } else if (tag === RecordTag.key) {
-        if (this.#isInField()) return true;
+        if (this.#isInField(text)) return true;
       } else if (tag === RecordTag.header) {
-        if (this.#isInHeader()) return true;
+        if (this.#isInHeader(text)) return true;
       } else if (tag === RecordTag.buffer_type) buffer_type = reader.int32();
       else reader.skip(tag);
     }
-    if (buffer_type === 0) return this.#text.isIn(record, body_start, body_end);
-    return this.#text.isIn(this.#decompress(record.subarray(body_start, body_end), buffer_type));
+    if (buffer_type === 0) return text.isIn(record, body_start, body_end);
+    return text.isIn(this.#decompress(record.subarray(body_start, body_end), buffer_type));
   }
 
-  #isInField(): boolean {
+  #isInField(text: TextMatcher): boolean {
     const reader = this.#reader;
     const end = reader.contentEnd();
     const start = reader.pos;
     reader.pos = end;
-    return this.#text.isIn(reader.bytes, start, end);
+    return text.isIn(reader.bytes, start, end);
   }
 
-  #isInHeader(): boolean {
+  #isInHeader(text: TextMatcher): boolean {
     const reader = this.#reader;
     for (const end = reader.contentEnd(); reader.pos < end; ) {
       const tag = reader.tag();
       if (tag !== RecordTag.header_value) reader.skip(tag);
-      else if (this.#isInField()) return true;
+      else if (this.#isInField(text)) return true;
     }
     return false;
   }

@@ -1,6 +1,6 @@
 /**
- * This folder serves the listings with `contains`. There is no index: a request reads the records of the next messages
- * in short steps, and builds a status only for those that have the text.
+ * This folder serves the listings with `contains` or `kind`. There is no index: a request reads the records of the next
+ * messages in short steps, and builds a status only for those that match.
  */
 import { withoutStack } from '../../../../common/text/error_text.js';
 import type { Init, ListMessagesRequest, MessagesResponse, QueueTarget } from '../../../../protocol/messages.js';
@@ -67,11 +67,12 @@ export class Searches {
     });
   }
 
-  /** Handles a ListMessages request with `contains`. */
+  /** Handles a ListMessages request with `contains` or `kind`. */
   async list(target: QueueTarget, request: ListMessagesRequest, caller: RpcCaller): Promise<Init<MessagesResponse>> {
     const context = this.#context;
     const state = checkListing(request);
     checkKey('contains', request.contains);
+    checkKey('kind', request.kind);
     checkInteger('through_ms', request.through_ms, 0);
     context.partition(target);
     context.checkFeature(context.paxosGroupOf(target), 'search');
@@ -112,7 +113,7 @@ export class Searches {
       isLate() ? LATE_PLACES_MAX : Number.POSITIVE_INFINITY,
     );
     const candidates = new Candidates(partition, group, state, request, places_max);
-    const matcher = new RecordMatcher(request.contains);
+    const matcher = new RecordMatcher(request.contains, request.kind);
     const { refs } = candidates;
     const found: Page['found'][number][] = [];
     let [examined, read_bytes, bytes] = [0, 0, 0];
