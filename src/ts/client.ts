@@ -5,8 +5,11 @@ export { type BodyCodec, type BodyOptions, type BodySchema, bytesCodec, textCode
 export { Client, type ConnectOptions, connect, createClient } from './sdk/client.js';
 export type { CreateQueueOptions } from './sdk/create_queue.js';
 export { NonRetryableError, PhxQueueError } from './sdk/errors.js';
+export { toEventStream } from './sdk/event_stream.js';
 export { type HandleBatchEvent, type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
+export type { FollowOptions } from './sdk/follow.js';
 export { Group } from './sdk/group.js';
+export { type KindHandler, MessageKind, type SendTarget } from './sdk/kind.js';
 export type { PushInfo, PushOptions } from './sdk/push.js';
 export { Queue, type ReceiveOptions, type RedriveOptions } from './sdk/queue.js';
 export type { ScheduleInfo, ScheduleOptions } from './sdk/schedules.js';
@@ -64,6 +67,7 @@ export type {
   StepRetry,
   WaitOptions,
 } from './sdk/workflows/step.js';
+export type { WorkKindsOptions } from './sdk/working/kind_router.js';
 export {
   type AckOptions,
   Message,

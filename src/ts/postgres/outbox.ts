@@ -7,6 +7,7 @@ import { BodyFormat } from '../sdk/body.js';
 import type { Client } from '../sdk/client.js';
 import { argumentError } from '../sdk/errors.js';
 import { newId } from '../sdk/ids.js';
+import { queueOf, type SendTarget } from '../sdk/kind.js';
 import { optionsObject } from '../sdk/options.js';
 import { Queue } from '../sdk/queue.js';
 import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing } from '../sdk/sending/outgoing.js';
@@ -38,11 +39,11 @@ export interface Outbox {
   readonly installSql: string;
   /**
    * Stores a message in the transaction that is open on `tx`. The relay sends it if that transaction commits. A `Queue`
-   * in place of a name applies its codec and schema. The message gets the header `outbox-id`, with the returned id.
+   * or a `MessageKind` in place of a name applies its codec and schema. The message gets the header `outbox-id`, with the returned id.
    */
   send<Input, Body>(
     tx: Transaction,
-    queue: string | Queue<Input, Body>,
+    queue: string | SendTarget<Input, Body>,
     body: NoInfer<Input>,
     options?: MessageOptions,
   ): Promise<{ readonly outboxId: string }>;
@@ -83,11 +84,12 @@ export const outbox: Outbox = {
 
 async function send<Input, Body>(
   tx: Transaction,
-  target: string | Queue<Input, Body>,
+  given_target: string | SendTarget<Input, Body>,
   body: Input,
   options: MessageOptions = {},
 ): Promise<{ outboxId: string }> {
   const database = adaptForSend(tx);
+  const target = typeof given_target === 'string' ? given_target : queueOf(given_target);
   const is_object = target instanceof Queue;
   const queue = is_object ? target.name : target;
   if (typeof queue === 'object') {

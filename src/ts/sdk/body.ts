@@ -64,6 +64,8 @@ export interface EncodedBody extends BodyJson {
   readonly bytes: number;
   /** The body before `encodeChild` added defaults, if it added any. */
   readonly given?: EncodedBody;
+  /** The kind of the message, if the format has one. */
+  readonly kind?: string;
 }
 
 /** Whether an encoding has the defaults that vary. With `both`, it also has the body without them. */
@@ -74,12 +76,17 @@ export type DecodedBody<Body> =
   | { readonly body: Body; readonly error?: undefined }
   | { readonly error: PhxQueueError; readonly is_unchecked?: true };
 
-/** Applies the codec and the schema of one queue. It returns a promise only if the schema does. */
+/** The part of a {@link BodyFormat} that a worker needs. */
+export type Decoder<Body> = Pick<BodyFormat<never, Body>, 'checkDecodable' | 'decode'>;
+
+/** Applies the codec and the schema of one queue or kind. It returns a promise only if the schema does. */
 export class BodyFormat<Input, Body> {
   readonly #codec: BodyCodec<Input> | undefined;
   readonly #schema: BodySchema<Input, Body> | undefined;
+  readonly #kind: string | undefined;
 
-  constructor({ codec, schema }: BodyOptions<Input, Body>) {
+  constructor({ codec, schema }: BodyOptions<Input, Body>, kind?: string) {
+    this.#kind = kind;
     this.#codec = codec;
     this.#schema = schema;
   }
@@ -99,7 +106,23 @@ export class BodyFormat<Input, Body> {
     return this.#encode(body, 'without');
   }
 
+  /** Returns the format of a kind. It has this format's codec, unless the options have one. */
+  ofKind<KindInput, KindBody>(
+    kind: string,
+    options: BodyOptions<KindInput, KindBody>,
+  ): BodyFormat<KindInput, KindBody> {
+    const { codec = this.#codec as BodyCodec<KindInput> | undefined, schema } = options;
+    return new BodyFormat({ codec, schema }, kind);
+  }
+
   #encode(body: Input, defaults: Defaults): EncodedBody | Promise<EncodedBody> {
+    const encoded = this.#encodeChecked(body, defaults);
+    const kind = this.#kind;
+    if (kind === undefined) return encoded;
+    return encoded instanceof Promise ? encoded.then((each) => ({ kind, ...each })) : { kind, ...encoded };
+  }
+
+  #encodeChecked(body: Input, defaults: Defaults): EncodedBody | Promise<EncodedBody> {
     let encoded: EncodedBody;
     try {
       encoded = encodeWith(this.#codec, body);

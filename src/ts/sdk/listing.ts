@@ -44,7 +44,7 @@ export async function* listMessages(
   let after: string | undefined;
   do {
     const reply = session.request<Page>('GET', path, { query: { after, ...filter }, signal });
-    const page = await namingUpgrade('contains', 'contains', reply, 6);
+    const page = await namingUpgrade('kind', 'kind', namingUpgrade('contains', 'contains', reply, 6), 7);
     for (const json of page.messages) {
       if (signal?.aborted) throw abortError(signal);
       yield json;

@@ -2,8 +2,12 @@
 
 import { shared } from '../common/copies.js';
 import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../common/queue_api/message_fields.js';
-import { PhxQueueError } from './errors.js';
+import { abortError, PhxQueueError } from './errors.js';
 import type { Session } from './session.js';
+import { pause } from './waiting.js';
+
+/** How often a wait asks the database whether the relay has sent a row. */
+const OUTBOX_POLL_MS = 200;
 
 /** By client: for each of its databases, a function that finds the message id of an outbox row. */
 export const outbox_lookups: WeakMap<Session, Map<object, (id: string) => Promise<string | undefined>>> = shared(
@@ -39,6 +43,17 @@ export async function translateId<Which>(session: Session, which: Which): Promis
     if (id !== undefined) return id;
   }
   return undefined;
+}
+
+/** Like `translateId`, but waits until the relay has recorded the id, or until the signal fires. */
+export async function awaitMessageId(session: Session, outbox_id: string, signal: AbortSignal): Promise<string> {
+  for (;;) {
+    const id = await translateId(session, outbox_id);
+    if (id !== undefined) return id;
+    await pause(OUTBOX_POLL_MS, signal);
+    session.checkUsable();
+    if (signal.aborted) throw abortError(signal);
+  }
 }
 
 /** Like `translateId`, but rejects with `message_not_found` while the relay has recorded no id. */

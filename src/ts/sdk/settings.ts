@@ -217,6 +217,8 @@ export interface ListingOptions {
    * letters. The server scans the messages, so a large queue takes longer. It needs feature level 6.
    */
   readonly contains?: string | undefined;
+  /** Selects the messages of this kind. The server scans the messages, as for `contains`. It needs feature level 7. */
+  readonly kind?: string | undefined;
   /** Stops the listing, which then rejects with `aborted`. */
   readonly signal?: AbortSignal | undefined;
 }

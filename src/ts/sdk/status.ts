@@ -7,7 +7,7 @@ import { withoutStack } from '../common/text/error_text.js';
 import { now, startTimeLimit } from './clock.js';
 import { abortError, argumentError, asPhxQueueError, PhxQueueError } from './errors.js';
 import { OptionReader, readTimeoutOrDefault } from './options.js';
-import { translateId } from './outbox_ids.js';
+import { awaitMessageId } from './outbox_ids.js';
 import { MESSAGE_NAMES, tenantOf } from './sending/outgoing.js';
 import type { Session } from './session.js';
 import type { PeekOptions } from './settings.js';
@@ -125,7 +125,7 @@ export interface StatusDetails {
   readonly errorsOmitted?: boolean;
   /** The name of the worker that holds the lease. A failover loses it. */
   readonly worker?: string;
-  /** The last value that the handler has passed to `message.progress`. A failover loses it. */
+  /** The last value that a handler has passed to `message.progress`, until the ack. A failover loses it. */
   readonly progress?: unknown;
 }
 
@@ -229,8 +229,6 @@ const RESULT_OPTIONS = new OptionReader<ResultOptions>('result', {
 const SELECTOR_CHECK = new NameCheck('message selector', MESSAGE_NAMES);
 /** Checks the selector of a call that applies `groupOfSelector`. */
 export const GROUP_SELECTOR_CHECK = new NameCheck('message selector', { group: true, ...MESSAGE_NAMES });
-/** How often `result` asks the database whether the relay has sent a row. */
-const OUTBOX_POLL_MS = 200;
 
 /** Returns the path and the query that name a message. */
 export function locateMessage(
@@ -348,16 +346,8 @@ export async function awaitResult<Result>(
   const forgetSignal = signal && onAbort(signal, () => poll.abort());
   const until_ms = now() + timeout_ms;
   try {
-    while (typeof which === 'string' && OUTBOX_ID.test(which)) {
-      const id = await translateId(session, which);
-      if (id !== undefined) {
-        [path, query] = locateMessage(queue, id);
-        break;
-      }
-      await pause(OUTBOX_POLL_MS, poll.signal);
-      session.checkUsable();
-      if (poll.signal.aborted) throw abortError(poll.signal);
-    }
+    if (typeof which === 'string' && OUTBOX_ID.test(which))
+      [path, query] = locateMessage(queue, await awaitMessageId(session, which, poll.signal));
     if (given === undefined && groupIn(which)) {
       group = groupOfSelector(which, await session.poll(queue, path, { query }, poll)) ?? group;
     }

@@ -28,6 +28,14 @@ export function outboxCases(url: string): void {
     t.is(await countRows(pool, 'phxqueue.outbox'), 0);
   });
 
+  postgresTest('outbox.send takes a kind', async (t) => {
+    const [pool, client] = [await installedPool(t), await open(t, url)];
+    await outbox.send(pool, client.queue(newName()).kind('mail'), 1, { dedupId: 'a' });
+    t.deepEqual(await storedMessages(pool), [
+      { body: '1', dedup_id: '4:mail:a', headers: { 'phxqueue-kind': 'mail' } },
+    ]);
+  });
+
   postgresTest('outbox.send applies the codec, the schema and the subscribers of the send channel', async (t) => {
     const [pool, client, name] = [await installedPool(t), await open(t, url), newName()];
     const schema = z.object({ cents: z.int() }).refine(async ({ cents }) => cents > 0);

@@ -2,14 +2,17 @@
 
 import type { NamesOf } from '../../common/options/option_check.js';
 import { asNumber, asRecord, isRecord } from '../../common/options/option_values.js';
+import { KEY_BYTES_MAX } from '../../common/queue_api/api_limits.js';
 import {
   checkFields,
   checkSizes,
+  checkText,
   type ErrorStyle,
   readField,
   sizeOfHeader,
   type UncheckedFields,
 } from '../../common/queue_api/message_check.js';
+import { dedupIdOfKind, KIND_HEADER } from '../../common/queue_api/message_fields.js';
 import { describeValue } from '../../common/text/describe.js';
 import type { EncodedBody } from '../body.js';
 import { argumentError, PhxQueueError, strictOptions } from '../errors.js';
@@ -104,7 +107,7 @@ export interface Outgoing {
 }
 
 /** Reads and checks the options of every kind of send. Throws `invalid_argument` or `message_too_large`. */
-export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: MessageOptions): Outgoing {
+export function toOutgoing({ body, body_base64, bytes, kind }: EncodedBody, options: MessageOptions): Outgoing {
   const deliver_at = deliverAtOf(options);
   const dedup_mode = dedupModeOf(options);
   const json = {
@@ -123,12 +126,33 @@ export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: M
     retry: retryOf(options),
   };
   checkFields(json, SDK_ERRORS);
+  if (kind !== undefined) {
+    json.headers ??= {};
+    json.headers[KIND_HEADER] = kind;
+    json.dedup_id &&= toDedupIdOfKind(kind, json.dedup_id);
+  }
   const header_bytes = json.headers === undefined ? 0 : checkHeaders(json.headers);
   checkSizes(bytes, header_bytes, SDK_ERRORS);
   return {
     json: json as CheckedMessage,
     bytes: bytes + header_bytes + sizeOf(json.key) + sizeOf(json.dedup_id) + sizeOf(json.tenant),
   };
+}
+
+/** Throws `invalid_argument` unless a value is the name of a kind. */
+export function checkKind(kind: unknown): void {
+  checkText('kind', kind, SDK_ERRORS);
+}
+
+/** Puts a kind before a `dedupId`. Throws `invalid_argument` if the two are too long together. */
+export function toDedupIdOfKind(kind: string, dedupId: string): string {
+  const scoped = dedupIdOfKind(kind, dedupId);
+  const [own_bytes, excess] = [Buffer.byteLength(dedupId), Buffer.byteLength(scoped) - KEY_BYTES_MAX];
+  if (excess <= 0) return scoped;
+  const bytes_max = Math.max(0, own_bytes - excess);
+  throw argumentError(
+    `with the kind ${JSON.stringify(kind)}, dedupId may have ${bytes_max} bytes, but has ${own_bytes}`,
+  );
 }
 
 /**

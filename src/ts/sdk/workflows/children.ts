@@ -3,8 +3,8 @@ import { hash } from 'node:crypto';
 import { NameCheck } from '../../common/options/option_check.js';
 import { describeValue } from '../../common/text/describe.js';
 import { bytesOf } from '../body.js';
+import { queueOf, type SendTarget } from '../kind.js';
 import { BATCH_MESSAGES_MAX } from '../limits.js';
-import type { Queue } from '../queue.js';
 import { toForwarded } from '../sending/ack_send.js';
 import { MESSAGE_NAMES, type Outgoing } from '../sending/outgoing.js';
 import type { BatchMessage, SendDestination } from '../sending/send_calls.js';
@@ -76,10 +76,11 @@ export function toSpawnFields({ group, onDeadChild }: SpawnOptions): SpawnFields
 export function spawnChildren<Input, Body>(
   execution: Execution,
   call: Call,
-  queue: Queue<Input, Body>,
+  target: SendTarget<Input, Body>,
   children: Iterable<BatchMessage<Input>> | AsyncIterable<BatchMessage<Input>>,
   fields: SpawnFields,
 ): Promise<WriteReply> {
+  const queue = queueOf(target);
   if (typeof queue?.forwardingFrom !== 'function') {
     throw mistake(`${call.kind} needs a queue, such as client.queue(name), not ${describeValue(queue)}`);
   }

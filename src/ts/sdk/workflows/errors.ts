@@ -195,7 +195,7 @@ export function namingUpgrade<Reply>(
   what: string,
   field: string,
   reply: Promise<Reply>,
-  level?: 5 | 6,
+  level?: 5 | 6 | 7,
 ): Promise<Reply> {
   return reply.catch((error: unknown) => {
     throw error instanceof PhxQueueError && error.field === field && isTooOld(error)

@@ -3,7 +3,7 @@
  * types of `message.step`, `step_calls.ts` implements its methods, and `execution.ts` decides when they run.
  * docs/internals/workflows.md has the states and events.
  */
-import type { Queue } from '../queue.js';
+import type { SendTarget } from '../kind.js';
 import type { ChildMessage, JoinResult } from './children.js';
 
 /** The type of a value after a round trip through JSON, in which a Date becomes a string. */
@@ -156,12 +156,12 @@ export interface Step {
     options?: WaitOptions,
   ): Promise<ReceivedSignal<Value> | undefined>;
   /**
-   * Stores each message once, as a child in a queue of the same client, and resolves to their number. They must come in
+   * Stores each message once, as a child in a queue or kind of the same client, and resolves to their number. They must come in
    * the same order in every attempt, because a later attempt continues after the stored ones.
    */
   spawn<Input, Body>(
     name: string,
-    queue: Queue<Input, Body>,
+    queue: SendTarget<Input, Body>,
     messages: Iterable<ChildMessage<NoInfer<Input>>> | AsyncIterable<ChildMessage<NoInfer<Input>>>,
     options?: SpawnOptions,
   ): Promise<number>;
@@ -174,7 +174,7 @@ export interface Step {
    */
   invoke<Input, Body, Result>(
     name: string,
-    queue: Queue<Input, Body, Result>,
+    queue: SendTarget<Input, Body, Result>,
     body: NoInfer<Input>,
     options?: InvokeOptions,
   ): Promise<Result>;

@@ -4,12 +4,13 @@ import { foreignClass, shareClass } from '../../common/copies.js';
 import { asNumber } from '../../common/options/option_values.js';
 import { DEFAULT_PRIORITY } from '../../common/queue_api/api_limits.js';
 import { inboxIdOf } from '../../common/queue_api/inbox_id.js';
+import { KIND_HEADER } from '../../common/queue_api/message_fields.js';
 import { describeValue } from '../../common/text/describe.js';
 import { bytesOf, type DecodedBody } from '../body.js';
 import { argumentError, NonRetryableError, PhxQueueError } from '../errors.js';
+import { queueOf, type SendTarget } from '../kind.js';
 import { ACK_SENDS_MAX, checkRange, DELAY_MS_MAX, LEASE_MS_MAX } from '../limits.js';
 import { OptionReader } from '../options.js';
-import type { Queue } from '../queue.js';
 import type { MessageOptions } from '../sending/outgoing.js';
 import type { Session } from '../session.js';
 import { type MessageParent, type RecordedStep, toRecordedStep } from '../status.js';
@@ -20,7 +21,7 @@ import type { WorkerState } from '../workflows/source.js';
 import type { Step } from '../workflows/step.js';
 import { newStep } from '../workflows/step_calls.js';
 import type { Lease } from './lease.js';
-import { resultFields, toProgress, toReason } from './outcome.js';
+import { appendToLog, resultFields, toProgress, toReason } from './outcome.js';
 import { TransactionSends } from './transaction_sends.js';
 
 /** Where a message failed before it moved to a dead-letter queue. */
@@ -84,7 +85,7 @@ export class StoredMessage<Body = unknown> {
   readonly #json: MessageJson;
 
   static {
-    allowOwnValues(StoredMessage.prototype, ['priority', 'tenant', 'binaryHeaders', 'parent']);
+    allowOwnValues(StoredMessage.prototype, ['priority', 'tenant', 'binaryHeaders', 'parent', 'kind']);
   }
 
   /** @internal */
@@ -95,6 +96,11 @@ export class StoredMessage<Body = unknown> {
     this.#json = json;
     if (decoded.error === undefined) this.body = decoded.body;
     else Object.defineProperty(this, 'body', { get: thrower(decoded.error) });
+  }
+
+  /** The kind of the message, which is its header `phxqueue-kind`. */
+  get kind(): string | undefined {
+    return this.#json.headers[KIND_HEADER];
   }
 
   /** From 0 to 9. A higher priority is delivered first. */
@@ -235,12 +241,12 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   }
 
   /**
-   * Adds a message for a queue of the same client to the ack. It is stored exactly once if the ack succeeds, and otherwise
+   * Adds a message for a queue or kind of the same client to the ack. It is stored exactly once if the ack succeeds, and otherwise
    * never. An ack may have 100 messages. An invalid message throws at once, unless an asynchronous schema refuses it,
    * which fails the ack.
    */
-  sendOnAck<Input, Output>(queue: Queue<Input, Output>, body: Input, options: MessageOptions = {}): void {
-    const lease = this.#lease;
+  sendOnAck<Input, Output>(target: SendTarget<Input, Output>, body: Input, options: MessageOptions = {}): void {
+    const [lease, queue] = [this.#lease, queueOf(target)];
     if (typeof queue?.prepareAckSend !== 'function') {
       throw argumentError(`sendOnAck needs a queue, such as client.queue(name), not ${describeValue(queue)}`);
     }
@@ -287,6 +293,17 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
    */
   progress(value: unknown): Promise<void> {
     return this.#watch(this.#progress(value));
+  }
+
+  /**
+   * Writes a line to the client's logger, at the level `info`. If this attempt fails, the last 3 KiB of its lines are
+   * also kept with its error.
+   */
+  log(text: string): void {
+    const line = typeof text === 'string' ? text : describeValue(text);
+    const { queue, group, id, attempt } = this;
+    this.#from.session.logger.info({ queue, group, id, attempt, text: line }, 'handler log');
+    this.#lease.log_tail = appendToLog(this.#lease.log_tail, line);
   }
 
   /** A message from `receive` has no `onError`. */

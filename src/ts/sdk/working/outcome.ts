@@ -1,10 +1,13 @@
 /** Converts what a handler has returned, thrown or reported to the fields of a request. */
 import { describeError, describeStacks } from '../../common/text/describe.js';
-import { cutText, STACK_HEADING } from '../../common/text/error_text.js';
+import { cutText, LOG_HEADING, STACK_HEADING } from '../../common/text/error_text.js';
 import { errorMessage } from '../../errors.js';
 import { argumentError, PhxQueueError } from '../errors.js';
 import { toJsonBody } from '../json_body.js';
 import { ERROR_BYTES_MAX, PROGRESS_BYTES_MAX, REASON_BYTES_MAX, RESULT_BYTES_MAX } from '../limits.js';
+
+/** The part of an attempt's log that its error keeps. */
+const LOG_BYTES_MAX = 3 * 1024;
 
 /**
  * The fields with which an ack stores a value as its result. A value that cannot be stored must not repeat the job, so
@@ -36,6 +39,21 @@ export function toReason(error: unknown): string {
   if (stacks === '') return cutText(describeError(error), ERROR_BYTES_MAX);
   // A long message must not push out the stack.
   return cutText(cutText(describeError(error), 4 * REASON_BYTES_MAX) + STACK_HEADING + stacks, ERROR_BYTES_MAX);
+}
+
+/** Adds a line to the log of an attempt, and drops the oldest lines that no longer fit. */
+export function appendToLog(log: string | undefined, line: string): string {
+  const added = cutText(line, LOG_BYTES_MAX).toWellFormed();
+  const whole = log === undefined ? added : `${log}\n${added}`;
+  if (Buffer.byteLength(whole) <= LOG_BYTES_MAX) return whole;
+  const bytes = Buffer.from(whole);
+  return bytes.toString('utf8', bytes.indexOf('\n', bytes.length - LOG_BYTES_MAX - 1) + 1);
+}
+
+/** Puts the log of an attempt behind the stack of its error, where the filters of dead letters do not look. */
+export function withLog(reason: string, log: string): string {
+  const kept = cutText(reason, ERROR_BYTES_MAX - Buffer.byteLength(STACK_HEADING + LOG_HEADING + log));
+  return kept + (kept.includes(STACK_HEADING) ? '' : STACK_HEADING) + LOG_HEADING + log;
 }
 
 /** Encodes the progress of a handler. Throws `invalid_argument`. */

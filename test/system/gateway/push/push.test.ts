@@ -60,7 +60,7 @@ test('posts the bytes of a message with its signed headers, and acknowledges it'
   const receiver = await startReceiver(t, undefined, 'localhost');
   const url = `${receiver.url}?shop=1`;
   const { name, queue, group, secret } = await pushingQueue({ url, headers: { Authorization: 'Bearer token' } });
-  const { id } = await queue.send({ to: 'Zoë' }, { key: 'ü /%' });
+  const { id } = await queue.kind('mail\r\nx: y').send({ to: 'Zoë' }, { key: 'ü /%' });
   const request = await receiver.request(1);
   like(t, request, { url: '/hook?shop=1', text: '{"to":"Zoë"}' });
   like(t, request.headers, {
@@ -70,6 +70,7 @@ test('posts the bytes of a message with its signed headers, and acknowledges it'
     'phxqueue-message-id': id,
     'phxqueue-attempt': '1',
     'phxqueue-key': '%C3%BC%20%2F%25',
+    'phxqueue-kind': 'mail%0D%0Ax%3A%20y',
   });
   t.deepEqual([isSignedWith(secret, request), isSignedWith(randomSecret(), request)], [true, false]);
   await assertEventually(t, async () => (await group.info()).acknowledged, 1);
