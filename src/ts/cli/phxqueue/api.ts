@@ -12,6 +12,8 @@ import { readOptionFile, valueIn } from './input.js';
 import { printError } from './output.js';
 
 const REQUEST_MS_MAX = 30_000;
+/** The duration of a long poll. It is below the idle timeouts of common proxies. */
+export const POLL_MS = 10_000;
 
 /** The server's own advice speaks of HTTP requests. These lines give the command or flag for a problem's code. */
 const HINTS: Readonly<Record<string, string>> = {
@@ -88,6 +90,11 @@ export function queuePath(queue: string, ...parts: readonly string[]): string {
     return encodeURIComponent(name);
   });
   return `/v1/queues/${segments.join('/')}`;
+}
+
+/** Returns the duration of the next long poll of a wait that ends when `performance.now()` reaches `until_ms`. */
+export function pollMsUntil(until_ms: number): number {
+  return Math.max(1, Math.min(POLL_MS, Math.ceil(until_ms - performance.now())));
 }
 
 async function openTransport(options: ClientOptions, logger: Logger): Promise<Transport> {

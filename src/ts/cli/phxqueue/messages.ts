@@ -4,12 +4,14 @@ import { isUtf8 } from 'node:buffer';
 import { type Command, Option } from 'commander';
 import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY } from '../../common/queue_api/api_limits.js';
 import type { MessageJson } from '../../common/queue_api/message_fields.js';
+import { LOG_HEADING, STACK_HEADING, withoutStack } from '../../common/text/error_text.js';
 import { currentStep, describeChildren, describeStep, describeStepError } from '../../common/text/step_text.js';
 import type { StatusJson } from '../../sdk/wire.js';
 import { formatCount } from '../table.js';
 import { type Api, queuePath } from './api.js';
 import type { ClientOptions } from './command.js';
 import { unblockingCommands } from './dead_letter_hints.js';
+import { kindOf } from './kinds.js';
 import { type Cell, print, printable, printError, printFields, printResult, withProgress } from './output.js';
 import { integerParser, parseSearchText } from './values.js';
 
@@ -18,6 +20,8 @@ const LISTED_MESSAGES_MAX = 100_000;
 const PREVIEW_CHARACTERS_MAX = 60;
 /** How much of a body a preview shows before a match that would otherwise be cut off. */
 const CONTEXT_CHARACTERS = 20;
+
+type Table = [header: readonly string[], rows: readonly (readonly Cell[])[]];
 
 /** A message as the HTTP API returns it. */
 export type Message = MessageJson;
@@ -34,7 +38,7 @@ export interface MessageWithStatus extends Message {
 export interface MessagePage<Listed = Message & Progress> {
   readonly messages: readonly Listed[];
   readonly next: string | null;
-  /** With `contains`: the number of messages that the request has examined. */
+  /** With `contains` or `kind`: the number of messages that the request has examined. */
   readonly scanned?: number;
 }
 
@@ -137,31 +141,23 @@ export function noteMissingTenant({ key, tenant }: { readonly key?: string; read
     printError('If the messages have a tenant, add --tenant: --key alone selects only those without one.');
 }
 
-/** Returns the table of a listing. It has columns for tenants and priorities only if some message needs them. */
-export function withLanes(
-  messages: readonly Message[],
-  header: readonly string[],
-  rows: readonly (readonly Cell[])[],
-): [header: readonly string[], rows: readonly (readonly Cell[])[]] {
-  if (!messages.some(hasLane)) return [header, rows];
-  const insert = <Item>(row: readonly Item[], ...cells: Item[]): Item[] =>
-    row.toSpliced(header.indexOf('KEY'), 0, ...cells);
-  return [
-    insert(header, 'PRIORITY', 'TENANT'),
-    rows.map((row, at) => insert(row, messages[at]?.priority, messages[at]?.tenant)),
-  ];
-}
-
-/** Returns the table of a listing with a column for steps after the attempts, if some message is at a step. */
-export function withSteps(
-  messages: readonly (Message & Progress)[],
-  header: readonly string[],
-  rows: readonly (readonly Cell[])[],
-): [header: readonly string[], rows: readonly (readonly Cell[])[]] {
+/** Returns the table of a listing, with the columns for kinds, lanes and steps that some of its messages need. */
+export function withOptionalColumns(messages: readonly (Message & Progress)[], ...table: Table): Table {
   const steps = messages.map((message) => currentStep(message) ?? message.origin?.failed_step);
-  if (steps.every((step) => step === undefined)) return [header, rows];
-  const column = header.indexOf('ATTEMPTS') + 1;
-  return [header.toSpliced(column, 0, 'STEP'), rows.map((row, at) => row.toSpliced(column, 0, steps[at]))];
+  const kinds = messages.map(kindOf).map((kind) => kind && preview(kind));
+  let [header, rows] = table;
+  const insert = (column: number, name: string, cells: readonly Cell[]): void => {
+    header = header.toSpliced(column, 0, name);
+    rows = rows.map((row, at) => row.toSpliced(column, 0, cells[at]));
+  };
+  if (kinds.some(Boolean)) insert(header.indexOf('KEY'), 'KIND', kinds);
+  if (messages.some(hasLane)) {
+    const [priorities, tenants] = [messages.map(({ priority }) => priority), messages.map(({ tenant }) => tenant)];
+    insert(header.indexOf('KEY'), 'PRIORITY', priorities);
+    insert(header.indexOf('KEY'), 'TENANT', tenants);
+  }
+  if (steps.some((step) => step !== undefined)) insert(header.indexOf('ATTEMPTS') + 1, 'STEP', steps);
+  return [header, rows];
 }
 
 /** Fetches and prints one message in full. */
@@ -178,6 +174,7 @@ export function printMessage(queue: string, message: MessageWithStatus, options:
       ['key', key],
       ['sent', sent_at],
     ];
+    if (kindOf(message) !== undefined) fields.push(['kind', kindOf(message)]);
     if (hasLane(message)) fields.push(['priority', message.priority], ['tenant', message.tenant]);
     if (message.dedup_id !== undefined) fields.push(['dedup id', message.dedup_id]);
     for (const [name, value] of Object.entries(headers)) fields.push(['header', `${name}=${value}`]);
@@ -205,9 +202,18 @@ function failures({ attempts, reason }: Pick<Progress, 'attempts' | 'reason'>): 
   return `attempts: ${attempts}${reason ? `, reason: ${reason}` : ''}`;
 }
 
+/** Separates the lines that an attempt has logged from its error, which keeps its stack unless that is empty. */
+function splitLog(reason: string): [error: string, log: string] {
+  const description = withoutStack(reason);
+  const stack_at = description.length + STACK_HEADING.length;
+  const log_at = reason.indexOf(LOG_HEADING, stack_at);
+  if (log_at === -1) return [reason, ''];
+  return [log_at === stack_at ? description : reason.slice(0, log_at), reason.slice(log_at + LOG_HEADING.length)];
+}
+
 /** The recorded steps, the failed attempts and the unread signals, in the order of their times. */
-function timeline({ steps = [], errors = [], signals = [] }: Progress): [string, string][] {
-  const events = [
+function timeline({ steps = [], errors = [], signals = [] }: Progress): [string, string | undefined][] {
+  const events: { label: string; at: string; text: string; log?: string }[] = [
     ...steps.map((step) => {
       const { text, value } = describeStep(step);
       return {
@@ -216,7 +222,10 @@ function timeline({ steps = [], errors = [], signals = [] }: Progress): [string,
         text: printable(`${step.name}: ${text}${value ? `, ${preview(value.trimEnd())}` : ''}`),
       };
     }),
-    ...errors.map(({ attempt, at, reason }) => ({ label: `attempt ${attempt}`, at, text: reason })),
+    ...errors.map(({ attempt, at, reason }) => {
+      const [text, log] = splitLog(reason);
+      return { label: `attempt ${attempt}`, at, text, log };
+    }),
     ...signals.map(({ name, at, late }) => ({
       label: 'signal',
       at,
@@ -225,7 +234,10 @@ function timeline({ steps = [], errors = [], signals = [] }: Progress): [string,
   ];
   return events
     .sort((a, b) => Date.parse(a.at) - Date.parse(b.at))
-    .map(({ label, at, text }) => [label, `${at} ${text}`]);
+    .flatMap(({ label, at, text, log }): [string, string | undefined][] => [
+      [label, `${at} ${text}`],
+      ['  log', log || undefined],
+    ]);
 }
 
 /** Where a workflow is, and what holds it up. */
@@ -251,7 +263,7 @@ function blockingFields(queue: string, id: string, { group, blocked_by, blocks_k
   return blocked_by === undefined ? [] : [['blocked by', blocked_by], ...unblockingCommands(queue, group, blocked_by)];
 }
 
-/** The indented lines below a group. Each line of an error or a result gets a line of its own. */
+/** The indented lines below a group. Each line of an error, a log or a result gets a line of its own. */
 function statusFields(status: Progress, blocking: readonly [string, string][]): [string, Cell][] {
   const { waiting_for, waiting_step, children, result, result_base64, result_omitted } = status;
   const fields: [string, string | undefined][] = [
@@ -273,7 +285,7 @@ function statusFields(status: Progress, blocking: readonly [string, string][]): 
     ['replaced children', status.replaced_children ? `${status.replaced_children} yet to end` : undefined],
     [status.state === 'in_flight' ? 'lease ends' : 'due', status.due_at],
     ['worker', status.worker],
-    ['progress', status.progress],
+    ['progress', status.progress && printable(status.progress.trimEnd())],
     ['errors', status.errors_omitted ? 'some were not stored, because the store had no space' : undefined],
     ['steps', status.steps_omitted ? 'those of other groups have filled the reply' : undefined],
     ...timeline(status),

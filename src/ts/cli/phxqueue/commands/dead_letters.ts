@@ -13,6 +13,7 @@ import {
   deadLetterPlacesOf,
   unblockingCommands,
 } from '../dead_letter_hints.js';
+import { type KindOptions, kindOption } from '../kinds.js';
 import {
   addPaging,
   bodyPreview,
@@ -24,8 +25,7 @@ import {
   type PagingOptions,
   preview,
   showMessage,
-  withLanes,
-  withSteps,
+  withOptionalColumns,
 } from '../messages.js';
 import { print, printable, printError, printResult, printTable, printWarning, withElapsedTime } from '../output.js';
 import { findRedriveWarnings } from '../redrive_warnings.js';
@@ -44,7 +44,7 @@ interface Selection extends ClientOptions, ConfirmOptions {
   readonly fromStep?: string;
 }
 
-interface ListOptions extends ClientOptions, PagingOptions, Pick<Selection, 'group' | 'reason'> {
+interface ListOptions extends ClientOptions, PagingOptions, KindOptions, Pick<Selection, 'group' | 'reason'> {
   readonly key?: string;
   readonly tenant?: string;
   readonly contains?: string;
@@ -73,6 +73,7 @@ export function register(program: Command): void {
     .option('--reason <text>', REASON_HELP)
     .option('--key <key>', 'List only the dead letters with this key. Without --tenant, among those that have none.')
     .option('--tenant <tenant>', 'List only the dead letters of this tenant.')
+    .addOption(kindOption('List only the dead letters of this kind.'))
     .addOption(containsOption());
   addPaging(list).action((queue: string, options: ListOptions) =>
     withApi(options, (api) => listDeadLetters(api, queue, options)),
@@ -121,7 +122,8 @@ export function register(program: Command): void {
 }
 
 async function listDeadLetters(api: Api, queue: string, options: ListOptions): Promise<void> {
-  const filters = { reason: options.reason, key: options.key, tenant: options.tenant, contains: options.contains };
+  const { reason, key, tenant, kind, contains } = options;
+  const filters = { reason, key, tenant, kind, contains };
   const page = await listMessages(api, queuePath(queue, 'dead-letters'), { group: options.group, ...filters }, options);
   const places = await deadLetterPlacesOf(api, queue);
   const scope = options.group === undefined && cursorGroupsHint(places) !== null ? ' in lease groups' : '';
@@ -134,7 +136,7 @@ async function listDeadLetters(api: Api, queue: string, options: ListOptions): P
     const header = ['ID', 'GROUP', 'KEY', 'ATTEMPTS', 'REASON', 'BODY'];
     if (rows.length === 0)
       printError(`There are no ${Object.values(filters).some(Boolean) ? 'such ' : ''}dead letters${scope}.`);
-    else printTable(...withLanes(page.messages, ...withSteps(page.messages, header, rows)));
+    else printTable(...withOptionalColumns(page.messages, header, rows));
     noteBlockedKeys(queue, page);
     for (const { id, abort_requested } of page.messages)
       if (abort_requested)

@@ -3,18 +3,17 @@ import { type Command, Option } from 'commander';
 import { UsageError } from '../../../common/options/command_line.js';
 import { withoutStack } from '../../../common/text/error_text.js';
 import { describeSignalReply, type SignalReply } from '../../../common/text/step_text.js';
-import { type Api, queuePath, withApi } from '../api.js';
+import { type Api, POLL_MS, pollMsUntil, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
 import { unblockingCommands } from '../dead_letter_hints.js';
+import { followStatus } from '../follow.js';
+import { dedupIdOf, type KindOptions, kindOption } from '../kinds.js';
 import { type MessageWithStatus, type Progress, preview, printMessage } from '../messages.js';
 import { print, printError, printResult, printWarning, write } from '../output.js';
 import { parseDurationOption, parseTime } from '../values.js';
 
-/** The duration of a long poll. It is below the idle timeouts of common proxies. */
-const POLL_MS = 10_000;
-
-interface Selection extends ClientOptions {
+interface Selection extends ClientOptions, KindOptions {
   readonly dedupId?: string;
   readonly key?: string;
   readonly tenant?: string;
@@ -22,6 +21,7 @@ interface Selection extends ClientOptions {
 
 interface WaitOptions extends Selection {
   readonly group: string;
+  readonly follow?: boolean;
   readonly timeout?: number;
 }
 
@@ -57,12 +57,13 @@ export function register(program: Command): void {
       .argument('[id]', 'The id of the message, or the webhook-id of a push.', messageIdOf)
       .option('--dedup-id <id>', 'Find the message by this instead of its id, while the queue remembers it.')
       .option('--key <key>', 'With --dedup-id: the key of the message, if it has one.')
-      .option('--tenant <tenant>', 'With --dedup-id: the tenant of the message, if it has one.');
+      .option('--tenant <tenant>', 'With --dedup-id: the tenant of the message, if it has one.')
+      .addOption(kindOption('With --dedup-id: the kind of the message, if it was sent with one.'));
 
   add('show', {
     summary: 'Show a message with its status, errors and result in each group.',
-    details: `A workflow also shows the step that runs, waits or has failed, its recorded steps, the progress of its
-      children and its parent. --json has the full values.`,
+    details: `A failed attempt shows the last lines that it has logged. A workflow also shows the step that runs, waits or
+      has failed, its recorded steps, the progress of its children and its parent. --json has the full values.`,
     examples: ['phxqueue message show refunds "$id"', 'phxqueue message show refunds --dedup-id refund-17 --json'],
   }).action((queue: string, id: string | undefined, options: Selection) =>
     withApi(options, async (api) => printMessage(queue, await find(api, queue, id, options), options)),
@@ -71,13 +72,18 @@ export function register(program: Command): void {
   add('wait', {
     summary: 'Wait until a group is done with a message, and print its result.',
     details: `The exit status is 0 only if the group has acknowledged the message. For a replaced message, the command
-      waits for the one that runs in its place.`,
+      waits for the one that runs in its place.
+
+      With --follow, it first prints the status and each change of it to standard error, and may skip a brief one. With
+      --json, each status is a line of standard output, and the last line is the whole message.`,
     examples: [
       'phxqueue message wait reports "$id"',
       'phxqueue message wait orders "$id" --group billing --timeout 5m',
+      'phxqueue message wait exports "$id" --follow',
     ],
   })
     .option('--group <group>', 'The group to wait for.', 'default')
+    .option('-f, --follow', 'Print each change of the status, such as the progress that the handler reports.')
     .option('--timeout <duration>', 'Give up after this time. (default: no limit)', parseDurationOption)
     .action((queue: string, id: string | undefined, options: WaitOptions) =>
       withApi(options, (api) => wait(api, queue, id, options)),
@@ -152,16 +158,22 @@ function messageIdOf(text: string): string {
   return /^msg_([\da-f-]{36})_\d+_[\da-z]+$/.exec(text)?.[1] ?? text;
 }
 
-function checkSelection(id: string | undefined, { dedupId, key, tenant }: Selection): void {
+function checkSelection(id: string | undefined, { dedupId, key, tenant, kind }: Selection): void {
   if ((id === undefined) === (dedupId === undefined))
     throw new UsageError('give either the id of a message or --dedup-id');
   if (id !== undefined && (key ?? tenant) !== undefined) throw new UsageError('--key and --tenant need --dedup-id');
+  if (id !== undefined && kind !== undefined) throw new UsageError('--kind needs --dedup-id');
+}
+
+/** Returns the id of the selected message. */
+async function idOf(api: Api, queue: string, id: string | undefined, selection: Selection): Promise<string> {
+  checkSelection(id, selection);
+  return id ?? (await find(api, queue, id, selection)).id;
 }
 
 /** Returns the path of the selected message. */
 async function pathOf(api: Api, queue: string, id: string | undefined, selection: Selection): Promise<string> {
-  checkSelection(id, selection);
-  return queuePath(queue, 'messages', id ?? (await find(api, queue, id, selection)).id);
+  return queuePath(queue, 'messages', await idOf(api, queue, id, selection));
 }
 
 function find(
@@ -172,24 +184,27 @@ function find(
   waiting?: { readonly group: string; readonly wait_ms: number },
 ): Promise<MessageWithStatus> {
   checkSelection(id, selection);
-  const { dedupId: dedup_id, key, tenant } = selection;
-  const request = { query: { dedup_id, key, tenant, ...waiting }, waitMs: waiting?.wait_ms };
+  const { key, tenant } = selection;
+  const request = { query: { dedup_id: dedupIdOf(selection), key, tenant, ...waiting }, waitMs: waiting?.wait_ms };
   return api.request('GET', queuePath(queue, 'messages', id ?? 'by-dedup-id'), request);
 }
 
 async function wait(api: Api, queue: string, id: string | undefined, options: WaitOptions): Promise<void> {
   const { group, timeout = Number.POSITIVE_INFINITY } = options;
   const until_ms = performance.now() + timeout;
-  const waiting = () => ({ group, wait_ms: Math.max(1, Math.min(POLL_MS, Math.ceil(until_ms - performance.now()))) });
+  const waiting = () => ({ group, wait_ms: pollMsUntil(until_ms) });
+  // The deduplication window may end before the handler does, so later requests use the id.
+  const poll = (known_id: string) => find(api, queue, known_id, { url: options.url }, waiting());
   const statusIn = ({ groups }: MessageWithStatus) => groups.find((each) => each.group === group);
-  let message = await find(api, queue, id, options, waiting());
+  let message = options.follow
+    ? await poll(await followStatus(api, { queue, group, id: await idOf(api, queue, id, options) }, until_ms, options))
+    : await find(api, queue, id, options, waiting());
   for (;;) {
     const { outcome, replaced_by } = statusIn(message) ?? {};
     // A replacement is looked up even if the time is up, since it may have its outcome already.
     if (replaced_by === undefined && outcome !== undefined) break;
     if (performance.now() >= until_ms + (replaced_by === undefined ? 0 : POLL_MS)) break;
-    // The deduplication window may end before the handler does, so later requests use the id.
-    message = await find(api, queue, replaced_by ?? message.id, { url: options.url }, waiting());
+    message = await poll(replaced_by ?? message.id);
   }
   const { outcome, state, reason, errors, result, result_base64, result_omitted, failed_step } =
     statusIn(message) ?? {};
@@ -213,7 +228,8 @@ async function wait(api: Api, queue: string, id: string | undefined, options: Wa
 
 /** `words` are the id, unless --dedup-id takes its place, then the name, and then the value. */
 async function signal(queue: string, words: readonly string[], options: SignalOptions): Promise<void> {
-  const { dedupId: dedup_id, key, tenant } = options;
+  const { key, tenant } = options;
+  const dedup_id = dedupIdOf(options);
   const [id, name, value = 'null', extra] = dedup_id === undefined ? words : [undefined, ...words];
   checkSelection(id ?? extra, options);
   if (name === undefined) throw new UsageError('give the id of a message or --dedup-id, and the name of the signal');

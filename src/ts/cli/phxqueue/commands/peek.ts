@@ -4,6 +4,7 @@ import { formatElapsed } from '../../../common/time/duration.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
 import { warnIfGiven } from '../ignored_flags.js';
+import { type KindOptions, kindOption } from '../kinds.js';
 import {
   addPaging,
   bodyPreview,
@@ -16,12 +17,11 @@ import {
   type Progress,
   preview,
   showMessage,
-  withLanes,
-  withSteps,
+  withOptionalColumns,
 } from '../messages.js';
 import { type Cell, printError, printResult, printTable } from '../output.js';
 
-interface PeekOptions extends ClientOptions, PagingOptions {
+interface PeekOptions extends ClientOptions, PagingOptions, KindOptions {
   readonly group?: string;
   readonly state: string;
   readonly outcome?: string;
@@ -62,6 +62,7 @@ export function register(program: Command): void {
     )
     .option('--key <key>', 'Show only the messages with this key. Without --tenant, among those that have none.')
     .option('--tenant <tenant>', 'Show only the messages of this tenant.')
+    .addOption(kindOption('Show only the messages of this kind.'))
     .addOption(containsOption())
     .addOption(
       new Option('--id <id>', 'Show one message in full.').conflicts([
@@ -71,6 +72,7 @@ export function register(program: Command): void {
         'waitingStep',
         'key',
         'tenant',
+        'kind',
         'contains',
         'after',
       ]),
@@ -84,9 +86,10 @@ export function register(program: Command): void {
 }
 
 async function peek(api: Api, queue: string, options: PeekOptions): Promise<void> {
-  const { group, state, outcome, waitingStep: waiting_step, key, tenant, contains } = options;
+  const { group, state, outcome, waitingStep: waiting_step, key, tenant, kind, contains } = options;
   const is_finished = state === 'settled';
-  const query = { group, state, outcome, order: is_finished ? 'desc' : undefined, waiting_step, key, tenant, contains };
+  const order = is_finished ? 'desc' : undefined;
+  const query = { group, state, outcome, order, waiting_step, key, tenant, kind, contains };
   const page = await listMessages(api, queuePath(queue, 'messages'), query, options);
   printResult(options, page, () => {
     const header = [
@@ -106,7 +109,7 @@ async function peek(api: Api, queue: string, options: PeekOptions): Promise<void
       bodyPreview(each, contains),
     ]);
     const advice = contains === undefined ? '--state shows the others.' : '"phxqueue search" covers all states.';
-    if (rows.length > 0) printTable(...withLanes(page.messages, ...withSteps(page.messages, header, rows)));
+    if (rows.length > 0) printTable(...withOptionalColumns(page.messages, header, rows));
     else if (waiting_step !== undefined) printError('No such workflow waits at this step. --state delayed shows all.');
     else printError(`No such message is ${state.replace('_', ' ')}. ${advice}`);
     if (rows.length === 0) noteMissingTenant(options);

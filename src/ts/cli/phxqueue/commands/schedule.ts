@@ -7,11 +7,12 @@ import { queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
 import { readBody } from '../input.js';
+import { headersOf, type KindOptions, kindOption } from '../kinds.js';
 import { bodyField } from '../messages.js';
 import { print, printFields, printResult, printTable } from '../output.js';
 import { collectPairs, integerParser, parseDurationOption } from '../values.js';
 
-interface CreateOptions extends ClientOptions {
+interface CreateOptions extends ClientOptions, KindOptions {
   readonly cron?: string;
   readonly timezone?: string;
   readonly every?: number;
@@ -67,6 +68,7 @@ export function register(program: Command): void {
       ]),
     )
     .option('--key <key>', "The key of each message. The default is the schedule's name.")
+    .addOption(kindOption('The kind of each message, which selects its handler.'))
     .option('--header <name=value>', 'Attach a header. May be repeated.', collectPairs)
     .option('--priority <number>', 'From 0 to 9; a higher one goes first. The default is 4.', integerParser(0, 9))
     .option('--tenant <tenant>', 'The customer that the messages belong to.')
@@ -120,8 +122,9 @@ export function register(program: Command): void {
 }
 
 async function create(queue: string, name: string, text: string, options: CreateOptions): Promise<void> {
-  const { cron, timezone, every: every_ms, missed, overlap, key, header: headers, priority, tenant } = options;
+  const { cron, timezone, every: every_ms, missed, overlap, key, priority, tenant } = options;
   if (cron === undefined && every_ms === undefined) throw new UsageError('a schedule needs --cron or --every');
+  const headers = headersOf(options);
   const content = text === '-' ? bodyField(await readBody()) : { body: text };
   const body = { cron, timezone, every_ms, missed, overlap, message: { key, headers, priority, tenant, ...content } };
   const path = queuePath(queue, 'schedules', name);

@@ -5,23 +5,28 @@ import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
 import { deadLetterPlacesOf } from '../dead_letter_hints.js';
-import { addLimit, bodyPreview, type Message, type MessagePage, type Progress } from '../messages.js';
+import { type KindOptions, kindOf, kindOption } from '../kinds.js';
+import { addLimit, bodyPreview, type Message, type MessagePage, type Progress, preview } from '../messages.js';
 import { jsonLine, printable, printError, withProgress, write } from '../output.js';
 import { parseSearchText } from '../values.js';
 
-const HEADER = ['ID', 'STATE', 'SENT', 'KEY', 'BODY'];
-/** The widths are fixed, because a row is printed before the later ones are known. A longer key shifts its body. */
-const WIDTHS = [36, 13, 24, 16];
+/** The widths are fixed, because a row is printed before the later ones are known. A longer cell shifts the rest. */
+const WIDTHS = { ID: 36, STATE: 13, SENT: 24, KIND: 16, KEY: 16, BODY: 0 } as const;
+const COLUMNS_WITH_KIND: readonly Column[] = ['ID', 'STATE', 'SENT', 'KIND', 'KEY', 'BODY'];
+const COLUMNS = COLUMNS_WITH_KIND.filter((column) => column !== 'KIND');
+
+type Column = keyof typeof WIDTHS;
 
 interface Search {
   readonly queue: string;
   readonly group: string | undefined;
   readonly contains: string;
+  readonly kind: string | undefined;
   readonly limit: number;
   readonly signal: AbortSignal;
 }
 
-interface SearchOptions extends ClientOptions {
+interface SearchOptions extends ClientOptions, KindOptions {
   readonly group?: string;
   readonly limit: number;
 }
@@ -39,12 +44,14 @@ export function register(program: Command): void {
   })
     .argument('<queue>', 'The queue.')
     .argument('<text>', 'A literal text. The case of ASCII letters is ignored.', parseSearchText)
-    .option('--group <group>', 'Search this group instead of `default`, or of the first one if that is missing.');
+    .option('--group <group>', 'Search this group instead of `default`, or of the first one if that is missing.')
+    .addOption(kindOption('Search only the messages of this kind.'));
   addLimit(command).action((queue: string, contains: string, options: SearchOptions) => {
     const interruption = new AbortController();
     // A second Ctrl-C ends the process, even while a reader blocks the output.
     process.once('SIGINT', () => interruption.abort());
-    const search = { queue, contains, group: options.group, limit: options.limit, signal: interruption.signal };
+    const { group, kind, limit } = options;
+    const search = { queue, contains, group, kind, limit, signal: interruption.signal };
     return withApi(options, (api) => runSearch(api, search, options)).catch((error: unknown) => {
       if (!interruption.signal.aborted) throw error;
       printError('Stopped before the end of the search. There may be more matches.');
@@ -66,7 +73,7 @@ async function runSearch(api: Api, search: Search, options: ClientOptions): Prom
   printError(`Found ${formatCount(found, 'message')}.${advice}`);
   if (found === 0) {
     const lookup = `phxqueue message show ${search.queue} --dedup-id ID`;
-    printError(`A search skips dedup ids. For one, run "${lookup}", with the message's --key and --tenant.`);
+    printError(`A search skips dedup ids. For one, run "${lookup}", with the message's --key, --tenant and --kind.`);
   }
   const { dead_letter_queue: target } = await deadLetterPlacesOf(api, search.queue, search.signal);
   if (target) printError(`This queue moves its dead letters to ${target}: search that queue too.`);
@@ -81,15 +88,19 @@ async function leaseGroupsOf(api: Api, { queue, signal }: Search): Promise<strin
 
 /** Resolves to the number of matches, or to null if the output has closed, as it does after `head` has enough. */
 function printMatches(api: Api, search: Search, { json }: ClientOptions): Promise<number | null> {
-  const { queue, group, contains, limit, signal } = search;
+  const { queue, group, contains, kind, limit, signal } = search;
   const list = (query: object): Promise<MessagePage> =>
-    api.request('GET', queuePath(queue, 'messages'), { query: { group, contains, ...query }, signal });
+    api.request('GET', queuePath(queue, 'messages'), { query: { group, contains, kind, ...query }, signal });
   return withProgress(async (report, clear) => {
     let found = 0;
+    let columns: readonly Column[] = [];
     for await (const { state, scanned, matches } of scanStates(list, limit)) {
       if (matches.length > 0) {
-        const lines = matches.map((match) => (json ? jsonLine(match) : tableLine(cellsOf(match, contains))));
-        if (found === 0 && !json) lines.unshift(tableLine(HEADER));
+        const earlier = columns;
+        columns = earlier === COLUMNS_WITH_KIND || matches.some(kindOf) ? COLUMNS_WITH_KIND : COLUMNS;
+        const lines = matches.map((match) => (json ? jsonLine(match) : tableLine(columns, cellsOf(match, contains))));
+        // Printed rows cannot get another column, so a first kind after them begins a second table.
+        if (columns !== earlier && !json) lines.unshift(found > 0 ? '\n' : '', tableLine(columns));
         clear();
         try {
           await write(lines.join(''));
@@ -105,12 +116,20 @@ function printMatches(api: Api, search: Search, { json }: ClientOptions): Promis
   });
 }
 
-function cellsOf(message: Message & Progress, contains: string): string[] {
+function cellsOf(message: Message & Progress, contains: string): Record<Column, string> {
   const { id, state, outcome, sent_at, key } = message;
   const status = state === 'settled' ? (outcome ?? state) : state;
-  return [id, status.replace('_', ' '), sent_at, key ?? '-', bodyPreview(message, contains)];
+  return {
+    ID: id,
+    STATE: status.replace('_', ' '),
+    SENT: sent_at,
+    KIND: preview(kindOf(message) ?? '-'),
+    KEY: key ?? '-',
+    BODY: bodyPreview(message, contains),
+  };
 }
 
-function tableLine(cells: readonly string[]): string {
-  return `${cells.map((cell, column) => printable(cell).padEnd(WIDTHS[column] ?? 0)).join('  ')}\n`;
+/** Without cells, the line is the header. */
+function tableLine(columns: readonly Column[], cells?: Record<Column, string>): string {
+  return `${columns.map((column) => printable(cells?.[column] ?? column).padEnd(WIDTHS[column])).join('  ')}\n`;
 }

@@ -18,6 +18,7 @@ import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
 import { claimInput, hasByteOrderMark, type Line, readAll, readLines } from '../input.js';
+import { dedupIdOf, headersOf, type KindOptions, kindOption } from '../kinds.js';
 import { bodyField } from '../messages.js';
 import { jsonLine, print, printError, printResult, printWarning, withProgress } from '../output.js';
 import { collectPairs, integerParser, parseDurationOption, parseTime } from '../values.js';
@@ -35,7 +36,7 @@ const USAGE_ERRORS: ErrorStyle = {
   toError: (_code, message) => new UsageError(message),
 };
 
-interface SendOptions extends ClientOptions {
+interface SendOptions extends ClientOptions, KindOptions {
   readonly key?: string;
   readonly header?: Record<string, string>;
   readonly delay?: number;
@@ -67,6 +68,7 @@ export function register(program: Command): void {
       creating duplicates.`,
     examples: [
       `phxqueue send emails '{"to":"ada@example.com"}' --key user-42`,
+      `phxqueue send jobs '{"width":800}' --kind resize`,
       'phxqueue send reminders "water the plants" --delay 10m',
       'phxqueue send index doc-7 --dedup-id doc-7 --dedup-mode replace --delay 5s --max-delay 1m',
       'phxqueue send thumbnails < photo.jpg',
@@ -76,6 +78,9 @@ export function register(program: Command): void {
     .argument('<queue>', 'The queue.')
     .argument('[body]', 'The body. Without it, or with "-", standard input is sent byte for byte.')
     .option('--key <key>', 'Messages with the same key are handled in order.')
+    .addOption(
+      kindOption('The kind of the message, which selects its handler. --dedup-id then applies within the kind.'),
+    )
     .option('--priority <0-9>', 'A higher priority is delivered first. (default: 4)', integerParser(0, PRIORITY_MAX))
     .option('--tenant <name>', 'The customer that the message belongs to. Tenants take turns.')
     .option('--header <name=value>', 'Attach a header. May be repeated.', collectPairs)
@@ -109,11 +114,12 @@ export function register(program: Command): void {
       if (options.lines && body !== undefined) throw new UsageError('--lines reads standard input, so give no body');
       const fields = fieldsOf(options);
       checkFields(fields, USAGE_ERRORS);
+      const headers = headersOf(options);
       if (body === undefined) claimInput('the body');
       if (body === undefined && process.stdin.isTTY) printError('Reading standard input; end it with Ctrl-D.');
       await withApi(options, (api) => {
-        const send = sender(api, queue, { headers: options.header, ...fields });
-        return options.lines ? sendLines(send, options) : sendOne(send, body, options);
+        const send = sender(api, queue, { headers, ...fields });
+        return options.lines ? sendLines(send, headers, options) : sendOne(send, body, options);
       });
     });
 }
@@ -132,8 +138,8 @@ async function sendOne(send: Send, text: string | undefined, options: SendOption
 }
 
 /** Sends one request at a time, which keeps the lines in order. After a failure it says where to continue. */
-async function sendLines(send: Send, options: SendOptions): Promise<void> {
-  const header_bytes = Buffer.byteLength(JSON.stringify(options.header ?? {}));
+async function sendLines(send: Send, headers: object | undefined, options: SendOptions): Promise<void> {
+  const header_bytes = Buffer.byteLength(JSON.stringify(headers ?? {}));
   const lines_max = Math.max(1, Math.min(BATCH_MESSAGES_MAX, Math.floor(BATCH_HEADER_BYTES_MAX / header_bytes)));
   let sent = 0;
   let last_sent_line = 0;
@@ -190,7 +196,7 @@ function fieldsOf(options: SendOptions): UncheckedFields {
     key: options.key,
     delay_ms: options.delay,
     deliver_at: options.at,
-    dedup_id: options.dedupId,
+    dedup_id: dedupIdOf(options),
     dedup_mode: readField('dedup_mode', options.dedupMode),
     max_delay_ms: options.maxDelay,
     priority: options.priority,

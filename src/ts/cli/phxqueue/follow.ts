@@ -1,0 +1,96 @@
+/** Prints the changes of a message's status, for `message wait --follow`. */
+import { withoutStack } from '../../common/text/error_text.js';
+import { currentStep, describeChildren } from '../../common/text/step_text.js';
+import { pause } from '../../common/time/backoff.js';
+import { asPhxQueueError } from '../../sdk/errors.js';
+import { type Api, pollMsUntil, queuePath } from './api.js';
+import type { ClientOptions } from './command.js';
+import { type MessageWithStatus, type Progress, preview } from './messages.js';
+import { printable, printError, printResult } from './output.js';
+
+/** The least time between two long polls, in case a server or proxy ends them at once. */
+const POLL_MS_MIN = 50;
+/** The time between requests to a server that gives no tag, and so cannot wait for a change. */
+const UNTAGGED_POLL_MS = 1_000;
+
+/** A message in one group. */
+export interface Followed {
+  readonly queue: string;
+  readonly group: string;
+  readonly id: string;
+}
+
+interface Reply {
+  readonly status: Progress | undefined;
+  readonly tag?: string | undefined;
+}
+
+/**
+ * Prints the status and its changes until there is an outcome, or until `performance.now()` reaches `until_ms`. Resolves
+ * to the id of the message, or of the one that has replaced it.
+ */
+export async function followStatus(
+  api: Api,
+  first: Followed,
+  until_ms: number,
+  options: ClientOptions,
+): Promise<string> {
+  let { id } = first;
+  let changed_from: string | undefined;
+  let shown: string | undefined;
+  for (;;) {
+    const asked_ms = performance.now();
+    const { status, tag } = await ask(api, { ...first, id }, changed_from, pollMsUntil(until_ms));
+    if (status === undefined) return id;
+    // Each extension of a lease moves `due_at`, which is no change of the status.
+    const text = options.json ? JSON.stringify({ ...status, due_at: undefined }) : describeStatus(status);
+    // Without --json, standard output has only the result.
+    if (text !== shown) printResult(options, status, () => printError(printable(text)));
+    shown = text;
+
+    const { outcome, replaced_by } = status;
+    if (replaced_by === undefined && outcome !== undefined) return id;
+    [id, changed_from] = replaced_by === undefined ? [id, tag] : [replaced_by, undefined];
+    const next_ms = asked_ms + (tag === undefined ? UNTAGGED_POLL_MS : POLL_MS_MIN);
+    await pause(Math.min(next_ms, until_ms) - performance.now());
+    if (performance.now() >= until_ms) return id;
+  }
+}
+
+async function ask(api: Api, followed: Followed, changed_from: string | undefined, wait_ms: number): Promise<Reply> {
+  const { queue, group, id } = followed;
+  const path = queuePath(queue, 'messages', id);
+  try {
+    const request = { query: { group, changed_from, wait_ms }, waitMs: wait_ms };
+    const { status_tag, ...status } = await api.request<Progress & { status_tag?: string }>(
+      'GET',
+      `${path}/status`,
+      request,
+    );
+    return { status, tag: status_tag };
+  } catch (error) {
+    // Releases before 0.7.0 lack the route.
+    if (asPhxQueueError(error).code !== 'route_not_found') throw error;
+    const { groups } = await api.request<MessageWithStatus>('GET', path, { query: { group, wait_ms: 1 } });
+    return { status: groups.find((each) => each.group === group) };
+  }
+}
+
+/** The caller escapes the text. */
+function describeStatus(status: Progress): string {
+  const { state, outcome, replaced_by, attempts, waiting_for, worker, children, errors, progress } = status;
+  const step = currentStep(status);
+  const error = waiting_for === 'retry' ? withoutStack(errors?.at(-1)?.reason ?? '') : '';
+  const parts = [
+    replaced_by === undefined ? (outcome ?? state).replace('_', ' ') : `replaced by ${replaced_by}`,
+    `attempts: ${attempts}`,
+    waiting_for && `waits for: ${waiting_for.replace('_', ' ')}`,
+    status.abort_requested && 'abort: requested',
+    worker && `worker: ${worker}`,
+    step && `step: ${step}`,
+    children && `children: ${describeChildren(children)}`,
+    error && `error: ${preview(error)}`,
+    progress && `progress: ${progress.trimEnd()}`,
+  ];
+  return parts.filter(Boolean).join(', ');
+}

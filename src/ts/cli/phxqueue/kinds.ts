@@ -1,0 +1,43 @@
+/** The option --kind, and what it adds to a request. The rules are those of the SDK, so each finds the other's messages. */
+import { Option } from 'commander';
+import { UsageError } from '../../common/options/command_line.js';
+import { KEY_BYTES_MAX } from '../../common/queue_api/api_limits.js';
+import { dedupIdOfKind, KIND_HEADER } from '../../common/queue_api/message_fields.js';
+import { printWarning } from './output.js';
+import { parseSearchText } from './values.js';
+
+type Headers = Readonly<Record<string, string>>;
+
+/** The value of the option that `kindOption` returns. */
+export interface KindOptions {
+  readonly kind?: string;
+}
+
+/** Returns the option --kind. A kind has the same limits as the text of a search. */
+export function kindOption(description: string): Option {
+  return new Option('--kind <kind>', description).argParser(parseSearchText);
+}
+
+/** Returns the kind of a message, if it has one. */
+export function kindOf({ headers }: { readonly headers?: Headers }): string | undefined {
+  return headers?.[KIND_HEADER] || undefined;
+}
+
+/** Returns the headers that --header and --kind give. */
+export function headersOf({ header, kind }: KindOptions & { readonly header?: Headers }): Headers | undefined {
+  if (kind === undefined) return header;
+  if ((header?.[KIND_HEADER] ?? kind) !== kind)
+    printWarning(`--header ${KIND_HEADER} is ignored, because --kind sets it`);
+  return { ...header, [KIND_HEADER]: kind };
+}
+
+/** Returns the `dedup_id` that --dedup-id and --kind give. Throws UsageError if the two are too long together. */
+export function dedupIdOf({ dedupId, kind }: KindOptions & { readonly dedupId?: string }): string | undefined {
+  // With a prefix, an empty id would pass the later checks.
+  if (kind === undefined || !dedupId) return dedupId;
+  const bytes = Buffer.byteLength(dedupId);
+  const bytes_max = Math.max(0, KEY_BYTES_MAX - Buffer.byteLength(dedupIdOfKind(kind, '')));
+  if (bytes > bytes_max)
+    throw new UsageError(`with this --kind, --dedup-id may have ${bytes_max} bytes, but has ${bytes}`);
+  return dedupIdOfKind(kind, dedupId);
+}
