@@ -3,7 +3,7 @@ import { formatDuration, formatElapsed } from '../../src/ts/common/time/duration
 import { bytesOf, formatHex, formatJson } from '../../src/ts/console/body_format.js';
 import { groupByError } from '../../src/ts/console/error_groups.js';
 import { formatAge, nodeName, parseDurationField, parseError } from '../../src/ts/console/format.js';
-import { toReason } from '../../src/ts/sdk/working/outcome.js';
+import { toReason, withLog } from '../../src/ts/sdk/working/outcome.js';
 import { fc } from '../support/seeded.js';
 
 const indent = (text: string): string | undefined =>
@@ -48,6 +48,14 @@ test('an error of the SDK is split into its message, its causes and its stack', 
   t.deepEqual(parts, { message: 'Error: charge failed', causes: ['TypeError: fetch failed', 'no route'] });
   t.regex(stack, /^Error: charge failed\n {4}at /);
   t.deepEqual(parseError('timeout'), { message: 'timeout', causes: [], stack: '' });
+});
+
+test('the log of an attempt is split from its stack, which may be empty', (t) => {
+  const reason = toReason(new Error('failed'));
+  t.deepEqual(parseError(withLog(reason, 'one\ntwo')), { ...parseError(reason), log: 'one\ntwo' });
+  const log = 'a\n\nLog:\nb\n\nStack trace:\nc';
+  for (const message of ['', 'late\n\nLog:\nof the tool'])
+    t.deepEqual(parseError(withLog(message, log)), { message, causes: [], stack: '', log });
 });
 
 test('a node is named by its address, unless that is the path of a socket', (t) => {

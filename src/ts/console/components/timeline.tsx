@@ -14,6 +14,8 @@ import { isWorkflow, presentError, wordingOf } from './status.js';
 const SHOWN_EVENTS_MAX = 50;
 /** A longer value of a step is folded away. */
 const INLINE_CHARACTERS_MAX = 160;
+/** A longer log is folded away, so that five of them do not push the present status off the screen. */
+const OPEN_LOG_LINES_MAX = 10;
 
 const OMISSIONS = {
   too_large: 'it was too large',
@@ -225,10 +227,14 @@ function Step(props: {
 }
 
 function ErrorText({ text }: { text: string }): JSX.Element {
-  const { message, causes, stack } = parseError(text);
+  const { message, causes, stack, log } = parseError(text);
   return (
     <>
-      {text === '' ? <p class="faint">The worker gave no reason.</p> : <div class="reason">{message}</div>}
+      {message === '' && causes.length === 0 ? (
+        <p class="faint">The worker gave no reason.</p>
+      ) : (
+        <div class="reason">{message}</div>
+      )}
       {causes.map((cause, at) => (
         <div key={at} class="reason cause">
           <span class="faint">caused by</span> {cause}
@@ -238,6 +244,12 @@ function ErrorText({ text }: { text: string }): JSX.Element {
         <details>
           <summary>Stack trace</summary>
           <pre>{stack}</pre>
+        </details>
+      )}
+      {log && (
+        <details open={log.split('\n').length <= OPEN_LOG_LINES_MAX}>
+          <summary>Log</summary>
+          <pre>{log}</pre>
         </details>
       )}
     </>

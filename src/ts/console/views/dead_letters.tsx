@@ -8,6 +8,7 @@ import { Badge, Empty, Loaded } from '../components/feedback.js';
 import { onSubmit, VERBATIM } from '../components/fields.js';
 import { Card } from '../components/layout.js';
 import { MessageSummary, Time } from '../components/message_cells.js';
+import { kindColumn } from '../components/message_kind.js';
 import { type Column, Count, Pager, Table, usePageLinks } from '../components/table.js';
 import { formatNumber, NONE, plural } from '../format.js';
 import { searchMessages } from '../message_search.js';
@@ -22,12 +23,13 @@ const keyOf = ({ group, id }: Letter): string => `${group} ${id}`;
 /** The Dead letters tab. */
 export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
   const { name: queue, dead_letter_queue } = entry;
-  const { group, reason, from } = place.value.query;
+  const { group, reason, kind = '', from } = place.value.query;
+  const is_filtered = reason !== undefined || kind !== '';
   const lease_groups = readableGroups(entry);
   const { dead = 0, blocked_keys = 0 } = sumCounts(
     lease_groups.filter(({ name }) => group === undefined || name === group),
   );
-  const path = withQuery(queuePath(queue, 'dead-letters'), { group, reason });
+  const path = withQuery(queuePath(queue, 'dead-letters'), { group, reason, kind });
   // The list does not poll, so that no row moves under the pointer. It loads again when the first dead letter appears.
   const page = useResource(`${path} ${from} ${dead > 0}`, () => searchMessages([path], from), { poll_ms: null });
   const links = usePageLinks(page.data?.next);
@@ -68,6 +70,7 @@ export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
       ),
     },
     { label: 'Message', kind: 'title', cell: (row) => <MessageSummary queue={queue} message={row} /> },
+    kindColumn(rows),
     has_blockers && {
       label: 'Order',
       cell: (row) => <div class="state">{row.blocks_key ? <Badge tone="warning">Blocks its key</Badge> : NONE}</div>,
@@ -88,20 +91,14 @@ export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
   ];
   const place_name =
     (links.previous ?? links.next) !== null ? ' on this page' : dead_letter_queue === null ? '' : ' in this queue';
-  const can_redrive_all = rows.length > 0 ? is_admin : dead_letter_queue !== null && mayRedrive(entry);
+  // A redrive or a drop cannot select by kind, so it would reach dead letters that this list hides.
+  const can_redrive_all = kind === '' && (rows.length > 0 ? is_admin : dead_letter_queue !== null && mayRedrive(entry));
   const actions = (
     <>
-      <form key={reason} onSubmit={onSubmit((field) => go(linkWith({ reason: field('reason'), from: undefined })))}>
-        <input
-          type="search"
-          name="reason"
-          aria-label="Error contains"
-          placeholder="Error contains"
-          defaultValue={reason}
-          {...VERBATIM}
-        />
-      </form>
+      <Filter name="reason" label="Error contains" />
       {reason !== undefined && <a href={linkWith({ reason: undefined, from: undefined })}>Show all errors</a>}
+      <Filter name="kind" label="Kind" />
+      {kind !== '' && <a href={linkWith({ kind: undefined, from: undefined })}>Show all kinds</a>}
       {lease_groups.length > 1 && (
         <select
           aria-label="Group"
@@ -132,15 +129,17 @@ export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
   );
   return (
     <>
-      {reason === undefined && <DeadLetterErrors queue={entry} group={group} has_dead={dead > 0} />}
+      {!is_filtered && <DeadLetterErrors queue={entry} group={group} has_dead={dead > 0} />}
       <Card title="Dead letters" actions={actions}>
         <Loaded resource={page}>
-          {() => (
+          {({ is_cut_short }) => (
             <>
               {rows.length > 0 ? (
                 <Table label="Dead letters" columns={columns} rows={rows} keyOf={keyOf} />
+              ) : is_cut_short ? (
+                <Empty title="No match so far">The search has covered a part of the dead letters.</Empty>
               ) : (
-                <Empty title={`No ${reason === undefined ? '' : 'matching '}dead letters${place_name}`}>
+                <Empty title={`No ${is_filtered ? 'matching ' : ''}dead letters${place_name}`}>
                   A message becomes a dead letter when its last attempt fails.{' '}
                   {dead_letter_queue !== null && (
                     <>
@@ -153,6 +152,7 @@ export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
               {(rows.length > 0 || (links.previous ?? links.next) !== null) && (
                 <Pager
                   summary={`${formatNumber(rows.length)} of ${plural(Math.max(dead, rows.length), 'dead letter')}`}
+                  next_label={is_cut_short ? 'Continue the search' : 'Next'}
                   {...links}
                 />
               )}
@@ -161,5 +161,15 @@ export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
         </Loaded>
       </Card>
     </>
+  );
+}
+
+/** An input that sets one parameter of the list when the user presses Enter. */
+function Filter({ name, label }: { name: string; label: string }): JSX.Element {
+  const value = place.value.query[name];
+  return (
+    <form key={value} onSubmit={onSubmit((field) => go(linkWith({ [name]: field(name), from: undefined })))}>
+      <input type="search" name={name} aria-label={label} placeholder={label} defaultValue={value} {...VERBATIM} />
+    </form>
   );
 }

@@ -10,6 +10,7 @@ import { Choice, Field, type FieldReader, TimeField } from '../components/fields
 import { Card, type Fact, Facts } from '../components/layout.js';
 import { MessageBody } from '../components/message_body.js';
 import { MessageLink, Time } from '../components/message_cells.js';
+import { KindLink, kindOf } from '../components/message_kind.js';
 import { isWorkflow, StatusBadge } from '../components/status.js';
 import { Timeline } from '../components/timeline.js';
 import { NONE, plural } from '../format.js';
@@ -147,8 +148,10 @@ function factsOf(queue: string, message: FoundMessage): (Fact | false)[] {
   const successor = groups.find(({ replaced_by }) => replaced_by)?.replaced_by;
   const shown_dedup_id = dedup_id ?? origin?.dedup_id;
   const list = queuePath(queue, 'messages');
+  const kind = kindOf(message);
   return [
     ['ID', <code>{id}</code>],
+    kind !== undefined && ['Kind', <KindLink kind={kind} link={linkTo(list, { kind })} />],
     ['Key', key === undefined ? NONE : <a href={linkTo(list, { key, tenant })}>{key}</a>],
     tenant !== undefined && ['Tenant', <a href={linkTo(list, { tenant })}>{tenant}</a>],
     ['Priority', priority ?? NONE],

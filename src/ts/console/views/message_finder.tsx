@@ -1,6 +1,7 @@
-/** The form that finds messages by key, tenant, id, deduplication id or the step at which they wait. */
+/** The form that finds messages by key, tenant, kind, id, deduplication id or the step at which they wait. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
+import { dedupIdOfKind } from '../../common/queue_api/message_fields.js';
 import { queuePath } from '../api.js';
 import type { Queue } from '../api_types.js';
 import { type FieldReader, onSubmit, VERBATIM } from '../components/fields.js';
@@ -8,9 +9,12 @@ import { findByDedupId } from '../message_search.js';
 import { reloadAll } from '../resource.js';
 import { go, linkTo, linkWith, place } from '../router.js';
 
-/** A key, a tenant or a step filters the list, and an id opens its message. `onError` gets the reason why none was found. */
+/**
+ * A key, a tenant, a kind or a step filters the list, and an id opens its message. `onError` gets the reason why none
+ * was found.
+ */
 export function MessageFinder({ queue, onError }: { queue: Queue; onError: (text?: string) => void }): JSX.Element {
-  const { key = '', tenant = '', waiting_step } = place.value.query;
+  const { key = '', tenant = '', kind = '', waiting_step } = place.value.query;
   const [by, setBy] = useState('key');
   const [text, setText] = useState(waiting_step ?? key);
   useEffect(() => {
@@ -22,13 +26,14 @@ export function MessageFinder({ queue, onError }: { queue: Queue; onError: (text
     onError();
     if (by === 'key' || by === 'waiting_step' || text.trim() === '') {
       const filter = by === 'waiting_step' ? { key: '', waiting_step: text } : { key: text, waiting_step: '' };
-      go(linkWith({ ...filter, tenant: field('tenant'), from: undefined }));
+      go(linkWith({ ...filter, tenant: field('tenant'), kind: field('kind'), from: undefined }));
       reloadAll();
     } else if (by === 'id') {
       open(text.trim());
     } else {
       const asked = place.value;
-      findByDedupId(queue, { dedup_id: text, key: field('key'), tenant: field('tenant') }).then(
+      const dedup_id = field('kind') === '' ? text : dedupIdOfKind(field('kind'), text);
+      findByDedupId(queue, { dedup_id, key: field('key'), tenant: field('tenant') }).then(
         (id) => place.value === asked && open(id),
         (error: Error) => onError(error.message),
       );
@@ -61,6 +66,17 @@ export function MessageFinder({ queue, onError }: { queue: Queue; onError: (text
           aria-label="Tenant"
           placeholder="Tenant, if any"
           defaultValue={tenant}
+          {...VERBATIM}
+        />
+      )}
+      {by !== 'id' && (
+        <input
+          key={`kind ${kind}`}
+          type="search"
+          name="kind"
+          aria-label="Kind"
+          placeholder="Kind, if any"
+          defaultValue={kind}
           {...VERBATIM}
         />
       )}

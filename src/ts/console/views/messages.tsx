@@ -10,6 +10,7 @@ import { queuePath, withQuery } from '../api.js';
 import type { ListedMessage, Queue } from '../api_types.js';
 import { Empty, Loaded, Notice } from '../components/feedback.js';
 import { MessageSummary, Time } from '../components/message_cells.js';
+import { kindColumn } from '../components/message_kind.js';
 import { OUTCOMES, presentError, StatusBadge } from '../components/status.js';
 import { type Column, Count, Pager, Table, usePageLinks } from '../components/table.js';
 import { formatDistance, NONE, parseError, plural } from '../format.js';
@@ -43,10 +44,10 @@ const FINISHED_COLUMNS: readonly Column<ListedMessage>[] = [
 /** The Messages tab. Its list does not poll, because rows would move while the user reads them. */
 export function Messages({ queue }: { queue: Queue }): JSX.Element {
   const groups = readableGroups(queue).map(({ name }) => name);
-  const { outcome, key = '', tenant = '', waiting_step, from } = place.value.query;
+  const { outcome, key = '', tenant = '', kind = '', waiting_step, from } = place.value.query;
   const state = waiting_step === undefined ? (place.value.query['state'] ?? '') : 'delayed';
   const is_finished = state === 'settled';
-  const filter = { key, tenant, waiting_step, ...(is_finished && { outcome, order: 'desc' }) };
+  const filter = { key, tenant, kind, waiting_step, ...(is_finished && { outcome, order: 'desc' }) };
   const is_search = key !== '' || tenant !== '' || waiting_step !== undefined;
   // A search covers all groups by default. A plain list shows one, because it would repeat most messages for each.
   const { group = is_search ? '' : groups.includes('default') ? 'default' : groups[0] } = place.value.query;
@@ -68,6 +69,7 @@ export function Messages({ queue }: { queue: Queue }): JSX.Element {
     );
   const columns: (Column<ListedMessage> | false)[] = [
     { label: 'Message', kind: 'title', cell: (message) => <MessageSummary queue={queue.name} message={message} /> },
+    kindColumn(rows),
     searched.length > 1 && { label: 'Group', cell: (message) => message.group },
     { label: 'State', cell: (message) => <State message={message} /> },
     rows.some((row) => currentStep(row) !== undefined) && { label: 'Step', cell: (row) => <StepName message={row} /> },
@@ -146,9 +148,7 @@ export function Messages({ queue }: { queue: Queue }): JSX.Element {
                 To see all that wait, clear the search and choose the state Delayed or waiting.
               </Empty>
             ) : (
-              <Empty
-                title={`No ${from ? 'further ' : ''}messages${key !== '' ? ' with this key' : is_search ? ' of this tenant' : ''}`}
-              >
+              <Empty title={`No ${from ? 'further ' : ''}messages${describeFilter(key, tenant, kind)}`}>
                 {key !== '' && tenant === '' && 'If the messages have a tenant, enter it too. '}
                 {is_finished
                   ? "Finished messages are listed while they are in the queue's history."
@@ -167,6 +167,12 @@ export function Messages({ queue }: { queue: Queue }): JSX.Element {
       </Loaded>
     </div>
   );
+}
+
+function describeFilter(key: string, tenant: string, kind: string): string {
+  if (key !== '') return kind === '' ? ' with this key' : ' of this kind with this key';
+  if (tenant !== '') return kind === '' ? ' of this tenant' : ' of this kind and tenant';
+  return kind === '' ? '' : ' of this kind';
 }
 
 function State({ message }: { message: ListedMessage }): JSX.Element {

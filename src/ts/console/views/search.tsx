@@ -7,6 +7,7 @@ import { Empty, Notice } from '../components/feedback.js';
 import { onSubmit, VERBATIM } from '../components/fields.js';
 import { Card } from '../components/layout.js';
 import { MessageSummary, Time } from '../components/message_cells.js';
+import { kindColumn } from '../components/message_kind.js';
 import { StatusBadge } from '../components/status.js';
 import { type Column, Count, Table } from '../components/table.js';
 import { formatNumber, plural } from '../format.js';
@@ -65,8 +66,9 @@ export function SearchResults({ queue }: { queue: Queue }): JSX.Element {
   const { contains: text = '', group = groups.includes('default') ? 'default' : groups[0] } = place.value.query;
   const [search, stop] = useSearch({ queue: queue.name, group, text });
   const { matches, ending, error } = search;
-  const columns: Column<ListedMessage>[] = [
+  const columns: (Column<ListedMessage> | false)[] = [
     { label: 'Message', kind: 'title', cell: (row) => <MessageSummary queue={queue.name} message={row} /> },
+    kindColumn(matches, (kind) => linkTo(queuePath(queue.name, 'messages'), { kind, group })),
     {
       label: 'State',
       cell: (row) => (
