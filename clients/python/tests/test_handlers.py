@@ -4,6 +4,7 @@ import pytest
 from support import stored, until
 
 import phxqueue
+from phxqueue._registrations import join_kinds
 
 
 def handle(message):
@@ -49,3 +50,42 @@ def test_a_follow_up_may_name_its_queue(client, queue):
     message.send_on_ack(queue.name, {"next": 2})
     message.ack()
     assert until(lambda: stored(client, queue)) == ['{"next":2}']
+
+
+async def handle_async(message):
+    return message
+
+
+@pytest.mark.parametrize(
+    ("register", "text"),
+    [
+        (lambda handlers, _: handlers.on("jobs", kind="resize")(handle), 'two handlers of the kind "resize"'),
+        (lambda handlers, _: handlers.on("jobs", kind="")(handle), "kind must have 1 to 256 bytes"),
+        (lambda handlers, _: handlers.on("jobs", kind="mail", concurrency=3)(handle), "concurrency to 2 and 3"),
+        (lambda handlers, _: handlers.on("jobs", kind="mail")(handle_async), "all plain or all async"),
+        (lambda handlers, _: handlers.on_batch("jobs")(handle), "cannot share its group with kinds"),
+        (lambda handlers, _: handlers.on("jobs", unknown_kind_ms=1), "only to the handler of a kind"),
+        (lambda handlers, mail: handlers.on(mail, kind="mail"), "is a kind already"),
+        (lambda handlers, mail: handlers.on(mail, schema=int), "set them in queue.kind"),
+        (lambda handlers, mail: handlers.on_batch(mail), "on_batch cannot take"),
+        (
+            lambda handlers, mail: handlers.on(mail)(handle) and join_kinds(handlers._registered, None),
+            "different clients",
+        ),
+    ],
+)
+def test_kinds_that_cannot_share_a_worker_are_refused(client, register, text):
+    handlers = phxqueue.Handlers()
+    handlers.on("jobs", kind="resize", concurrency=2)(handle)
+    with pytest.raises(phxqueue.PhxQueueError, match=text):
+        register(handlers, client.queue("jobs").kind("mail"))
+
+
+def test_a_kind_may_be_given_as_an_object_or_beside_a_queue_object(client):
+    handlers, jobs = phxqueue.Handlers(), client.queue("jobs", codec=phxqueue.TEXT)
+    handlers.on(jobs.kind("a"), unknown_kind_ms=None)(handle)
+    handlers.on(jobs, kind="b", schema=int)(handle)
+    handlers.on(jobs, kind="b", group="audit")(handle_async)
+    workers = join_kinds(handlers._registered, None)
+    assert [[part.codec.decode(b"1") for part in each.parts] for each in workers] == [["1", 1], ["1"]]
+    assert [each.options for each in workers] == [{}, {"group": "audit"}]

@@ -73,3 +73,30 @@ async def async_workflow(message: phxqueue.AsyncMessage[Order]) -> None:
     message.step.sleep("cool-off", 1_000)  # type: ignore[unused-coroutine]
     async for child in (await message.step.join("shipped", timeout_ms=1_000)).children():
         assert_type(child, phxqueue.Child)
+
+
+def kinds(jobs: phxqueue.Queue[Any], message: phxqueue.Message[Any]) -> None:
+    def on_order(message: phxqueue.Message[Order]) -> None: ...
+
+    order, note = jobs.kind("order", schema=Order), jobs.kind("note", codec=phxqueue.TEXT)
+    unchecked: phxqueue.MessageKind[int] = jobs.kind("count")
+    assert_type(jobs.kind("any"), phxqueue.MessageKind[Any])
+    assert_type(order.send(Order(cents=1)), phxqueue.SentMessage)
+    assert_type(order.get(dedup_id="a").body, Order)
+    order.send("a")  # type: ignore[arg-type]
+    unchecked.send("a")  # type: ignore[arg-type]
+    order.schedule("nightly", "a", every_ms=1)  # type: ignore[arg-type]
+    message.send_on_ack(order, "a")  # type: ignore[misc]
+    message.step.invoke("bill", order, Order(cents=1))
+    note.handled_by(on_order)  # type: ignore[arg-type]
+    jobs.work_kinds([order.handled_by(on_order), note.handled_by(lambda each: assert_type(each.body, str))])
+    assert_type(next(order.follow("id")), phxqueue.GroupStatus)
+    assert_type(next(phxqueue.to_event_stream(order.follow("id"))), bytes)
+
+
+async def async_kinds(jobs: phxqueue.AsyncQueue[Any]) -> None:
+    order = jobs.kind("order", schema=Order)
+    await order.send("a")  # type: ignore[arg-type]
+    jobs.work_kinds([order.handled_by(lambda each: assert_type(each, phxqueue.AsyncMessage[Order]))])
+    async for event in phxqueue.to_event_stream(order.follow("id")):
+        assert_type(event, bytes)

@@ -4,8 +4,10 @@ from . import _old_paths  # noqa: F401
 from ._bodies import BYTES, JSON, TEXT, BatchMessage, Codec, GroupStatus, MessageOptions, RetryOptions, StoredMessage
 from ._client import AsyncClient, Client, ConnectOptions, connect, connect_async
 from ._errors import NonRetryableError, PhxQueueError, StepLimitError, Suspended
+from ._event_stream import EVENT_STREAM_HEADERS, to_event_stream
 from ._group import AsyncGroup, Group
 from ._handlers import Handlers
+from ._kind import AsyncMessageKind, KindHandler, MessageKind
 from ._queue import AsyncQueue, AsyncWorker, Queue, Worker
 from ._sending.sender import SendBatchError, SentMessage
 from ._workflows.calls import StepContext
@@ -16,12 +18,14 @@ from ._working.message import AsyncMessage, Message
 
 __all__ = [
     "BYTES",
+    "EVENT_STREAM_HEADERS",
     "JSON",
     "TEXT",
     "AsyncClient",
     "AsyncGroup",
     "AsyncJoined",
     "AsyncMessage",
+    "AsyncMessageKind",
     "AsyncQueue",
     "AsyncStep",
     "AsyncWorker",
@@ -34,7 +38,9 @@ __all__ = [
     "GroupStatus",
     "Handlers",
     "Joined",
+    "KindHandler",
     "Message",
+    "MessageKind",
     "MessageOptions",
     "NonRetryableError",
     "PhxQueueError",
@@ -52,4 +58,5 @@ __all__ = [
     "Worker",
     "connect",
     "connect_async",
+    "to_event_stream",
 ]

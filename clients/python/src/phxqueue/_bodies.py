@@ -20,12 +20,17 @@ if TYPE_CHECKING:
     from typing_extensions import TypeVar
 
     Body = TypeVar("Body", default=Any)
+    KindBody = TypeVar("KindBody", default=Any)
 else:
     from typing import TypeVar
 
     Body = TypeVar("Body")
+    KindBody = TypeVar("KindBody")
 
 _Checked = TypeVar("_Checked", covariant=True)
+
+KIND_HEADER = "phxqueue-kind"
+"""The header that names the kind of a message, by which a worker selects its handler."""
 
 
 @dataclass(frozen=True)
@@ -66,6 +71,13 @@ def choose_codec(codec: Codec[Any], schema: Any) -> Codec[Any]:
     converter = Converter(schema)
     # A body that a worker would refuse must fail in its send, and not become a dead letter.
     return _SchemaCodec(converter.to_json, converter.validate_json, converter.to_json_as_given)
+
+
+def choose_kind_codec(of_queue: Codec[Any], codec: Codec[Any] | None, schema: Any) -> Codec[Any]:
+    """Returns the codec of a kind. By default, it has the codec of its queue, but not the schema."""
+    if codec is None:
+        codec = JSON if schema is not None or isinstance(of_queue, _SchemaCodec) else of_queue
+    return choose_codec(codec, schema)
 
 
 def without_defaults(codec: Codec[Any]) -> Codec[Any]:
@@ -122,10 +134,10 @@ class BatchMessage(MessageOptions):
 _OUTBOX_ID = re.compile(r"[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}")
 
 
-def encode_message(codec: Codec[Body], body: Body, options: Mapping[str, Any]) -> Json:
+def encode_message(codec: Codec[Body], body: Body, options: Mapping[str, Any], kind: str | None = None) -> Json:
     """Checks a message before it joins a request, where an invalid one would fail the messages of other callers."""
     message, data = encode_body(codec, body)
-    if not options and type(data) is bytes:
+    if not options and type(data) is bytes and kind is None:
         return message
     for name, value in options.items():
         if name not in MessageOptions.__optional_keys__:
@@ -135,6 +147,10 @@ def encode_message(codec: Codec[Body], body: Body, options: Mapping[str, Any]) -
     if isinstance(data, Marked) and (data.marks or "headers" in message):
         # This replaces a copied header, because the same JSON can stand for a value with other unset fields.
         message["headers"] = _encode_headers({**message.get("headers", {}), MARKS_HEADER: to_header(data)})
+    if kind is not None:
+        message["headers"] = _encode_headers({**message.get("headers", {}), KIND_HEADER: kind})
+        if "dedup_id" in message:
+            message["dedup_id"] = dedup_id_of_kind(kind, message["dedup_id"])
     if "delay_ms" in message and "deliver_at" in message:
         raise argument_error("set either delay_ms or deliver_at")
     if message.get("dedup_mode") == "window":
@@ -145,6 +161,20 @@ def encode_message(codec: Codec[Body], body: Body, options: Mapping[str, Any]) -
     if "max_delay_ms" in message and message.get("dedup_mode") != "replace":
         raise argument_error("max_delay_ms needs the dedup_mode 'replace'")
     return message
+
+
+def check_kind(kind: object) -> str:
+    """Returns the name of a kind, or raises `invalid_argument`."""
+    return str(_check_key("kind", as_text(kind)))
+
+
+def dedup_id_of_kind(kind: str, dedup_id: object) -> str:
+    """Puts a kind before a `dedup_id`, as all clients do, so that different kinds do not suppress each other."""
+    # The length keeps "a:b" with "c" apart from "a" with "b:c".
+    prefix, size = f"{len(kind.encode())}:{kind}:", _size("dedup_id", dedup_id)
+    if size > (size_max := limits.KEY_BYTES_MAX - len(prefix.encode())):
+        raise argument_error(f'with the kind "{kind}", dedup_id may have {max(0, size_max)} bytes, but has {size}')
+    return f"{prefix}{dedup_id}"
 
 
 def split_message(message: BatchMessage) -> tuple[Any, Mapping[str, Any]]:
@@ -215,6 +245,12 @@ class StoredMessage(dict[str, Any], Generic[Body]):
         """The body that a handler would get. Reading it raises `invalid_body` if the codec or schema refuses it."""
         return decode_body(self._codec, self)
 
+    @functools.cached_property
+    def kind(self) -> str | None:
+        """The kind of the message, which is its header `phxqueue-kind`."""
+        kind: str | None = (self.get("headers") or {}).get(KIND_HEADER)
+        return kind
+
     @property
     def data(self) -> bytes:
         """The body, byte for byte as it was sent."""
@@ -247,9 +283,9 @@ class StoredMessage(dict[str, Any], Generic[Body]):
         return dict, (dict(self),)
 
 
-def encode_forwarded(codec: Codec[Body], body: Body, options: Mapping[str, Any]) -> Json:
+def encode_forwarded(codec: Codec[Body], body: Body, options: Mapping[str, Any], kind: str | None) -> Json:
     """Encodes a follow-up or a child. With the id of another message's outbox row, an inbox would skip it."""
-    message = encode_message(codec, body, options)
+    message = encode_message(codec, body, options, kind)
     if _OUTBOX_ID.fullmatch(message.get("headers", {}).get("outbox-id", "")):
         del message["headers"]["outbox-id"]
     return message

@@ -24,18 +24,24 @@ class SessionOwner(Protocol):
 
 
 class QueueRef(Generic[Body]):
-    """A queue's name, client and codec."""
+    """Where messages can be sent: a queue's name, client and codec, and possibly one of its kinds."""
 
-    def __init__(self, client: SessionOwner, name: str, codec: Codec[Body]) -> None:
+    def __init__(self, client: SessionOwner, name: str, codec: Codec[Body], kind: str | None = None) -> None:
         if not isinstance(codec, Codec):
             raise argument_error(f"codec must be a phxqueue.Codec, such as phxqueue.BYTES, not {codec!r}")
-        self.name = check_name(name)
+        self._queue_name = check_name(name)
         self._client = client
         self._codec = codec
-        self._path = f"/v1/queues/{self.name}"
+        self._kind = kind
+        self._path = f"/v1/queues/{self._queue_name}"
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} {self.name}>"
+        return f"<{type(self).__name__} {self._queue_name}>"
+
+
+def split_target(target: QueueRef[Body] | str) -> tuple[str, Codec[Body], str | None]:
+    """Returns the queue's name, the codec and the kind. A name means a queue whose bodies are JSON."""
+    return (target._queue_name, target._codec, target._kind) if isinstance(target, QueueRef) else (target, JSON, None)
 
 
 @dataclass(frozen=True)
@@ -63,7 +69,7 @@ class Delivery:
         json = lease.json
         self.id: str = json["id"]
         """Stays the same through delays, retries, redrives and replays."""
-        self.queue = queue.name
+        self.queue = queue._queue_name
         self.group = group
         self.key: str | None = json.get("key")
         self.tenant: str | None = json.get("tenant")

@@ -9,6 +9,8 @@ from typing import Any, TypeVar
 Error = TypeVar("Error", bound=BaseException)
 
 logger = logging.getLogger("phxqueue")
+# It gets the lines of `message.log`.
+handler_logger = logger.getChild("handler")
 
 # The cluster has no room. These errors are retryable, but last until someone consumes messages, so the client reports
 # them. `buffer_full` is not among them, because it concerns only one client.

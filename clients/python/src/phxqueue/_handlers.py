@@ -7,11 +7,14 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ._bodies import JSON, Codec, Schema, choose_codec
+from ._bodies import JSON, Codec, Schema, check_kind, choose_codec, choose_kind_codec
 from ._client import BaseClient
 from ._errors import argument_error
-from ._limits import check_group, check_name
+from ._kind import BaseKind
+from ._limits import check_name
+from ._options import to_seconds
 from ._queue import BaseQueue
+from ._registrations import Registration, check_distinct
 from ._working.job import Batching
 from ._working.runners import Around, AroundAsync
 from ._working.work_options import WorkOptions, check_batching, check_process_hook, check_work
@@ -23,18 +26,8 @@ Function = TypeVar("Function", bound=Callable[..., object])
 Hook = Callable[[], object]
 HookFunction = TypeVar("HookFunction", bound=Hook)
 
-
-@dataclass(frozen=True)
-class Registration:
-    """One handler with its options."""
-
-    name: str
-    # Without a client, the handler uses that of the pool.
-    client: BaseClient | None
-    codec: Codec[Any]
-    handler: Callable[[Any], object]
-    options: WorkOptions
-    batching: Batching | None
+# The default of a parameter for which None has a meaning.
+_ABSENT: Any = object()
 
 
 class Handlers:
@@ -53,8 +46,10 @@ class Handlers:
 
     def on(
         self,
-        queue: str | BaseQueue[Any],
+        queue: str | BaseQueue[Any] | BaseKind[Any],
         *,
+        kind: str | None = None,
+        unknown_kind_ms: float | None = _ABSENT,
         codec: Codec[Any] = JSON,
         schema: Schema[Any] | None = None,
         **options: Unpack[WorkOptions],
@@ -62,8 +57,20 @@ class Handlers:
         """Decorates the plain or async function that handles a queue, with the options of `Queue.work`.
 
         The function stays as it is, so a test can call it. A queue object brings its own client, codec and schema.
+
+        With a `kind`, or a kind's object as `queue`, the function gets only the messages of that kind. The handlers of
+        a queue and group then share one worker and its options, and one without a kind gets all other messages.
         """
-        return self._register(queue, choose_codec(codec, schema), options, None)
+        if kind is not None and isinstance(queue, BaseKind):
+            raise argument_error(f"{queue!r} is a kind already: leave out the option kind")
+        if kind is not None and isinstance(queue, BaseQueue):
+            queue = BaseKind(queue, kind, choose_kind_codec(queue._codec, None if codec is JSON else codec, schema))
+            codec, schema = JSON, None
+        kind = queue.name if isinstance(queue, BaseKind) else None if kind is None else check_kind(kind)
+        limit_s = None if unknown_kind_ms is _ABSENT else to_seconds("unknown_kind_ms", unknown_kind_ms)
+        if kind is None and limit_s is not None:
+            raise argument_error("unknown_kind_ms applies only to the handler of a kind")
+        return self._register(queue, choose_codec(codec, schema), options, None, kind, limit_s)
 
     def on_batch(
         self,
@@ -76,6 +83,8 @@ class Handlers:
         **options: Unpack[WorkOptions],
     ) -> Callable[[Function], Function]:
         """Like `on`, for a function that takes a list of messages. See `Queue.work_batch`."""
+        if isinstance(queue, BaseKind):
+            raise argument_error(f"a batch may mix all kinds of its queue, so on_batch cannot take {queue!r}")
         return self._register(queue, choose_codec(codec, schema), options, check_batching(size, wait_ms))
 
     def on_start(self, hook: HookFunction) -> HookFunction:
@@ -97,13 +106,20 @@ class Handlers:
         return hook
 
     def _register(
-        self, queue: str | BaseQueue[Any], codec: Codec[Any], options: WorkOptions, batching: Batching | None
+        self,
+        queue: str | BaseQueue[Any] | BaseKind[Any],
+        codec: Codec[Any],
+        options: WorkOptions,
+        batching: Batching | None,
+        kind: str | None = None,
+        unknown_kind_s: float | None = None,
     ) -> Callable[[Function], Function]:
         client: Any = self._client
-        if isinstance(queue, BaseQueue):
+        if isinstance(queue, BaseQueue | BaseKind):
             if codec is not JSON:
-                raise argument_error(f"{queue!r} has its own codec and schema: set them in client.queue")
-            name, client, codec = queue.name, queue._client, queue._codec
+                maker = "client.queue" if kind is None else "queue.kind"
+                raise argument_error(f"{queue!r} has its own codec and schema: set them in {maker}")
+            name, client, codec = queue._queue_name, queue._client, queue._codec
         elif callable(queue):
             raise argument_error('the decorator needs a queue, as in @handlers.on("orders")')
         else:
@@ -113,21 +129,12 @@ class Handlers:
 
         def register(handler: Function) -> Function:
             check_work(handler, options, batching, is_blocking=False)
-            new = Registration(name, client, codec, handler, options, batching)
+            new = Registration(name, client, codec, handler, options, batching, kind, unknown_kind_s)
             check_distinct([*self._registered, new])
             self._registered.append(new)
             return handler
 
         return register
-
-
-def check_distinct(registered: Sequence[Registration]) -> None:
-    """Refuses two handlers of one group, because each would get some of its messages."""
-    seen: dict[tuple[object, str, str], Registration] = {}
-    for each in registered:
-        group = check_group(each.options.get("group"))
-        if seen.setdefault((each.client, each.name, group), each) is not each:
-            raise argument_error(f'the group "{group}" of the queue "{each.name}" has two handlers: give each a group')
 
 
 @dataclass(frozen=True)

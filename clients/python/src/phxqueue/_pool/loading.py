@@ -7,16 +7,16 @@ import importlib.util
 import inspect
 import os
 import sys
-from collections.abc import Callable
 from typing import Any, cast
 
 from .._bodies import JSON
 from .._calls import Awaiting
 from .._client import BaseClient, Client
 from .._errors import argument_error, logger
-from .._handlers import Handlers, Registration, Setup, check_distinct
+from .._handlers import Handlers, Setup
 from .._limits import check_name
 from .._queue import BaseQueue
+from .._registrations import Registration, check_distinct, is_coroutine_function, join_kinds
 from .._working.work_options import WorkOptions, check_batching, check_work
 from .files import (
     CERTIFICATE_FLAGS,
@@ -87,17 +87,19 @@ def find_handlers(options: PoolOptions, setup: Setup) -> list[Served]:
     found = [*map(_load, options.handlers), *setup.handlers]
     is_function = len(options.handlers) == 1 and not isinstance(found[0], Handlers)
     chosen = [_register_function(options, found[0])] if is_function else _select(options, found)
-    chosen = [_apply_flags(options, each) for each in chosen]
-    check_distinct(chosen)
+    check_distinct(chosen, options.group)
     # The parent uses the certificate for every client.
     given = [name for name in CONNECTION_FLAGS if given_flag(name) and name not in CERTIFICATE_FLAGS]
     if given and not setup.client and all(each.client is not None for each in chosen):
         logger.warning("--%s has no effect, because each queue has its own client", given[0].replace("_", "-"))
     default = functools.cache(lambda: default_client(options, setup))
-    served = [Served(each, each.client or default(), _is_async(each, is_function)) for each in chosen]
+    is_function_with_queue = is_function and chosen[0].client is not None
+    chosen = [dataclasses.replace(each, client=each.client or default()) for each in chosen]
+    chosen = [_apply_flags(options, each) for each in join_kinds(chosen, options.group)]
+    served = [Served(each, cast(BaseClient, each.client), _is_async(each, is_function_with_queue)) for each in chosen]
     for each in served:
-        handler = each.registration
-        check_work(handler.handler, handler.options, handler.batching, is_blocking=not each.is_async)
+        for handler in (each.registration, *each.registration.parts):
+            check_work(handler.handler, handler.options, handler.batching, is_blocking=not each.is_async)
     return served
 
 
@@ -151,18 +153,16 @@ def _register_function(options: PoolOptions, handler: Any) -> Registration:
     return Registration(queue.name, cast(BaseClient, queue._client), queue._codec, handler, {}, batching)
 
 
-def _is_async(registration: Registration, is_function: bool) -> bool:
-    if is_function and registration.client is not None:
+def _is_async(registration: Registration, is_function_with_queue: bool) -> bool:
+    if registration.parts:
+        return any(_is_async(each, False) for each in registration.parts)
+    if is_function_with_queue:
         # The form of the queue decides for a single function.
-        return isinstance(registration.client, Awaiting) or _is_coroutine_function(registration.handler)
+        return isinstance(registration.client, Awaiting) or is_coroutine_function(registration.handler)
     hooks = (registration.options.get("on_error"), registration.options.get("on_dead_letter"))
     # A decorator may hide an async function or run it to its end, but only the first fits an async hook.
-    is_hidden = any(map(_is_coroutine_function, hooks)) and _is_coroutine_function(inspect.unwrap(registration.handler))
-    return is_hidden or _is_coroutine_function(registration.handler)
-
-
-def _is_coroutine_function(function: Callable[..., object] | None) -> bool:
-    return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
+    is_hidden = any(map(is_coroutine_function, hooks)) and is_coroutine_function(inspect.unwrap(registration.handler))
+    return is_hidden or is_coroutine_function(registration.handler)
 
 
 def _connect(options: PoolOptions) -> BaseClient:

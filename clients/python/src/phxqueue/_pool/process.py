@@ -18,14 +18,16 @@ from concurrent.futures import Future
 from typing import Any, NoReturn
 
 from .._calls import block_on
-from .._errors import PhxQueueError, logger
+from .._errors import PhxQueueError, handler_logger, logger
 from .._handlers import Setup
 from .._io import Channel, complete, io_thread
 from .._json import Json
 from .._limits import check_group
 from .._platform import STOP_SIGNALS, from_handle, kill_group, restore_signals_in_forks, start_group, take_channel
 from .._queue import BaseQueue
+from .._registrations import MIXED_FORMS, looks_plain
 from .._session import Session
+from .._working.kind_router import KindRouter
 from .._working.message import AsyncMessage, Message
 from .._working.runners import NEEDS_LOOP, Abandoned, LoopRunner, ThreadRunner, resolve_without_loop
 from .._working.worker import current_worker
@@ -153,6 +155,7 @@ class _Workers:
             functools.partial(runner, around=self._around_async if is_async else self._around),
             each.batching,
             WorkerSupervisor(supervision, index, is_async=is_async),
+            each.handler if isinstance(each.handler, KindRouter) else None,
         )
         supervision.io.post(supervision.add_worker, index, worker)
 
@@ -163,18 +166,21 @@ class _Workers:
 
         worker.join(math.inf).add_done_callback(on_end)
 
-    def _try_blocking(self, index: int, handler: Callable[[Any], object], given: object) -> object:
+    def _try_blocking(self, index: int, handler: Callable[[Any], object], given: Any) -> object:
         """Only a call shows whether a decorator hides an async function."""
         worker = current_worker.get()
         assert worker is not None
         try:
             result = resolve_without_loop(handler(given))
         except RuntimeError as error:
-            if not _needs_loop(handler, error):
+            if not _needs_loop(handler.route_of(given).handler if isinstance(handler, KindRouter) else handler, error):
                 raise
         else:
             if result is not NEEDS_LOOP:
                 return result
+        # On the event loop, the plain handlers of other kinds would block it, and get the wrong form of message.
+        if len(parts := self._served[index].registration.parts) > 1 and any(map(looks_plain, parts)):
+            raise TypeError(MIXED_FORMS)
         self._supervision.io.post(self._supervision.tell, "async", {"worker": index})
         complete(self._is_async[index], None)
         worker.close(math.inf)
@@ -309,7 +315,9 @@ def run_process(start: Json) -> int:
             if _has_gevent_patched_ssl() and not was_patched and not start["import_first"] and options.setup is None:
                 link.tell("import_first", {})
                 os._exit(1)
-        # This does nothing if the application has configured logging.
+        # An application that has configured logging keeps its handlers and levels.
+        if not (logging.root.handlers or logger.level or handler_logger.level):
+            handler_logger.setLevel(logging.INFO)
         logging.basicConfig(format=LOG_FORMAT)
         served = find_handlers(options, setup)
         with setup.running(default_client(options, setup)) if setup.running else contextlib.nullcontext():

@@ -165,7 +165,7 @@ async def spawn_children(workflow: Workflow, queue: QueueRef[Any], shared: Json,
     while True:
         part: list[_Outgoing] = []
         size = 0
-        with SendSpans(queue.name, workflow.message._session.transport.url) as spans:
+        with SendSpans(queue._queue_name, workflow.message._session.transport.url) as spans:
             while following is not _END and len(part) < limits.BATCH_MESSAGES_MAX:
                 # An earlier attempt may have recorded more than this one has sent.
                 if index >= count:
@@ -176,7 +176,7 @@ async def spawn_children(workflow: Workflow, queue: QueueRef[Any], shared: Json,
                     part.append(child)
                 following, index, child = await take(), index + 1, None
             is_done = following is _END
-            fields = {"queue": queue.name, "first_index": count, "done": is_done, **shared}
+            fields = {"queue": queue._queue_name, "first_index": count, "done": is_done, **shared}
             reply = await _write_part(workflow, call, part, fields, functools.partial(finish, is_done, index))
         spans.end(None)
         if (count := reply.get("count", -1)) < index:
@@ -187,9 +187,9 @@ async def spawn_children(workflow: Workflow, queue: QueueRef[Any], shared: Json,
 
 async def invoke_child(workflow: Workflow, queue: QueueRef[Any], fields: Json, child: Any, call: StepCall) -> None:
     """Sends the child of an invoke. The server stores nothing if an earlier run has sent it."""
-    with SendSpans(queue.name, workflow.message._session.transport.url) as spans:
+    with SendSpans(queue._queue_name, workflow.message._session.transport.url) as spans:
         request = {
-            "queue": queue.name,
+            "queue": queue._queue_name,
             "messages": [_encode_child(queue, child, spans).message],
             "invoke": True,
             **fields,
@@ -239,10 +239,11 @@ def _encode_child(queue: QueueRef[Any], message: BatchMessage, spans: SendSpans)
             raise argument_error("a child cannot have a dedup_id, because spawn already stores it exactly once")
         options = spans.start(options)
         data = body.data if isinstance(body, _Encoded) else encode_body(queue._codec, body)[1]
-        encoded = encode_forwarded(BYTES, data, options)
+        encoded = encode_forwarded(BYTES, data, options, queue._kind)
         if not isinstance(data, Marked) or data.given is None:
             return _Outgoing(encoded, encoded)
-        return _Outgoing(encoded, encode_forwarded(BYTES, data.given, options), hashlib.sha256(data.given).hexdigest())
+        as_given = encode_forwarded(BYTES, data.given, options, queue._kind)
+        return _Outgoing(encoded, as_given, hashlib.sha256(data.given).hexdigest())
 
 
 def _to_child(child: Json) -> Child:

@@ -8,6 +8,7 @@ import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, Protocol
 
+from .._error_text import append_to_log, with_log
 from .._errors import PhxQueueError, argument_error, is_transient, is_unexplained, warn_of_claims
 from .._io import now, spawn
 from .._json import Json
@@ -79,7 +80,7 @@ class Uncommitted(Protocol):
 
 
 class Lease:
-    """Any thread may call `choose` and `add_send`. The other methods run on the I/O thread."""
+    """Any thread may call `choose`, `add_send` and `add_to_log`. The other methods run on the I/O thread."""
 
     # Few leases change these attributes. CPython makes an object much slower once it has 30 attributes of its own.
 
@@ -107,6 +108,8 @@ class Lease:
     value_due = 0.0
     # How long other handlers may have kept this message's handler from running.
     blocked_s = 0.0
+    # The last lines of `message.log`, which a nack adds to its reason.
+    _log: str | None = None
     # Concurrent extensions could reach the server in either order.
     _extending = Lazy(asyncio.Lock)
 
@@ -212,6 +215,11 @@ class Lease:
                 raise argument_error(f"an ack may send at most {ACK_SENDS_MAX} messages")
             self.sends += (message,)
 
+    def add_to_log(self, line: str) -> None:
+        """Keeps a line for the error of this attempt."""
+        with self._lock:
+            self._log = append_to_log(self._log, line)
+
     def send_ack(self, on_stored: Callable[[Json], None]) -> Outcome | None:
         """Sends the chosen ack, or returns None if that has begun. After an error, the caller must call `settle`."""
         if self._settling is not None or self.choice is None:
@@ -224,6 +232,8 @@ class Lease:
         action, fields = self.choice or (self.choose("release"), {})
         if action == "suspend":
             return
+        if action == "nack" and self._log is not None:
+            fields = {**fields, "reason": with_log(fields.get("reason", ""), self._log)}
         if self._settling is None:
             if self.is_unstarted and action == "release":
                 self._settling = spawn(self._release_unstarted())

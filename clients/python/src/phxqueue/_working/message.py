@@ -15,13 +15,14 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from .. import _limits as limits
-from .._bodies import Body, Codec, MessageOptions, bytes_of, decode_body, encode_forwarded
+from .._bodies import KIND_HEADER, Body, Codec, MessageOptions, bytes_of, decode_body, encode_forwarded
 from .._calls import Awaiting, Blocking, eager_operation, wait_on
 from .._claim_outcomes import ClaimOutcomes
 from .._delivery import Delivery, QueueRef
-from .._errors import PhxQueueError, argument_error, logger, members_of, mistake, warn_once
+from .._error_text import STACK_HEADING, cut_text
+from .._errors import PhxQueueError, argument_error, handler_logger, logger, members_of, mistake, warn_once
 from .._io import complete
-from .._json import Json, to_json, well_formed
+from .._json import Json, to_json
 from .._marks import to_marked_json, with_suffix
 from .._options import as_boolean, as_choice, read_flag, read_integer
 from .._session import Session
@@ -39,8 +40,6 @@ if TYPE_CHECKING:
 
 Other = TypeVar("Other")
 
-# The server shows the text before this heading as the reason of a dead letter.
-STACK_HEADING = "\n\nStack trace:\n"
 _SEND_IN_STEP = "call send_on_ack outside of steps: a later run skips them, and would lose the send"
 
 
@@ -113,6 +112,11 @@ class BaseMessage(Delivery, Generic[Body]):
         return f"{identity} {delivery['stable_id']}" if "stable_id" in delivery else identity
 
     @cached_property
+    def kind(self) -> str | None:
+        """The kind of the message, which is its header `phxqueue-kind`."""
+        return self.headers.get(KIND_HEADER)
+
+    @cached_property
     def parent(self) -> Json | None:
         """The `queue`, `group` and `id` of the message whose `step.spawn` has sent this one."""
         return self._lease.json.get("parent")
@@ -142,7 +146,7 @@ class BaseMessage(Delivery, Generic[Body]):
     def send_on_ack(self, queue: QueueRef[Other] | str, body: Other, **options: Unpack[MessageOptions]) -> None:
         """Adds a message to the ack. It is stored exactly once if the ack succeeds, and otherwise never.
 
-        `queue` is a queue of the message's client, or the name of a queue whose bodies are JSON.
+        `queue` is a queue or kind of the message's client, or the name of a queue whose bodies are JSON.
         """
         queue = self._target(queue, "send_on_ack")
         if self._workflow is not None and self._workflow.is_in_step:
@@ -153,8 +157,9 @@ class BaseMessage(Delivery, Generic[Body]):
             raise mistake(argument_error(f"{problem}: send the message to the outbox in the claim's transaction"))
         self._session.check_process()
         self._report_if_late("send_on_ack")
-        with SendSpans(queue.name, self._session.transport.url) as spans:
-            send = {"queue": queue.name, **encode_forwarded(queue._codec, body, spans.start(options))}
+        with SendSpans(queue._queue_name, self._session.transport.url) as spans:
+            encoded = encode_forwarded(queue._codec, body, spans.start(options), queue._kind)
+            send = {"queue": queue._queue_name, **encoded}
             self._lease.add_send(send)
         spans.end(None)
         if is_foreign_thread(is_async=isinstance(self, Awaiting)):
@@ -204,6 +209,15 @@ class BaseMessage(Delivery, Generic[Body]):
         if len(text) > limits.PROGRESS_BYTES_MAX:
             raise argument_error(f"the progress may have {limits.PROGRESS_BYTES_MAX} bytes, but has {len(text)}")
         return self._session.call(lambda: self._lease.report(text.decode()))
+
+    def log(self, text: str) -> None:
+        """Writes a line to the logger `phxqueue.handler`, at the level INFO.
+
+        If this attempt fails, the last 3 KiB of its lines are also kept with its error.
+        """
+        line = str(text)
+        self._lease.add_to_log(line)
+        handler_logger.info("%r: %s", self, line, stacklevel=2)
 
     def _begin_workflow(self) -> Workflow:
         # Two threads may get here at once.
@@ -257,7 +271,7 @@ class Message(BaseMessage[Body], Blocking):
 
 
 class AsyncMessage(BaseMessage[Body], Awaiting):
-    """One delivery of a message. Await its methods, except `send_on_ack`."""
+    """One delivery of a message. Await its methods, except `send_on_ack` and `log`."""
 
     @cached_property
     def step(self) -> AsyncStep:
@@ -297,19 +311,19 @@ def result_fields(value: object, on_omitted: Callable[[PhxQueueError], None]) ->
 def to_reason(error: object) -> str:
     """Converts a text or an exception to the reason of a nack."""
     if not isinstance(error, BaseException):
-        return _cut(str(error), limits.ERROR_BYTES_MAX)
+        return cut_text(str(error), limits.ERROR_BYTES_MAX)
     # A long text must not push out the traceback, whose end matters most.
     half = limits.ERROR_BYTES_MAX // 2
     # The text of a group only counts its members.
     errors = [error, *(member for member in members_of(error) if member is not error)]
-    summary = _cut("".join(map(_summarize, errors)).strip(), half - len(STACK_HEADING))
+    summary = cut_text("".join(map(_summarize, errors)).strip(), half - len(STACK_HEADING))
     if error.__traceback__ is None:
         return summary
     try:
         parts = traceback.format_exception(error)
     except Exception:
         parts = [*traceback.format_tb(error.__traceback__), _summarize(error)]
-    stack = "".join(_cut(part, half // 4) for part in parts)
+    stack = "".join(cut_text(part, half // 4) for part in parts)
     return summary + STACK_HEADING + stack.encode()[-half:].decode(errors="ignore")
 
 
@@ -328,7 +342,3 @@ def _summarize(error: BaseException) -> str:
     with contextlib.suppress(Exception):
         return f"{type(error).__qualname__}: {error}\n"
     return f"{type(error).__qualname__}\n"
-
-
-def _cut(text: str, bytes_max: int) -> str:
-    return well_formed(text).encode()[:bytes_max].decode(errors="ignore")

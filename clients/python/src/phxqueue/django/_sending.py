@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any
 from asgiref.sync import sync_to_async
 from django.db import connections
 
-from .._bodies import JSON, Body, Codec, MessageOptions
+from .._bodies import Body, Codec, MessageOptions
 from .._calls import block_on
+from .._delivery import QueueRef, split_target
 from .._errors import PhxQueueError
 from .._json import Json
-from .._queue import BaseQueue
 from .._sending.sender import SendCall
 from .._tracing import SendSpans
 from ..postgres._rows import check_queue_name, encode_row
@@ -24,19 +24,20 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 
-def send(queue: str | BaseQueue[Body], body: Body, **options: Unpack[MessageOptions]) -> str:
+def send(queue: str | QueueRef[Body], body: Body, **options: Unpack[MessageOptions]) -> str:
     """Sends a message if the current transaction commits, and returns the value of its header `outbox-id`.
 
-    It takes the options of `Queue.send`. A queue object in place of a name applies its codec and schema.
+    It takes the options of `Queue.send`. A queue or kind in place of a name applies its codec and schema.
 
     On PostgreSQL, the message is a row of the transaction, which the relay delivers once, whatever fails later. On
     another database, the process sends it after the commit, so a crash or an outage at that moment loses it.
     """
-    name, codec = (queue.name, queue._codec) if isinstance(queue, BaseQueue) else (queue, JSON)
-    return send_message(name, codec, body, options, waits_for_commit=True, settings=get_settings().queues.get(name))
+    name, codec, kind = split_target(queue)
+    settings = get_settings().queues.get(name)
+    return send_message(name, codec, body, options, kind=kind, waits_for_commit=True, settings=settings)
 
 
-async def asend(queue: str | BaseQueue[Body], body: Body, **options: Unpack[MessageOptions]) -> str:
+async def asend(queue: str | QueueRef[Body], body: Body, **options: Unpack[MessageOptions]) -> str:
     """Like `send`, for async views and handlers."""
     return await sync_to_async(send)(queue, body, **options)
 
@@ -47,13 +48,14 @@ def send_message(
     body: Body,
     options: Mapping[str, Any],
     *,
+    kind: str | None = None,
     waits_for_commit: bool,
     settings: Json | None,
 ) -> str:
     """Does the work of `send`. The last two arguments apply without an outbox: `settings` creates a missing queue."""
     app, queue = get_settings(), check_queue_name(queue)
     with SendSpans(queue, app.url[0]) as spans:
-        outbox_id, message = encode_row(codec, body, spans.start(options))
+        outbox_id, message = encode_row(codec, body, spans.start(options), kind)
         if app.has_outbox:
             outbox.insert(app.database, queue, message)
         elif waits_for_commit and (connection := connections[app.database]).connection is not None:

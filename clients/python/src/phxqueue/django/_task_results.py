@@ -11,13 +11,12 @@ from django.utils import timezone
 from django.utils.module_loading import import_string
 
 from .._bodies import decode_result
+from .._error_text import RUN_HEADING, STACK_HEADING
 from .._json import Json, to_json
 from .._limits import ERROR_BYTES_MAX, RESULT_BYTES_MAX
-from .._working.message import STACK_HEADING, to_reason
+from .._working.message import to_reason
 from ._task_api import InvalidTask, Status, Task, TaskError, TaskResult
 
-# The last line of a task's error has this heading, and then the JSON of its `Run`.
-_RUN_HEADING = "\nRun: "
 _SUMMARY_CHARACTERS_MAX = 500
 # The class of the errors that no task has raised, such as an expired lease.
 _OTHER_ERROR = "phxqueue.PhxQueueError"
@@ -84,11 +83,11 @@ def failure_record(run: Run, error: BaseException) -> str:
     summary, _, stack = to_reason(error).partition(STACK_HEADING)
     stack = stack.encode()[-ERROR_BYTES_MAX // 2 :].decode(errors="ignore")
     facts = {"exception": f"{type(error).__module__}.{type(error).__qualname__}", "run": asdict(run)}
-    return summary[:_SUMMARY_CHARACTERS_MAX] + STACK_HEADING + stack + _RUN_HEADING + json.dumps(facts)
+    return summary[:_SUMMARY_CHARACTERS_MAX] + STACK_HEADING + stack + RUN_HEADING + json.dumps(facts)
 
 
 def _read_failure(reason: str) -> tuple[Any, Run]:
-    text, _, last_line = reason.rpartition(_RUN_HEADING)
+    text, _, last_line = reason.rpartition(RUN_HEADING)
     with contextlib.suppress(ValueError, TypeError, KeyError):
         facts = json.loads(last_line)
         error = TaskError(exception_class_path=facts["exception"], traceback=text.partition(STACK_HEADING)[2])

@@ -8,7 +8,7 @@ from django.core.checks import CheckMessage, Error, Warning, register
 from django.core.exceptions import ImproperlyConfigured
 
 from .._errors import PhxQueueError
-from .._handlers import check_distinct
+from .._registrations import check_distinct
 from ._project import all_handlers, load_handlers, task_backends
 from ._settings import get_settings, read_setting
 

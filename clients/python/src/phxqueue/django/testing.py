@@ -17,13 +17,13 @@ from typing import TYPE_CHECKING, Any, NoReturn, cast
 from asgiref.sync import async_to_sync
 from django.db import connections
 
-from .._bodies import JSON, MessageOptions, StoredMessage, decode_result, encode_message
+from .._bodies import JSON, KIND_HEADER, MessageOptions, StoredMessage, decode_result, encode_message
 from .._delivery import QueueRef
 from .._errors import argument_error
-from .._handlers import Registration
 from .._io import now
 from .._json import Json
 from .._limits import check_group, check_name
+from .._registrations import Registration, handlers_of
 from .._working.lease import Lease
 from .._working.message import AsyncMessage, BaseMessage, Message, result_fields
 from .._working.runners import await_call
@@ -58,9 +58,13 @@ def sent_messages(queue: str | None = None) -> list[StoredMessage[Any]]:
 
     Each is a dictionary with its `queue` and its options. Its attribute `body` is decoded as the queue's handler would.
     """
-    codecs = {each.name: each.codec for each in _registered()}
-    found = [(name, message) for name, message, _ in _pending() if queue in (None, name)]
-    return [StoredMessage({"queue": name, **message}, codecs.get(name, JSON)) for name, message in found]
+    registered = _registered()
+
+    def to_stored(name: str, message: Json) -> StoredMessage[Any]:
+        handlers = _handlers_for(registered, name, message)
+        return StoredMessage({"queue": name, **message}, handlers[-1].codec if handlers else JSON)
+
+    return [to_stored(name, message) for name, message, _ in _pending() if queue in (None, name)]
 
 
 def run_handler(
@@ -74,12 +78,13 @@ def run_handler(
 ) -> Outcome:
     """Calls a blocking or async handler with one message, and raises what the handler raises.
 
-    A handler of PHXQUEUE["HANDLERS"] gets its queue, codec and schema. Its follow-ups appear in `sent_messages`.
+    A handler of PHXQUEUE["HANDLERS"] gets its queue, kind, codec and schema. Its follow-ups appear in `sent_messages`.
     Calls with the same `id` deliver the same message, as far as `claim` is concerned.
     """
     plain = Registration("test", None, JSON, handler, {}, None)
     registration = next((each for each in _registered() if each.handler == handler), plain)
-    message = encode_message(registration.codec, body, options) | ({} if id is None else {"id": check_name(id)})
+    message = encode_message(registration.codec, body, options, registration.kind)
+    message |= {} if id is None else {"id": check_name(id)}
     return _run(registration, {**message, "attempt": attempt, "last_attempt": last_attempt})
 
 
@@ -87,21 +92,25 @@ def run_sent() -> list[Outcome]:
     """Runs the handlers and tasks of the messages that the test has sent, and of those that they send in turn.
 
     Each message runs once in each group, in the order of the sends and whatever its delay. The call raises the first
-    error of a handler. A message stays in `sent_messages` if its queue has no handler.
+    error of a handler. A message stays in `sent_messages` if its queue or kind has no handler.
     """
     registered = _registered()
     outcomes: list[Outcome] = []
-    while pending := [each for each in _pending() if any(handler.name == each[0] for handler in registered)]:
+    while pending := [each for each in _pending() if _handlers_for(registered, each[0], each[1])]:
         for queue, message, remove in pending:
             if len(outcomes) >= _RUNS_MAX:
                 raise RuntimeError(f"the handlers still send messages after {_RUNS_MAX} calls")
             remove()
-            outcomes += [_run(each, message) for each in registered if each.name == queue]
+            outcomes += [_run(each, message) for each in _handlers_for(registered, queue, message)]
     return outcomes
 
 
 def _registered() -> list[Registration]:
     return [each for handlers in all_handlers() for each in handlers._registered]
+
+
+def _handlers_for(registered: list[Registration], queue: str, message: Json) -> list[Registration]:
+    return handlers_of(registered, queue, message.get("headers", {}).get(KIND_HEADER))
 
 
 def _pending() -> list[tuple[str, Json, Callable[[], object]]]:

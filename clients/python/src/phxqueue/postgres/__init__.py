@@ -16,8 +16,8 @@ from collections.abc import Callable
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-from .._bodies import JSON, Body, MessageOptions
-from .._queue import BaseQueue
+from .._bodies import Body, MessageOptions
+from .._delivery import QueueRef, split_target
 from .._tracing import SendSpans
 from .._working.message import BaseMessage
 from ._blocks import to_block
@@ -68,26 +68,26 @@ async def aclaim(
     return await WorkClaim(message, name, keep_ms, work).run(to_block(tx, is_async=True))
 
 
-def send(tx: Transaction, queue: str | BaseQueue[Body], body: Body, **options: Unpack[MessageOptions]) -> str:
+def send(tx: Transaction, queue: str | QueueRef[Body], body: Body, **options: Unpack[MessageOptions]) -> str:
     """Stores a message that the relay sends if the transaction of `tx` commits. Returns its header `outbox-id`.
 
-    It takes the options of `Queue.send`. A queue object in place of a name applies its codec and schema.
+    It takes the options of `Queue.send`. A queue or kind in place of a name applies its codec and schema.
     """
-    name, codec = (queue.name, queue._codec) if isinstance(queue, BaseQueue) else (queue, JSON)
+    name, codec, kind = split_target(queue)
     with SendSpans(name := check_queue_name(name), None) as spans:
-        outbox_id, message = encode_row(codec, body, spans.start(options))
+        outbox_id, message = encode_row(codec, body, spans.start(options), kind)
         fetch(tx, to_insert(name, message))
     spans.end(None)
     return outbox_id
 
 
 async def asend(
-    tx: AsyncTransaction, queue: str | BaseQueue[Body], body: Body, **options: Unpack[MessageOptions]
+    tx: AsyncTransaction, queue: str | QueueRef[Body], body: Body, **options: Unpack[MessageOptions]
 ) -> str:
     """Like `send`, for asyncio."""
-    name, codec = (queue.name, queue._codec) if isinstance(queue, BaseQueue) else (queue, JSON)
+    name, codec, kind = split_target(queue)
     with SendSpans(name := check_queue_name(name), None) as spans:
-        outbox_id, message = encode_row(codec, body, spans.start(options))
+        outbox_id, message = encode_row(codec, body, spans.start(options), kind)
         await afetch(tx, to_insert(name, message))
     spans.end(None)
     return outbox_id

@@ -28,13 +28,13 @@ def check_queue_name(name: object) -> str:
     return text
 
 
-def encode_row(codec: Codec[Body], body: Body, options: Mapping[str, Any]) -> tuple[str, Json]:
+def encode_row(codec: Codec[Body], body: Body, options: Mapping[str, Any], kind: str | None) -> tuple[str, Json]:
     """Returns a new id, and the message with that id in the form of the HTTP API."""
     outbox_id = str(uuid.uuid4())
     headers = {} if options.get("headers") is None else as_mapping(options["headers"])
     if isinstance(headers, dict):
         headers[ID_HEADER] = outbox_id
-    message = encode_message(codec, body, {**options, "headers": headers})
+    message = encode_message(codec, body, {**options, "headers": headers}, kind)
     _check_time(message)
     return outbox_id, message
 

@@ -6,6 +6,7 @@ from project import jobs, tasks
 from project.models import Entry
 
 import phxqueue
+import phxqueue.postgres
 from phxqueue.django import send, testing
 from phxqueue.django.testing import Outcome, run_handler, run_sent, sent_messages
 
@@ -90,3 +91,23 @@ def test_without_an_outbox_the_helpers_need_a_transaction(admin, configure):
     configure(OUTBOX=False)
     with pytest.raises(RuntimeError, match="use a TestCase"):
         sent_messages()
+
+
+@pytest.mark.parametrize("has_other", [False, True])
+def test_a_sent_message_runs_through_the_handler_of_its_kind(test_case, client, monkeypatch, has_other):
+    handlers, queue = phxqueue.Handlers(), client.queue("jobs")
+    note = handlers.on("jobs", kind="note", schema=jobs.Note)(lambda message: [message.kind, message.body.text])
+    if has_other:
+        handlers.on("jobs")(lambda message: "other")
+    monkeypatch.setattr(testing, "all_handlers", lambda: [handlers])
+    send(queue.kind("note"), {"text": "a"}, dedup_id="1")
+    send(queue.kind("new"), 2)
+    assert [(each.body, each.get("dedup_id")) for each in sent_messages()] == [(jobs.Note("a"), "4:note:1"), (2, None)]
+    assert [outcome.result for outcome in run_sent()] == [["note", "a"], *["other"] * has_other]
+    assert [each.kind for each in sent_messages()] == ["new"] * (not has_other)
+    assert run_handler(note, {"text": "b"}).result == ["note", "b"]
+
+
+def test_the_outbox_of_postgres_takes_a_kind(admin, client):
+    phxqueue.postgres.send(admin, client.queue("jobs").kind("note"), 1)
+    assert [(each["queue"], each.kind) for each in sent_messages()] == [("jobs", "note")]

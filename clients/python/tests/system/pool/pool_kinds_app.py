@@ -1,0 +1,40 @@
+"""Handlers of kinds, for the queues of `pools.py`."""
+
+import os
+from dataclasses import dataclass
+
+import phxqueue
+from phxqueue._working.worker import current_worker
+
+QUEUE = os.environ["QUEUE"]
+handlers = phxqueue.Handlers()
+
+
+@dataclass
+class Resize:
+    width: int
+
+
+def describe(name):
+    return [name, id(current_worker.get()), current_worker.get()._job.concurrency]
+
+
+@handlers.on(QUEUE, kind="resize", schema=Resize, concurrency=3, on_dead_letter=lambda _, m: m.log("resize is dead"))
+def resize(message):
+    return describe(1 // message.body.width)
+
+
+@handlers.on(QUEUE, kind="note", codec=phxqueue.TEXT)
+def note(message):
+    return describe(message.body[0])
+
+
+@handlers.on(QUEUE)
+def other(message):
+    return describe("other")
+
+
+@handlers.on(f"{QUEUE}-async", kind="mail")
+async def mail(message):
+    await message.progress(1)
+    return message.kind

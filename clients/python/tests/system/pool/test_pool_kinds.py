@@ -1,0 +1,21 @@
+"""A pool that serves the handlers of kinds."""
+
+from pools import result
+from support import until, until_state
+
+import phxqueue
+
+
+def test_the_kinds_of_a_group_share_one_worker_and_keep_their_own_hooks(pools):
+    jobs, mail = pools.blocking, pools.awaiting.kind("mail")
+    resize, note = jobs.kind("resize"), jobs.kind("note", codec=phxqueue.TEXT)
+    pools.start("--concurrency=7", handlers="pool_kinds_app:handlers")
+    results = [result(jobs, sent) for sent in (resize.send({"width": 1}), note.send("text"), jobs.send(None))]
+    assert results == [[name, results[0][1], 3] for name in (1, "t", "other")]
+    assert result(mail, mail.send(None)) == "mail"
+    pools.awaiting.send(None)
+    until(lambda: "no handler for messages without a kind" in pools.log)
+    for sent in (note.send(""), resize.send({"width": 0})):
+        until_state(jobs, sent, "dead")
+    assert pools.stop() == 0
+    assert pools.log.count("resize is dead") == 1
