@@ -13,7 +13,7 @@ import { pythonBlocksOf } from '../guide/snippets.js';
 import { runFirstProgram, start, url } from './python_setup.js';
 
 const quickTest = HAS_PYTHON ? test.serial : test.serial.skip;
-const [blocking = '', awaiting = '', sqlalchemy = '', example_test = '', ...other_examples] =
+const [blocking = '', kinds = '', awaiting = '', sqlalchemy = '', example_test = '', ...other_examples] =
   pythonBlocksOf('docs/guide/python.md');
 
 /** What the recipe for the outbox leaves out. */
@@ -54,6 +54,10 @@ quickTest('the examples of the guide bill an order, and deliver its email', asyn
   const run = start(t, awaiting);
   await Promise.all(['ada', 'user-0', 'user-1', 'user-2'].map((name) => run.prints(`sending to ${name}@example.com`)));
   t.is(run.stderr, '');
+});
+
+quickTest('the example of kinds passes each job to its handler', async (t) => {
+  like(t, await start(t, kinds).succeeded(), { stdout: 'cat-800.webp\nwriting to ada@example.com\n', stderr: '' });
 });
 
 quickTest('the test in the guide passes', async (t) => {

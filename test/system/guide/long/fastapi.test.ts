@@ -27,7 +27,7 @@ async function install(folder: string): Promise<NodeJS.ProcessEnv> {
 }
 
 serialPostgresTest(
-  'the program of the FastAPI guide books each order once, also after a replay and a reload',
+  'the program of the FastAPI guide streams progress, and books each order once, also after a replay and a reload',
   async (t) => {
     t.timeout(INSTALL_MS_MAX);
     const installed = await install(scratchFolder(t));
@@ -59,6 +59,13 @@ serialPostgresTest(
     await until('the web server takes the order', async () => (await start(order).ended()).status === 0, 500);
     const receipt = codeOf(PAGE, 'text').join('');
     await worker.prints(receipt);
+
+    const reports = `http://127.0.0.1:${port}/reports`;
+    t.regex(await (await fetch(reports)).text(), /new EventSource/);
+    const { id } = (await (await fetch(reports, { method: 'POST' })).json()) as { id: string };
+    const events = await fetch(`${reports}/${id}/events`);
+    t.is(events.headers.get('content-type'), 'text/event-stream; charset=utf-8');
+    t.regex(await events.text(), /"outcome":"acknowledged".*"result":"10 pages are ready"}\n\n$/);
 
     const jobs = join(cwd, 'shop/jobs.py');
     writeFileSync(jobs, readFileSync(jobs, 'utf8').replace('receipt for', 'invoice for'));
