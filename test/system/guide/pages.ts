@@ -12,9 +12,9 @@ interface OwnTests {
 export const OWN_TESTS: Readonly<Record<string, OwnTests>> = {
   // The first block is `npm start`, which test/system/package/long/installs.test.ts runs in a fresh clone.
   'docs/getting-started.md': { blocks: 'console js js text sh sh', tests: ['test/system/guide/first_steps.test.ts'] },
-  'docs/guide/cli.md': { blocks: `${'console '.repeat(7)}sh`, tests: ['test/system/cli/phxqueue/guide.test.ts'] },
+  'docs/guide/cli.md': { blocks: `${'console '.repeat(8)}sh`, tests: ['test/system/cli/phxqueue/guide.test.ts'] },
   'docs/guide/fastapi.md': {
-    blocks: 'sh python python python sh text',
+    blocks: 'sh python python python python sh text',
     tests: ['test/system/guide/long/fastapi.test.ts'],
   },
   'docs/guide/django.md': {
@@ -25,7 +25,10 @@ export const OWN_TESTS: Readonly<Record<string, OwnTests>> = {
       'test/system/guide/long/django.test.ts',
     ],
   },
-  'docs/guide/nextjs.md': { blocks: 'ts ts ts ts ts ts sh sh', tests: ['test/system/guide/long/nextjs.test.ts'] },
+  'docs/guide/nextjs.md': {
+    blocks: 'ts ts ts ts ts ts tsx ts sh sh',
+    tests: ['test/system/guide/long/nextjs.test.ts'],
+  },
   'docs/guide/nestjs.md': { blocks: 'ts ts ts sh ts', tests: ['test/system/guide/long/frameworks.test.ts'] },
   'docs/guide/other-languages.md': {
     blocks: 'sh text sh sh',
@@ -35,7 +38,7 @@ export const OWN_TESTS: Readonly<Record<string, OwnTests>> = {
     blocks: 'console ts console ts ts ts ts ts ts ts',
     tests: ['test/system/postgres/shop_cases.ts'],
   },
-  'docs/guide/python.md': { blocks: 'sh python python python python', tests: ['test/system/clients/python.test.ts'] },
+  'docs/guide/python.md': { blocks: `sh${' python'.repeat(5)}`, tests: ['test/system/clients/python.test.ts'] },
   'docs/guide/python-worker.md': {
     blocks: 'python sh sh sh sh yaml',
     tests: ['test/system/clients/python_pool_setup.ts'],

@@ -2,6 +2,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { ExecutionContext } from 'ava';
+import { CHROMIUM, launchBrowser } from '../../../../harness/browser.js';
 import { freePorts } from '../../../../harness/free_ports.js';
 import { startServer, untilIdle } from '../../../../src/ts/testing.js';
 import { newDatabase, openPool, serialPostgresTest, untilRelayed } from '../../../postgres/fixture.js';
@@ -13,6 +14,9 @@ import { runScript } from '../programs.js';
 import { codeOf } from '../snippets.js';
 
 const PAGE = 'docs/guide/nextjs.md';
+/** Every Next.js project has this file, so the guide leaves it out. */
+const LAYOUT = `// app/layout.tsx
+export default ({ children }: { children: React.ReactNode }) => <html><body>{children}</body></html>;`;
 
 /** Writes the guide's files into a project that has their packages. Returns its folder. */
 async function writeProject(t: ExecutionContext): Promise<string> {
@@ -23,7 +27,7 @@ async function writeProject(t: ExecutionContext): Promise<string> {
   const client = join(cwd, 'node_modules', 'phxqueue-client');
   mkdirSync(client);
   await new Run('tar', ['-xzf', await packInto(cwd, 'client'), '--strip-components=1', '-C', client]).succeeded();
-  for (const code of codeOf(PAGE, 'ts')) {
+  for (const code of [...codeOf(PAGE, 'ts'), ...codeOf(PAGE, 'tsx'), LAYOUT]) {
     const path = join(cwd, /^\/\/ (\S+)/.exec(code)?.[1] ?? '');
     mkdirSync(dirname(path), { recursive: true });
     writeFileSync(path, code);
@@ -56,6 +60,16 @@ serialPostgresTest('the Next.js application builds without a server or its URL, 
   t.deepEqual(JSON.parse(await runScript(requests.replaceAll(':3000', `:${PORT}`), url)), { id: 1, cents: 1999 });
   const printed = 'sending the receipt of order 1\n'.repeat(2);
   await assertEventually(t, () => worker.stdout, printed);
+
+  if (CHROMIUM !== undefined) {
+    const browser = await launchBrowser();
+    t.teardown(() => browser.close());
+    const page = await browser.newPage();
+    await page.goto(`http://127.0.0.1:${PORT}/reports`, { waitUntil: 'networkidle' });
+    await page.getByRole('button').click();
+    await page.waitForFunction('document.querySelector("progress").value % 1 > 0');
+    await page.getByText('10 pages are ready').waitFor();
+  }
 
   // A replay delivers the order again.
   const [pool, client] = [openPool(t, database), await open(t, url)];
