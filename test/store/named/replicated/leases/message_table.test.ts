@@ -173,3 +173,13 @@ test('a search by id skips a chunk whose ids are scattered, and does not look be
 test('the sum of a whole chunk without gaps needs no reads', (t) => {
   t.is(tableOf(10).sumOf(setOf(1, 10), 0)?.count, 10);
 });
+
+test.serial('the search outside some sets skips the chunks of a long backlog unread', (t) => {
+  const count = 64 * CHUNK_REFS_MAX;
+  const [table, backlog] = [tableOf(count), setOf(20_000, count - 1)];
+  backlog.delete(70_000);
+  const search = () => positionsOf(table.outside([backlog, setOf(2, 19_999)]));
+  t.deepEqual(search(), [1, 70_000, count]);
+  const whole = setOf(1, count);
+  t.true(readsOf(() => [...table.outside([whole])]) < FEW_READS);
+});

@@ -216,6 +216,8 @@ export class MessageTable implements Relocatable {
    */
   *outside(sets: readonly PositionSet[], through_ms = Number.POSITIVE_INFINITY): Generator<MessageRef> {
     for (let from = 0; ; ) {
+      // Each tick that trims the history comes here, and would otherwise test every chunk of a long backlog.
+      for (const set of sets) from = set.skipFullPages(from);
       const chunk = this.#chunks[this.#chunkWith(RefField.position, from)];
       if (chunk === undefined || chunk.field(0, RefField.time_ms) > through_ms) return;
       const found: MessageRef[] = [];

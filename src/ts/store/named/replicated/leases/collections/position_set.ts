@@ -151,6 +151,16 @@ export class PositionSet {
     return max;
   }
 
+  /** Skips members from a position on, a whole page at a time. Returns a position before which it has skipped only members. */
+  skipFullPages(position: number): number {
+    let next = position;
+    for (let index = this.#indexOf(position); ; index += 1) {
+      const page = this.#pages[index];
+      if (page === undefined || page.start > next || page.count < PAGE_BITS) return next;
+      next = page.start + PAGE_BITS;
+    }
+  }
+
   /** Adds the members of another set. It may leave out those that are not from `first` to `last`. */
   addAll(other: PositionSet, first = 0, last = NONE): this {
     for (const { start, words } of other.#pages.slice(other.#indexOf(first), other.#indexOf(last) + 1)) {
