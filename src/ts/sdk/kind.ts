@@ -43,7 +43,7 @@ export interface KindHandler {
 export class MessageKind<Input = unknown, Body = Input, Result = unknown> {
   /** The value of the header `phxqueue-kind`. */
   readonly name: string;
-  /** @internal The queue, with the format of this kind. */
+  /** @internal */
   readonly typed_queue: Queue<Input, Body, Result>;
   readonly #format: Decoder<Body>;
 

@@ -8,7 +8,7 @@ import { isSocketPath } from './address.js';
 import { type BindOptions, bind } from './bind.js';
 import { Credentials, type Role, roleOf, unitOf } from './credentials.js';
 import { ProtocolDetector } from './protocol_detector.js';
-import { refusesPlainText, type TlsSettings } from './tls_settings.js';
+import { ALPN_NAMES, type Protocol, refusesPlainText, type TlsSettings } from './tls_settings.js';
 
 /** A connection is closed if it has not revealed its protocol, and completed any TLS handshake, within this time. */
 const FIRST_BYTES_TIMEOUT_MS = 10_000;
@@ -16,11 +16,7 @@ const FIRST_BYTES_TIMEOUT_MS = 10_000;
 const PAXOS_PREFIX = Buffer.from('PH', 'latin1');
 const NO_BYTES = Buffer.alloc(0);
 
-/** What a connection speaks. */
-export type Protocol = 'rpc' | 'paxos';
-
-/** The names by which a TLS client announces its protocol (ALPN). */
-export const ALPN_NAMES: Readonly<Record<Protocol, string>> = { rpc: 'http/1.1', paxos: 'phxqueue-paxos' };
+export { ALPN_NAMES };
 
 /** A new connection. */
 export interface Accepted {

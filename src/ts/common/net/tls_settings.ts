@@ -106,3 +106,9 @@ export function tlsSettingsOf(choices: TlsChoices, has_peers: boolean, names: ty
     api_tls: api_mode === 'off' || api_files.cert_file === '' ? undefined : { mode: api_mode, ...api_files },
   };
 }
+
+/** What a connection speaks. */
+export type Protocol = 'rpc' | 'paxos';
+
+/** The names by which a TLS client announces its protocol (ALPN). */
+export const ALPN_NAMES: Readonly<Record<Protocol, string>> = { rpc: 'http/1.1', paxos: 'phxqueue-paxos' };

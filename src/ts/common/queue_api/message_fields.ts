@@ -30,7 +30,7 @@ export const OUTBOX_ID: RegExp = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-
 
 /** The `dedup_id` that clients send for a message of a kind, so that different kinds do not suppress each other. */
 export function dedupIdOfKind(kind: string, dedup_id: string): string {
-  // The length keeps "a:b" with "c" apart from "a" with "b:c".
+  // The length keeps the parts apart, because both may have colons.
   return `${new TextEncoder().encode(kind).length}:${kind}:${dedup_id}`;
 }
 
