@@ -29,6 +29,12 @@ export const PATCHES: readonly Patch[] = [
   t.regex(errors.join(), /lease_lost/);`,
   },
   {
+    file: 'test/gateway/status/status.test.ts',
+    wrong_result: 'The progress ended with its lease, so a progress bar fell back to zero.',
+    outdated: `{ worker: 'web-2', progress: undefined }`,
+    replacement: `{ worker: 'web-2', progress: 'half' }`,
+  },
+  {
     file: 'test/store/named/master/background/rate_limits.test.ts',
     wrong_result: 'A group got twice its rate in the second after a quiet time.',
     outdated: 'total >= 105 && total <= 110',

@@ -43,7 +43,7 @@ test('a status follows a message through a delay, a lease, a retry and its ack',
   await queue.ok('POST', `messages/${id}/reschedule`, { delay_ms: 0 });
 
   const [{ receipt }] = await queue.receive(1, { worker: 'web-2' });
-  like(t, await queue.status(id), { worker: 'web-2', progress: undefined });
+  like(t, await queue.status(id), { worker: 'web-2', progress: 'half' });
   await queue.ok('POST', 'ack', { acks: [{ receipt, result: 'paid' }] });
   await queue.ok('POST', 'ack', { acks: [{ receipt, result: 'a repetition changes nothing' }] });
   like(t, await queue.status(id), { state: 'settled', outcome: 'acknowledged', attempts: 2, result: 'paid', errors });
