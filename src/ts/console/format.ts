@@ -1,6 +1,6 @@
 /** Formats numbers, times and messages for people. */
 
-import { LOG_HEADING, STACK_HEADING, withoutStack } from '../common/text/error_text.js';
+import { splitError } from '../common/text/error_text.js';
 import { parseDuration, TIME_UNITS } from '../common/time/duration.js';
 import { clusterNow } from './change_stamp.js';
 
@@ -75,8 +75,7 @@ export function nodeName(address: string): string {
 
 /** Splits the error of an attempt, as the Node SDK writes it. Any other text is all message. */
 export function parseError(text: string): { message: string; causes: string[]; stack: string; log?: string } {
-  const description = withoutStack(text);
+  const { description, ...details } = splitError(text);
   const [message = '', ...causes] = description.split('; caused by ');
-  const [stack = '', ...log] = text.slice(description.length + STACK_HEADING.length).split(LOG_HEADING);
-  return { message, causes, stack, ...(log.length > 0 && { log: log.join(LOG_HEADING) }) };
+  return { message, causes, ...details };
 }

@@ -18,8 +18,8 @@ import {
 import { ConditionVariable, onAbort, pause } from './waiting.js';
 import { pathOf, type StatusJson } from './wire.js';
 
-/** The time between requests to a server that gives no tag. */
-const UNTAGGED_POLL_MS = 1_000;
+/** The time between requests to a server that gives no tag, and so cannot wait for a change. */
+export const UNTAGGED_POLL_MS = 1_000;
 
 /** Options of `Queue.follow`. */
 export interface FollowOptions {
@@ -127,7 +127,7 @@ class StatusFeed {
   async *read(signal: AbortSignal): AsyncGenerator<StatusJson, void> {
     this.#followers += 1;
     let has_left = false;
-    // The signal may fire while this generator is suspended, and nobody resumes it.
+    // The signal may fire while this generator is suspended, and its caller may never resume it.
     const leave = (): void => {
       if (!has_left) this.#followers -= 1;
       has_left = true;

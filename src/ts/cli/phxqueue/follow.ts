@@ -3,15 +3,12 @@ import { withoutStack } from '../../common/text/error_text.js';
 import { currentStep, describeChildren } from '../../common/text/step_text.js';
 import { pause } from '../../common/time/backoff.js';
 import { asPhxQueueError } from '../../sdk/errors.js';
+import { UNTAGGED_POLL_MS } from '../../sdk/follow.js';
+import { POLL_MS_MIN } from '../../sdk/status.js';
 import { type Api, pollMsUntil, queuePath } from './api.js';
 import type { ClientOptions } from './command.js';
 import { type MessageWithStatus, type Progress, preview } from './messages.js';
 import { printable, printError, printResult } from './output.js';
-
-/** The least time between two long polls, in case a server or proxy ends them at once. */
-const POLL_MS_MIN = 50;
-/** The time between requests to a server that gives no tag, and so cannot wait for a change. */
-const UNTAGGED_POLL_MS = 1_000;
 
 /** A message in one group. */
 export interface Followed {

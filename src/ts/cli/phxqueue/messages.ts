@@ -4,7 +4,7 @@ import { isUtf8 } from 'node:buffer';
 import { type Command, Option } from 'commander';
 import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY } from '../../common/queue_api/api_limits.js';
 import type { MessageJson } from '../../common/queue_api/message_fields.js';
-import { LOG_HEADING, STACK_HEADING, withoutStack } from '../../common/text/error_text.js';
+import { STACK_HEADING, splitError } from '../../common/text/error_text.js';
 import { currentStep, describeChildren, describeStep, describeStepError } from '../../common/text/step_text.js';
 import type { StatusJson } from '../../sdk/wire.js';
 import { formatCount } from '../table.js';
@@ -204,11 +204,9 @@ function failures({ attempts, reason }: Pick<Progress, 'attempts' | 'reason'>): 
 
 /** Separates the lines that an attempt has logged from its error, which keeps its stack unless that is empty. */
 function splitLog(reason: string): [error: string, log: string] {
-  const description = withoutStack(reason);
-  const stack_at = description.length + STACK_HEADING.length;
-  const log_at = reason.indexOf(LOG_HEADING, stack_at);
-  if (log_at === -1) return [reason, ''];
-  return [log_at === stack_at ? description : reason.slice(0, log_at), reason.slice(log_at + LOG_HEADING.length)];
+  const { description, stack, log } = splitError(reason);
+  if (log === undefined) return [reason, ''];
+  return [stack === '' ? description : description + STACK_HEADING + stack, log];
 }
 
 /** The recorded steps, the failed attempts and the unread signals, in the order of their times. */

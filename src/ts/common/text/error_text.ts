@@ -15,6 +15,13 @@ export function withoutStack(text: string): string {
   return at === -1 ? text : text.slice(0, at);
 }
 
+/** Splits the text of a failed attempt. `stack` is empty if it has none, and `log` is absent. */
+export function splitError(text: string): { description: string; stack: string; log?: string } {
+  const description = withoutStack(text);
+  const [stack = '', ...log] = text.slice(description.length + STACK_HEADING.length).split(LOG_HEADING);
+  return { description, stack, ...(log.length > 0 && { log: log.join(LOG_HEADING) }) };
+}
+
 /** Like `slice(0, length_max)`, but it leaves out a character, such as an emoji, that the cut would halve. */
 export function cutToLength(text: string, length_max: number): string {
   const splits_pair = (text.codePointAt(length_max - 1) ?? 0) > 0xffff;

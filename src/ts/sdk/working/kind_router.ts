@@ -12,7 +12,7 @@ import type { MessageHandler, WorkOptions } from './worker_options.js';
 
 /** The default of `unknownKindMs`. */
 export const UNKNOWN_KIND_MS = 15 * 60_000;
-/** The average wait of a message of an unknown kind. `onError` hears of each such kind at most once in this time. */
+/** The average wait of a message of an unknown kind. `onError` is notified of each such kind once in this time. */
 const POSTPONE_MS = 5_000;
 /** The router forgets the unknown kinds beyond this number that it has seen longest ago. */
 const UNKNOWN_KINDS_MAX = 1_000;

@@ -8,7 +8,7 @@ import { DeliveryRate } from './delivery_rate.js';
 
 /** Tokens that a partition took but could not use stay valid for this long. */
 const SPARE_TOKENS_MS = 1_000;
-/** Older ones go back with the next request, because their deliveries would fall into a later second. */
+/** A partition uses spare tokens only up to this age. It returns older ones, which would add to a later second. */
 const FRESH_TOKENS_MS = 30;
 const TAKE_TIMEOUT_MS = 1_000;
 /** A partition without tokens asks again after at most this long, so that a raised limit takes effect soon. */
