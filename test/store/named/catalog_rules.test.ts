@@ -66,6 +66,8 @@ test('refuses a lease group on a pub with too many queues', (t) => {
     paused: false,
     overrides: undefined,
     uses_cursors: false,
+    kinds: [],
+    resume_count: 0,
   };
   const addGroup = (queues: number) => {
     const pub = { ...blankEntry('pub-1'), pub_id: 1, partitions: addresses(queues) };

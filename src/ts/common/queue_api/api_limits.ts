@@ -7,6 +7,9 @@ const MIB = 1024 * KIB;
 export const PARTITIONS_MAX = 64;
 /** Maximum number of lease groups of a queue. */
 export const GROUPS_MAX = 32;
+/** Maximum number of kinds in the filter of a group, and their size together. */
+export const FILTER_KINDS_MAX = 100;
+export const FILTER_BYTES_MAX = 4 * KIB;
 /** Maximum length of the name of a queue or a group. */
 export const NAME_LENGTH_MAX = 80;
 /** The highest priority of a message. The lowest is 0. */
@@ -71,6 +74,12 @@ export const SOURCES_MAX = 1_000;
 export const RECEIVE_WAIT_MS_MAX = 60_000;
 /** The longest lease: 12 hours. */
 export const LEASE_MS_MAX = 12 * 3_600_000;
+/** What a postponed message can hold up: the other messages of its tenant, or all those of its group. */
+export const HOLD_SCOPES = ['tenant', 'group'] as const;
+/** One of `HOLD_SCOPES`. */
+export type HoldScope = (typeof HOLD_SCOPES)[number];
+/** The longest hold. A worker needs no right to pause a group, so it must not be able to stop one for long. */
+export const HOLD_MS_MAX = 3_600_000;
 /** The longest delay of a message: 366 days. */
 export const DELAY_MS_MAX = 366 * 24 * 3_600_000;
 /**

@@ -96,6 +96,8 @@ const FEATURE_LEVELS = {
   large_states: [7, 'a Paxos group with a large state'],
   channels: [7, 'dividing the credit of a subscription among channels'],
   kind_listings: [7, 'selecting by kind'],
+  kind_filters: [7, 'the setting kinds'],
+  holds: [7, 'a hold'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */

@@ -128,6 +128,6 @@ export function readLeased(
   return {
     id, sequence_number, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant, parent,
     receipt, lease_ms, attempt, isolate, first_received_at_ms, keep_results, last_attempt, steps,
-    may_share: leased.may_share,
+    may_share: leased.may_share, excluded: leased.excluded,
   };
 }

@@ -1,4 +1,5 @@
 /** The stored form of the settings of queues and groups, and its checks. */
+import { FILTER_BYTES_MAX, FILTER_KINDS_MAX, KEY_BYTES_MAX } from '../../common/queue_api/api_limits.js';
 import type { FeatureUse, LeveledFeature } from '../../common/queue_api/feature_levels.js';
 import {
   bySetting,
@@ -91,6 +92,23 @@ export function checkOverrides(overrides: Partial<QueueSettings>): void {
   checkSettings(overrides);
 }
 
+/** Returns the kinds of a group's filter as they are stored: sorted, and each once. Throws `invalid_argument`. */
+export function toStoredKinds(kinds: readonly string[]): string[] {
+  const unique = [...new Set(kinds)].sort();
+  const sizes = unique.map((kind) => Buffer.byteLength(kind));
+  checkArgument(
+    sizes.every((size) => size >= 1 && size <= KEY_BYTES_MAX) && unique.every((kind) => kind.isWellFormed()),
+    `each of the kinds must have 1 to ${KEY_BYTES_MAX} bytes of UTF-8`,
+    'kinds',
+  );
+  checkArgument(
+    unique.length <= FILTER_KINDS_MAX && sizes.reduce((sum, size) => sum + size, 0) <= FILTER_BYTES_MAX,
+    `a group may have at most ${FILTER_KINDS_MAX} kinds with ${FILTER_BYTES_MAX} bytes in all`,
+    'kinds',
+  );
+  return unique;
+}
+
 /**
  * The features that the settings of a queue and of its groups need. An override counts with any value, because a
  * release without the feature refuses its name.
@@ -98,8 +116,12 @@ export function checkOverrides(overrides: Partial<QueueSettings>): void {
 export function featuresOf(entry: QueueEntry): (LeveledFeature | FeatureUse)[] {
   const isUsed = (name: keyof QueueSettings): boolean =>
     Boolean(entry.settings?.[name]) || entry.groups.some(({ overrides }) => overrides?.fields.includes(name));
-  const uses = SETTINGS.flatMap(({ name, feature }) => (feature && isUsed(name) ? { feature, subject: name } : []));
-  return entry.groups.some(({ push }) => push !== undefined) ? [...uses, 'push'] : uses;
+  const uses: (LeveledFeature | FeatureUse)[] = SETTINGS.flatMap(({ name, feature }) =>
+    feature && isUsed(name) ? { feature, subject: name } : [],
+  );
+  if (entry.groups.some(({ push }) => push !== undefined)) uses.push('push');
+  if (entry.groups.some(({ kinds }) => kinds.length > 0)) uses.push('kind_filters');
+  return uses;
 }
 
 /** Throws `invalid_argument` if the `concurrency` of a queue or of a group would leave a partition without a share. */

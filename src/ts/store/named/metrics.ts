@@ -84,6 +84,7 @@ const GROUP_GAUGES: readonly GaugeEntry<[partition: Partition, group: LeaseGroup
 const QUEUE_COUNTER_HELP: Readonly<Record<string, string>> = {
   sent: 'Messages stored in a named queue, without duplicates',
   expired_without_group: 'Messages that outlived retention_ms in a queue without groups',
+  unmatched: 'Messages of a named queue that every group skipped because of its kinds',
   replaced: 'Messages of a named queue that a later one with the same dedup_id replaced',
   schedule_runs: 'Runs of schedules that sent their message',
   schedule_missed_runs: 'Runs of schedules that an outage, an overlap or a full queue cost',

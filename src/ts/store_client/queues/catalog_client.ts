@@ -18,6 +18,7 @@ import {
   checkSettings,
   type GroupSettings,
   toPatch,
+  toStoredKinds,
 } from '../../protocol/queues/settings.js';
 import { type LocalCatalog, readCatalog } from './catalog_outage.js';
 import type { CallOptions, QueueConnection } from './connection.js';
@@ -31,7 +32,7 @@ export interface NewQueueSettings extends Partial<QueueSettings> {
 }
 
 /** The settings that a group overrides, and where a new group starts. */
-export interface NewGroupSettings extends Partial<GroupSettings> {
+export interface NewGroupSettings extends Partial<GroupSettings>, Pick<GroupUpdate, 'kinds'> {
   /** @default 'earliest' */
   readonly start?: 'earliest' | 'latest';
 }
@@ -41,6 +42,8 @@ export interface GroupUpdate {
   readonly overrides: Partial<GroupSettings>;
   /** The settings in which the group follows its queue again. */
   readonly removed?: readonly string[];
+  /** Replaces the group's filter. Null removes it, and without this field it stays. */
+  readonly kinds?: readonly string[] | null | undefined;
   /** If this is set, a missing group is created, and starts there. */
   readonly start?: 'earliest' | 'latest';
 }
@@ -190,37 +193,32 @@ export class CatalogClient {
     settings: NewGroupSettings = {},
     options?: CallOptions,
   ): Promise<ChangedQueue> {
-    const { start = 'earliest', ...overrides } = settings;
+    const { start = 'earliest', kinds, ...overrides } = settings;
     checkName('queue', queue);
     checkArgument(start === 'earliest' || start === 'latest', 'start must be "earliest" or "latest"');
     checkOverrides(overrides);
-    const group = { name, starts_at_latest: start === 'latest', overrides: await this.#patchOf(overrides, options) };
-    return this.#remember(queue, await this.#connection.callCatalog('PutGroup', { queue, group }, options));
+    const request = { queue, ...(await this.#groupChange(name, { overrides, start, kinds }, options)) };
+    return this.#remember(queue, await this.#connection.callCatalog('PutGroup', request, options));
   }
 
   /** Changes some overrides of a group in one step, and keeps the others. */
-  async updateGroup(
-    queue: string,
-    name: string,
-    { overrides, removed = [], start }: GroupUpdate,
-    options?: CallOptions,
-  ): Promise<ChangedQueue> {
+  async updateGroup(queue: string, name: string, update: GroupUpdate, options?: CallOptions): Promise<ChangedQueue> {
+    const { overrides, removed = [], start } = update;
     checkName('queue', queue);
     checkOverrides(overrides);
     // An older store would ignore the new fields, and remove the other overrides.
     await this.#connection.levels.check('group_updates', options, [await this.#connection.findCatalog(options ?? {})]);
-    const group = { name, starts_at_latest: start === 'latest', overrides: await this.#patchOf(overrides, options) };
     const request = {
       queue,
-      group,
       keeps_overrides: true,
       removed_overrides: removed,
       must_exist: start === undefined,
+      ...(await this.#groupChange(name, update, options)),
     };
     return this.#remember(queue, await this.#connection.callCatalog('PutGroup', request, options));
   }
 
-  /** Stops or resumes the deliveries to a group. Its workers can still settle the messages that they hold. */
+  /** Stops or resumes the deliveries to a group. Workers can still settle their messages. Resuming also ends holds. */
   async setPaused(queue: string, name: string, paused: boolean, options?: CallOptions): Promise<QueueEntry> {
     checkName('queue', queue);
     const request = { queue, group: { name, paused } };
@@ -303,6 +301,20 @@ export class CatalogClient {
   /** Makes the next operation on a queue read its entry again. */
   forget(name: string): void {
     this.#cache.delete(name);
+  }
+
+  async #groupChange(
+    name: string,
+    { overrides, start, kinds }: GroupUpdate,
+    options: CallOptions | undefined,
+  ): Promise<ArgumentsOf<'PutGroup'>> {
+    checkArgument(kinds?.length !== 0, 'kinds must not be empty: null gives the group all messages', 'kinds');
+    const stored_kinds = toStoredKinds(kinds ?? []);
+    // An older store would ignore the filter.
+    if (kinds) await this.#connection.levels.check('kind_filters', options);
+    const patch = await this.#patchOf(overrides, options);
+    const group = { name, starts_at_latest: start === 'latest', overrides: patch, kinds: stored_kinds };
+    return { group, sets_kinds: kinds !== undefined };
   }
 
   /** Below its feature level, a setting may only be turned off, which it is already. */

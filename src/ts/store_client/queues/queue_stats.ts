@@ -19,6 +19,7 @@ const SUMMED = [
   'delayed',
   'dead',
   'blocked_keys',
+  'held_tenants',
   'workers',
   'received',
   'acknowledged',
@@ -64,6 +65,7 @@ function addUp(queue: QueueEntry, of_leases: PartitionStats[], of_cursors: Parti
     sent,
     bytes: sum(of_leases, 'bytes'),
     expired: sum(of_leases, 'expired'),
+    unmatched: sum(of_leases, 'unmatched'),
     history_bytes: sum(of_leases, 'history_bytes'),
     history_since_ms: history_starts.length === 0 ? 0 : Math.min(...history_starts),
     history_cut_by: last_cut?.history_cut_by ?? '',
@@ -82,8 +84,16 @@ function groupCounts(queue: QueueEntry, group: GroupEntry, partitions: readonly 
   const parts = partitions.flatMap(({ groups }) => groups.filter((each) => each.group_id === group_id));
   const sums = Object.fromEntries(SUMMED.map((field) => [field, sum(parts, field)]));
   const oldest_ready_age_ms = Math.max(0, ...parts.map((part) => part.oldest_ready_age_ms));
+  const held_until_ms = Math.max(0, ...parts.map((part) => part.held_until_ms));
   // Where a master omits the count, `ready` is the best upper bound.
   const bound = parts.reduce((total, part) => total + (part.deliverable < 0 ? part.ready : part.deliverable), 0);
   const deliverable = paused ? 0 : Math.min(bound, settingsOf(queue, group).concurrency || bound);
-  return { name, paused, deliverable, oldest_ready_age_ms, ...(sums as Record<(typeof SUMMED)[number], number>) };
+  return {
+    name,
+    paused,
+    deliverable,
+    oldest_ready_age_ms,
+    held_until_ms,
+    ...(sums as Record<(typeof SUMMED)[number], number>),
+  };
 }

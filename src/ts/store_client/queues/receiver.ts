@@ -142,6 +142,8 @@ export interface ReceivedMessage extends Message {
   readonly isolate: boolean;
   /** With `isolate`: the message may run beside those of receives with `suspects_held`. */
   readonly may_share: boolean;
+  /** Whether the group's `kinds` exclude the message, which has reached the group all the same. */
+  readonly excluded: boolean;
   /** Whether a failure of this attempt makes a dead letter. */
   readonly last_attempt: boolean;
   /** Whether the worker should store its handler's return value. */

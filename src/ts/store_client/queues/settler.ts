@@ -1,3 +1,4 @@
+import type { HoldScope } from '../../common/queue_api/api_limits.js';
 import type { LeveledFeature } from '../../common/queue_api/feature_levels.js';
 import { cutText, withoutStack } from '../../common/text/error_text.js';
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
@@ -120,6 +121,8 @@ export interface ReleaseOptions extends ActionOptions {
    * @default false
    */
   readonly keeps_first_attempt?: boolean;
+  /** With `delay_ms`: each message's partition delivers no other message of its tenant, or of its group, meanwhile. */
+  readonly hold?: HoldScope | undefined;
 }
 
 /** For each receipt, null if the action took effect, and otherwise the reason. */
@@ -198,7 +201,7 @@ export class Settler {
 
   /** Gives messages back without counting an attempt. */
   async release(queue: string, receipts: readonly string[], options: ReleaseOptions = {}): Promise<SettleResults> {
-    const { delay_ms = 0, unless_repeated, unstarted, keeps_first_attempt } = options;
+    const { delay_ms = 0, unless_repeated, unstarted, keeps_first_attempt, hold } = options;
     checkInteger('delay_ms', delay_ms, 0, DELAY_MS_MAX);
     if (unstarted && !(await this.#hasFeature(queue, 'refunded_expiries', options))) {
       // Such a store releases only a lease that is in flight, so an expired one is put in flight again first.
@@ -211,6 +214,7 @@ export class Settler {
       unless_repeated,
       unstarted,
       keeps_first_attempt,
+      hold,
     };
     return this.#settleByName(queue, receipts, action, options);
   }
@@ -255,6 +259,7 @@ export class Settler {
     action: Action,
     options: PartOptions = {},
   ): Promise<SettleResults> {
+    if (action.hold) await this.#connection.levels.check('holds', options, queue.partitions);
     const has_results = options.results?.some((result) => result !== undefined) === true;
     if (has_results || (action.action === SettleAction.RELEASE && action.duration_ms !== undefined)) {
       await this.#connection.levels.check(has_results ? 'results' : 'postponing', options, queue.partitions);

@@ -1,10 +1,20 @@
+import { KEY_BYTES_MAX } from '../../common/queue_api/api_limits.js';
 import type { LeveledFeature } from '../../common/queue_api/feature_levels.js';
-import type { ChildOutcome, QueueEntry, RunningStep, StepResponse } from '../../protocol/messages.js';
+import { cutText } from '../../common/text/error_text.js';
+import {
+  type ChildOutcome,
+  encode,
+  type GroupEntry,
+  type QueueEntry,
+  type RunningStep,
+  type StepResponse,
+} from '../../protocol/messages.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { parseReceipt, type Receipt } from '../../protocol/queues/ids.js';
 import { checkBatch, SIGNAL_VALUE_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { checkMessage } from '../../protocol/queues/message.js';
 import type { ArgumentsOf } from '../../protocol/queues/methods.js';
+import { kindOfRecord } from '../../protocol/queues/record_kind.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import { AfterFailure, ChildState, checkEntry, needsControl, StepKind } from '../../protocol/queues/workflows.js';
 import { type AckSend, bindSends, lookUpTarget, toForwarded } from './ack_sends.js';
@@ -202,9 +212,11 @@ export class WorkflowClient {
     let child_group_id: number;
     try {
       if (target instanceof QueueError) throw target;
-      child_group_id = leaseGroup(target, group).group_id;
+      const child_group = leaseGroup(target, group);
+      checkKinds(target, child_group, messages);
+      child_group_id = child_group.group_id;
     } catch (error) {
-      if (!hasReason(error, 'queue_not_found', 'group_not_found')) throw error;
+      if (!hasReason(error, 'queue_not_found', 'group_not_found', 'invalid_argument')) throw error;
       // The store takes an empty part at the end of this one only if an earlier attempt has stored these children.
       return store({ first_index: Math.max(1, first_index + messages.length) }).catch((refusal: unknown) => {
         throw hasReason(refusal, 'invalid_argument') ? error : refusal;
@@ -323,5 +335,16 @@ export class WorkflowClient {
     options: CallOptions | undefined,
   ): Promise<void> {
     return this.#connection.levels.check(feature, options, queue.partitions.slice(index, index + 1));
+  }
+}
+
+/** A child that its group skips would never run. */
+function checkKinds(queue: QueueEntry, { name, kinds }: GroupEntry, children: SpawnPart['messages']): void {
+  for (const { headers } of kinds.length === 0 ? [] : children) {
+    const kind = kindOfRecord(encode('QueueMessage', { headers }));
+    if (kinds.includes(kind)) continue;
+    const skipped = kind === '' ? 'a child without a kind' : `the kind "${cutText(kind, KEY_BYTES_MAX)}"`;
+    const problem = `group "${name}" of queue "${queue.name}" skips ${skipped}`;
+    throw new QueueError('invalid_argument', `${problem}: change its kinds, or name another group`, false, 'group');
   }
 }

@@ -19,7 +19,7 @@ import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { DEFAULT_SETTINGS } from '../../../../../src/ts/protocol/queues/settings.js';
 import { partitionStats } from '../../../../../src/ts/store/named/master/methods/stats.js';
 import { encodePartitionCommand } from '../../../../../src/ts/store/named/replicated/leases/command.js';
-import { digestOf } from '../../../../../src/ts/store/named/replicated/leases/digests.js';
+import { digestOf, kindHash } from '../../../../../src/ts/store/named/replicated/leases/digests.js';
 import type { PartitionResults } from '../../../../../src/ts/store/named/replicated/leases/feature.js';
 import type { LeaseGrant } from '../../../../../src/ts/store/named/replicated/leases/grant.js';
 import { laneOf, scopedKeyHash, tenantHash } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
@@ -113,6 +113,7 @@ export interface Message {
   readonly sequence?: number;
   readonly priority?: number;
   readonly tenant?: string;
+  readonly kind?: string;
 }
 
 export interface Leased extends LeaseGrant {
@@ -252,11 +253,13 @@ export class TestQueue {
         sequence,
         priority = DEFAULT_PRIORITY,
         tenant = '',
+        kind = '',
       } = typeof message === 'string' ? { body: message } : message;
       return {
         record: Buffer.from(body),
         key_hash: scopedKeyHash(key, tenant, NONCE),
         lane: laneOf(tenantHash(tenant, NONCE), priority),
+        kind_hash: kindHash(kind, NONCE),
         due_ms: delay_ms === undefined ? undefined : this.wall_ms + delay_ms,
         dedup_digest: dedup_id === undefined ? undefined : digestOf(dedup_id),
         dedup_mode: DedupMode[dedup_mode],

@@ -176,7 +176,8 @@ function ignoreDeletion(error: unknown): Expired {
   return new Map();
 }
 
-/** Whether a lease or a backoff is running. */
-function usesClock({ groups }: Partition): boolean {
+/** Whether a lease, a backoff or a hold is running. */
+function usesClock({ groups, shared }: Partition): boolean {
+  if (shared?.groups.some(({ scheduler }) => scheduler.holds.count > 0)) return true;
   return [...groups.values()].some(({ next_due_ms }) => Number.isFinite(next_due_ms));
 }

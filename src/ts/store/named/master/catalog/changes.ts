@@ -17,6 +17,7 @@ import {
   pubIdOfName,
   SQS_TAG,
   settingsOf,
+  toStoredKinds,
 } from '../../../../protocol/queues/settings.js';
 import type { Catalog } from '../../replicated/catalog/state.js';
 import { blankEntry, type Directory } from './directory.js';
@@ -78,9 +79,7 @@ export function updateQueue(directory: Directory, entry: QueueEntry, changes: Pa
 /** Starts the deletion of a named queue. */
 export function deleteQueue({ catalog }: Directory, entry: QueueEntry): QueueEntry {
   checkNamed(entry);
-  const source = catalog
-    .entries()
-    .find(({ state, settings }) => state !== EntryState.DELETING && settings?.dead_letter_queue === entry.name);
+  const source = deadLetterSourceOf(catalog, entry);
   if (source !== undefined) {
     const problem = `queue "${entry.name}" is the dead_letter_queue of "${source.name}"`;
     throw new QueueError('queue_in_use', `${problem}: change that setting first`);
@@ -124,6 +123,28 @@ export function pauseGroup(entry: QueueEntry, group: GroupEntry, paused: boolean
   return group.paused === paused ? entry : withGroup(entry, { ...group, paused });
 }
 
+/** Resumes a group, and makes its partitions end their holds. The catalog cannot know whether they have any. */
+export function resumeGroup(entry: QueueEntry, group: GroupEntry): QueueEntry {
+  return withGroup(entry, { ...group, paused: false, resume_count: group.resume_count + 1 });
+}
+
+/** Replaces the filter of a group. Without any kinds, the group gets all messages. */
+export function setKinds({ catalog }: Directory, entry: QueueEntry, { name, kinds: given }: GroupEntry): QueueEntry {
+  const [group, kinds] = [findGroup(entry, name, 0), toStoredKinds(given)];
+  if (isDeepStrictEqual(kinds, group.kinds)) return entry;
+  if (kinds.length > 0) {
+    checkArgument(entry.pub_id === 0, 'the items of a pub have no kinds', 'kinds');
+    const source = deadLetterSourceOf(catalog, entry);
+    const problem = `queue "${entry.name}" is the dead_letter_queue of "${source?.name}"`;
+    checkArgument(
+      source === undefined,
+      `${problem}, and a group with kinds would lose the other dead letters`,
+      'kinds',
+    );
+  }
+  return withGroup(entry, { ...group, kinds });
+}
+
 /** Deletes a group. A pub loses its entry with its last lease group, so that its items are no longer copied. */
 export function deleteGroup(entry: QueueEntry, group: GroupEntry): QueueEntry {
   const groups = entry.groups.filter((each) => each !== group);
@@ -159,6 +180,8 @@ const NEW_GROUP: GroupEntry = {
   overrides: undefined,
   uses_cursors: false,
   push: undefined,
+  kinds: [],
+  resume_count: 0,
 };
 
 function updated(entry: QueueEntry, changes: Partial<QueueEntry>): QueueEntry {
@@ -221,6 +244,11 @@ function checkDeadLetterQueue(directory: Directory, source: string, name: string
     `the dead_letter_queue "${name}" must be an existing named queue`,
     'dead_letter_queue',
   );
+  checkArgument(
+    target.groups.every(({ kinds }) => kinds.length === 0),
+    `a group of the dead_letter_queue "${name}" has kinds, and would lose the other dead letters`,
+    'dead_letter_queue',
+  );
   // In a cycle, a message that always fails would never come to rest.
   checkArgument(
     !leadsTo(directory, name, source),
@@ -234,6 +262,13 @@ export function leadsTo(directory: Directory, first: string, name: string): bool
   const passed = new Set<string>();
   for (let next = first; next !== '' && !passed.has(next); next = deadLetterQueueOf(directory, next)) passed.add(next);
   return passed.has(name);
+}
+
+/** A queue whose dead letters move to this one. */
+function deadLetterSourceOf(catalog: Catalog, { name }: QueueEntry): QueueEntry | undefined {
+  return catalog
+    .entries()
+    .find(({ state, settings }) => state !== EntryState.DELETING && settings?.dead_letter_queue === name);
 }
 
 function deadLetterQueueOf(directory: Directory, name: string): string {

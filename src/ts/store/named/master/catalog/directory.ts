@@ -83,6 +83,8 @@ function cursorGroup(group_id: number): GroupEntry {
     overrides: undefined,
     uses_cursors: true,
     push: undefined,
+    kinds: [],
+    resume_count: 0,
   };
 }
 

@@ -10,6 +10,7 @@ import {
   checkSettings,
   featuresOf,
   fromPatch,
+  toStoredKinds,
 } from '../../../../protocol/queues/settings.js';
 import type { KeyMethod } from '../../../keys/key_methods.js';
 import type { QueueContext } from '../../context.js';
@@ -29,9 +30,10 @@ import type { ScheduleMethod } from '../schedules/service.js';
 import type { TestingMethod } from '../testing/methods.js';
 import type { WorkflowMethod } from '../workflows/service.js';
 import type { CatalogMethod } from './catalog_methods.js';
+import { replayGroup } from './replay.js';
 import { resetTime } from './reset_time.js';
 import type { SourceMethod } from './source_methods.js';
-import { cursorStats, partitionStats } from './stats.js';
+import { cursorStats, holdStats, partitionStats } from './stats.js';
 import { listTenants, purgeMatching } from './tenants.js';
 
 type AdminMethod = Exclude<
@@ -71,6 +73,9 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
       context.checkMaster(context.paxosGroupOf(target));
       const features = config?.queue === undefined ? [] : featuresOf(config.queue);
       for (const use of features) context.checkFeature(context.paxosGroupOf(target), use);
+      // The catalog's store may reach a level first. An older replica here would leave this field out of its state.
+      if (!context.hasFeature(context.paxosGroupOf(target), 'holds'))
+        for (const group of config?.queue?.groups ?? []) group.resume_count = 0;
       await installPlaced(context, target, request);
       return {};
     },
@@ -97,13 +102,7 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
       await context.apply(target, 'close', true);
       return {};
     },
-    async ReplayGroup(target, { since_ms, change }) {
-      checkInteger('since_ms', since_ms, 0);
-      const { earlier, record } = admitForGroup(context, target, change, 'replay');
-      return {
-        count: earlier ? countOf(earlier) : await context.apply(target, 'replay', { since_ms, change: record }),
-      };
-    },
+    ReplayGroup: async (target, request) => ({ count: await replayGroup(context, target, request) }),
     async PurgeGroup(target, { forget_dedup_ids, change }) {
       const { earlier, record } = admitForGroup(context, target, change, 'purge');
       if (earlier !== undefined) return { count: countOf(earlier) };
@@ -128,9 +127,14 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
       const { view } = context.options;
       const paxos_group = context.paxosGroupOf(target);
       if (target.queue_uid !== 0) {
-        const { groups, ...totals } = partitionStats(context.partition(target), context.now(paxos_group).wall_ms);
-        const workersOf = (group_id: number): number => context.workers.count({ ...target, group_id });
-        return { groups: groups.map((stats) => ({ workers: workersOf(stats.group_id), ...stats })), ...totals };
+        const [partition, now] = [context.partition(target), context.now(paxos_group)];
+        const { groups, ...totals } = partitionStats(partition, now.wall_ms);
+        const completed = groups.map((stats) => ({
+          workers: context.workers.count({ ...target, group_id: stats.group_id }),
+          ...holdStats(partition.group(stats.group_id), now),
+          ...stats,
+        }));
+        return { groups: completed, ...totals };
       }
       context.checkMaster(paxos_group);
       const group_ids = new Set(view().pubs.flatMap(({ consumer_group_ids }) => consumer_group_ids));
@@ -172,10 +176,12 @@ function checkConfig(target: QueueTarget, config: PartitionConfig | undefined): 
   checkInteger('index', config.index, 0, PUB_PARTITIONS_MAX - 1);
   checkInteger('the number of groups', groups.length, 0, GROUPS_MAX);
   let previous_id = 0;
-  for (const { group_id, name, overrides } of groups) {
+  for (const { group_id, name, overrides, kinds, resume_count } of groups) {
     checkInteger('each group id', group_id, previous_id + 1, queue.last_group_id);
     checkName('group', name);
     checkOverrides(fromPatch(overrides));
+    toStoredKinds(kinds);
+    checkInteger('resume_count', resume_count, 0);
     previous_id = group_id;
   }
 }

@@ -62,7 +62,8 @@ export async function listMessages(
     wait_hash === 0 ? sourcesOf(partition, group, state, after + 1) : [group?.unsettledFrom(after + 1) ?? []];
   const { scanned_messages_max, searched_dead_max, page_bytes_max } = context.limits;
   const search = { from: after + 1, before: Number.POSITIVE_INFINITY, reason, count_max: searched_dead_max };
-  const isSelected = messageFilter(partition, request);
+  const hasKey = messageFilter(partition, request);
+  const isSelected = (ref: MessageRef): boolean => hasKey(ref) && !willSkip(partition, group, ref);
   let [matches, end] =
     reason === '' || group === undefined
       ? select(isSelected, group, sources, request, wait_hash, scanned_messages_max)
@@ -76,7 +77,7 @@ export async function listMessages(
     bytes += sizeOfReport(report);
     if (page.length === limit || (page.length > 0 && bytes > page_bytes_max)) end = Math.min(end, ref.position);
     if (ref.position >= end) break;
-    if (hasEndedEarly(status)) continue;
+    if (isForOtherGroups(partition, group, status)) continue;
     // A dead letter may have been removed while the search read the errors.
     if (state !== 'dead' || group?.dead.has(ref.position) === true) page.push(report);
   }
@@ -142,14 +143,22 @@ export function statusAt(
   for (const [first] of sourcesOf(partition, group, state, position)) {
     const ref = first?.position === position ? refInState(first, state) : undefined;
     const status = ref && listedStatus(partition, group, ref, state, now);
-    if (status !== undefined && !hasEndedEarly(status)) return status;
+    if (status !== undefined && !isForOtherGroups(partition, group, status)) return status;
   }
   return undefined;
 }
 
-/** A message that a group has aborted or purged may still be delayed for the others. */
-function hasEndedEarly({ outcome }: MessageStatus): boolean {
-  return outcome === 'aborted' || outcome === 'purged';
+/** A message that a group has aborted or purged, or will skip, may still be delayed for the others. */
+function isForOtherGroups(
+  partition: Partition,
+  group: LeaseGroup | undefined,
+  { outcome, ref }: MessageStatus,
+): boolean {
+  return outcome === 'aborted' || outcome === 'purged' || willSkip(partition, group, ref);
+}
+
+function willSkip({ delayed }: Partition, group: LeaseGroup | undefined, ref: MessageRef): boolean {
+  return group?.accepts(ref) === false && delayed.table.has(ref.position);
 }
 
 function listedStatus(

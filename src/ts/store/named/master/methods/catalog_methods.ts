@@ -125,12 +125,13 @@ export function catalogMethods(
       return { queues, next, has_catalog, ...levelsOf(context.options.log) };
     },
     async PutGroup(target, request) {
-      const { keeps_overrides, removed_overrides, must_exist } = request;
+      const { keeps_overrides, removed_overrides, must_exist, sets_kinds } = request;
       const decide = (directory: Directory, entry: QueueEntry, group: GroupEntry): QueueEntry => {
         if (must_exist) changes.findGroup(entry, group.name, target.group_id);
-        return keeps_overrides
+        const changed = keeps_overrides
           ? changes.updateGroup(directory, entry, group, removed_overrides)
           : changes.putGroup(directory, entry, group);
+        return sets_kinds ? changes.setKinds(directory, changed, group) : changed;
       };
       const change = (check: CheckEntry): Promise<Change> =>
         changeGroup('PutGroup', target, request, (directory, entry, group) =>
@@ -139,8 +140,12 @@ export function catalogMethods(
       return reply(await rooms.checking(change));
     },
     async PauseGroup(target, request) {
-      const decide = (_directory: Directory, entry: QueueEntry, { name, paused }: GroupEntry): QueueEntry =>
-        changes.pauseGroup(entry, changes.findGroup(entry, name, target.group_id), paused);
+      const decide = (_directory: Directory, entry: QueueEntry, { name, paused }: GroupEntry): QueueEntry => {
+        const group = changes.findGroup(entry, name, target.group_id);
+        return !paused && context.hasFeature(CATALOG_GROUP, 'holds')
+          ? changes.resumeGroup(entry, group)
+          : changes.pauseGroup(entry, group, paused);
+      };
       return reply(await changeGroup('PauseGroup', target, request, decide));
     },
     async DeleteGroup(target, request) {

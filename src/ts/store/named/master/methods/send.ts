@@ -19,12 +19,13 @@ import { checkArgument, checkInteger, hasReason, QueueError } from '../../../../
 import { checkBatch, checkKey, DEFAULT_PRIORITY } from '../../../../protocol/queues/limits.js';
 import { hasManyHeaders } from '../../../../protocol/queues/many_headers.js';
 import { checkMessage, forwardedCopy, newestFeatureOf, newRecord } from '../../../../protocol/queues/message.js';
+import { kindOfRecord } from '../../../../protocol/queues/record_kind.js';
 import { DELAY_S_MAX, isFifo } from '../../../../protocol/queues/settings.js';
 import { RetCode } from '../../../../protocol/ret_code.js';
 import { refusal } from '../../../../replica/leadership/mastership.js';
 import { type QueueContext, RefusalError, targetOf } from '../../context.js';
 import { checkSend } from '../../replicated/leases/append.js';
-import { digestOf, digestText } from '../../replicated/leases/digests.js';
+import { digestOf, digestText, kindHash } from '../../replicated/leases/digests.js';
 import { laneOf, scopedKeyHash, tenantHash } from '../../replicated/leases/lanes/lane.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { freedBy } from '../../replicated/leases/replacements.js';
@@ -118,7 +119,7 @@ export class Sending {
     };
     const onProposed = (): void => {
       const due = prepared.reduce((count, { due_ms }) => count + Number(due_ms === 0), 0);
-      if (due > 0) this.#watches.sendProposed(partition, due);
+      if (due > 0) this.#watches.sendProposed(partition, due, prepared);
     };
     return proposeSend(context, partition, command, onProposed).catch((error: unknown) => {
       if (command.source === '' && hasReason(error, 'queue_full'))
@@ -163,6 +164,7 @@ export function prepare(
     dedup_digest: NO_DIGEST,
     sequence,
     lane,
+    kind_hash: kindHash(kindOfRecord(record), queue.nonce),
     dedup_mode: DedupMode.window,
     max_delay_ms: -1,
     retry: undefined,

@@ -1,9 +1,11 @@
+import { HOLD_SCOPES } from '../../../../common/queue_api/api_limits.js';
 import { DELAY_MS_MAX } from '../../../../protocol/limits.js';
 import type { Init, QueueTarget, Settlement, SettleRequest, SettleResponse } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
 import { checkBatch, LEASE_MS_MAX } from '../../../../protocol/queues/limits.js';
 import { SettleAction } from '../../../../protocol/queues/methods.js';
 import type { QueueContext } from '../../context.js';
+import { tenantOf } from '../../replicated/leases/lanes/lane.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import { backoffMs } from '../../replicated/leases/settle.js';
 import { proposeAckWithSends } from '../forwarding/waiting_send_methods.js';
@@ -41,6 +43,7 @@ export class Settling {
     checkInteger('min_delay_ms', settlement.min_duration_ms, 0, DELAY_MS_MAX);
     const partition = this.#context.partition(target);
     const group = partition.group(target.group_id);
+    if (settlement.hold !== '') this.#checkHold(target, group, settlement);
     const details = detailsOf(this.#context, target, settlement);
     const has_sends = request.sends.length > 0 || request.refused_by_client.length > 0;
     if (ids.length === 0 && !has_sends) return { applied: [] };
@@ -59,6 +62,7 @@ export class Settling {
             deadlines,
             duration_ms: lease_ms,
             unless_repeated: unless_repeated || undefined,
+            hold: settlement.hold,
             revives:
               settlement.revives && this.#context.hasFeature(this.#context.paxosGroupOf(target), 'revived_leases'),
             unstarted:
@@ -99,6 +103,17 @@ export class Settling {
         ? this.#extended(target, group, { ...settlement, leases }, applied)
         : { applied };
     });
+  }
+
+  #checkHold(target: QueueTarget, { unsettled }: LeaseGroup, { action, ids, hold }: Settlement): void {
+    const is_valid = action === SettleAction.RELEASE && HOLD_SCOPES.some((scope) => scope === hold);
+    checkArgument(is_valid, 'hold must be "tenant" or "group", and belongs to a release', 'hold');
+    this.#context.checkFeature(this.#context.paxosGroupOf(target), 'holds');
+    for (const id of hold === 'tenant' ? ids : []) {
+      const delivery = unsettled.get(id);
+      const has_tenant = delivery === undefined || tenantOf(delivery.lane) !== 0;
+      checkArgument(has_tenant, 'hold "tenant" needs a message with a tenant: use "group"', 'hold');
+    }
   }
 
   /** The master turns a minimum into a plain wait, which replicas of every release apply alike. */

@@ -1,13 +1,16 @@
 /** The counts of partitions and groups. All of them are kept up to date, so reading them scans no messages. */
 import type { GroupStats, Init, PartitionStats } from '../../../../protocol/messages.js';
 import type { QueueContext } from '../../context.js';
+import type { Times } from '../../replicated/leases/command.js';
 import { currentCut, historyBytes, oldestInHistory } from '../../replicated/leases/history.js';
+import { WHOLE_GROUP } from '../../replicated/leases/lanes/holds.js';
 import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 
 /** The counts of a group that follow from the replicated state. */
-type ReplicatedStats = Omit<GroupStats, 'workers'>;
+type ReplicatedStats = Omit<GroupStats, 'workers' | keyof HoldStats>;
+type HoldStats = Pick<GroupStats, 'held_until_ms' | 'held_tenants'>;
 
 /** The counts of a partition that follow from the replicated state. */
 export type PartitionCounts = Omit<PartitionStats, 'groups'> & { groups: ReplicatedStats[] };
@@ -20,7 +23,7 @@ export function partitionStats(partition: Partition, wall_ms: number): Partition
 
 /** The counts of a partition without those of its groups. */
 export function ownStats(partition: Partition, wall_ms: number): Omit<PartitionStats, 'groups'> {
-  const { sent, unconsumed_bytes: bytes, expired } = partition;
+  const { sent, unconsumed_bytes: bytes, expired, unmatched } = partition;
   const { count: waiting_sends, oldest_ms } = partition.waiting_sends;
   const [history_bytes, history_since_ms] = [historyBytes(partition), oldestInHistory(partition)?.time_ms ?? 0];
   const cut = currentCut(partition, wall_ms);
@@ -28,6 +31,7 @@ export function ownStats(partition: Partition, wall_ms: number): Omit<PartitionS
     sent,
     bytes,
     expired,
+    unmatched,
     history_bytes,
     history_since_ms,
     history_cut_by: cut?.limit ?? '',
@@ -78,6 +82,13 @@ export function groupStats(partition: Partition, group: LeaseGroup, wall_ms: num
     expired,
     discarded,
   };
+}
+
+/** The holds of one lease group in a partition. */
+export function holdStats(group: LeaseGroup, { clock_ms, wall_ms }: Times): HoldStats {
+  const holds = group instanceof LaneGroup ? group.scheduler.holds : undefined;
+  const left_ms = (holds?.endOf(WHOLE_GROUP) ?? 0) - clock_ms;
+  return { held_until_ms: left_ms > 0 ? wall_ms + left_ms : 0, held_tenants: holds?.tenant_count ?? 0 };
 }
 
 /**

@@ -1,4 +1,4 @@
-import type { Init, QueueTarget, WatchRequest, WatchResponse } from '../../../../protocol/messages.js';
+import type { Init, QueueTarget, SentMessage, WatchRequest, WatchResponse } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import {
   BURST_MS,
@@ -10,6 +10,7 @@ import {
 import { MovedError } from '../../../../protocol/queues/placement.js';
 import type { RpcCaller } from '../../../../rpc/server/connection.js';
 import type { CommandTarget, QueueContext } from '../../context.js';
+import type { KindFilter } from '../../replicated/leases/lanes/kind_filter.js';
 import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { Partition } from '../../replicated/leases/partition.js';
@@ -165,11 +166,12 @@ export class Watches {
     });
   }
 
-  /** Serves the subscriptions of all groups, right after a send has been proposed whose messages are due at once. */
-  sendProposed(partition: Partition, count: number): void {
+  /** Serves the subscriptions of all groups, right after a send has been proposed. `count` of its messages are due at once. */
+  sendProposed(partition: Partition, count: number, messages: readonly SentMessage[] = []): void {
     for (const { group_id } of this.#lines.get(partition.queue.queue_uid)?.values() ?? []) {
       const group = partition.groups.get(group_id);
-      if (group !== undefined) this.expect(partition, group, count);
+      const own = group?.filter ? countDue(messages, group.filter) : count;
+      if (group !== undefined && own > 0) this.expect(partition, group, own);
     }
   }
 
@@ -197,8 +199,8 @@ export class Watches {
   }
 
   /**
-   * Like `available`, but at least 1 if a tenant's rate limit has ended since the group's last command. The replicated
-   * state still has the time of that command, and the next lease command advances it.
+   * Like `available`, but at least 1 if a hold or a tenant's rate limit has ended since the group's last command. The
+   * replicated state still has the time of that command, and the next lease command advances it.
    */
   availableNow(target: Required<CommandTarget>): number {
     const available = this.available(target);
@@ -474,6 +476,12 @@ export class Watches {
     lines?.delete(group_id);
     if (lines?.size === 0) this.#lines.delete(queue_uid);
   }
+}
+
+function countDue(messages: readonly SentMessage[], filter: KindFilter): number {
+  let count = 0;
+  for (const { due_ms, kind_hash } of messages) if (due_ms === 0 && filter.hasKind(kind_hash)) count += 1;
+  return count;
 }
 
 function countChannel({ channels }: Line, { wait, queue_ids }: Waiter, change: number): void {

@@ -1,8 +1,8 @@
 import { NO_BYTES, WireReader } from '../../../../common/encoding/wire_reader.js';
-import { KIND_HEADER } from '../../../../common/queue_api/message_fields.js';
 import { RecordTag } from '../../../../common/stream/stream_records.js';
 import { gzip, hasZstd, zstd } from '../../../../protocol/compression.js';
 import { BODY_BYTES_MAX } from '../../../../protocol/queues/limits.js';
+import { kindOfRecord } from '../../../../protocol/queues/record_kind.js';
 import { TextMatcher } from './text_matcher.js';
 
 /** A body is decompressed in one turn, so it may grow only to the size of an uncompressed message. */
@@ -10,57 +10,25 @@ const COMPRESSORS = (hasZstd() ? [gzip, zstd] : [gzip]).map((create) =>
   create({ decompressed_bytes_max: BODY_BYTES_MAX }),
 );
 
-const KIND_HEADER_BYTES = Buffer.from(KIND_HEADER);
-
 /** Checks the kind of a record, and finds a text in its body, its key or a header's value, without decoding it. */
 export class RecordMatcher {
   /** The total size of the items of pubs that it has decompressed. */
   decompressed_bytes = 0;
   readonly #text: TextMatcher | undefined;
-  readonly #kind: Buffer | undefined;
+  readonly #kind: string;
   readonly #reader = new WireReader(NO_BYTES);
 
   /** An empty text or kind matches every record. */
   constructor(text: string, kind = '') {
     this.#text = text === '' ? undefined : new TextMatcher(text);
-    this.#kind = kind === '' ? undefined : Buffer.from(kind);
+    this.#kind = kind;
   }
 
   matches(record: Uint8Array): boolean {
     this.#reader.bytes = record;
     this.#reader.end = record.length;
-    if (this.#kind !== undefined && !this.#hasKind(this.#kind)) return false;
+    if (this.#kind !== '' && kindOfRecord(record) !== this.#kind) return false;
     return this.#text === undefined || this.#hasText(record, this.#text);
-  }
-
-  #hasKind(kind: Buffer): boolean {
-    const reader = this.#reader;
-    for (reader.pos = 0; reader.pos < reader.end; ) {
-      const tag = reader.tag();
-      if (tag !== RecordTag.header) reader.skip(tag);
-      else if (this.#isKindHeader(kind)) return true;
-    }
-    return false;
-  }
-
-  #isKindHeader(kind: Buffer): boolean {
-    const reader = this.#reader;
-    let [has_name, has_value] = [false, false];
-    for (const end = reader.contentEnd(); reader.pos < end; ) {
-      const tag = reader.tag();
-      if (tag === RecordTag.header_name) has_name = this.#isField(KIND_HEADER_BYTES);
-      else if (tag === RecordTag.header_value) has_value = this.#isField(kind);
-      else reader.skip(tag);
-    }
-    return has_name && has_value;
-  }
-
-  #isField(expected: Buffer): boolean {
-    const reader = this.#reader;
-    const end = reader.contentEnd();
-    const start = reader.pos;
-    reader.pos = end;
-    return end - start === expected.length && expected.compare(reader.bytes, start, end) === 0;
   }
 
   #hasText(record: Uint8Array, text: TextMatcher): boolean {

@@ -29,15 +29,15 @@ function workOfGroup(group: LeaseGroup): string | undefined {
   const { entry, unsettled, backlog_count } = group;
   if (unsettled.in_flight.size > 0) return `group "${entry.name}" has ${messages(unsettled.in_flight.size)} in flight`;
   const ready = backlog_count + unsettled.ready.size + unsettled.blocked.size;
-  if (ready === 0 || isBlockedByKeys(group)) return undefined;
+  if (ready === 0 || isBlocked(group)) return undefined;
   return `group "${entry.name}" has ${messages(ready)} ready${entry.paused ? ', and is paused' : ''}`;
 }
 
-/** Whether every ready message is behind an earlier one of its key. Requires that no message is in flight. */
-function isBlockedByKeys(group: LeaseGroup): boolean {
+/** Whether every ready message waits for its key or for a hold. Requires that no message is in flight. */
+function isBlocked(group: LeaseGroup): boolean {
   if (!(group instanceof LaneGroup) || group.is_behind) return false;
-  const { available, next_due_ms } = group.scheduler;
-  return available === 0 && !Number.isFinite(next_due_ms);
+  const { available, next_paced_ms } = group.scheduler;
+  return available === 0 && !Number.isFinite(next_paced_ms);
 }
 
 function messagesInTransit({ waiting_sends, control, settings, groups, returning }: Partition): string | undefined {

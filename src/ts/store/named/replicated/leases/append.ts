@@ -13,7 +13,7 @@ import type { CommandContext } from './command.js';
 import { digestText } from './digests.js';
 import { MAX_BYTES_ID } from './limit_shares.js';
 import type { StateLimits } from './limits.js';
-import { MessageRun } from './message_ref.js';
+import { MessageRun, withKind } from './message_ref.js';
 import type { Partition } from './partition.js';
 import { findReplaceable, freedBy } from './replacements.js';
 import { storeReturned } from './returns.js';
@@ -259,7 +259,12 @@ function store(
   const position = partition.newPosition();
   const id = given_id ?? position;
   const time_ms = Math.max(due_ms, now.wall_ms);
-  const ref = { position, id, key_hash, time_ms, instance, offset, length, checksum, attempts: 0, lane };
+  const has_hash = hasFeature(now.level, 'kind_filters');
+  if (has_hash && id < partition.first_hashed_id) partition.first_hashed_id = id;
+  const ref = withKind(
+    { position, id, key_hash, time_ms, instance, offset, length, checksum, attempts: 0, lane },
+    has_hash ? message.kind_hash : 0,
+  );
   // A message that is already due still waits for the due messages that one command could not release.
   const must_wait = due_ms > now.wall_ms || (due_ms > 0 && partition.delayed.next_due_ms <= now.wall_ms);
   if (must_wait) partition.delayed.add(ref);
@@ -276,8 +281,11 @@ function store(
       partition.useControl().addDedupId(id, dedup_digest, dedup_mode, earlier);
   }
   if (message.schedule !== '') noteLastMessage(partition, message.schedule, id);
-  if (message.parent !== undefined && partition.groups.has(message.parent.child_group_id))
-    partition.useControl().useWorkflows().children.add(id, message.sequence, message.parent);
+  if (message.parent !== undefined && partition.groups.has(message.parent.child_group_id)) {
+    const workflows = partition.useControl().useWorkflows();
+    workflows.children.add(id, message.sequence, message.parent);
+    if (!must_wait && partition.has_filters) workflows.reviewSkipped(ref);
+  }
   partition.sent += 1;
   return id;
 }

@@ -4,10 +4,14 @@ import { NumberMap } from './collections/number_map.js';
 import type { MessageRef } from './message_ref.js';
 import { MessageTable } from './message_table.js';
 
+/** Is told of each message that is added, or removed if `sign` is -1. `clear` and `decode` do not call it. */
+type DelayListener = (ref: MessageRef, sign: 1 | -1) => void;
+
 /** The messages of a partition that are not due yet. The time of each reference is its due time. */
 export class DelayedMessages {
   /** Change it only through the methods of this class. */
   readonly table = new MessageTable();
+  readonly #onChange: DelayListener | undefined;
   /** May hold cancelled messages, but never as its first entry. */
   #heap = new DueHeap();
 
@@ -18,6 +22,10 @@ export class DelayedMessages {
   #latest_due_ms = 0;
   /** The same for each key. It is no replicated state, and exists only while `dueBehindKey` needs it. */
   #latest_by_key: NumberMap | undefined;
+
+  constructor(onChange?: DelayListener) {
+    this.#onChange = onChange;
+  }
 
   /** The number of different lanes except lane 0. Each may become a tenant in every group once its messages are due. */
   get lane_count(): number {
@@ -32,6 +40,7 @@ export class DelayedMessages {
   add(ref: MessageRef): void {
     this.table.append(ref);
     this.#countLane(ref.lane, 1);
+    this.#onChange?.(ref, 1);
     this.#heap.push({ number: ref.position, due_ms: ref.time_ms });
     this.#noteDue(ref.key_hash, ref.time_ms);
   }
@@ -60,7 +69,10 @@ export class DelayedMessages {
   }
 
   remove(position: number): void {
-    if (this.table.lane_count > 0) this.#countLane(this.table.get(position)?.lane ?? 0, -1);
+    const ref = this.table.get(position);
+    if (ref === undefined) return;
+    this.#countLane(ref.lane, -1);
+    this.#onChange?.(ref, -1);
     this.table.remove(position);
     if (this.#heap.size > 2 * this.table.count) this.#rebuildHeap();
     while (this.#heap.size > 0 && this.table.get(this.#heap.first?.number ?? 0) === undefined) this.#heap.pop();

@@ -29,6 +29,11 @@ export function keyHash(key: string, nonce: number): number {
   return (high >>> 11) * 2 ** 32 + (mix(low + high) >>> 0) || 1;
 }
 
+/** A 31-bit hash of a kind, which is 0 only for no kind. Two kinds that collide pass each other's filters. */
+export function kindHash(kind: string, nonce: number): number {
+  return kind === '' ? 0 : keyHash(kind, nonce) & 0x7fff_ffff || 1;
+}
+
 /** A bijection of 32-bit integers in which every input bit affects every output bit. */
 export function mix(value: number): number {
   let mixed = Math.imul(value ^ (value >>> 16), 0x85eb_ca6b);

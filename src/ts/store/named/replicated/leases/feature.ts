@@ -12,6 +12,7 @@ import {
   type DeadLetterCommand,
   decode,
   type PartitionCommand,
+  type ReplayGroupCommand,
   type SendResponse,
 } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
@@ -255,11 +256,7 @@ function applyToPartition(
   if (settle?.settlement !== undefined) return settleLeases(group, settle.settlement, settle.jitter_seed, now);
   if (ack_with_sends !== undefined)
     return ackWithSends(partition.waiting_sends, group, ack_with_sends, now, state.hasSpaceAt(now.level));
-  if (replay !== undefined) {
-    const count = group.rewind(partition.messages.firstSince(replay.since_ms)?.position ?? Number.POSITIVE_INFINITY);
-    partition.shared?.catchUp(now.steps());
-    return count;
-  }
+  if (replay !== undefined) return applyReplay(partition, group, replay, now);
   if (purge !== undefined) {
     if (purge.forget_dedup_ids) partition.dedup.clear();
     const count = partition.purge(group);
@@ -272,6 +269,15 @@ function applyToPartition(
   }
   assert(dead_letters !== undefined, 'a partition command has an operation');
   return removeDeadLetters(group, dead_letters, now);
+}
+
+function applyReplay(partition: Partition, group: LeaseGroup, replay: ReplayGroupCommand, now: CommandContext): number {
+  const { filter, ledger } = group;
+  const entered_before = ledger.entered.count;
+  const count = group.rewind(partition.positionSince(replay.since_ms));
+  partition.shared?.catchUp(now.steps());
+  if (filter === null) return count;
+  return filter.unexamined.count > 0 ? replay.estimated_count : ledger.entered.count - entered_before;
 }
 
 /** The master checks too, but a send may replace the message before its command applies. */

@@ -124,12 +124,13 @@ function readyThrough({ settings: { history_ms }, level }: Partition, wall_ms: n
   return wall_ms - history_ms - (history_ms > 0 && hasFeature(level, 'history_from_end') ? END_PRECISION_MS : 0);
 }
 
-/** The sets of the positions that must stay: a group holds them, or their ends have not been released. */
+/** The sets of the positions that must stay: a group holds or replays them, or their ends have not been released. */
 function keptSets({ shared, control }: Partition): PositionSet[] {
   const logs = shared?.groups.flatMap(({ ends }) => (ends === null ? [] : [ends.positions, ends.unrecorded])) ?? [];
+  const replays = shared?.groups.flatMap(({ filter }) => (filter?.unexamined.count ? filter.unexamined : [])) ?? [];
   const workflows = control?.workflows?.history.positions;
   // Removing a message may end a workflow. Without the copy, the effect of that would depend on the table's chunks.
-  return [shared?.held ?? [], workflows?.count ? new PositionSet().addAll(workflows) : [], logs].flat();
+  return [shared?.held ?? [], workflows?.count ? new PositionSet().addAll(workflows) : [], replays, logs].flat();
 }
 
 /** From level 3 on: the messages that nothing keeps, and that became ready up to a time. */

@@ -1,16 +1,18 @@
-import type { GroupEntry, QueueSettings } from '../../../../protocol/messages.js';
+import type { GroupEntry, QueueEntry, QueueSettings } from '../../../../protocol/messages.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { AbortState } from '../workflows/aborts.js';
 import type { Workflows } from '../workflows/state.js';
 import type { CommandContext } from './command.js';
 import type { GroupControl } from './control/group_control.js';
 import type { JobControl, Retries } from './control/job_control.js';
+import type { DelayedMessages } from './delayed_messages.js';
 import type { Delivery } from './delivery.js';
 import type { LeaseReply } from './grant.js';
+import type { KindFilter } from './lanes/kind_filter.js';
 import { LeaseNumbers, LOST } from './lease_numbers.js';
 import { Ledger, type Outcome } from './ledger.js';
 import { RECONCILED_READS_MAX, STATE_WEIGHTS } from './limits.js';
-import { type MessageRef, MessageSum, movedRef, type RecordLocation } from './message_ref.js';
+import { type MessageRef, MessageSum, movedRef, type RecordLocation, withKind } from './message_ref.js';
 import { MessageTable, type Relocatable, TableId } from './message_table.js';
 import type { Details } from './outcomes.js';
 import type { StepBudget } from './step_budget.js';
@@ -20,6 +22,10 @@ import { Unsettled } from './unsettled.js';
 export interface MessageSource {
   /** The messages that have become ready, in that order. */
   readonly messages: MessageTable;
+  readonly delayed: DelayedMessages;
+  readonly queue: QueueEntry;
+  /** The messages with lower ids were stored below feature level 7, without the hashes of their kinds. */
+  readonly first_hashed_id: number;
   /** The feature level of the command that is being applied. */
   readonly level: number;
   /** The time of that command on the wall clock. */
@@ -53,6 +59,8 @@ export abstract class LeaseGroup {
   ledger = new Ledger();
   /** Null until the group has an abort or keeps times. */
   control: GroupControl | null = null;
+  /** Null until the group has the setting `kinds`. */
+  filter: KindFilter | null = null;
   protected readonly source: MessageSource;
 
   constructor(source: MessageSource, entry: GroupEntry, settings: QueueSettings) {
@@ -160,6 +168,16 @@ export abstract class LeaseGroup {
     return this.source.control?.purged_delays.of(this.entry.group_id)?.has(position) === true;
   }
 
+  /** Whether a message passes the group's filter. */
+  accepts(ref: MessageRef): boolean {
+    return this.filter === null || this.filter.accepts(ref);
+  }
+
+  /** Whether a delayed message would enter the group if it fell due now. */
+  getsDelayed(ref: MessageRef): boolean {
+    return this.accepts(ref) && !this.hasPurgedDelayed(ref.position);
+  }
+
   /** Whether a message has been aborted. Its handler may have caught the abort, and still run its clean-up. */
   isAbortRequested(id: number): boolean {
     if (this.control === null) return false;
@@ -195,6 +213,9 @@ export abstract class LeaseGroup {
   /** Puts a message whose lease has expired in flight again under that lease, if the feature level and its key allow. */
   revive(_delivery: Delivery, _now: CommandContext): void {}
 
+  /** Stops the deliveries of a message's tenant, or all of them, until a time on the Paxos group's clock. */
+  startHold(_scope: string, _delivery: Delivery, _until_ms: number): void {}
+
   /** Records a failed attempt, if the feature level keeps them. */
   failed(_delivery: Delivery, _wall_ms: number, _error: Details): void {}
 
@@ -223,7 +244,7 @@ export abstract class LeaseGroup {
   /** Turns an unsettled message into a dead letter. */
   deadLetter(delivery: Delivery, wall_ms: number, reason: RecordLocation | null): void {
     const ref = movedRef(delivery.ref, this.source.newPosition(), wall_ms, delivery.attempts);
-    this.dead.append(ref);
+    this.dead.append(withKind(ref, this.source.messages.get(delivery.position)?.kind_hash));
     if (reason !== null) this.reasons.append({ ...ref, lane: 0, ...reason });
     this.settle(delivery, 'dead_lettered');
   }

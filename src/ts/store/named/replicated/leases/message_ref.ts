@@ -23,9 +23,11 @@ export interface MessageRef extends RecordLocation {
   readonly attempts: number;
   /** The message's tenant and priority (lanes/lane.ts). Most messages have 0, so tables store it apart from the rest. */
   readonly lane: number;
+  /** The hash of the message's kind, if it has one. Tables store it like the lane, but unsettled rows leave it out. */
+  readonly kind_hash?: number;
 }
 
-/** Size of an encoded {@link MessageRef}, without its lane. */
+/** Size of an encoded {@link MessageRef}, without its lane and its kind. */
 export const REF_BYTES = 56;
 
 /** The byte offset of each field of an encoded {@link MessageRef}. The first five are f64, and the rest 32-bit. */
@@ -73,7 +75,17 @@ export function readRef(view: DataView, at: number, lane: number): MessageRef {
 /** Returns a reference to the same record with another position, time and attempt count. */
 export function movedRef(ref: MessageRef, position: number, time_ms: number, attempts = 0): MessageRef {
   const { id, key_hash, instance, offset, length, checksum, lane } = ref;
-  return { position, id, key_hash, time_ms, instance, offset, length, checksum, attempts, lane };
+  return withKind(
+    { position, id, key_hash, time_ms, instance, offset, length, checksum, attempts, lane },
+    ref.kind_hash,
+  );
+}
+
+/** Returns a reference with the hash of a kind, or the given one if the hash is 0. */
+export function withKind(ref: MessageRef, kind_hash = 0): MessageRef {
+  if (kind_hash === 0) return ref;
+  const { position, id, key_hash, time_ms, instance, offset, length, checksum, attempts, lane } = ref;
+  return { position, id, key_hash, time_ms, instance, offset, length, checksum, attempts, lane, kind_hash };
 }
 
 /** The count, size and digest of a set of messages. The digest is a sum, so it does not depend on their order. */

@@ -3,7 +3,7 @@ import { assert } from '../../../../errors.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { PositionSet } from './collections/position_set.js';
 import { type MessageRef, type MessageRun, MessageSum, REF_BYTES, RefField } from './message_ref.js';
-import { CHUNK_REFS_MAX, LANE_BYTES, RefChunk } from './ref_chunk.js';
+import { CHUNK_REFS_MAX, KIND_BYTES, LANE_BYTES, RefChunk } from './ref_chunk.js';
 
 /**
  * Identifies a collection of references within a partition, in CARRY commands. Those from `UNSETTLED` to `ABORTS`
@@ -26,8 +26,9 @@ export const TableId = {
   NOTICES: 1_000,
 } as const;
 
-/** The bit of the encoded count that announces the lanes. */
+/** The bits of the encoded count that announce the lanes and the kinds. */
 const HAS_LANES = 2 ** 31;
+const HAS_KINDS = 2 ** 30;
 /** Two neighbouring chunks become one once they have no more references than this together. */
 const MERGED_REFS_MAX = CHUNK_REFS_MAX / 4;
 /** For more ids than this, one scan of the table costs less than a search for each. */
@@ -61,6 +62,8 @@ export class MessageTable implements Relocatable {
   sum = new MessageSum();
   /** The number of references whose lane is not 0. */
   lane_count = 0;
+  /** The number of references that have a kind. */
+  #kind_count = 0;
   #chunks: RefChunk[] = [];
   /** The number of the chunk in which `#seek` ended. The next search usually ends there too. */
   #number = 0;
@@ -77,7 +80,7 @@ export class MessageTable implements Relocatable {
 
   /** The size with which the table counts against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
-    return this.count * (REF_BYTES + (this.lane_count > 0 ? LANE_BYTES : 0));
+    return this.count * (REF_BYTES + (this.lane_count > 0 ? LANE_BYTES : 0) + (this.#kind_count > 0 ? KIND_BYTES : 0));
   }
 
   /** The memory that the table takes on this replica. */
@@ -123,6 +126,7 @@ export class MessageTable implements Relocatable {
     for (const ref of refs) {
       if (chunk.count === CHUNK_REFS_MAX) chunk = this.#openChunk();
       chunk.insert(chunk.count, ref);
+      if (ref.kind_hash) this.#kind_count += 1;
     }
     this.sum.merge(sum);
     this.#positions?.addRange(first, last);
@@ -293,7 +297,7 @@ export class MessageTable implements Relocatable {
         reads += chunk.count;
         if (reads > reads_max) return null;
         for (let index = 0; index < chunk.count; index += 1) {
-          if (set.has(chunk.field(index, RefField.position))) sum.add(chunk.at(index));
+          if (set.has(chunk.field(index, RefField.position))) chunk.addTo(sum, index);
         }
       }
     }
@@ -376,7 +380,7 @@ export class MessageTable implements Relocatable {
     if (chunk.count === 0) this.#chunks.splice(this.#number, 1);
   }
 
-  /** Removes the references before this position. Their lanes must be 0. */
+  /** Removes the references before this position. They must have neither lanes nor kinds. */
   removeBefore(position: number): void {
     for (const { sum } of this.#chunks.splice(0, this.#chunkWith(RefField.position, position))) this.sum.merge(sum, -1);
     this.#positions?.deleteBefore(position);
@@ -390,7 +394,7 @@ export class MessageTable implements Relocatable {
       const number = this.#chunkWith(RefField.position, from);
       const chunk = this.#chunks[number];
       const is_whole = chunk?.field(0, RefField.position) === ref.position && lastOf(chunk, RefField.position) < before;
-      if (!is_whole || chunk.has_lanes || this.#positions !== null) this.remove(ref.position);
+      if (!is_whole || chunk.has_lanes || this.#kind_count > 0 || this.#positions !== null) this.remove(ref.position);
       else {
         this.sum.merge(chunk.sum, -1);
         this.#chunks.splice(number, 1);
@@ -403,6 +407,7 @@ export class MessageTable implements Relocatable {
     this.#positions?.clear();
     this.sum = new MessageSum();
     this.lane_count = 0;
+    this.#kind_count = 0;
   }
 
   firstInstance(): number {
@@ -431,14 +436,19 @@ export class MessageTable implements Relocatable {
 
   /**
    * Writes `count u32 | count x reference`. If some lane is not 0, the top bit of `count` is set, and
-   * `lane_count u32 | count x lane f64` follows it.
+   * `lane_count u32 | count x lane f64` follows it. Bit 30 announces `kind_count u32 | count x hash u32` after that.
    */
   encode(writer: SectionWriter): void {
     writer.reserve(8);
-    if (this.lane_count === 0) writer.u32(this.count);
-    else {
-      writer.u32(HAS_LANES + this.count).u32(this.lane_count);
+    writer.u32(this.count + (this.lane_count > 0 ? HAS_LANES : 0) + (this.#kind_count > 0 ? HAS_KINDS : 0));
+    if (this.lane_count > 0) {
+      writer.u32(this.lane_count);
       for (const chunk of this.#chunks) writer.attach(chunk.shareLanes());
+    }
+    if (this.#kind_count > 0) {
+      writer.reserve(4);
+      writer.u32(this.#kind_count);
+      for (const chunk of this.#chunks) writer.attach(chunk.shareKinds());
     }
     for (const chunk of this.#chunks) writer.attach(chunk.shareRefs());
   }
@@ -446,14 +456,16 @@ export class MessageTable implements Relocatable {
   /** Fills an empty table. Throws LOG_CORRUPT. */
   decode(reader: SectionReader): void {
     const head = reader.u32();
-    const count = head % HAS_LANES;
+    const count = head % HAS_KINDS;
     if (head >= HAS_LANES) this.lane_count = reader.u32();
     const lanes = reader.bytes(head >= HAS_LANES ? count * LANE_BYTES : 0);
+    if (head & HAS_KINDS) this.#kind_count = reader.u32();
+    const kinds = reader.bytes(head & HAS_KINDS ? count * KIND_BYTES : 0);
     const refs = reader.bytes(count * REF_BYTES);
     for (let first = 0; first < count; first += CHUNK_REFS_MAX) {
       const rows = (bytes: Uint8Array, size: number): Uint8Array =>
         bytes.subarray(first * size, (first + CHUNK_REFS_MAX) * size);
-      const chunk = RefChunk.decode(rows(refs, REF_BYTES), rows(lanes, LANE_BYTES));
+      const chunk = RefChunk.decode(rows(refs, REF_BYTES), rows(lanes, LANE_BYTES), rows(kinds, KIND_BYTES));
       this.#chunks.push(chunk);
       this.sum.merge(chunk.sum);
     }
@@ -473,6 +485,7 @@ export class MessageTable implements Relocatable {
   #count(ref: MessageRef, sign: 1 | -1): void {
     this.sum.add(ref, sign);
     if (ref.lane !== 0) this.lane_count += sign;
+    if (ref.kind_hash) this.#kind_count += sign;
     if (sign === 1) this.#positions?.add(ref.position);
     else this.#positions?.delete(ref.position);
   }

@@ -45,6 +45,8 @@ const HAS_ENDS = 2 ** 29;
 const HAS_SHARES = 2 ** 28;
 /** The bit that announces the cut of the history. */
 const HAS_HISTORY_CUT = 2 ** 27;
+/** The bit that announces the state of filters and holds. */
+const HAS_FILTERS_OR_HOLDS = 2 ** 26;
 
 /** The cost in steps that each group adds to making a message ready. */
 const ENTER_COST = 1 / 8;
@@ -77,7 +79,9 @@ export class Partition implements MessageSource {
   readonly messages = new MessageTable();
   /** What the groups' lanes have in common. It exists exactly if the partition `has_lanes`. */
   shared: SharedBacklog | null = null;
-  readonly delayed = new DelayedMessages();
+  readonly delayed = new DelayedMessages((ref, sign) => {
+    for (const { filter } of this.shared?.groups ?? []) filter?.countDelayed(ref, sign);
+  });
   /** The messages that are being returned to the queue whose dead letters they are (returns.ts). */
   readonly returning = new MessageTable();
   readonly dedup = new DedupWindow();
@@ -102,6 +106,11 @@ export class Partition implements MessageSource {
   sent = 0;
   /** The number of messages that expired while the queue had no group. */
   expired = 0;
+  /** The number of messages that every group has skipped because of its `kinds`. */
+  unmatched = 0;
+  first_hashed_id = Number.POSITIVE_INFINITY;
+  /** Whether a group has `kinds`. */
+  has_filters = false;
   #last_position = 0;
   /** The `history_end` while the queue has no group: its last groups had settled all messages before this position. */
   #groupless_history_end = 0;
@@ -144,9 +153,18 @@ export class Partition implements MessageSource {
 
   /** The size that counts against `max_bytes`: delayed messages, and those that the slowest group has not settled. */
   get unconsumed_bytes(): number {
+    if (this.has_filters) return this.#unsettled_bytes + this.delayed.table.sum.bytes;
     let bytes = this.groups.size === 0 ? this.messages.sumFrom(this.history_end).bytes : 0;
     for (const { ledger } of this.groups.values()) bytes = Math.max(bytes, ledger.open_bytes);
     return bytes + this.delayed.table.sum.bytes;
+  }
+
+  /** The size of the messages that any group has not settled. With filters, the slowest group has only some of them. */
+  get #unsettled_bytes(): number {
+    let bytes = 0;
+    for (const { ledger } of this.groups.values()) bytes += ledger.open_bytes;
+    // The first sum counts a message once for each group, and the second still has those of a recent purge.
+    return Math.min(bytes, this.shared?.held_sum.bytes ?? 0);
   }
 
   /** The history is the messages before this position that no group holds. */
@@ -193,6 +211,11 @@ export class Partition implements MessageSource {
     return this.shares.apply(group_id, command, this.shareOf(group_id));
   }
 
+  /** The position of the first message that became ready at or after a time, or Infinity. */
+  positionSince(time_ms: number): number {
+    return this.messages.firstSince(time_ms)?.position ?? Number.POSITIVE_INFINITY;
+  }
+
   newPosition(): number {
     this.#last_position += 1;
     return this.#last_position;
@@ -230,11 +253,14 @@ export class Partition implements MessageSource {
   willRun(id: number, group_id = 0): boolean {
     if (this.groups.size === 0) return this.isUnsettled(id);
     const groups = group_id === 0 ? [...this.groups.values()] : [this.group(group_id)];
-    return groups.some((group) => !group.isAbortRequested(id) && isUnfinished(this, group, id));
+    const delayed = this.has_filters ? this.delayed.table.firstWithId(id) : undefined;
+    const skips = (group: LeaseGroup): boolean => delayed !== undefined && !group.accepts(delayed);
+    return groups.some((group) => !skips(group) && !group.isAbortRequested(id) && isUnfinished(this, group, id));
   }
 
-  /** The number of delayed messages that a group has not purged. */
-  delayedCount({ entry }: LeaseGroup): number {
+  /** The number of delayed messages that pass a group's filter, and that it has not purged. */
+  delayedCount({ entry, filter }: LeaseGroup): number {
+    if (filter !== null) return filter.delayed_count;
     return this.delayed.table.count - (this.control?.purged_delays.of(entry.group_id)?.count ?? 0);
   }
 
@@ -263,6 +289,7 @@ export class Partition implements MessageSource {
   configure(queue: QueueEntry): void {
     this.queue = queue;
     this.settings = settingsOf(queue);
+    this.has_filters = queue.groups.some(({ kinds }) => kinds.length > 0);
     const earlier = new Map(this.groups);
     if (queue.groups.length === 0 && earlier.size > 0) {
       this.#groupless_history_end = Math.min(...Array.from(earlier.values(), (group) => group.settledBefore()));
@@ -298,10 +325,10 @@ export class Partition implements MessageSource {
     upgradeGroups(pairs, this.messages, shared);
   }
 
-  /** Appends a message to the backlog of every group, except those that have purged it while it was `delayed`. */
+  /** Appends a message to the backlog of every group, except those that skip it or have purged it while it was `delayed`. */
   makeReady(ref: MessageRef, delayed?: MessageRef): void {
     const purgers = delayed && this.control?.purged_delays.take(delayed.position);
-    if (purgers?.length) this.#makeReadyWithout(ref, purgers);
+    if (purgers?.length || this.has_filters) this.#makeReadyForSome(ref, purgers);
     else {
       if (this.shared === null) this.messages.append(ref);
       else this.shared.append(ref, this.shared.groups);
@@ -309,12 +336,13 @@ export class Partition implements MessageSource {
     }
     // A group may have aborted the message while it was delayed.
     if (this.control !== null) for (const { control } of this.groups.values()) control?.endIfAborted(ref.id);
+    if (delayed !== undefined && this.has_filters) this.control?.workflows?.reviewSkipped(ref);
   }
 
   /** Like `makeReady`, for new messages that have the time of the current command. Requires `allows_runs`. */
   makeRunReady(run: MessageRun, wall_ms: number): void {
     const { shared } = this;
-    if (shared === null || shared.is_behind || wall_ms < this.messages.newest_ms) {
+    if (shared === null || this.has_filters || shared.is_behind || wall_ms < this.messages.newest_ms) {
       for (const ref of run.refs) this.makeReady(ref);
       return;
     }
@@ -335,14 +363,11 @@ export class Partition implements MessageSource {
   /** Discards a group's messages, and returns their number. */
   purge(group: LeaseGroup): number {
     if (!this.purges_delayed || this.delayed.table.count === 0) return group.purge();
-    const { table } = this.delayed;
-    const purged_before = this.control?.purged_delays.of(group.entry.group_id);
-    const delayed = new MessageSum()
-      .merge(table.sum)
-      .merge((purged_before && table.sumOf(purged_before)) ?? new MessageSum(), -1);
+    const delayed = this.#delayedSum(group);
     group.ledger.entered.merge(delayed);
     group.ledger.settleAll(delayed, 'discarded');
     group.control?.delayEnded();
+    group.filter?.clearDelayed();
     if (this.#marks_purged_delays) this.useControl().purged_delays.addAll(this.laneGroup(group.entry.group_id));
     else {
       this.control?.startSweep();
@@ -369,13 +394,13 @@ export class Partition implements MessageSource {
   /** Removes a delayed message for all groups. `is_in_history` means that the caller has added it to the table. */
   discardDelayed(ref: MessageRef, is_in_history = false): void {
     for (const group of this.groups.values()) {
-      if (group.hasPurgedDelayed(ref.position)) continue;
+      if (!group.getsDelayed(ref)) continue;
       group.ledger.entered.add(ref);
       group.ledger.settle(ref, 'discarded');
       group.control?.delayEnded(ref.id);
     }
-    this.control?.purged_delays.take(ref.position);
     this.delayed.remove(ref.position);
+    this.control?.purged_delays.take(ref.position);
     if (!is_in_history) this.control?.forgetIfGone(ref.id);
     this.#announceRemoval(ref.id);
   }
@@ -478,12 +503,16 @@ export class Partition implements MessageSource {
     const level_5_control = this.control?.level_5_parts ?? [];
     const ends = this.shared?.groups.some((group) => group.ends) ? this.shared.groups.map((group) => group.ends) : [];
     const level_5_bits = (level_5_control.length > 0 ? HAS_LEVEL_5_CONTROL : 0) + (ends.length > 0 ? HAS_ENDS : 0);
+    const lane_groups = this.shared?.groups ?? [];
+    const has_level_7_state =
+      Number.isFinite(this.first_hashed_id) || lane_groups.some((group) => group.has_level_7_state);
     writer.u32(
       this.sources.size +
         level_5_bits +
         (this.control === null ? 0 : HAS_CONTROL) +
         (this.shares === null ? 0 : HAS_SHARES) +
-        (this.history_cut === null ? 0 : HAS_HISTORY_CUT),
+        (this.history_cut === null ? 0 : HAS_HISTORY_CUT) +
+        (has_level_7_state ? HAS_FILTERS_OR_HOLDS : 0),
     );
     for (const [name, sequence] of this.sources) {
       writer.sized(Buffer.from(name)).reserve(8);
@@ -506,6 +535,11 @@ export class Partition implements MessageSource {
       writer.sized(Buffer.from(this.history_cut.limit)).reserve(8);
       writer.u64(this.history_cut.ended_ms);
     }
+    if (has_level_7_state) {
+      writer.reserve(16);
+      writer.f64(this.first_hashed_id).u64(this.unmatched);
+      for (const group of lane_groups) group.encodeLevel7(writer);
+    }
   }
 
   /** `new_number` replaces the `queue_id` of a partition that has moved. Throws LOG_CORRUPT. */
@@ -519,7 +553,7 @@ export class Partition implements MessageSource {
     partition.#groupless_history_end = reader.u64();
     partition.copied_after = reader.u64();
     const sources = reader.u32();
-    for (let left = sources % HAS_HISTORY_CUT; left > 0; left -= 1) {
+    for (let left = sources % HAS_FILTERS_OR_HOLDS; left > 0; left -= 1) {
       partition.sources.set(Buffer.from(reader.sized()).toString(), reader.u64());
     }
     const { messages, delayed, dedup, shared, groups } = partition;
@@ -539,18 +573,46 @@ export class Partition implements MessageSource {
     if (sources & HAS_SHARES) partition.shares = LimitShares.decode(reader);
     if (sources & HAS_HISTORY_CUT)
       partition.history_cut = { limit: Buffer.from(reader.sized()).toString(), ended_ms: reader.u64() };
+    if (sources & HAS_FILTERS_OR_HOLDS) {
+      partition.first_hashed_id = reader.f64();
+      partition.unmatched = reader.u64();
+      for (const group of shared?.groups ?? []) group.decodeLevel7(reader);
+    }
     return partition;
   }
 
   /** The groups that have purged a message counted it as discarded at that time. */
-  #makeReadyWithout(ref: MessageRef, purgers: readonly LaneGroup[]): void {
-    const others = this.shared?.groups.filter((group) => !purgers.includes(group)) ?? [];
-    this.shared?.append(ref, others);
-    for (const { ledger } of others) ledger.entered.add(ref);
+  #makeReadyForSome(ref: MessageRef, purgers: readonly LaneGroup[] = []): void {
+    const takers: LaneGroup[] = [];
+    for (const group of this.shared?.groups ?? []) {
+      if (purgers.includes(group)) continue;
+      if (group.accepts(ref)) takers.push(group);
+      else {
+        group.outcomes.bulk.skipped.add(ref.position);
+        // Only a message that was delayed can have a caller that already waits for its outcome.
+        if (ref.id !== ref.position) group.onSettled?.(ref.id);
+      }
+    }
+    this.shared?.append(ref, takers);
+    for (const { ledger } of takers) ledger.entered.add(ref);
     for (const group of purgers) {
       group.outcomes.bulk.purged.add(ref.position);
       this.useControl().of(group).gaps.add(ref.position);
     }
+    if (takers.length + purgers.length === 0) this.unmatched += 1;
+  }
+
+  /** The delayed messages that a purge of a group discards. */
+  #delayedSum({ entry, filter }: LeaseGroup): MessageSum {
+    const sum = new MessageSum();
+    if (filter !== null) {
+      // The messages enter and leave the ledger at once, so their size and digest cancel out.
+      sum.count = filter.delayed_count;
+      return sum;
+    }
+    const { table } = this.delayed;
+    const purged_before = this.control?.purged_delays.of(entry.group_id);
+    return sum.merge(table.sum).merge((purged_before && table.sumOf(purged_before)) ?? new MessageSum(), -1);
   }
 
   #newGroup(entry: GroupEntry, settings: QueueSettings): LeaseGroup {

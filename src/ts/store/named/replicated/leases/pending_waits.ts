@@ -28,7 +28,11 @@ function endWait(partition: Partition, { group_id, id, due_ms }: PendingWait, no
   const group = partition.groups.get(group_id);
   const delivery = group?.unsettled.get(id);
   if (group === undefined || delivery === undefined) return false;
-  if (isInBackoff(delivery) && delivery.due_ms === due_ms) return makeReady();
+  if (isInBackoff(delivery) && delivery.due_ms === due_ms) {
+    // The time that ends this wait would also have ended these holds.
+    if (delivery.is_postponed) partition.laneGroup(group_id).scheduler.endHolds(due_ms);
+    return makeReady();
+  }
   const entry = openEntriesOf(group, id).find(({ time_ms }) => time_ms === due_ms);
   if (entry === undefined) return false;
   group.workflows?.journals.entries.putEntry({ ...entry, time_ms: Math.min(due_ms, now.wall_ms) });

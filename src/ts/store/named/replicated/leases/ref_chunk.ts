@@ -1,19 +1,21 @@
 import { BloomFilter } from './collections/bloom_filter.js';
-import { type MessageRef, MessageSum, REF_BYTES, RefField, readRef, writeRef } from './message_ref.js';
+import { type MessageRef, MessageSum, REF_BYTES, RefField, readRef, withKind, writeRef } from './message_ref.js';
 
 const CAPACITY_MIN = 4;
 /** Maximum number of references in a chunk. Removing one from the middle moves others of its chunk. */
 export const CHUNK_REFS_MAX = 2_048;
 /** The size of a reference's lane. */
 export const LANE_BYTES = 8;
+/** The size of the hash of a reference's kind. */
+export const KIND_BYTES = 4;
 /** The indexes of a reference's two links, which lanes/key_chains.ts sets. */
 export const Link = { previous: 0, next: 1 } as const;
 const LINKS = 2;
-const NO_LANES = new Uint8Array(CHUNK_REFS_MAX * LANE_BYTES);
+const ZEROS = new Uint8Array(CHUNK_REFS_MAX * LANE_BYTES);
 
 /**
- * A run of consecutive references of a `MessageTable`, encoded in one buffer. Indexes count from its first one. Lanes
- * and links have a buffer each, which exists only while one of them is not 0.
+ * A run of consecutive references of a `MessageTable`, encoded in one buffer. Indexes count from its first one. Lanes,
+ * kinds and links have a buffer each, which exists only while one of them is not 0.
  */
 export class RefChunk {
   readonly sum = new MessageSum();
@@ -24,6 +26,7 @@ export class RefChunk {
   #id_filter: BloomFilter | null = null;
   #refs: DataView;
   #lanes: DataView | null = null;
+  #kinds: DataView | null = null;
   /** The distance from each reference to its linked ones. It becomes a Float64Array once one needs more than 32 bits. */
   #links: Int32Array | Float64Array | null = null;
   /** The number of links that are not 0. */
@@ -31,7 +34,7 @@ export class RefChunk {
   /** The row of the buffers that holds the first reference. */
   #start = 0;
   #capacity: number;
-  /** Whether a snapshot refers to the references and lanes, which must then be copied before they change. */
+  /** Whether a snapshot refers to the references, lanes and kinds, which must then be copied before they change. */
   #is_shared = false;
   /** The cached result of `first_instance`. */
   #first_instance: number | null = Number.POSITIVE_INFINITY;
@@ -43,13 +46,12 @@ export class RefChunk {
     this.#refs = new DataView(new ArrayBuffer(capacity * REF_BYTES));
   }
 
-  /** Builds a chunk from a copy of encoded references. `lanes` is empty, or has the lane of each. */
-  static decode(refs: Uint8Array, lanes: Uint8Array): RefChunk {
+  /** Builds a chunk from a copy of encoded references. Each other column is empty, or has a value for each. */
+  static decode(refs: Uint8Array, lanes: Uint8Array, kinds: Uint8Array = ZEROS): RefChunk {
     const chunk = new RefChunk(refs.length / REF_BYTES);
     new Uint8Array(chunk.#refs.buffer).set(refs);
-    if (Buffer.compare(lanes, NO_LANES.subarray(0, lanes.length)) !== 0) {
-      chunk.#lanes = new DataView(new Uint8Array(lanes).buffer);
-    }
+    chunk.#lanes = copyUnlessZero(lanes);
+    chunk.#kinds = copyUnlessZero(kinds);
     for (let index = 0; index < chunk.#capacity; index += 1) {
       chunk.sum.addEncoded(chunk.#refs, index * REF_BYTES);
       chunk.#noteId(chunk.field(index, RefField.id));
@@ -65,7 +67,7 @@ export class RefChunk {
   /** The size of the chunk's buffers. */
   get memory_bytes(): number {
     const optional = (this.#lanes?.byteLength ?? 0) + (this.#links?.byteLength ?? 0) + (this.#id_filter?.bytes ?? 0);
-    return this.#refs.byteLength + optional;
+    return this.#refs.byteLength + (this.#kinds?.byteLength ?? 0) + optional;
   }
 
   /** The lowest instance that the chunk refers to. */
@@ -104,7 +106,13 @@ export class RefChunk {
   }
 
   at(index: number): MessageRef {
-    return readRef(this.#refs, (this.#start + index) * REF_BYTES, this.lane(index));
+    const ref = readRef(this.#refs, (this.#start + index) * REF_BYTES, this.lane(index));
+    return this.#kinds === null ? ref : withKind(ref, this.#kinds.getInt32((this.#start + index) * KIND_BYTES, true));
+  }
+
+  /** Adds a reference to a sum, without decoding it. */
+  addTo(sum: MessageSum, index: number): void {
+    sum.addEncoded(this.#refs, (this.#start + index) * REF_BYTES);
   }
 
   /** Reads one of the f64 fields of a reference. */
@@ -145,6 +153,8 @@ export class RefChunk {
     writeRef(this.#refs, row * REF_BYTES, ref);
     if (ref.lane !== 0) this.#lanes ??= new DataView(new ArrayBuffer(this.#capacity * LANE_BYTES));
     this.#lanes?.setFloat64(row * LANE_BYTES, ref.lane, true);
+    if (ref.kind_hash) this.#kinds ??= new DataView(new ArrayBuffer(this.#capacity * KIND_BYTES));
+    this.#kinds?.setInt32(row * KIND_BYTES, ref.kind_hash ?? 0, true);
     if (this.#links !== null) this.#links[row * LINKS + Link.previous] = this.#links[row * LINKS + Link.next] = 0;
     this.sum.add(ref);
     this.#noteId(ref.id);
@@ -215,14 +225,22 @@ export class RefChunk {
 
   /** Returns the encoded references without copying them. Later changes to the chunk do not affect the result. */
   shareRefs(): Uint8Array {
-    this.#is_shared = true;
-    return this.#rows(this.#refs, REF_BYTES);
+    return this.#share(this.#refs, REF_BYTES);
   }
 
   /** Like `shareRefs`, for the lanes. */
   shareLanes(): Uint8Array {
+    return this.#share(this.#lanes, LANE_BYTES);
+  }
+
+  /** Like `shareRefs`, for the kinds. */
+  shareKinds(): Uint8Array {
+    return this.#share(this.#kinds, KIND_BYTES);
+  }
+
+  #share(column: DataView | null, row_bytes: number): Uint8Array {
     this.#is_shared = true;
-    return this.#lanes === null ? NO_LANES.subarray(0, this.count * LANE_BYTES) : this.#rows(this.#lanes, LANE_BYTES);
+    return column === null ? ZEROS.subarray(0, this.count * row_bytes) : this.#rows(column, row_bytes);
   }
 
   #rows({ buffer }: DataView, row_bytes: number): Uint8Array {
@@ -250,6 +268,7 @@ export class RefChunk {
     };
     move(this.#refs, REF_BYTES);
     move(this.#lanes, LANE_BYTES);
+    move(this.#kinds, KIND_BYTES);
     this.#links?.copyWithin(to * LINKS, from * LINKS, (from + count) * LINKS);
   }
 
@@ -263,6 +282,7 @@ export class RefChunk {
     this.#dropUnusedLinks();
     this.#refs = copy(this.#refs, REF_BYTES);
     this.#lanes &&= copy(this.#lanes, LANE_BYTES);
+    this.#kinds &&= copy(this.#kinds, KIND_BYTES);
     if (this.#links !== null) {
       const used = this.#links.subarray(this.#start * LINKS, (this.#start + this.count) * LINKS);
       this.#links = used instanceof Int32Array ? new Int32Array(capacity * LINKS) : new Float64Array(capacity * LINKS);
@@ -272,4 +292,9 @@ export class RefChunk {
     this.#capacity = capacity;
     this.#is_shared = false;
   }
+}
+
+function copyUnlessZero(column: Uint8Array): DataView | null {
+  const is_zero = Buffer.compare(column, ZEROS.subarray(0, column.length)) === 0;
+  return is_zero ? null : new DataView(new Uint8Array(column).buffer);
 }

@@ -49,8 +49,14 @@ export function freedBy(
     const bytes = sizes_in_send.get(digest) ?? not_due?.length ?? 0;
     sizes_in_send.set(digest, message.record.length);
     if (ref !== undefined) ready.push(ref);
-    freed.count += Number(ref === undefined ? bytes > 0 : slowest?.holds(ref.position) === true);
+    freed.count += Number(
+      ref === undefined ? bytes > 0 : partition.has_filters || slowest?.holds(ref.position) === true,
+    );
     freed.bytes += bytes;
+  }
+  if (partition.has_filters) {
+    for (const { length } of ready) freed.bytes += length;
+    return freed;
   }
   // Only the largest backlog counts. Afterwards, that may be one of a group that has aborted a replaced message.
   const left_bytes = Math.max(0, ...groups.map((group) => openBytesWithout(group, ready)));

@@ -3,11 +3,12 @@
  * and puts it in the partition's table `returning`. The master sends it from there to the queue that it came from, and a
  * second command then removes it. So the message is always in exactly one place from which it can be delivered.
  */
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import { assert } from '../../../../errors.js';
 import type { ReturnCommand, SendCommand } from '../../../../protocol/messages.js';
 import { restart } from '../workflows/restarts.js';
 import type { CommandContext, Times } from './command.js';
-import { type MessageRef, movedRef } from './message_ref.js';
+import { type MessageRef, movedRef, withKind } from './message_ref.js';
 import type { Partition } from './partition.js';
 import { statusesOf } from './status.js';
 
@@ -59,7 +60,8 @@ export function storeReturned(partition: Partition, send: SendCommand, index: nu
   // A restore can leave a message in both queues, and a later send may have replaced it here.
   if (original !== undefined && partition.control?.replaced.has(original.position)) return id;
   const { record, key_hash, lane, dedup_digest, retry } = message;
-  const copy = { position: 0, id, key_hash, time_ms: 0, attempts: 0, lane, ...now.locate(record) };
+  const kind_hash = hasFeature(now.level, 'kind_filters') ? message.kind_hash : 0;
+  const copy = withKind({ position: 0, id, key_hash, time_ms: 0, attempts: 0, lane, ...now.locate(record) }, kind_hash);
   const group = partition.groups.get(group_id);
   if (group !== undefined && dedup_digest.length > 0) partition.useControl().restoreDedupId(id, dedup_digest);
   if (group !== undefined && retry !== undefined) partition.useControl().setRetries(id, retry);

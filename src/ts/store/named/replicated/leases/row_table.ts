@@ -2,6 +2,9 @@ import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import type { MessageRef, RecordLocation } from './message_ref.js';
 import { MessageTable } from './message_table.js';
 
+/** The fields of a reference that can hold a column. */
+type Field = Exclude<keyof MessageRef, 'kind_hash'>;
+
 /** A copy of a row of a {@link RowTable}. A change takes effect when the row is put back. */
 export type Row<Columns> = { readonly key: number } & { -readonly [Name in keyof Columns]: number };
 
@@ -21,10 +24,10 @@ export function locationOf(row: RecordLocation): RecordLocation | null {
  * objects and a snapshot copies none of them. The fields `offset`, `length` and `attempts` hold a u32, `checksum` an
  * i32, and the others an f64. The field `instance` is only for `LOCATION`.
  */
-export class RowTable<Columns extends Readonly<Record<string, Exclude<keyof MessageRef, 'position'>>>> {
+export class RowTable<Columns extends Readonly<Record<string, Exclude<Field, 'position'>>>> {
   /** The stored form of the rows. Its positions are their keys. */
   readonly refs: MessageTable;
-  readonly #columns: readonly { readonly name: string; readonly field: keyof MessageRef }[];
+  readonly #columns: readonly { readonly name: string; readonly field: Field }[];
 
   /** `columns` has the field that stores each column. Tables with different ranges of keys may share `refs`. */
   constructor(columns: Columns, refs = new MessageTable()) {
@@ -72,7 +75,7 @@ export class RowTable<Columns extends Readonly<Record<string, Exclude<keyof Mess
   /** Adds a row, in place of the one that has its key. */
   put(row: Row<Columns>): void {
     // biome-ignore format: the fields share lines.
-    const ref: Record<keyof MessageRef, number> = {
+    const ref: Record<Field, number> = {
       position: row.key, id: row.key, key_hash: 0, time_ms: 0, instance: NO_RECORD.instance, offset: 0, length: 0,
       checksum: 0, attempts: 0, lane: 0,
     };

@@ -3,6 +3,7 @@
  * its list and come from one receive. When one of them fails, the later ones are withdrawn, which keeps the key in
  * order. The later messages of a key are called the successors of an earlier one.
  */
+import { HOLD_MS_MAX } from '../../../../common/queue_api/api_limits.js';
 import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import type { Settlement } from '../../../../protocol/messages.js';
 import { ResultNote, SettleAction } from '../../../../protocol/queues/methods.js';
@@ -29,7 +30,7 @@ export function settleLeases(
   now: CommandContext,
   admitAck?: (index: number, delivery: Delivery | undefined) => boolean,
 ): boolean[] {
-  const { action, ids, leases, duration_ms, dead, deadlines, unless_repeated } = settlement;
+  const { action, ids, leases, duration_ms, dead, deadlines, unless_repeated, hold } = settlement;
   const reason = settlement.reason.length === 0 ? null : now.locate(settlement.reason);
   const is_unstarted = action === SettleAction.RELEASE && settlement.unstarted;
   const may_have_runs = action === SettleAction.ACK && admitAck === undefined && settlement.notes.length === 0;
@@ -82,6 +83,7 @@ export function settleLeases(
       if (duration_ms > 0 && now.budget !== null) {
         group.unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + duration_ms);
         delivery.is_postponed = true;
+        if (hold !== '') group.startHold(hold, delivery, now.clock_ms + Math.min(duration_ms, HOLD_MS_MAX));
       }
       endAborted(group, aborted);
       return true;

@@ -3,6 +3,7 @@ import { type MessageOutcome, ResultNote } from '../../../../protocol/queues/met
 import { WAITING_FOR, type WaitKind } from '../../../../protocol/queues/workflows.js';
 import type { Times } from './command.js';
 import { type Delivery, DeliveryState } from './delivery.js';
+import { tenantOf } from './lanes/lane.js';
 import { LaneGroup } from './lanes/lane_group.js';
 import type { LeaseGroup } from './lease_group.js';
 import type { MessageRef, RecordLocation } from './message_ref.js';
@@ -26,12 +27,12 @@ export interface MessageStatus {
   readonly ref: MessageRef;
   /** Set if the group is done with the message. */
   readonly outcome?: MessageOutcome;
-  readonly waiting_for?: 'delay' | 'retry' | 'dead_letter' | ReadyReason | WaitKind;
+  readonly waiting_for?: 'delay' | 'retry' | 'hold' | 'dead_letter' | ReadyReason | WaitKind;
   /** The id of the dead letter that blocks the key of a ready message. */
   readonly blocked_by?: number;
   /** Set for a dead letter that blocks its key. */
   readonly blocks_key?: boolean;
-  /** By the wall clock: the end of the delay, the backoff or the lease. */
+  /** By the wall clock: the end of the delay, the backoff, the lease or the hold. */
   readonly due_ms?: number;
   /** The last failed attempts, oldest first. */
   readonly failures: readonly Failure[];
@@ -173,6 +174,9 @@ function unsettledStatus(
   if (delivery === undefined || delivery.state === DeliveryState.WAITING) {
     const blocked_by = blockerOf(group, ref, delivery);
     if (blocked_by !== 0) return { state: 'ready', ref, waiting_for: 'dead_letter', blocked_by };
+    const held_ms = group instanceof LaneGroup ? group.scheduler.holds.endFor(tenantOf(ref.lane)) - now.clock_ms : 0;
+    if (held_ms > 0 && !group.entry.paused)
+      return { state: 'ready', ref, waiting_for: 'hold', due_ms: now.wall_ms + held_ms };
     return { state: 'ready', ref, waiting_for: readyReason(group, ref, delivery, now) };
   }
   const due_ms = delivery.is_on_wall_clock ? delivery.due_ms : now.wall_ms + delivery.due_ms - now.clock_ms;

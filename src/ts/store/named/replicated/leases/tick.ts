@@ -45,7 +45,7 @@ export function hasUnconvertedWaits({ control, shared }: Partition): boolean {
   return shared?.groups.some(({ unsettled }) => unsettled.suspended_backoff_count > 0) === true;
 }
 
-/** The time until a partition needs a tick for a lease, a backoff, a wait, a delay or a tenant's rate, or Infinity. */
+/** The time until a partition needs a tick for a lease, a backoff, a wait, a delay, a hold or a tenant's rate, or Infinity. */
 export function timeToNextTimer({ delayed, groups, shared, control }: Partition, { clock_ms, wall_ms }: Times): number {
   if (shared?.is_behind === true || control?.is_behind === true) return 0;
   let wait_ms = delayed.next_due_ms - wall_ms;

@@ -11,6 +11,7 @@ import type { Partition } from '../leases/partition.js';
 export const PARTITION_COUNTS = {
   sent: ({ sent }) => sent,
   expired_without_group: ({ expired }) => expired,
+  unmatched: ({ unmatched, has_filters }) => (has_filters || unmatched > 0 ? unmatched : undefined),
   replaced: ({ control }) => control?.replaced_count,
   schedule_runs: ({ schedules }) => schedules?.sent_runs,
   schedule_missed_runs: ({ schedules }) => schedules?.missed_runs,

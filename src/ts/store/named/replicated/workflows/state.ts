@@ -8,6 +8,7 @@ import type { ChildEnding } from '../../../../protocol/queues/workflows.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { DeliveryState } from '../leases/delivery.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
+import type { MessageRef } from '../leases/message_ref.js';
 import { type MessageTable, TableId } from '../leases/message_table.js';
 import { NO_DETAILS } from '../leases/outcomes.js';
 import type { NamedTable, Partition } from '../leases/partition.js';
@@ -180,6 +181,13 @@ export class Workflows {
       if (!is_needed) this.dropJournal(group_id, id);
     }
     this.countHistory(id);
+  }
+
+  /** Like `review`, for a message that has just become ready. A child is lost if its group has skipped it. */
+  reviewSkipped(ref: MessageRef): void {
+    const group = this.#partition.groups.get(this.children.get(ref.id)?.group_id ?? 0);
+    if (group?.accepts(ref) === false) this.child_lifecycle.ended(group, ref.id, 'lost', NO_DETAILS);
+    this.review(ref.id);
   }
 
   /** Removes the journal of a message. Its children keep running, and their outcomes are discarded. */

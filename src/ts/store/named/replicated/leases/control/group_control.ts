@@ -56,7 +56,7 @@ export class GroupControl {
     if (this.#aborted_delays === null) {
       const { table } = this.#partition.delayed;
       const refs = table.count === 0 ? [] : table.withIds(Array.from(this.aborts.range(0), ({ key }) => key));
-      this.#aborted_delays = new Set(refs.filter((ref) => this.#isUnpurged(ref)).map(({ id }) => id));
+      this.#aborted_delays = new Set(refs.filter((ref) => this.#isCounted(ref)).map(({ id }) => id));
     }
     return this.#aborted_delays.size;
   }
@@ -65,6 +65,11 @@ export class GroupControl {
   delayEnded(id?: number): void {
     if (id === undefined) this.#aborted_delays?.clear();
     else this.#aborted_delays?.delete(id);
+  }
+
+  /** Notes that the group's `kinds` have changed, and with them the delayed messages that it counts. */
+  filterChanged(): void {
+    this.#aborted_delays = null;
   }
 
   /** Whether a message has been aborted, and has not been acknowledged all the same. */
@@ -200,7 +205,7 @@ export class GroupControl {
       if (group.holds(ref.position)) group.withdrawFrom(ref);
     }
     if (this.#aborted_delays !== null) {
-      if (this.#isUnpurged(this.#partition.delayed.table.firstWithId(id))) this.#aborted_delays.add(id);
+      if (this.#isCounted(this.#partition.delayed.table.firstWithId(id))) this.#aborted_delays.add(id);
       else this.#aborted_delays.delete(id);
     }
     this.finished(id);
@@ -265,8 +270,8 @@ export class GroupControl {
     return this.replayed.count > 0 && this.#partition.copiesOf(id).some(({ position }) => this.replayed.has(position));
   }
 
-  #isUnpurged(delayed: MessageRef | undefined): boolean {
-    return delayed !== undefined && !this.#group.hasPurgedDelayed(delayed.position);
+  #isCounted(delayed: MessageRef | undefined): boolean {
+    return delayed !== undefined && this.#group.getsDelayed(delayed);
   }
 
   #skip({ position }: MessageRef): void {

@@ -55,7 +55,9 @@ export class PurgedDelays {
 
   /** Marks a position as purged in some groups. */
   mark(position: number, groups: readonly LaneGroup[]): void {
-    for (const { entry } of groups) {
+    for (const { entry, filter } of groups) {
+      const ref = filter && this.#partition.delayed.table.get(position);
+      if (ref) filter.countDelayed(ref, -1);
       const set = this.#by_group.get(entry.group_id) ?? new PositionSet();
       set.add(position);
       this.#by_group.set(entry.group_id, set);

@@ -2,6 +2,9 @@ import { NumberMap } from '../collections/number_map.js';
 import type { MessageTable } from '../message_table.js';
 import { Link } from '../ref_chunk.js';
 
+/** Stores the two links of each position. */
+export type Links = Pick<MessageTable, 'link' | 'setLink'>;
+
 /**
  * Links the messages of each key in a partition's table, in the order of their positions. A key's last message points
  * to its first, and a key with a single message has no links. The chains are rebuilt from a snapshot. They contain
@@ -9,12 +12,12 @@ import { Link } from '../ref_chunk.js';
  * no result may depend on those.
  */
 export class KeyChains {
-  readonly #messages: MessageTable;
+  readonly #messages: Links;
   readonly #last_of_key = new NumberMap();
   /** By key: the message that `link` saw last. A replay inserts the next message of that key close behind it. */
   #hints: NumberMap | null = null;
 
-  constructor(messages: MessageTable) {
+  constructor(messages: Links) {
     this.#messages = messages;
   }
 

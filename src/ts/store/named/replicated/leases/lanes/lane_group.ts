@@ -23,6 +23,10 @@ import { type Relocatable, TableId } from '../message_table.js';
 import { BULK_OUTCOMES, type Details, NO_DETAILS, Outcomes } from '../outcomes.js';
 import { StepBudget } from '../step_budget.js';
 import { type Place, placeOf, Unsettled, type UnsettledListener } from '../unsettled.js';
+import { Holds, WHOLE_GROUP } from './holds.js';
+import type { KeyChains } from './key_chains.js';
+import { KindFilter } from './kind_filter.js';
+import { tenantOf } from './lane.js';
 import { Scheduler, type TenantCount } from './scheduler.js';
 import type { SharedBacklog } from './shared_backlog.js';
 
@@ -33,6 +37,8 @@ const SCHEDULE_COST = 0.25;
 const SEARCH_COST = 4;
 /** The cost in steps of recording the end of a purged message. */
 const RECORD_COST = 0.05;
+/** The cost in steps of comparing a message with the filter. */
+const EXAMINE_COST = 0.05;
 
 /**
  * A lease group from feature level 3 on. Its backlog is a set of positions in the partition's message table.
@@ -67,6 +73,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.#shared = shared;
     this.scheduler = new Scheduler(shared.lanes, settings);
     this.unsettled.listener = this;
+    this.#configureFilter();
   }
 
   override get state_bytes(): number {
@@ -78,7 +85,8 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       this.#unscheduled_taken.bytes +
       scheduler.state_bytes +
       outcomes.state_bytes +
-      (this.ends?.state_bytes ?? 0)
+      (this.ends?.state_bytes ?? 0) +
+      (this.filter?.unexamined.bytes ?? 0)
     );
   }
 
@@ -88,7 +96,17 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   /** Whether some messages have yet to be scheduled. */
   get is_behind(): boolean {
-    return this.#unscheduled_from !== NONE || this.#unscheduled_taken.count > 0;
+    return this.#unscheduled_from !== NONE || this.#unscheduled_taken.count > 0 || this.is_examining;
+  }
+
+  /** Whether a replay has yet to compare some messages with the filter. Nothing is scheduled meanwhile. */
+  get is_examining(): boolean {
+    return this.filter !== null && this.filter.unexamined.count > 0;
+  }
+
+  /** Whether `encodeLevel7` has anything to write. */
+  get has_level_7_state(): boolean {
+    return this.filter !== null || this.scheduler.holds.count > 0;
   }
 
   /** Whether `strict_order` has been turned off, and `unblockKeys` has work. */
@@ -117,18 +135,24 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     return this.source.allows_runs && !this.settings.keep_results && !this.is_behind;
   }
 
+  get #chains(): KeyChains {
+    return (this.filter ?? this.#shared).chains;
+  }
+
   settledBefore(): number {
-    return Math.min(this.waiting.first, this.taken.first, this.source.messages.last_position + 1);
+    const unexamined = this.filter?.unexamined.first ?? NONE;
+    return Math.min(this.waiting.first, this.taken.first, unexamined, this.source.messages.last_position + 1);
   }
 
   /** Whether the group has yet to settle the message at a position. */
   holds(position: number): boolean {
-    return this.waiting.has(position) || this.taken.has(position);
+    return this.waiting.has(position) || this.taken.has(position) || this.#willEnter(position);
   }
 
   /** Whether the message at a position must stay in the table: the group holds it, or a redrive would return it there. */
   needs(position: number): boolean {
-    return this.holds(position) || (this.blocked_keys > 0 && this.unsettled.placeholders.has(position));
+    if (this.waiting.has(position) || this.taken.has(position)) return true;
+    return this.blocked_keys > 0 && this.unsettled.placeholders.has(position);
   }
 
   /** Whether the group `needs` a message from `first` to `last`. */
@@ -168,12 +192,14 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   }
 
   backlogWith(_id: number, shared: readonly MessageRef[]): MessageRef[] {
-    return shared.filter(({ position }) => this.waiting.has(position));
+    return shared.filter(({ position }) => this.waiting.has(position) || this.#willEnter(position));
   }
 
   override configure(entry: GroupEntry, settings: QueueSettings): void {
+    if (entry.resume_count !== this.entry.resume_count) this.scheduler.endHolds();
     super.configure(entry, settings);
     this.scheduler.configure(settings);
+    this.#configureFilter();
   }
 
   start(at_latest: boolean): void {
@@ -182,8 +208,9 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       const { aborted, gaps } = control.of(this);
       for (const set of [aborted, gaps, this.outcomes.bulk.skipped]) set.addAll(control.aborted);
     }
-    if (at_latest) this.outcomes.bulk.skipped.addAll(this.#replayable(0));
-    else this.rewind(0);
+    // With a filter, each message counts as skipped until it has passed.
+    if (at_latest || this.filter !== null) this.outcomes.bulk.skipped.addAll(this.#replayable(0));
+    if (!at_latest) this.rewind(0);
   }
 
   /** Adds the partition's newest message to the backlog. */
@@ -218,9 +245,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     const sum = this.#shared.sumOfAdded(positions, this.waiting.addAll(positions), this.#waiting_sum);
     this.#waiting_sum.merge(sum);
     this.#shared.hold(positions);
-    this.scheduler.clear();
-    this.#unscheduled_from = this.waiting.first;
-    this.#unscheduled_taken.addAll(this.taken).addAll(this.unsettled.placeholders);
+    this.#unschedule();
     return sum;
   }
 
@@ -229,13 +254,14 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
    * because scheduling millions of messages in one would block the replica.
    */
   catchUp(steps: StepBudget): void {
+    while (this.filter?.unexamined.count && steps.take(EXAMINE_COST)) this.#examine(this.filter.unexamined.first);
     while (this.#unscheduled_taken.count > 0 && steps.take()) this.#scheduleTaken(this.#unscheduled_taken.first, steps);
     while (this.is_behind && steps.take(SCHEDULE_COST)) {
       const position = this.#unscheduled_from;
       this.#unscheduled_from = this.waiting.firstFrom(position + 1);
       if (!this.waiting.has(position)) continue;
       const ref = this.#shared.at(position);
-      if (ref.key_hash !== 0) this.#shared.chains.link(position, ref.key_hash);
+      if (ref.key_hash !== 0 && this.filter === null) this.#shared.chains.link(position, ref.key_hash);
       // A replay runs the message again, so its old outcome and result are cleared. An `open` summary is no outcome.
       // It records that this group has redriven the message, without which a later purge would not show in its status.
       if (this.outcomes.summary(ref.id)?.ending !== 'open') this.outcomes.clear(ref.id);
@@ -334,11 +360,22 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     return undefined;
   }
 
+  /** The messages that a replay from a position adds to the backlog, if they pass the filter. */
+  replayedFrom(position: number): PositionSet {
+    return this.#replayable(position).deleteAll(this.waiting);
+  }
+
+  /** A group with a filter adds nothing at once, and leaves that to `catchUp`. */
   rewind(position: number): number {
-    const replayed = this.#replayable(position).deleteAll(this.waiting);
+    const replayed = this.replayedFrom(position);
     if (replayed.count === 0) return 0;
-    for (const outcome of BULK_OUTCOMES) this.outcomes.bulk[outcome].deleteAll(replayed);
     if (this.workflows !== null) this.source.control?.of(this).replayed.addAll(replayed);
+    if (this.filter !== null) {
+      this.filter.unexamined.addAll(replayed);
+      this.#unschedule();
+      return 0;
+    }
+    for (const outcome of BULK_OUTCOMES) this.outcomes.bulk[outcome].deleteAll(replayed);
     this.ledger.entered.merge(this.enterAll(replayed));
     return replayed.count;
   }
@@ -364,6 +401,8 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.#shared.drop(positions);
     this.#shared.drop(this.unsettled.placeholders);
     for (const part of [this.waiting, this.taken, this.#unscheduled_taken, this.scheduler]) part.clear();
+    this.filter?.unexamined.clear();
+    this.filter?.clearChains();
     this.#waiting_sum = new MessageSum();
     this.#unscheduled_from = NONE;
     this.unsettled = new Unsettled();
@@ -447,6 +486,10 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.unsettled.setState(delivery, DeliveryState.IN_FLIGHT, now.clock_ms);
   }
 
+  override startHold(scope: string, { lane }: Delivery, until_ms: number): void {
+    this.scheduler.startHold(scope === 'tenant' ? tenantOf(lane) : WHOLE_GROUP, until_ms);
+  }
+
   override failed({ ref }: Delivery, wall_ms: number, error: Details): void {
     this.outcomes.fail(ref, wall_ms, error);
   }
@@ -476,6 +519,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     const { outcomes } = this;
     outcomes.clearBulk(position);
     this.ends?.forget(position);
+    this.filter?.unexamined.delete(position);
     if (!outcomes.has_rows || this.unsettled.get(id) !== undefined) return 0;
     // While the table still has the original message, its status must show how the redriven copy ended.
     if (is_redriven && this.source.messages.firstWithId(id, position) !== undefined) return 0;
@@ -524,6 +568,27 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     for (const part of this.#parts()) part.decode(reader);
   }
 
+  /** Writes the holds, and `0 u32` or `1 u32 | unexamined positions`. */
+  encodeLevel7(writer: SectionWriter): void {
+    this.scheduler.holds.encode(writer);
+    writer.reserve(4);
+    writer.u32(Number(this.filter !== null));
+    this.filter?.unexamined.encode(writer);
+  }
+
+  /** Completes a group that `decode` has filled. Throws LOG_CORRUPT. */
+  decodeLevel7(reader: SectionReader): void {
+    for (const [tenant_hash, until_ms] of Holds.read(reader)) this.scheduler.startHold(tenant_hash, until_ms);
+    if (reader.u32() === 0) return;
+    this.filter ??= new KindFilter(this.source, this);
+    this.filter.unexamined.decode(reader);
+    if (this.#shared.chains.key_count === 0) return;
+    for (const { position, key_hash } of this.refsIn(this.waiting, 0)) {
+      if (position >= this.#unscheduled_from) return;
+      if (key_hash !== 0) this.filter.chains.link(position, key_hash);
+    }
+  }
+
   protected redrive(ref: MessageRef): void {
     this.#reopen(ref, () => {
       this.#shared.redriven.add(ref.position);
@@ -533,6 +598,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   }
 
   protected withdraw(ref: MessageRef): void {
+    if (this.#willEnter(ref.position)) this.#examine(ref.position);
     this.#leaveBacklog(ref);
   }
 
@@ -556,6 +622,50 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     ];
   }
 
+  #configureFilter(): void {
+    if (this.filter === null && this.entry.kinds.length > 0) {
+      this.filter = new KindFilter(this.source, this);
+      // Scheduling the backlog again builds the filter's chains.
+      this.#unschedule();
+    }
+    if (this.filter?.configure(this.entry.kinds)) this.control?.filterChanged();
+  }
+
+  /** Resets the scheduler, which `catchUp` refills. */
+  #unschedule(): void {
+    this.scheduler.clear();
+    this.filter?.clearChains();
+    this.#unscheduled_from = this.waiting.first;
+    this.#unscheduled_taken.addAll(this.taken).addAll(this.unsettled.placeholders);
+  }
+
+  /** Whether a replay has yet to examine the message at a position, and will then add it to the backlog. */
+  #willEnter(position: number): boolean {
+    if (!this.filter?.unexamined.has(position) || !this.filter.accepts(this.#shared.at(position))) return false;
+    const { control } = this.source;
+    if (control === null) return true;
+    // An abort for all groups leaves no mark in a group that has skipped the message.
+    if (control.aborted.has(position) && this.outcomes.bulk.skipped.has(position)) return false;
+    return !control.replaced.has(position) && !this.control?.aborted.has(position);
+  }
+
+  /** Adds a replayed message to the backlog if it passes the filter. Any other message keeps its outcome. */
+  #examine(position: number): void {
+    const enters = this.#willEnter(position);
+    this.filter?.unexamined.delete(position);
+    if (!enters) {
+      this.control?.replayed.delete(position);
+      return;
+    }
+    const ref = this.#shared.at(position);
+    this.outcomes.clearBulk(position);
+    this.waiting.add(position);
+    this.#waiting_sum.add(ref);
+    this.ledger.entered.add(ref);
+    this.#shared.holdOne(ref);
+    this.#unscheduled_from = Math.min(this.#unscheduled_from, position);
+  }
+
   /** Marks a redriven message as unfinished again. `enter` adds it to the waiting messages. */
   #reopen(ref: MessageRef, enter: () => void): void {
     this.#clearBulkOfOriginal(ref);
@@ -573,7 +683,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   #canLease(has_space: boolean): boolean {
     const { in_flight, retry_count } = this.unsettled;
-    if (this.free_slots <= 0) return false;
+    if (this.free_slots <= 0 || this.is_examining) return false;
     // Wait for `catchUp`: an unscheduled message may have a higher priority, or belong to the tenant that is next.
     if (this.#unscheduled_taken.count > 0 || (this.is_behind && this.source.messages.lane_count > 0)) return false;
     return has_space ? in_flight.size < UNSETTLED_MAX : in_flight.size + retry_count < DRAINING_LEASES_MAX;
@@ -688,12 +798,13 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   /** Lets a backlog message wait for the earlier messages of its key. Returns false if there are none. */
   #queueBehindKey(position: number, key_hash: number): boolean {
+    this.filter?.chains.link(position, key_hash);
     return this.#waitsBehind(position) || this.unsettled.setSuccessor(key_hash, position);
   }
 
   /** Whether the backlog has an earlier message of the same key. A key leaves in order, so one neighbour decides. */
   #waitsBehind(position: number): boolean {
-    const { chains } = this.#shared;
+    const chains = this.#chains;
     let previous = chains.previous(position);
     // All groups share the chain, so skip the messages that were redriven for others, ended here out of turn, or replaced.
     while (previous !== 0 && !this.waiting.has(previous) && this.#isGap(previous)) previous = chains.previous(previous);
@@ -715,15 +826,17 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     if (position >= this.#unscheduled_from) return;
     const was_eligible = this.scheduler.withdraw(lane, position);
     this.scheduler.count(lane, 'ready', null);
-    if (key_hash === 0 || (!was_eligible && this.unsettled.successorOf(key_hash) !== position)) return;
-    this.#advanceKey(position, key_hash);
+    if (key_hash === 0) return;
+    if (was_eligible || this.unsettled.successorOf(key_hash) === position) this.#advanceKey(position, key_hash);
+    else this.filter?.chains.unlink(position, key_hash);
   }
 
   /** Makes the next message after `position` the first of its key in the backlog. */
   #advanceKey(position: number, key_hash: number): void {
-    const { chains } = this.#shared;
+    const chains = this.#chains;
     let next = chains.next(position);
     while (next !== 0 && !this.waiting.has(next)) next = chains.next(next);
+    this.filter?.chains.unlink(position, key_hash);
     if (next >= this.#unscheduled_from) next = 0;
     if (!this.unsettled.setSuccessor(key_hash, next) && next !== 0) this.unblocked(next);
   }

@@ -66,7 +66,7 @@ function purgeMatching(
     const ref = later !== undefined && (held === undefined || later.position < held.position) ? later : held;
     if (ref === undefined || (ref.position >= before && !covers_delayed)) return { count, next: 0 };
     const is_selected = tenantOf(ref.lane) === tenant_hash && (key_hash === 0 || ref.key_hash === key_hash);
-    const matches = is_selected && isCovered(ref) && !group.hasPurgedDelayed(ref.position);
+    const matches = is_selected && isCovered(ref) && (ref === held || group.getsDelayed(ref));
     if (!steps.take(matches ? 1 : EXAMINE_COST)) return { count, next: ref.position };
     // A placeholder's message stays as a dead letter.
     const is_discarded = matches && (ref !== held || group.holds(ref.position));

@@ -3,6 +3,7 @@ import type { SectionReader, SectionWriter } from '../../../../shared/sections.j
 import { ASCENDING, Heap } from '../collections/heap.js';
 import { PositionSet } from '../collections/position_set.js';
 import { STATE_WEIGHTS, TENANT_BURST_MS, TENANT_HEAD_START } from '../limits.js';
+import { Holds, WHOLE_GROUP } from './holds.js';
 import { priorityOf, tenantOf } from './lane.js';
 import type { LaneLists } from './lane_lists.js';
 import { LaneQueue, Tenant } from './tenant.js';
@@ -10,6 +11,8 @@ import { LaneQueue, Tenant } from './tenant.js';
 const NONE = Number.POSITIVE_INFINITY;
 /** Maximum number of idle tenants that one command forgets. */
 const FORGOTTEN_MAX = 2_000;
+/** Maximum number of due holds that one command ends. */
+const ENDED_HOLDS_MAX = 2_000;
 
 /** The name of one of a tenant's message counters. */
 export type TenantCount = 'ready' | 'in_flight' | 'backoff';
@@ -23,12 +26,14 @@ export type TenantLimits = Pick<QueueSettings, 'tenant_concurrency' | 'tenant_ra
  * messages in flight, then the tenant that was served longest ago, and then the oldest message.
  */
 export class Scheduler {
+  /** Change them only through the methods of this class. */
+  readonly holds = new Holds();
   readonly #lists: LaneLists;
   /** The eligible messages of lane 0, which has no shared list, and those of all other lanes. */
   readonly #plain = new PositionSet();
   readonly #laned = new PositionSet();
   #tenants = new Map<number, Tenant>();
-  /** A tenant is in at most one heap. It is in none while its messages are all ineligible, or it is saturated. */
+  /** A tenant is in at most one heap. It is in none while its messages are all ineligible, or it is saturated or on hold. */
   readonly #competing = tenantHeap(isServedBefore);
   readonly #throttled = tenantHeap((one, other) => one.paced_ms < other.paced_ms);
   readonly #idle = tenantHeap((one, other) => (one.served - other.served || one.hash - other.hash) < 0);
@@ -47,7 +52,8 @@ export class Scheduler {
 
   /** The size with which the scheduler counts against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
-    return this.#plain.bytes + this.#laned.bytes + this.#tenants.size * STATE_WEIGHTS.tenant;
+    const { tenant, hold } = STATE_WEIGHTS;
+    return this.#plain.bytes + this.#laned.bytes + this.#tenants.size * tenant + this.holds.count * hold;
   }
 
   /** An upper bound on the messages that can be leased now. It is 0 only if there is none. */
@@ -62,12 +68,18 @@ export class Scheduler {
 
   /** The lane whose head is leased next. */
   get next(): LaneQueue | undefined {
+    if (this.holds.has(WHOLE_GROUP)) return undefined;
     this.#place();
     return this.#competing.first?.lane ?? undefined;
   }
 
-  /** By the Paxos group's clock: when the rate limit lets the next tenant continue, or Infinity. */
+  /** By the Paxos group's clock: when the next hold ends or the rate limit lets a tenant continue, or Infinity. */
   get next_due_ms(): number {
+    return Math.min(this.next_paced_ms, this.holds.first?.until_ms ?? NONE);
+  }
+
+  /** Like `next_due_ms`, without the holds. */
+  get next_paced_ms(): number {
     this.#place();
     const tenant = this.#throttled.first;
     return tenant === undefined ? NONE : this.allowedAt(tenant);
@@ -106,7 +118,29 @@ export class Scheduler {
   /** Whether the tenant of a lane may get another lease now. */
   hasQuota(lane: number): boolean {
     const tenant = this.tenantOf(lane);
-    return tenant !== undefined && !this.isSaturated(tenant) && this.allowedAt(tenant) <= this.#clock_ms;
+    if (tenant === undefined || this.isOnHold(lane)) return false;
+    return !this.isSaturated(tenant) && this.allowedAt(tenant) <= this.#clock_ms;
+  }
+
+  /** Whether a hold stops the messages of a lane. */
+  isOnHold(lane: number): boolean {
+    return this.holds.has(WHOLE_GROUP) || this.holds.has(tenantOf(lane));
+  }
+
+  /** Stops the leases of a tenant, or of the `WHOLE_GROUP`, until a time. It never shortens a hold. */
+  startHold(tenant_hash: number, until_ms: number): void {
+    this.#changeIfKnown(tenant_hash);
+    this.holds.extend(tenant_hash, until_ms);
+  }
+
+  /** Ends the holds that last until a time or less, but at most `max` of them. */
+  endHolds(through_ms = NONE, max = NONE): void {
+    for (let left = max; left > 0; left -= 1) {
+      const hold = this.holds.first;
+      if (hold === undefined || hold.until_ms > through_ms) return;
+      this.#changeIfKnown(hold.tenant_hash);
+      this.holds.delete(hold.tenant_hash);
+    }
   }
 
   isEligible(lane: number, position: number): boolean {
@@ -123,7 +157,8 @@ export class Scheduler {
   /** Advances the clock to the time of a command. Call this before reading `next`. */
   advance(clock_ms: number): void {
     this.#clock_ms = clock_ms;
-    while (this.next_due_ms <= clock_ms && this.#throttled.first !== undefined) this.#change(this.#throttled.first);
+    this.endHolds(clock_ms, ENDED_HOLDS_MAX);
+    while (this.next_paced_ms <= clock_ms && this.#throttled.first !== undefined) this.#change(this.#throttled.first);
     for (let left = FORGOTTEN_MAX; left > 0 && this.#hasForgettable(clock_ms); left -= 1) {
       this.#tenants.delete(this.#idle.first?.hash ?? 0);
       this.#idle.removeAt(0);
@@ -134,6 +169,7 @@ export class Scheduler {
   shiftClock(by_ms: number, clock_ms: number): void {
     this.#clock_ms = clock_ms;
     for (const tenant of this.#tenants.values()) this.#change(tenant).paced_ms += by_ms;
+    this.holds.shift(by_ms);
   }
 
   /** Whether more than `TENANT_HEAD_START` tenants are idle, and `advance` would forget some of them. */
@@ -234,7 +270,7 @@ export class Scheduler {
     this.serve(0, last - head + 1);
   }
 
-  /** Forgets all messages. It keeps the tenants whose recent leases still affect their turn or their rate limit. */
+  /** Forgets all messages. It keeps the holds, and the tenants whose recent leases still affect their turn or rate. */
   clear(): void {
     this.#plain.clear();
     this.#laned.clear();
@@ -296,6 +332,11 @@ export class Scheduler {
     return tenant;
   }
 
+  #changeIfKnown(hash: number): void {
+    const tenant = this.#tenants.get(hash);
+    if (tenant !== undefined) this.#change(tenant);
+  }
+
   /** Puts the changed tenant into the heap that it belongs in. */
   #place(): void {
     const tenant = this.#changed;
@@ -307,7 +348,7 @@ export class Scheduler {
 
   #heapFor(tenant: Tenant): Heap<Tenant> | null {
     if (tenant.lane === null) return tenant.is_idle && tenant.hash !== 0 ? this.#idle : null;
-    if (this.isSaturated(tenant)) return null;
+    if (this.isSaturated(tenant) || this.holds.has(tenant.hash)) return null;
     return this.allowedAt(tenant) > this.#clock_ms ? this.#throttled : this.#competing;
   }
 }

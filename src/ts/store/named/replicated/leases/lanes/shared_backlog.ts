@@ -50,7 +50,9 @@ export class SharedBacklog {
 
   /** The estimated memory of the indexes, which no snapshot has. */
   get index_bytes(): number {
-    return this.chains.key_count * ENTRY_BYTES + this.lanes.memory_bytes + this.first_copies.memory_bytes;
+    let bytes = this.chains.key_count * ENTRY_BYTES + this.lanes.memory_bytes + this.first_copies.memory_bytes;
+    for (const { filter } of this.groups) bytes += filter?.index_bytes ?? 0;
+    return bytes;
   }
 
   /** Whether `catchUp` has work. */
@@ -67,9 +69,8 @@ export class SharedBacklog {
     this.#messages.append(ref.time_ms >= newest_ms ? ref : { ...ref, time_ms: newest_ms });
     if (lane !== 0) this.lanes.added(lane, position);
     if (groups.length === 0) return;
-    this.held.add(position);
-    this.held_sum.add(ref);
-    if (key_hash !== 0) this.chains.link(position, key_hash);
+    this.holdOne(ref);
+    if (key_hash !== 0 && groups.some(usesSharedChains)) this.chains.link(position, key_hash);
     for (const group of groups) group.enter(ref);
   }
 
@@ -87,6 +88,11 @@ export class SharedBacklog {
   hold(positions: PositionSet): void {
     const added = new PositionSet().addAll(positions).deleteAll(this.held);
     this.held_sum.merge(this.sumOfAdded(added, this.held.addAll(added), this.held_sum));
+  }
+
+  /** Like `hold`, for one message. */
+  holdOne(ref: MessageRef): void {
+    if (this.held.add(ref.position)) this.held_sum.add(ref);
   }
 
   /** Notes that a group has finished with a message, which becomes history unless another group needs it. */
@@ -172,4 +178,8 @@ export class SharedBacklog {
       if (key_hash !== 0 && this.held.has(position)) this.chains.link(position, key_hash);
     });
   }
+}
+
+function usesSharedChains({ filter }: LaneGroup): boolean {
+  return filter === null;
 }

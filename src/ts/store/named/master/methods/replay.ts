@@ -1,0 +1,39 @@
+/** The ReplayGroup method, which delivers the messages of the history again. */
+import { LONG_TASKS } from '../../../../common/throttling/turn_budget.js';
+import type { QueueTarget, ReplayGroupRequest } from '../../../../protocol/messages.js';
+import { checkInteger } from '../../../../protocol/queues/errors.js';
+import type { QueueContext } from '../../context.js';
+import { countOf } from '../../replicated/changes/records.js';
+import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+import { admitForGroup } from '../change_admission.js';
+
+/** The number of messages that an estimate reads between two looks at its time budget. */
+const READS_PER_CHECK = 10_000;
+
+/** Handles a ReplayGroup request, and resolves to the number of replayed messages. */
+export async function replayGroup(
+  context: QueueContext,
+  target: QueueTarget,
+  { since_ms, change }: ReplayGroupRequest,
+): Promise<number> {
+  checkInteger('since_ms', since_ms, 0);
+  const { earlier, record } = admitForGroup(context, target, change, 'replay');
+  if (earlier !== undefined) return countOf(earlier);
+  const partition = context.partition(target);
+  const group = partition.groups.get(target.group_id);
+  const estimated_count = group instanceof LaneGroup && group.filter ? await estimate(partition, group, since_ms) : 0;
+  return context.apply(target, 'replay', { since_ms, estimated_count, change: record });
+}
+
+/** A long replay with a filter takes many commands, but its first one must record the count for a repeated request. */
+async function estimate(partition: Partition, group: LaneGroup, since_ms: number): Promise<number> {
+  let [count, reads] = [0, 0];
+  for (const position of group.replayedFrom(partition.positionSince(since_ms)).from(0)) {
+    reads += 1;
+    if (reads % READS_PER_CHECK === 0 && !LONG_TASKS.hasTimeLeft()) await LONG_TASKS.pause();
+    const ref = partition.messages.get(position);
+    if (ref !== undefined && group.accepts(ref)) count += 1;
+  }
+  return count;
+}
