@@ -85,7 +85,8 @@ export interface StatusDetails {
     | 'worker'
     | 'sleep'
     | 'signal'
-    | 'children';
+    | 'children'
+    | 'hold';
   /** With `waitingFor: 'dead_letter'`: the id of the dead letter that blocks the message's key. */
   readonly blockedBy?: string;
   /** Set for a dead letter that blocks the later messages of its key, because of `strictOrder`. */
@@ -117,7 +118,7 @@ export interface StatusDetails {
   readonly deadChildren?: number;
   /** The number of children that a redrive has replaced, and that must end before the workflow runs. */
   readonly replacedChildren?: number;
-  /** The end of the delay, the backoff, the lease or a workflow's wait. */
+  /** The end of the delay, the backoff, the lease, the hold or a workflow's wait. */
   readonly dueAt?: Date;
   /** The last five failed attempts, oldest first. */
   readonly errors?: readonly FailedAttempt[];

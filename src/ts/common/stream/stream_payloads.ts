@@ -62,7 +62,7 @@ const RECEIVED = new Table({
   id: [12, 'text'], sent_at: [13, 'text'], receipt: [14, 'text'], attempt: [15, 'uint'], isolate: [40, 'bool'],
   keep_results: [41, 'bool'], origin: [42, ORIGIN], buffer_type: [43, 'uint'], last_attempt: [44, 'bool'],
   steps: [45, STEP, 'list'], parent: [46, PARENT], stable_id: [47, 'text'], may_share: [48, 'bool'],
-  inbox_id: [49, 'text'],
+  inbox_id: [49, 'text'], excluded: [50, 'bool'],
 }, ['headers']);
 
 // biome-ignore format: the fields share lines.
@@ -113,6 +113,7 @@ const SETTLE: Payloads = {
   call: new Table({
     receipts: [1, 'text', 'list'], acks: [2, ACK, 'list'], delay_ms: [3, 'uint'], reason: [4, 'text'],
     dead: [5, 'bool'], lease_ms: [6, 'uint'], progress: [7, 'text'], if_deadline: [8, 'uint'], unstarted: [9, 'bool'],
+    hold: [10, 'text'],
   }, ['receipts']),
   reply: RESULTS,
 };

@@ -37,7 +37,7 @@ export const SENT_RECORD_TAG = bytesTag(1);
 export const LeasedTag = {
   message: bytesTag(1), lease_ms: numberTag(3),
   id: numberTag(1), lease: numberTag(2), attempt: numberTag(3), isolate: numberTag(4), record: bytesTag(6),
-  keep_results: numberTag(50), last_attempt: numberTag(51), may_share: numberTag(52),
+  keep_results: numberTag(50), last_attempt: numberTag(51), may_share: numberTag(52), excluded: numberTag(53),
 } as const;
 
 /** The payload of SEND_RECORDS. */

@@ -27,6 +27,8 @@ import {
   Group,
   groupJson,
   IGNORED_GROUP_FIELDS,
+  Kinds,
+  kindsFromJson,
   readCounts,
   settingsFromJson,
 } from './queue_json.js';
@@ -66,6 +68,7 @@ const putGroup = route({
         description: 'With `update`, an existing group keeps the overrides that the request does not name.',
       }),
       paused: Paused,
+      kinds: Kinds,
       ...GROUP_SETTINGS,
       ...IGNORED_GROUP_FIELDS,
     }),
@@ -73,7 +76,7 @@ const putGroup = route({
   replies: { 200: Group, 201: Group },
   async handle(call) {
     const { client, caller, params, body } = call;
-    const { start = 'earliest', if_exists, paused, ...json } = body;
+    const { start = 'earliest', if_exists, paused, kinds, ...json } = body;
     checkSameName(json, params.group);
     const given = settingsFromJson(json);
     const options = await call.exchange.beginChange();
@@ -90,8 +93,8 @@ const putGroup = route({
       created,
       removed_overrides: named,
     } = await (if_exists === 'update'
-      ? client.catalog.updateGroup(params.queue, params.group, { overrides, start }, options)
-      : client.catalog.putGroup(params.queue, params.group, { start, ...overrides }, options));
+      ? client.catalog.updateGroup(params.queue, params.group, { overrides, start, kinds }, options)
+      : client.catalog.putGroup(params.queue, params.group, { start, kinds, ...overrides }, options));
     // The store also answers a repetition, but one before release 0.5.0 names no overrides.
     const removed_overrides = named
       ? [...named]
@@ -109,7 +112,7 @@ const updateGroup = route({
   summary: 'Change the given settings of a group. Null removes an override, so that the group follows its queue',
   access: ADMIN,
   params: GroupParams,
-  body: Type.Object(Type.AllOptional({ paused: Paused, ...GROUP_CHANGES, ...IGNORED_GROUP_FIELDS })),
+  body: Type.Object(Type.AllOptional({ paused: Paused, kinds: Kinds, ...GROUP_CHANGES, ...IGNORED_GROUP_FIELDS })),
   replies: { 200: Group },
   async handle(call) {
     const { client, params, body } = call;
@@ -121,7 +124,8 @@ const updateGroup = route({
     const changes = Object.entries(differingSettings(body, present || {}));
     const removed = changes.flatMap(([name, value]) => (value === null ? [name] : []));
     const overrides = settingsFromJson(Object.fromEntries(changes.filter(([, value]) => value !== null)));
-    const { queue } = await client.catalog.updateGroup(params.queue, params.group, { overrides, removed }, options);
+    const update = { overrides, removed, kinds: body.kinds };
+    const { queue } = await client.catalog.updateGroup(params.queue, params.group, update, options);
     return describeChanged(client, await applyPause(call, queue, body.paused, options), params.group);
   },
 });
@@ -258,7 +262,7 @@ export const GROUP_ROUTES: readonly Route[] = [
   getGroup,
   deleteGroup,
   pauseRoute('pause', 'Stop the deliveries to a group'),
-  pauseRoute('resume', 'Resume the deliveries to a group'),
+  pauseRoute('resume', 'Resume the deliveries to a group, and end its holds'),
   purgeGroup,
   replayGroup,
   listTenants,
@@ -324,10 +328,11 @@ function isUnchangedBy(
   { groups }: QueueEntry,
   name: string,
   overrides: object,
-  { if_exists, paused }: { readonly if_exists?: string; readonly paused?: boolean },
+  { if_exists, paused, kinds }: Readonly<{ if_exists?: string; paused?: boolean; kinds?: Static<typeof Kinds> }>,
 ): boolean {
   const group = groups.find((each) => each.name === name);
   if (group === undefined || (paused ?? group.paused) !== group.paused) return false;
+  if (kinds !== undefined && !isDeepStrictEqual(kindsFromJson(kinds), [...group.kinds])) return false;
   const present = fromPatch(group.overrides);
   return isDeepStrictEqual(present, if_exists === 'update' ? { ...present, ...overrides } : overrides);
 }

@@ -1,4 +1,5 @@
 /** The routes with which workers receive and settle messages. */
+import { HOLD_SCOPES } from '../../common/queue_api/api_limits.js';
 import { inboxIdOf } from '../../common/queue_api/inbox_id.js';
 import { BATCH_MESSAGES_MAX, PROGRESS_BYTES_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import { WATCH_MS } from '../../store_client/queues/lease_watcher.js';
@@ -42,6 +43,11 @@ export const Received = Type.Object(
     ),
     inbox_id: Type.Optional(
       Type.String({ description: 'Identifies the message to the SQL function `phxqueue.claim`.' }),
+    ),
+    excluded: Type.Optional(
+      Type.Boolean({
+        description: "Set if the group's `kinds` exclude the message, which entered the group before they did.",
+      }),
     ),
     steps: Type.Optional(Steps),
     keep_results: Type.Optional(
@@ -241,6 +247,13 @@ const release = route({
   body: Type.Object({
     receipts,
     delay_ms: Type.Optional(duration('Postpones the messages, and with them the later messages of their keys.')),
+    hold: Type.Optional(
+      Type.Enum(HOLD_SCOPES, {
+        description:
+          "With `delay_ms`, from feature level 7: for that time, but at most an hour, each message's partition delivers " +
+          'no message of the same tenant, or none at all, to the group. Resuming the group ends the hold.',
+      }),
+    ),
     unstarted: Type.Optional(
       Type.Boolean({
         description:
@@ -275,6 +288,7 @@ function receivedJson(message: ReceivedMessage, keeps_bytes: boolean): Static<ty
   if (message.parent?.stable_id) json.stable_id = message.parent.stable_id;
   json.inbox_id = inboxIdOf(json, message.body, json.stable_id);
   if (message.may_share) json.may_share = true;
+  if (message.excluded) json.excluded = true;
   if (message.keep_results) json.keep_results = true;
   if (message.steps.length > 0) json.steps = stepsJson(message.steps);
   return json;

@@ -1,4 +1,5 @@
 /** The JSON forms of queues, groups and their settings. */
+import { FILTER_KINDS_MAX } from '../../common/queue_api/api_limits.js';
 import {
   bySetting,
   type GroupSettingName,
@@ -10,8 +11,8 @@ import {
 } from '../../common/queue_api/queue_settings.js';
 import type { GroupEntry, QueueEntry, QueueSettings } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
-import { settingsOf } from '../../protocol/queues/settings.js';
-import type { QueueStats } from '../../store_client/queues/admin_client.js';
+import { settingsOf, toStoredKinds } from '../../protocol/queues/settings.js';
+import type { GroupCounts, QueueStats } from '../../store_client/queues/admin_client.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import { Count, formatInstant, instant, Name } from './fields.js';
 import { invalidField, Problem, problemOf } from './problem.js';
@@ -28,6 +29,15 @@ export const GROUP_SETTINGS = bySetting<Pick<SettingSchemas, GroupSettingName>>(
 /** The schemas of the settings of a queue. */
 export const QUEUE_SETTINGS = bySetting<SettingSchemas>(SETTINGS, settingSchema);
 
+/** The filter in a request. It has no `minItems`, because an empty list would then count as an absent field. */
+export const Kinds = Type.Nullable(
+  Type.Array(Type.String(), {
+    description:
+      `From feature level 7: the group gets only the messages of these 1 to ${FILTER_KINDS_MAX} kinds. ` +
+      'Null removes the filter, and without this field it stays.',
+  }),
+);
+
 const CountsError = Type.Optional(Problem);
 
 /** The fields of a group. Its settings are those in effect. */
@@ -38,6 +48,15 @@ export const GROUP_FIELDS = {
   pushes: Type.Optional(Type.Boolean({ description: 'True while the group pushes its messages to a URL.' })),
   ...GROUP_SETTINGS,
   ...Type.AllOptional({
+    // Unless the list is nullable, a generated Java client reads a missing one as empty, and passes that back.
+    kinds: Type.Array(Type.String(), {
+      type: ['array', 'null'],
+      description: 'Set if the group gets only these kinds.',
+    }),
+    held_until: instant('Set while a partition holds the whole group: when the last such hold ends.'),
+    held_tenants: Type.Integer({
+      description: 'Set while tenants have holds: their number, summed over the partitions.',
+    }),
     ready: Count,
     in_flight: Count,
     delayed: Count,
@@ -80,6 +99,9 @@ export const Queue = Type.Object(
       created_at: instant('When the queue was created.'),
       updated_at: instant('When its settings or groups last changed.'),
       sent: Count,
+      unmatched: Type.Integer({
+        description: 'The messages that every group has skipped. Set if there are any, or if a group has `kinds`.',
+      }),
       history_bytes: Type.Integer({ description: 'The size of the history, with its errors and results.' }),
       history_since: instant('When the oldest message of the history became ready. It is missing if there is none.'),
       history_cut_by: Type.String({
@@ -111,6 +133,7 @@ export const IGNORED_QUEUE_FIELDS = ignoredFields(Queue.properties, Object.keys(
 /** The fields of a group that a request may repeat without effect. The reply to a purge or a replay has `count`. */
 export const IGNORED_GROUP_FIELDS = ignoredFields({ ...GROUP_FIELDS, count: Count }, [
   'paused',
+  'kinds',
   ...Object.keys(GROUP_SETTINGS),
 ]);
 
@@ -152,6 +175,7 @@ export function readCounts(client: QueueClient, queue: QueueEntry, timeout_ms = 
 /** Converts a queue. */
 export function queueJson(queue: QueueEntry, counts: Counts): Static<typeof Queue> {
   const { name, pub_id, created_at_ms, updated_at_ms } = queue;
+  const has_filter = queue.groups.some(({ kinds }) => kinds.length > 0);
   return {
     name,
     ...(pub_id !== 0 && { pub_id }),
@@ -163,6 +187,7 @@ export function queueJson(queue: QueueEntry, counts: Counts): Static<typeof Queu
       ? { counts_error: problemOf(counts) }
       : counts && {
           sent: counts.sent,
+          ...((counts.unmatched > 0 || has_filter) && { unmatched: counts.unmatched }),
           history_bytes: counts.history_bytes,
           ...(counts.history_since_ms > 0 && { history_since: formatInstant(counts.history_since_ms) }),
           ...(counts.history_cut_by !== '' && {
@@ -185,11 +210,28 @@ export function groupJson(queue: QueueEntry, group: GroupEntry, counts: Counts):
     consumes_by: uses_cursors ? 'cursor' : 'lease',
     paused,
     ...(group.push !== undefined && { pushes: true }),
+    ...(group.kinds.length > 0 && { kinds: group.kinds }),
     ...settingsJson<Pick<SettingsJson, GroupSettingName>>(OVERRIDABLE_SETTINGS, settingsOf(queue, group)),
     ...(counts instanceof QueueError
       ? { counts_error: problemOf(counts) }
-      : counts?.groups.find((each) => each.name === name)),
+      : countsJson(counts?.groups.find((each) => each.name === name))),
   };
+}
+
+function countsJson(counts: GroupCounts | undefined): Partial<Static<typeof Group>> {
+  if (counts === undefined) return {};
+  const { held_until_ms, held_tenants, ...others } = counts;
+  return {
+    ...others,
+    ...(held_until_ms > 0 && { held_until: formatInstant(held_until_ms) }),
+    ...(held_tenants > 0 && { held_tenants }),
+  };
+}
+
+/** Returns the filter of a request as it is stored, where an empty list means none. Throws ApiError or QueueError. */
+export function kindsFromJson(kinds: readonly string[] | null): string[] {
+  if (kinds?.length === 0) throw invalidField('kinds', 'must not be empty: null gives the group all messages');
+  return toStoredKinds(kinds ?? []);
 }
 
 function settingsJson<Json>(listed: readonly Named<Setting>[], values: QueueSettings): Json {

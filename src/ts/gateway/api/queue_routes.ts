@@ -21,6 +21,7 @@ import {
   differingSettings,
   Group,
   IGNORED_QUEUE_FIELDS,
+  kindsFromJson,
   QUEUE_SETTINGS,
   Queue,
   queueJson,
@@ -80,7 +81,7 @@ const createQueue = route({
       groups: Type.Array(Type.Union([Name, Group]), {
         description:
           `At most ${GROUPS_MAX} groups. Without this field, the queue gets the group "default". ` +
-          'A new queue also takes over the settings of a group from a reply.',
+          'A new queue also takes over the settings and kinds of a group from a reply.',
       }),
       stores: Type.Array(StoreId, {
         minItems: 1,
@@ -102,12 +103,22 @@ const createQueue = route({
     const known = client.catalog.withoutCatalog(params.queue);
     if (known !== undefined && differingField(known, settings) === undefined) return describe(client, known);
     const options = await call.exchange.beginChange();
+    // A filter that is refused later would leave a group that gets all messages.
+    const filters = listed?.flatMap((group) =>
+      typeof group === 'object' && group.kinds ? [kindsFromJson(group.kinds)] : [],
+    );
+    if (filters?.length) await client.levels.check('kind_filters', options);
     let { queue, created } = await client.catalog.createQueue(params.queue, settings, options);
     for (const group of created ? (listed ?? []) : []) {
       if (typeof group === 'string') continue;
       const overrides = settingsFromJson(differingSettings(group, queueJson(queue, undefined)));
-      if (Object.keys(overrides).length === 0) continue;
-      ({ queue } = await client.catalog.putGroup(params.queue, group.name, overrides, options));
+      if (Object.keys(overrides).length === 0 && !group.kinds) continue;
+      ({ queue } = await client.catalog.putGroup(
+        params.queue,
+        group.name,
+        { kinds: group.kinds, ...overrides },
+        options,
+      ));
     }
     return created ? new Reply(queueJson(queue, emptyStats(queue)), { status: 201 }) : describe(client, queue);
   },

@@ -22,6 +22,8 @@ const WAITS = [
   'sleep',
   'signal',
   'children',
+  // The console's table of waits must have this value before the static type can.
+  'hold' as never,
 ] as const;
 
 const FailedAttempt = Type.Object(
@@ -53,7 +55,7 @@ export const Status = Type.Object({
     waiting_for: Type.Enum(WAITS, { description: 'Why no worker has the message yet.' }),
     blocked_by: Type.String({ description: 'With `strict_order`: the id of the dead letter that blocks the key.' }),
     blocks_key: Type.Boolean({ description: 'Set for a dead letter that blocks the later messages of its key.' }),
-    due_at: instant('The end of the delay, the backoff or the lease.'),
+    due_at: instant('The end of the delay, the backoff, the lease or the hold.'),
     errors: Type.Array(FailedAttempt, { description: 'The last five failed attempts, oldest first.' }),
     errors_omitted: Type.Boolean({ description: 'Set if the store had no space for some errors.' }),
     worker: Type.String({ description: 'The holder of the lease. A failover loses it.' }),
