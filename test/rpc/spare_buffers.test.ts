@@ -38,7 +38,8 @@ test.serial('never pools the memory that small buffers share, even if it is larg
   Buffer.allocUnsafe(poolSize / 2 - 1);
   const spares = new SpareBuffers();
   const small = spares.take(60 * KIB);
-  t.is(small.buffer.byteLength, KIB * KIB);
+  // Newer releases of Node.js add a few bytes to their pool.
+  t.true(small.buffer.byteLength >= KIB * KIB);
   spares.giveBack(small);
   t.false(spares.take(900 * KIB).buffer === small.buffer);
 });
