@@ -27,10 +27,10 @@ export interface PeriodicGcOptions {
 export class PeriodicGc {
   readonly #options: PeriodicGcOptions;
   /**
-   * An unreachable object from the last poll. Only a full collection clears a WeakRef, so a cleared reference shows
-   * that V8 has run a full collection since then. Null after a poll that started a collection.
+   * An unreachable symbol from the last poll, or null if that poll started a collection. V8 allocates symbols in the old
+   * generation, so a cleared reference shows a full collection. In Node.js 26, a minor one would clear that of an object.
    */
-  #canary: WeakRef<object> | null = null;
+  #canary: WeakRef<symbol> | null = null;
   #work = 0;
 
   constructor(options: PeriodicGcOptions) {
@@ -57,7 +57,7 @@ export class PeriodicGc {
     this.#work = work();
     const is_uncollected = this.#canary?.deref() !== undefined;
     const is_due = is_uncollected && this.#work > work_before && heapBytes() <= GC_HEAP_BYTES_MAX;
-    this.#canary = is_due ? null : new WeakRef({});
+    this.#canary = is_due ? null : new WeakRef(Symbol('canary'));
     if (is_due) beginCollection();
   }
 }
