@@ -235,7 +235,8 @@ test('disconnects from a peer whose hello reply is too long', async (t) => {
   const closed: Promise<unknown>[] = [];
   const server = createServer((socket) => {
     socket.on('error', () => socket.destroy());
-    closed.push(once(socket, 'close'));
+    // `once` would reject at the reset that the peer causes if it leaves bytes unread.
+    closed.push(new Promise((resolve) => socket.once('close', resolve)));
     socket.resume();
     socket.write(Buffer.alloc(64 * 1024, 'x'));
   }).listen(port, HOST);
