@@ -267,6 +267,18 @@ export class MessageTable implements Relocatable {
     }
   }
 
+  /** Returns the positions of the references that pass a test. It visits them all, but decodes none. */
+  positionsByKind(passes: (kind_hash: number, id: number) => boolean): PositionSet {
+    const positions = new PositionSet();
+    for (const chunk of this.#chunks) {
+      for (let index = 0; index < chunk.count; index += 1) {
+        if (passes(chunk.kindHash(index), chunk.field(index, RefField.id)))
+          positions.add(chunk.field(index, RefField.position));
+      }
+    }
+    return positions;
+  }
+
   /** Keeps a bitmap of the positions from now on. A replay copies that instead of reading every reference. */
   indexPositions(): PositionSet {
     const positions = new PositionSet();

@@ -24,6 +24,7 @@ import { DelayedMessages } from './delayed_messages.js';
 import { DeliveryState } from './delivery.js';
 import { EndLog } from './end_log.js';
 import type { HistoryCut } from './history.js';
+import type { KindFilter } from './lanes/kind_filter.js';
 import { LaneGroup } from './lanes/lane_group.js';
 import { SharedBacklog } from './lanes/shared_backlog.js';
 import type { LeaseGroup, MessageSource } from './lease_group.js';
@@ -291,6 +292,7 @@ export class Partition implements MessageSource {
     this.settings = settingsOf(queue);
     this.has_filters = queue.groups.some(({ kinds }) => kinds.length > 0);
     const earlier = new Map(this.groups);
+    const had_groups = earlier.size > 0;
     if (queue.groups.length === 0 && earlier.size > 0) {
       this.#groupless_history_end = Math.min(...Array.from(earlier.values(), (group) => group.settledBefore()));
     }
@@ -307,6 +309,9 @@ export class Partition implements MessageSource {
     if ([...earlier.values()].some(({ dead, workflows }) => dead.count > 0 || workflows !== null))
       this.control?.startSweep();
     this.#listLaneGroups();
+    // The messages that a first group skips have waited for another one, so their history must count from now.
+    if (!had_groups && this.has_filters)
+      this.shared?.groups[0]?.recordEndsLater(this.messages.positionsFrom(this.#groupless_history_end));
     this.control?.purged_delays.review();
   }
 
@@ -363,11 +368,16 @@ export class Partition implements MessageSource {
   /** Discards a group's messages, and returns their number. */
   purge(group: LeaseGroup): number {
     if (!this.purges_delayed || this.delayed.table.count === 0) return group.purge();
-    const delayed = this.#delayedSum(group);
+    if (group instanceof LaneGroup && group.filter)
+      return this.#purgeFilteredDelays(group, group.filter) + group.purge();
+    const { table } = this.delayed;
+    const purged_before = this.control?.purged_delays.of(group.entry.group_id);
+    const delayed = new MessageSum()
+      .merge(table.sum)
+      .merge((purged_before && table.sumOf(purged_before)) ?? new MessageSum(), -1);
     group.ledger.entered.merge(delayed);
     group.ledger.settleAll(delayed, 'discarded');
     group.control?.delayEnded();
-    group.filter?.clearDelayed();
     if (this.#marks_purged_delays) this.useControl().purged_delays.addAll(this.laneGroup(group.entry.group_id));
     else {
       this.control?.startSweep();
@@ -602,17 +612,18 @@ export class Partition implements MessageSource {
     if (takers.length + purgers.length === 0) this.unmatched += 1;
   }
 
-  /** The delayed messages that a purge of a group discards. */
-  #delayedSum({ entry, filter }: LeaseGroup): MessageSum {
+  /** Discards the delayed messages that pass a group's filter, and returns their number. */
+  #purgeFilteredDelays(group: LaneGroup, filter: KindFilter): number {
+    const positions = filter.findDelayed();
     const sum = new MessageSum();
-    if (filter !== null) {
-      // The messages enter and leave the ledger at once, so their size and digest cancel out.
-      sum.count = filter.delayed_count;
-      return sum;
-    }
-    const { table } = this.delayed;
-    const purged_before = this.control?.purged_delays.of(entry.group_id);
-    return sum.merge(table.sum).merge((purged_before && table.sumOf(purged_before)) ?? new MessageSum(), -1);
+    // The messages enter and leave the ledger at once, so their size and digest would cancel out.
+    sum.count = positions.count;
+    group.ledger.entered.merge(sum);
+    group.ledger.settleAll(sum, 'discarded');
+    group.control?.delayEnded();
+    filter.clearDelayed();
+    if (sum.count > 0) this.useControl().purged_delays.addAll(group, positions);
+    return sum.count;
   }
 
   #newGroup(entry: GroupEntry, settings: QueueSettings): LeaseGroup {

@@ -106,8 +106,7 @@ export class RefChunk {
   }
 
   at(index: number): MessageRef {
-    const ref = readRef(this.#refs, (this.#start + index) * REF_BYTES, this.lane(index));
-    return this.#kinds === null ? ref : withKind(ref, this.#kinds.getInt32((this.#start + index) * KIND_BYTES, true));
+    return withKind(readRef(this.#refs, (this.#start + index) * REF_BYTES, this.lane(index)), this.kindHash(index));
   }
 
   /** Adds a reference to a sum, without decoding it. */
@@ -122,6 +121,10 @@ export class RefChunk {
 
   lane(index: number): number {
     return this.#lanes === null ? 0 : this.#lanes.getFloat64((this.#start + index) * LANE_BYTES, true);
+  }
+
+  kindHash(index: number): number {
+    return this.#kinds === null ? 0 : this.#kinds.getInt32((this.#start + index) * KIND_BYTES, true);
   }
 
   link(index: number, link: number): number {

@@ -146,6 +146,34 @@ test('a group counts and purges its own delayed messages, and filters them when 
   t.deepEqual(delayed(), [0, 0, 0]);
 });
 
+test('a purge spares the delayed messages that its group would skip', (t) => {
+  const queue = new Jobs({}, filters('a'));
+  queue.send(ofKinds('a1 b2', { delay_ms: 100 }));
+  t.deepEqual([queue.apply('purge', {}), queue.apply('purge', {})], [1, 0]);
+  queue.update({}, filters('ab'));
+  queue.tick(100);
+  t.deepEqual(queue.drain(), ['b2']);
+});
+
+test('a replay with a narrower filter keeps the order of the unsettled messages', (t) => {
+  const queue = new Jobs({}, filters('ab'));
+  queue.send(ofKinds('a1 b2'));
+  queue.nack(queue.receive({ per_key: 2 }).slice(0, 1));
+  queue.update({}, filters('a'));
+  queue.replay();
+  t.deepEqual(queue.drain(), ['a1', 'b2']);
+});
+
+test('old messages that the first group of a queue skips stay for the second one', (t) => {
+  const queue = new Jobs({}, []);
+  queue.send(ofKinds('a1 b2'));
+  queue.tick(2 * DAY_MS);
+  queue.update({}, filters('a'));
+  queue.tick(DAY_MS / 2);
+  queue.update({}, filters('a', 'b'));
+  t.deepEqual([queue.drain(1), queue.drain(2)], [['a1'], ['b2']]);
+});
+
 test('a message that each group has aborted or will skip is no longer pending', (t) => {
   const queue = new Jobs({}, filters('a', 'b'));
   const messages = ofKinds('a1', { delay_ms: 100, ...PENDING });

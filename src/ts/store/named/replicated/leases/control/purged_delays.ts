@@ -47,9 +47,9 @@ export class PurgedDelays {
     this.#removeIfUnneeded(ref.position);
   }
 
-  /** Marks all delayed messages, of which there must be some, as purged in a group. */
-  addAll({ entry }: LaneGroup): void {
-    this.#by_group.set(entry.group_id, this.#partition.delayed.table.positionsFrom(0));
+  /** Marks delayed messages as purged in a group, by default all of them. The set must not be empty. */
+  addAll({ entry }: LaneGroup, positions = this.#partition.delayed.table.positionsFrom(0)): void {
+    this.#by_group.set(entry.group_id, this.of(entry.group_id)?.addAll(positions) ?? positions);
     this.review();
   }
 

@@ -37,11 +37,16 @@ export class KindFilter {
 
   /** The number of the partition's delayed messages that the group would get. */
   get delayed_count(): number {
-    if (this.#delayed_count === null) {
-      this.#delayed_count = 0;
-      for (const ref of this.#source.delayed.table.from(0)) this.countDelayed(ref, 1);
-    }
+    this.#delayed_count ??= this.findDelayed().count;
     return this.#delayed_count;
+  }
+
+  /** Returns the positions of those messages. */
+  findDelayed(): PositionSet {
+    const { delayed, control } = this.#source;
+    const positions = delayed.table.positionsByKind((kind_hash, id) => this.#passes(kind_hash, id));
+    const purged = control?.purged_delays.of(this.#group.entry.group_id);
+    return purged === undefined ? positions : positions.deleteAll(purged);
   }
 
   /** Adopts the group's `kinds`, and returns whether they have changed. */
@@ -58,9 +63,9 @@ export class KindFilter {
     return this.#hashes.size === 0 || this.#hashes.has(kind_hash);
   }
 
-  /** Whether a stored message passes. One from below feature level 7 may have any kind, and so always does. */
+  /** Whether a stored message passes. */
   accepts({ id, kind_hash = 0 }: MessageRef): boolean {
-    return this.hasKind(kind_hash) || (kind_hash === 0 && id < this.#source.first_hashed_id);
+    return this.#passes(kind_hash, id);
   }
 
   /** Counts a message that joins the delayed ones. -1 means that it leaves them, or that the group is about to purge it. */
@@ -68,7 +73,7 @@ export class KindFilter {
     if (this.#delayed_count !== null && this.#group.getsDelayed(ref)) this.#delayed_count += sign;
   }
 
-  /** Notes that the group has purged all delayed messages. */
+  /** Notes that the group has purged all its delayed messages. */
   clearDelayed(): void {
     this.#delayed_count = 0;
   }
@@ -77,5 +82,10 @@ export class KindFilter {
   clearChains(): void {
     this.#links = new PagedLinks();
     this.chains = new KeyChains(this.#links);
+  }
+
+  /** A message from below feature level 7 may have any kind, and so always passes. */
+  #passes(kind_hash: number, id: number): boolean {
+    return this.hasKind(kind_hash) || (kind_hash === 0 && id < this.#source.first_hashed_id);
   }
 }

@@ -290,6 +290,13 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     if (first !== undefined) this.ends.add(first.position, ended_ms);
   }
 
+  /** Lets `recordPurged` record the ends of any number of messages, except those that the group then holds. */
+  recordEndsLater(positions: PositionSet): void {
+    if (!this.#keeps_ends || positions.count === 0) return;
+    this.ends ??= new EndLog();
+    this.ends.unrecorded.addAll(positions);
+  }
+
   /** Records the ends of as many purged messages as `steps` allows. */
   recordPurged(steps: StepBudget): void {
     const unrecorded = this.ends?.unrecorded;
@@ -385,10 +392,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.#endAllLeases();
     this.ledger.settleAll(this.#waiting_sum.merge(this.unsettled.sum), 'discarded');
     const purged = this.dropAll();
-    if (this.#keeps_ends && purged.count > 0) {
-      this.ends ??= new EndLog();
-      this.ends.unrecorded.addAll(purged);
-    }
+    this.recordEndsLater(purged);
     this.outcomes.bulk.purged.addAll(purged.deleteAll(this.#duplicates()));
     if (this.workflows !== null) this.source.control?.startSweep();
     this.onSettled?.(0);
@@ -641,7 +645,9 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   /** Whether a replay has yet to examine the message at a position, and will then add it to the backlog. */
   #willEnter(position: number): boolean {
-    if (!this.filter?.unexamined.has(position) || !this.filter.accepts(this.#shared.at(position))) return false;
+    if (!this.filter?.unexamined.has(position)) return false;
+    // An unsettled message starts again whatever its kind, or it would overtake the replayed ones of its key.
+    if (!this.taken.has(position) && !this.filter.accepts(this.#shared.at(position))) return false;
     const { control } = this.source;
     if (control === null) return true;
     // An abort for all groups leaves no mark in a group that has skipped the message.
