@@ -3,7 +3,7 @@
 export type { LogFields, Logger, LogMethod } from './common/diagnostics/logger.js';
 export { type BodyCodec, type BodyOptions, type BodySchema, bytesCodec, textCodec } from './sdk/body.js';
 export { Client, type ConnectOptions, connect, createClient } from './sdk/client.js';
-export type { CreateQueueOptions } from './sdk/create_queue.js';
+export type { CreateQueueOptions, FilteredQueueOptions } from './sdk/create_queue.js';
 export { NonRetryableError, PhxQueueError } from './sdk/errors.js';
 export { toEventStream } from './sdk/event_stream.js';
 export { type HandleBatchEvent, type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
@@ -20,9 +20,11 @@ export { Source, type SourceInfo, type SourceSendOptions, type SourceSendResult 
 export type {
   DeadLetterOptions,
   DeadLetterSelection,
+  FilteredGroup,
   GroupChanges,
   GroupInfo,
   GroupSettings,
+  KindFilter,
   ListedMessage,
   ListingOptions,
   NewGroupSettings,
@@ -73,6 +75,7 @@ export {
   Message,
   type MessageOrigin,
   type NackOptions,
+  type PostponeOptions,
   StoredMessage,
 } from './sdk/working/message.js';
 export type {

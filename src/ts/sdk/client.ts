@@ -3,7 +3,7 @@
 import { foreignClass, shareClass } from '../common/copies.js';
 import type { Logger } from '../common/diagnostics/logger.js';
 import type { BodyOptions } from './body.js';
-import { type CreateQueueOptions, createQueue } from './create_queue.js';
+import { type CreateQueueOptions, createQueue, type FilteredQueueOptions } from './create_queue.js';
 import { PhxQueueError } from './errors.js';
 import { readLogger } from './logger.js';
 import { ignoreOption, OptionReader, optionsObject, readTimeoutOrDefault } from './options.js';
@@ -143,7 +143,7 @@ export class Client {
    */
   async createQueue<Input = unknown, Body = Input, Result = unknown>(
     name: string,
-    options: (CreateQueueOptions | QueueInfo) & BodyOptions<Input, Body> = {},
+    options: (CreateQueueOptions | FilteredQueueOptions | QueueInfo) & BodyOptions<Input, Body> = {},
   ): Promise<Queue<Input, Body, Result>> {
     const given = optionsObject('createQueue', options, true);
     await createQueue(this.#session, name, given);

@@ -1,13 +1,14 @@
 /** `Client.createQueue`, which any number of processes may call at the same time. */
 
-import { asChoice, asNumber } from '../common/options/option_values.js';
+import { isDeepStrictEqual } from 'node:util';
+import { asChoice, asNumber, isRecord } from '../common/options/option_values.js';
 import { OVERRIDABLE_SETTINGS } from '../common/queue_api/queue_settings.js';
 import { describeValue } from '../common/text/describe.js';
 import { Backoff } from '../common/time/backoff.js';
 import { argumentError, PhxQueueError } from './errors.js';
 import type { Session } from './session.js';
-import type { NewQueueSettings } from './settings.js';
-import { settingsRequest } from './settings_options.js';
+import type { FilteredGroup, NewQueueSettings } from './settings.js';
+import { readKinds, settingsRequest } from './settings_options.js';
 import { RETRY_BACKOFF } from './transport/request.js';
 import { pause } from './waiting.js';
 import { pathOf } from './wire.js';
@@ -18,6 +19,7 @@ const RESTARTS_MAX = 28;
 
 /** A queue or a group in the form of the HTTP API. */
 type Json = Readonly<Record<string, unknown>> & { readonly name: string };
+type QueueJson = Json & { readonly groups: readonly Json[] };
 
 /** Options of `Client.createQueue`. */
 export interface CreateQueueOptions extends NewQueueSettings {
@@ -30,6 +32,12 @@ export interface CreateQueueOptions extends NewQueueSettings {
   readonly ifExists?: 'fail' | 'keep' | 'update' | undefined;
 }
 
+/** Options of `Client.createQueue` that give some groups a filter. They need feature level 7. */
+export interface FilteredQueueOptions extends Omit<CreateQueueOptions, 'groups'> {
+  /** The groups that the queue starts with. If one exists with other `kinds`, `ifExists` decides. */
+  readonly groups: readonly (string | FilteredGroup)[];
+}
+
 /** Creates the queue, or treats the existing one as `ifExists` says. */
 export async function createQueue(session: Session, name: string, options: object): Promise<void> {
   const { if_exists, codec: _codec, schema: _schema, groups, stores, ...changes } = settingsRequest(options, 'queue');
@@ -37,19 +45,34 @@ export async function createQueue(session: Session, name: string, options: objec
   if (!IF_EXISTS.some((each) => each === ifExists)) {
     throw argumentError(`ifExists must be 'fail', 'keep' or 'update', not ${describeValue(ifExists)}`);
   }
-  const body = { ...changes, groups: listOf(groups, (group) => group), stores: listOf(stores, asNumber) };
+  const listed = listOf(groups, (group) => (hasFilter(group) ? { ...group, kinds: readKinds(group['kinds']) } : group));
+  // A group with a filter is created in a step of its own, so that it never exists without the filter.
+  const filtered = Array.isArray(listed) ? listed.filter(hasFilter) : [];
+  const others = Array.isArray(listed) ? listed.filter((group) => !hasFilter(group)) : listed;
+  const queue = await putQueue(session, name, ifExists, changes, { groups: others, stores: listOf(stores, asNumber) });
+  for (const group of filtered) await putFiltered(session, queue, ifExists, group);
+}
+
+async function putQueue(
+  session: Session,
+  name: string,
+  ifExists: unknown,
+  changes: object,
+  lists: Readonly<Record<'groups' | 'stores', unknown>>,
+): Promise<QueueJson> {
+  const body = { ...changes, ...lists };
   const backoff = new Backoff(RETRY_BACKOFF);
   for (let restarts = 0; ; restarts += 1) {
     try {
       // The server creates or compares in one step, so no other process can come between the two.
-      return void (await session.request('PUT', pathOf(name), { body }));
+      return await session.request<QueueJson>('PUT', pathOf(name), { body });
     } catch (error) {
       if (ifExists === 'fail' || !hasCode(error, 'queue_exists')) throw error;
     }
     try {
-      return void (await (ifExists === 'keep'
-        ? session.request('GET', pathOf(name))
-        : update(session, name, changes, body.groups)));
+      return await (ifExists === 'keep'
+        ? session.request<QueueJson>('GET', pathOf(name))
+        : update(session, name, changes, body.groups));
     } catch (error) {
       if (restarts === RESTARTS_MAX || !hasCode(error, 'queue_not_found')) throw error;
     }
@@ -59,17 +82,38 @@ export async function createQueue(session: Session, name: string, options: objec
 }
 
 /** The server has accepted the form of `groups`. */
-async function update(session: Session, name: string, body: object, groups: unknown = []): Promise<void> {
-  const queue = await session.request<Json & { groups: Json[] }>('PATCH', pathOf(name), { body });
+async function update(session: Session, name: string, body: object, groups: unknown = []): Promise<QueueJson> {
+  const queue = await session.request<QueueJson>('PATCH', pathOf(name), { body });
   for (const given of groups as (string | Json)[]) {
     const group: Json = typeof given === 'string' ? { name: given } : given;
     // Creating a group that exists would remove the settings that it overrides.
-    if (queue.groups.some((each) => each.name === group.name)) continue;
-    // A group of a `QueueInfo` has all settings in effect, and overrides those that differ from the queue's.
-    const overridden = OVERRIDABLE_SETTINGS.filter((setting) => group[setting.name] !== queue[setting.name]);
-    const overrides = Object.fromEntries(overridden.map((setting) => [setting.name, group[setting.name]]));
-    await session.request('PUT', pathOf(name, 'groups', group.name), { body: overrides });
+    if (!queue.groups.some((each) => each.name === group.name)) await addGroup(session, queue, group);
   }
+  return queue;
+}
+
+async function putFiltered(session: Session, queue: QueueJson, ifExists: unknown, group: Json): Promise<void> {
+  const { name, kinds } = group;
+  const present = queue.groups.find((each) => each.name === name);
+  if (present === undefined) return addGroup(session, queue, group);
+  if (ifExists === 'keep' || isDeepStrictEqual(present['kinds'], kinds)) return;
+  if (ifExists === 'fail') {
+    const problem = `group "${name}" of queue "${queue.name}" exists with other kinds: use ifExists: 'update'`;
+    throw new PhxQueueError('queue_exists', problem, { field: 'kinds' });
+  }
+  await session.request('PATCH', pathOf(queue.name, 'groups', name), { body: { kinds } });
+}
+
+async function addGroup(session: Session, queue: Json, group: Json): Promise<void> {
+  // A group of a `QueueInfo` has all settings in effect, and overrides those that differ from the queue's.
+  const overridden = OVERRIDABLE_SETTINGS.filter((setting) => group[setting.name] !== queue[setting.name]);
+  const overrides = Object.fromEntries(overridden.map((setting) => [setting.name, group[setting.name]]));
+  const body = { ...overrides, kinds: group['kinds'] };
+  await session.request('PUT', pathOf(queue.name, 'groups', group.name), { body });
+}
+
+function hasFilter(group: unknown): group is Json {
+  return isRecord(group) && group['kinds'] !== undefined && group['kinds'] !== null;
 }
 
 /** Converts a collection, such as a `Set`, to an array. The server refuses any other value. */

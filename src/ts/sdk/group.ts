@@ -16,7 +16,7 @@ const PUSH_OPTIONS = new OptionReader<PushOptions>('push', {
   timeoutMs: 'number',
 }, 'forward');
 
-/** Manages one group of a queue. Each group receives every message, and its workers share them. */
+/** Manages one group of a queue. A group receives every message, or those of its `kinds`, and its workers share them. */
 export class Group {
   readonly name: string;
   readonly #session: Session;
@@ -71,7 +71,7 @@ export class Group {
     await this.#session.request('POST', `${this.#path}/pause`, { repeatable: true });
   }
 
-  /** Ends a pause. */
+  /** Ends a pause, and all holds of the group. */
   async resume(): Promise<void> {
     await this.#session.request('POST', `${this.#path}/resume`, { repeatable: true });
   }

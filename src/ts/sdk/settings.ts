@@ -2,6 +2,7 @@
  * The settings and counts of queues and groups. The settings are spelled out, because a mapped type would have no doc
  * comments. The build fails if their names or types differ from those in `common/queue_api/queue_settings.ts`.
  */
+import type { MessageKind } from './kind.js';
 import type { StatusDetails } from './status.js';
 import type { StoredMessage } from './working/message.js';
 
@@ -115,8 +116,23 @@ export interface NewQueueSettings extends Partial<QueueSettings> {
   readonly stores?: readonly number[];
 }
 
+/** The kinds that a group gets: 1 to 100 names or results of `Queue.kind`, with 4 KiB in all. */
+export type KindFilter = readonly (string | Pick<MessageKind, 'name'>)[];
+
+/** A group that `Client.createQueue` declares with a filter. It is added if it is missing, whatever `ifExists` says. */
+export interface FilteredGroup {
+  readonly name: string;
+  readonly kinds: KindFilter;
+}
+
 /** The settings of a new group. Those that it omits follow the queue's. */
 export interface NewGroupSettings extends Partial<GroupSettings> {
+  /**
+   * The group gets only the messages of these kinds, and skips the others. Null removes the filter. A change leaves the
+   * group's backlog as it is. It needs feature level 7.
+   * @default an existing group keeps its filter, and a new one gets all messages
+   */
+  readonly kinds?: KindFilter | null | undefined;
   /**
    * Whether the group starts at the oldest message that the queue still has, or after the newest.
    * @default 'earliest'
@@ -131,7 +147,10 @@ export interface NewGroupSettings extends Partial<GroupSettings> {
 }
 
 /** The changes of `Group.update`. Null removes an override, so that the group follows its queue again. */
-export type GroupChanges = { readonly [Name in keyof GroupSettings]?: GroupSettings[Name] | null | undefined };
+export type GroupChanges = { readonly [Name in keyof GroupSettings]?: GroupSettings[Name] | null | undefined } & Pick<
+  NewGroupSettings,
+  'kinds'
+>;
 
 /** A group with the settings that are in effect. Its counts are missing while a partition does not answer. */
 export interface GroupInfo extends GroupSettings {
@@ -139,6 +158,12 @@ export interface GroupInfo extends GroupSettings {
   readonly paused: boolean;
   /** True while the group pushes its messages to a URL. */
   readonly pushes?: boolean;
+  /** Set if the group gets only the messages of these kinds. */
+  readonly kinds?: readonly string[];
+  /** Set while a partition holds the whole group: when the last such hold ends. */
+  readonly heldUntil?: Date;
+  /** Set while tenants have holds: their number, summed over the partitions. */
+  readonly heldTenants?: number;
   /** Set by `Group.create`: the settings whose overrides the call has removed, by their names in the HTTP API. */
   readonly removedOverrides?: readonly string[];
   readonly ready?: number;
@@ -173,6 +198,8 @@ export interface QueueInfo extends QueueSettings {
   readonly createdAt?: Date;
   readonly updatedAt?: Date;
   readonly sent?: number;
+  /** The messages that every group has skipped. Set if there are any, or if a group has `kinds`. */
+  readonly unmatched?: number;
   /** The size of the history, and when its oldest message became ready. Older settled messages have no status. */
   readonly historyBytes?: number;
   readonly historySince?: Date;

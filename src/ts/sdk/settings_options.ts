@@ -2,6 +2,9 @@
 
 import { asBoolean, asNumber, isRecord } from '../common/options/option_values.js';
 import { OVERRIDABLE_SETTINGS, SETTINGS, type Setting } from '../common/queue_api/queue_settings.js';
+import { describeValue } from '../common/text/describe.js';
+import { argumentError } from './errors.js';
+import { MessageKind } from './kind.js';
 import { checkFinite, readRecord } from './options.js';
 import { toCamelName, toSnakeCase } from './wire.js';
 
@@ -17,10 +20,25 @@ export function settingsRequest(settings: object, scope: 'queue' | 'group' | 'gr
     const is_unlimited = value === Number.POSITIVE_INFINITY && setting.is_nullable === true && scope !== 'group update';
     if (!is_unlimited) checkFinite(toCamelName(setting.name), value);
   }
+  if (scope !== 'queue') json['kinds'] = readKinds(Reflect.get(settings, 'kinds'));
   // The groups of a `QueueInfo` are objects.
   if (Array.isArray(json['groups']))
     json['groups'] = json['groups'].map((each) => (isRecord(each) ? toSnakeCase(each) : each));
   return json;
+}
+
+/** Returns the names in a group's filter, sorted and unique. The server checks their sizes. */
+export function readKinds(kinds: unknown): string[] | null | undefined {
+  if (kinds === undefined || kinds === null) return kinds;
+  if (typeof kinds !== 'object' || !(Symbol.iterator in kinds)) {
+    throw argumentError(`kinds must be a list, not ${describeValue(kinds)}`);
+  }
+  const names = Array.from(kinds as Iterable<unknown>, (kind) => {
+    const name: unknown = kind instanceof MessageKind ? kind.name : kind;
+    if (typeof name === 'string') return name;
+    throw argumentError(`each of the kinds must be a name or a result of queue.kind(), not ${describeValue(kind)}`);
+  });
+  return [...new Set(names)].sort();
 }
 
 function readSetting({ kind }: Setting, value: unknown): unknown {

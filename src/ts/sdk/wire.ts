@@ -20,6 +20,7 @@ export interface ReceivedJson extends MessageJson {
   readonly attempt: number;
   readonly isolate: boolean;
   readonly may_share?: boolean;
+  readonly excluded?: boolean;
   readonly last_attempt?: boolean;
   /** A child shares it with the one that a replay of its parent sends instead. */
   readonly stable_id?: string;
@@ -138,7 +139,7 @@ export function toCamelName(name: string): string {
 export function toCamelCase<Result>(json: object): Result {
   const entries = Object.entries(json).map(([name, value]) => [
     toCamelName(name),
-    name.endsWith('_at') || name === 'history_since'
+    name.endsWith('_at') || name === 'history_since' || name === 'held_until'
       ? new Date(value)
       : name === 'groups'
         ? value.map(toCamelCase)

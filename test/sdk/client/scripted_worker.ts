@@ -13,6 +13,7 @@ export const LEASE_MS = TEST_TIMEOUT_MS / 3;
 export interface Scripted {
   readonly id: string;
   readonly key?: string;
+  readonly tenant?: string;
   readonly isolate?: boolean;
   readonly may_share?: boolean;
   readonly attempt?: number;

@@ -2,7 +2,7 @@
 
 import { foreignClass, shareClass } from '../../common/copies.js';
 import { asNumber } from '../../common/options/option_values.js';
-import { DEFAULT_PRIORITY } from '../../common/queue_api/api_limits.js';
+import { DEFAULT_PRIORITY, HOLD_SCOPES } from '../../common/queue_api/api_limits.js';
 import { inboxIdOf } from '../../common/queue_api/inbox_id.js';
 import { KIND_HEADER } from '../../common/queue_api/message_fields.js';
 import { describeValue } from '../../common/text/describe.js';
@@ -59,6 +59,17 @@ export interface NackOptions {
   readonly dead?: boolean | undefined;
 }
 
+/** Options of `Message.postpone`. */
+export interface PostponeOptions {
+  /**
+   * For the same time, but at most an hour, the message's partition delivers no other message of its tenant, or none at
+   * all, to this group. The worker releases those that it has not started. `Group.resume` ends the hold. Below feature
+   * level 7, the message is postponed without it.
+   * @default no hold
+   */
+  readonly hold?: 'tenant' | 'group' | undefined;
+}
+
 /** The worker, or the call of `receive`, that has got a message. */
 export interface Receiver {
   readonly session: Session;
@@ -71,6 +82,7 @@ export interface Receiver {
 type AckWithSends = (fields: object | undefined) => Promise<void>;
 
 const ACK_OPTIONS = new OptionReader<AckOptions>('ack', { result: 'exact' });
+const POSTPONE_OPTIONS = new OptionReader<PostponeOptions>('postpone', { hold: HOLD_SCOPES });
 const NACK_OPTIONS = new OptionReader<NackOptions>('nack', { delayMs: 'number', reason: 'value', dead: 'boolean' });
 
 /** The content of a message in a queue. */
@@ -283,8 +295,8 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   }
 
   /** Like `release`, but the message and the later ones of its key wait for `delayMs`. */
-  postpone(delayMs: number): Promise<void> {
-    return this.#giveBack(this.#postpone(asNumber(delayMs) as number));
+  postpone(delayMs: number, options?: PostponeOptions): Promise<void> {
+    return this.#giveBack(this.#postpone(asNumber(delayMs) as number, options));
   }
 
   /**
@@ -313,15 +325,17 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
       this.#from.session.logger.warn({ queue: this.queue, id: this.id, error: error.message }, 'result is not stored');
   }
 
-  async #postpone(delayMs: number): Promise<void> {
+  async #postpone(delayMs: number, options: PostponeOptions | undefined): Promise<void> {
+    let hold: PostponeOptions['hold'];
     try {
       checkRange('delayMs', delayMs ?? Number.NaN, 0, DELAY_MS_MAX);
+      hold = readHold(options, this.#lease.json);
     } catch (error) {
       // The message is not handled, and a plain release would deliver it again at once, for ever.
       this.#lease.noteFailure('nack', { reason: toReason(error) });
       throw error;
     }
-    return this.#lease.settle('release', { delay_ms: delayMs });
+    return this.#lease.settle('release', { delay_ms: delayMs, hold: delayMs > 0 ? hold : undefined });
   }
 
   async #progress(value: unknown): Promise<void> {
@@ -367,6 +381,15 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   }
 }
 shareClass(Message, 'Message');
+
+function readHold(options: PostponeOptions | undefined, { tenant }: MessageJson): PostponeOptions['hold'] {
+  const { hold } = POSTPONE_OPTIONS.read(options);
+  if (hold !== undefined && !HOLD_SCOPES.includes(hold)) {
+    throw argumentError(`hold must be 'tenant' or 'group', not ${describeValue(hold)}`);
+  }
+  if (hold === 'tenant' && !tenant) throw argumentError("hold 'tenant' needs a message with a tenant: use 'group'");
+  return hold;
+}
 
 /** Earlier releases lacked these getters, so a program may keep its own values under their names. */
 function allowOwnValues(prototype: object, names: readonly string[]): void {

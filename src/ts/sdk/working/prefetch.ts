@@ -156,6 +156,13 @@ export class Prefetcher<Body> {
     this.fillSlots();
   }
 
+  /** Releases the waiting messages that a hold covers. */
+  releaseCovered(): void {
+    const runs = new Set(this.#waiting.flatMap(({ held, run }) => (held.lease.hold_wait === undefined ? [] : run)));
+    // A run whose handler is in progress releases the rest when that ends, which keeps its settlements in order.
+    this.#giveBack((run) => runs.has(run) && !run.is_running);
+  }
+
   /** Releases all waiting messages. */
   close(): void {
     stopTimer(this.#timer);

@@ -121,6 +121,7 @@ async function handle(client: sdk.Client, { client: name, codec, scripts }: Json
     if (kind === 'return') result = value;
     if (kind === 'nack') await message.nack(camel(value));
     if (kind === 'postpone') await message.postpone(value);
+    if (kind === 'hold') await message.postpone(value.delay_ms, { hold: value.hold });
     if (kind === 'progress') await message.progress(value);
     if (kind === 'send') await client.queue(value.queue).send(value.body);
     if (kind === 'send_on_ack') message.sendOnAck(client.queue(value.queue), value.body);

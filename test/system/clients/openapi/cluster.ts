@@ -78,7 +78,12 @@ export async function startConfigured(t: ExecutionContext): Promise<{ url: strin
   const limits = { rate_per_s: 1_234.567_891, max_bytes: 2 ** 40, retention_ms: 30 * 86_400_000 };
   await call('PUT', 'queues/tuned', { tags, dead_letter_queue: 'failed', tenant_concurrency: 4, ...limits });
   for (const group of ['patched', 'put', 'hook'])
-    await call('PUT', `queues/tuned/groups/${group}`, { max_attempts: 9, rate_per_s: 2, paused: true });
+    await call('PUT', `queues/tuned/groups/${group}`, {
+      max_attempts: 9,
+      rate_per_s: 2,
+      paused: true,
+      kinds: ['paid'],
+    });
   const hook = await startProxy(t, url, () => false);
   await call('PUT', 'queues/tuned/groups/hook/push', { url: hook, headers: { 'x-team': 'payments' } });
   const message = { body: 'report', headers: tags, priority: 2 };
