@@ -88,14 +88,34 @@ def kinds(jobs: phxqueue.Queue[Any], message: phxqueue.Message[Any]) -> None:
     order.schedule("nightly", "a", every_ms=1)  # type: ignore[arg-type]
     message.send_on_ack(order, "a")  # type: ignore[misc]
     message.step.invoke("bill", order, Order(cents=1))
+    assert_type(order.send_batch([{"body": Order(cents=1), "key": "k"}]), list[phxqueue.SentMessage])
+    order.send_batch([{"body": "a"}])  # type: ignore[typeddict-item]
+    message.step.spawn("bills", order, ({"body": Order(cents=cents)} for cents in (1, 2)))
+    message.step.spawn("bills", order, [{"body": "a"}])  # type: ignore[typeddict-item]
+    message.postpone(1, hold="tenant")
+    message.postpone(1, hold="key")  # type: ignore[arg-type]
     note.handled_by(on_order)  # type: ignore[arg-type]
     jobs.work_kinds([order.handled_by(on_order), note.handled_by(lambda each: assert_type(each.body, str))])
     assert_type(next(order.follow("id")), phxqueue.GroupStatus)
     assert_type(next(phxqueue.to_event_stream(order.follow("id"))), bytes)
 
 
-async def async_kinds(jobs: phxqueue.AsyncQueue[Any]) -> None:
+def untyped_batches(orders: phxqueue.Queue[Order], step: phxqueue.Step, batch: list[phxqueue.BatchMessage]) -> None:
+    orders.send_batch([{"body": {"cents": 1}}])
+    step.spawn("bills", orders, [{"body": {"cents": 1}}, {"body": Order(cents=1)}])
+    step.spawn("bills", "orders", [{"body": 1}, {"body": "a"}, {"body": []}])
+    step.spawn("bills", orders if batch else "orders", [{"body": {}}])
+    step.spawn("bills", "orders", [])
+    step.spawn("bills", orders.kind("order", schema=Order), batch)
+    orders.kind("order", schema=Order).send_batch(batch)
+
+
+async def async_kinds(jobs: phxqueue.AsyncQueue[Any], step: phxqueue.AsyncStep) -> None:
     order = jobs.kind("order", schema=Order)
+    await order.send_batch([{"body": "a"}])  # type: ignore[typeddict-item]
+    await step.spawn("bills", order, [{"body": Order(cents=1)}])
+    await step.spawn("bills", "orders", [{"body": 1}, {"body": "a"}])
+    await step.spawn("bills", order, [{"body": "a"}])  # type: ignore[typeddict-item]
     await order.send("a")  # type: ignore[arg-type]
     jobs.work_kinds([order.handled_by(lambda each: assert_type(each, phxqueue.AsyncMessage[Order]))])
     async for event in phxqueue.to_event_stream(order.follow("id")):

@@ -131,6 +131,15 @@ class BatchMessage(MessageOptions):
     body: Any
 
 
+# Python 3.10 cannot create a generic TypedDict.
+if TYPE_CHECKING:
+
+    class TypedBatchMessage(MessageOptions, Generic[Body]):
+        """A `BatchMessage` whose body a type checker compares with that of a kind."""
+
+        body: Body
+
+
 _OUTBOX_ID = re.compile(r"[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}")
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from concurrent.futures import Future
 from dataclasses import dataclass, field
 from typing import Any, Generic, Protocol
 
@@ -26,6 +27,9 @@ class SessionOwner(Protocol):
 class QueueRef(Generic[Body]):
     """Where messages can be sent: a queue's name, client and codec, and possibly one of its kinds."""
 
+    # See `BatchTarget`. The bodies in a queue's batch may have any type, such as a dictionary in place of a model.
+    _batch_body: Any
+
     def __init__(self, client: SessionOwner, name: str, codec: Codec[Body], kind: str | None = None) -> None:
         if not isinstance(codec, Codec):
             raise argument_error(f"codec must be a phxqueue.Codec, such as phxqueue.BYTES, not {codec!r}")
@@ -39,6 +43,12 @@ class QueueRef(Generic[Body]):
         return f"<{type(self).__name__} {self._queue_name}>"
 
 
+class BatchTarget(Protocol[Body]):
+    """A `QueueRef`, with the type of the bodies in its batches. The attribute exists only for type checkers."""
+
+    _batch_body: Body
+
+
 def split_target(target: QueueRef[Body] | str) -> tuple[str, Codec[Body], str | None]:
     """Returns the queue's name, the codec and the kind. A name means a queue whose bodies are JSON."""
     return (target._queue_name, target._codec, target._kind) if isinstance(target, QueueRef) else (target, JSON, None)
@@ -46,11 +56,13 @@ def split_target(target: QueueRef[Body] | str) -> tuple[str, Codec[Body], str | 
 
 @dataclass(frozen=True)
 class Host:
-    """What the workflows of one worker know of it."""
+    """What the messages and workflows of one worker know of it."""
 
     runner: Runner
     throws_on_abort: bool
     is_closing: Callable[[], bool]
+    # See `Holds.add`.
+    add_hold: Callable[[Future[None], str | None], None]
     # The lease of each step's value for which the server has no room. Only the I/O thread changes this.
     without_room: dict[object, Lease] = field(default_factory=dict)
 

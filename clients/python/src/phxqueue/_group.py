@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import Generator, Iterable, Mapping
 from concurrent.futures import Future
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, TypedDict
 from urllib.parse import urlencode
 
+from ._bodies import check_kind
 from ._calls import Awaiting, Blocking, operation
-from ._delivery import SessionOwner
-from ._errors import PhxQueueError, argument_error, logger
+from ._delivery import QueueRef, SessionOwner
+from ._errors import PhxQueueError, argument_error, logger, needing_level
 from ._json import Json, to_json
 from ._limits import check_name
 from ._options import as_number, as_tenant, as_text, read_settings, to_instant
@@ -26,7 +29,7 @@ class PurgeFilter(TypedDict, total=False):
 
 
 class BaseGroup:
-    """Each group receives every message of its queue, and its workers share them."""
+    """Each group receives every message of its queue, or those of its `kinds`, and its workers share them."""
 
     def __init__(self, client: SessionOwner, queue_path: str, name: str) -> None:
         self.name = check_name(name)
@@ -43,8 +46,11 @@ class BaseGroup:
 
         If it exists, this replaces all settings that it overrides, and logs a warning if that removes any. To change
         some of them, use `update` or `if_exists="update"`.
+
+        With `kinds`, a list of names or of kinds, the group gets only such messages. None removes this filter, and a
+        call without `kinds` keeps it.
         """
-        session, fields = self._client._session, read_settings(settings)
+        session, fields = self._client._session, _read_group_settings(settings)
         warns = "if_exists" not in fields
         if fields.get("if_exists") == "replace":
             # A server before release 0.5.0 replaces, and does not know the field.
@@ -52,7 +58,8 @@ class BaseGroup:
         body = to_json(fields)
 
         async def create() -> Json:
-            info = await session.transport.request("PUT", self._path, body)
+            with _explaining_old_nodes():
+                info = await session.transport.request("PUT", self._path, body)
             if warns and (removed := info.get("removed_overrides")):
                 remedy = 'use group.update, or if_exists="update"'
                 logger.warning("group.create has removed the overrides %s of %s: %s", removed, self.name, remedy)
@@ -66,7 +73,14 @@ class BaseGroup:
 
         It also takes the result of `info`, and then changes the settings that differ from those in effect.
         """
-        return self._client._session.request("PATCH", self._path, read_settings(settings, keeps_none=True))
+        session, fields = self._client._session, _read_group_settings(settings, keeps_none=True)
+        body = to_json(fields)
+
+        async def update() -> Json:
+            with _explaining_old_nodes():
+                return await session.transport.request("PATCH", self._path, body)
+
+        return session.call(update)
 
     @operation
     def info(self) -> Future[Json]:
@@ -80,7 +94,7 @@ class BaseGroup:
 
     @operation
     def resume(self) -> Future[Json]:
-        """Ends a pause."""
+        """Ends a pause, and all holds of the group and its tenants."""
         return self._client._session.request("POST", f"{self._path}/resume")
 
     @operation
@@ -146,3 +160,26 @@ class Group(BaseGroup, Blocking):
 
 class AsyncGroup(BaseGroup, Awaiting):
     """A group for asyncio. Await its methods."""
+
+
+def _read_group_settings(settings: Mapping[str, Any], *, keeps_none: bool = False) -> Json:
+    fields = read_settings({name: each for name, each in settings.items() if name != "kinds"}, keeps_none=keeps_none)
+    if "kinds" in settings:
+        fields["kinds"] = None if settings["kinds"] is None else _read_kinds(settings["kinds"])
+    return fields
+
+
+def _read_kinds(kinds: object) -> list[str]:
+    if not isinstance(kinds, Iterable) or isinstance(kinds, str | bytes):
+        raise argument_error(f"kinds must be a list, or None for no filter, not {kinds!r}")
+    return [check_kind(each._kind if isinstance(each, QueueRef) else each) for each in kinds]
+
+
+@contextlib.contextmanager
+def _explaining_old_nodes() -> Generator[None]:
+    """Raises `upgrade_required` if a node does not know `kinds`. Any other unknown field is a misspelt setting."""
+    try:
+        yield
+    except PhxQueueError as error:
+        with needing_level(7, "a filter of kinds" if error.field == "kinds" else None):
+            raise

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ._bodies import Body, Codec, check_kind
 from ._calls import Awaiting, Blocking
@@ -13,9 +13,21 @@ from ._working.kind_router import Route
 from ._working.message import AsyncMessage, Message
 from ._working.work_options import check_handler
 
+if TYPE_CHECKING:
+    from ._bodies import TypedBatchMessage
+    from ._calls import LightFuture, operation
+    from ._sending.sender import SentMessage
+
 
 class BaseKind(KindOrQueue[Body]):
     """The messages of one kind in a queue. A `dedup_id` applies only among them."""
+
+    if TYPE_CHECKING:
+        _batch_body: Body
+
+        @operation
+        def send_batch(self, messages: Iterable[TypedBatchMessage[Body]]) -> LightFuture[list[SentMessage]]:
+            """Like `Queue.send_batch`, with bodies of the kind's type."""
 
     def __init__(self, queue: QueueRef[Any], name: str, codec: Codec[Body]) -> None:
         self.name = check_kind(name)

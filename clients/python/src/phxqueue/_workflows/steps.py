@@ -10,8 +10,8 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypedDict, TypeVar, overload
 
 from .. import _limits as limits
-from .._bodies import BatchMessage, ChildOptions, RetryOptions, Schema, encode_retry
-from .._delivery import QueueRef
+from .._bodies import Body, ChildOptions, RetryOptions, Schema, encode_retry
+from .._delivery import BatchTarget, QueueRef
 from .._errors import PhxQueueError, argument_error, checking_arguments, mistake
 from .._json import Json
 from .._options import as_number, as_text, read_flag, read_integer, to_instant, to_seconds
@@ -34,6 +34,8 @@ from .workflow import Workflow
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
+
+    from .._bodies import TypedBatchMessage
 
 Value = TypeVar("Value")
 Join = TypeVar("Join", bound=BaseJoined)
@@ -133,9 +135,7 @@ class BaseStep:
             call = StepCall(limits.check_step_name(name), "any_signal", read, fields=fields, needs_level_5=True)
         return self._workflow.step(call)
 
-    def _spawn(
-        self, name: str, given: QueueRef[Any] | str, messages: Any, group: str, on_dead_child: str
-    ) -> Coroutine[Any, Any, int]:
+    def _spawn(self, name: str, given: Any, messages: Any, group: str, on_dead_child: str) -> Coroutine[Any, Any, int]:
         workflow = self._workflow
         with checking_arguments():
             queue, fields = workflow.message._target(given, "spawn"), to_spawn_fields(group, on_dead_child)
@@ -249,8 +249,8 @@ class Step(BaseStep):
     def spawn(
         self,
         name: str,
-        queue: QueueRef[Any] | str,
-        messages: Iterable[BatchMessage],
+        queue: BatchTarget[Body] | str,
+        messages: Iterable[TypedBatchMessage[Body]],
         *,
         group: str = "default",
         on_dead_child: Literal["fail", "wait"] = "fail",
@@ -351,8 +351,8 @@ class AsyncStep(BaseStep):
     def spawn(
         self,
         name: str,
-        queue: QueueRef[Any] | str,
-        messages: Iterable[BatchMessage] | AsyncIterable[BatchMessage],
+        queue: BatchTarget[Body] | str,
+        messages: Iterable[TypedBatchMessage[Body]] | AsyncIterable[TypedBatchMessage[Body]],
         *,
         group: str = "default",
         on_dead_child: Literal["fail", "wait"] = "fail",

@@ -9,6 +9,7 @@ import functools
 import math
 from collections import deque
 from collections.abc import Callable
+from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Any
 
@@ -18,6 +19,7 @@ from .._io import any_done, backoff, spawn, wake
 from .._session import Session, has_level_5, release_all
 from .blocks import watch_of
 from .handler_call import Caller, HandlerCall, give_up
+from .holds import Holds
 from .job import Held, Job, link_keys
 from .lease import Lease, keep_all, renew_all
 from .message import BaseMessage, to_reason
@@ -78,6 +80,7 @@ class Handling:
         # The number of messages and calls of hooks that have ended.
         self.ended = 0
         self.waiting_acks = WaitingAcks()
+        self.holds = Holds(self.running)
         self.stall = Stall(session, runner, is_closing)
         self.prefetch = Prefetch(job, self, end_poll) if job.prefetch else None
         self._stopped: asyncio.Future[None] = session.io.loop.create_future()
@@ -88,7 +91,7 @@ class Handling:
         self._is_closing = is_closing
         self._gives_up = gives_up
         self._changes = session.changes
-        self._host = Host(runner, job.throws_on_abort, is_closing)
+        self._host = Host(runner, job.throws_on_abort, is_closing, self._add_hold)
         checks, blocks = FirstChecks(job.timeout_s), watch_of(session.io.loop)
         self._caller = Caller(session, job, runner, context, self.stall, checks, blocks, self._may_start, self.report)
         # The messages whose plain acks `_send_acks` has yet to send.
@@ -108,9 +111,16 @@ class Handling:
         lease.is_in_batch = self._job.batching is not None
         lease.holder = held
         self.running.add(held)
+        self.holds.check(held)
         self.unsettled += 1
         self.last_attempts += lease.json.get("last_attempt", False)
         return held
+
+    def _add_hold(self, request: Future[None], tenant: str | None) -> None:
+        """Runs where the handler does."""
+        self.holds.add(request, tenant)
+        if self.prefetch is not None:
+            self._session.io.post(self.prefetch.apply_holds)
 
     def release_waiting(self, messages: list[Held]) -> asyncio.Task[None]:
         """Keeps prefetched messages from starting, and returns the task that gives them back."""
@@ -332,7 +342,9 @@ class Handling:
 
     def _may_start(self, held: Held) -> bool:
         lease = held.lease
-        return not (lease.choice or lease.abort_reason or lease.abort_request or self._is_closing())
+        return not (
+            lease.choice or lease.abort_reason or lease.abort_request or lease.hold_request or self._is_closing()
+        )
 
     async def _may_follow(self, held: Held, earlier: asyncio.Task[bool]) -> bool:
         """Waits for the settlement of an earlier message of the key, unless that has been refused."""

@@ -6,10 +6,11 @@ import math
 import operator
 import threading
 from collections.abc import Callable, Coroutine
+from concurrent.futures import Future
 from typing import Any, Protocol
 
 from .._error_text import append_to_log, with_log
-from .._errors import PhxQueueError, argument_error, is_transient, is_unexplained, warn_of_claims
+from .._errors import PhxQueueError, argument_error, is_too_old, is_transient, is_unexplained, warn_of_claims, warn_once
 from .._io import now, spawn
 from .._json import Json
 from .._limits import ACK_SENDS_MAX, ERROR_BYTES_MAX, LEASE_MS_MAX
@@ -108,6 +109,8 @@ class Lease:
     value_due = 0.0
     # How long other handlers may have kept this message's handler from running.
     blocked_s = 0.0
+    # The `postpone` of another message, if its hold keeps this one from starting.
+    hold_request: Future[None] | None = None
     # The last lines of `message.log`, which a nack adds to its reason.
     _log: str | None = None
     # Concurrent extensions could reach the server in either order.
@@ -237,6 +240,8 @@ class Lease:
         if self._settling is None:
             if self.is_unstarted and action == "release":
                 self._settling = spawn(self._release_unstarted())
+            elif "hold" in fields:
+                self._settling = spawn(self._postpone_with_hold(fields))
             else:
                 on_result = self._read_nack if action == "nack" else None
                 path, receipt = f"{self._path}/{action}", self.json["receipt"]
@@ -262,8 +267,21 @@ class Lease:
     def _read_nack(self, result: Json) -> None:
         self.has_ended_aborted = bool(result.get("aborted"))
 
+    async def _postpone_with_hold(self, fields: Json) -> PhxQueueError | None:
+        """A cluster without holds still postpones the message, so that it loses no attempt."""
+        path, receipt = f"{self._path}/release", self.json["receipt"]
+        error = await self._settler.add(path, receipt, fields)
+        if error is None or not is_too_old(error):
+            return error
+        remedy = "upgrade the nodes, and run `phxqueue cluster upgrade`"
+        warn_once(f"postponing without a hold, which needs feature level 7: {remedy}")
+        return await self._settler.add(path, receipt, {"delay_ms": fields["delay_ms"]})
+
     async def _release_unstarted(self) -> PhxQueueError | None:
         """The message loses no attempt even if a frozen process or an outage has let its lease expire."""
+        if self.hold_request is not None:
+            # Until the server has the hold, it would deliver the message again at once.
+            await asyncio.wrap_future(self.hold_request)
         path, receipt = f"{self._path}/release", self.json["receipt"]
         error = await self._settler.add(path, receipt, {})
         if error is None or error.code != "lease_lost" or now() < self.until:

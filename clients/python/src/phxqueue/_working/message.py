@@ -12,19 +12,19 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from datetime import datetime
 from functools import cached_property
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, Generic, Literal, TypeVar
 
 from .. import _limits as limits
 from .._bodies import KIND_HEADER, Body, Codec, MessageOptions, bytes_of, decode_body, encode_forwarded
 from .._calls import Awaiting, Blocking, eager_operation, wait_on
 from .._claim_outcomes import ClaimOutcomes
-from .._delivery import Delivery, QueueRef
+from .._delivery import Delivery, Host, QueueRef
 from .._error_text import STACK_HEADING, cut_text
 from .._errors import PhxQueueError, argument_error, handler_logger, logger, members_of, mistake, warn_once
 from .._io import complete
 from .._json import Json, to_json
 from .._marks import to_marked_json, with_suffix
-from .._options import as_boolean, as_choice, read_flag, read_integer
+from .._options import as_boolean, as_choice, read_choice, read_flag, read_integer
 from .._session import Session
 from .._tracing import SendSpans
 from .._workflows.journal import UNFINISHED_KINDS
@@ -117,6 +117,11 @@ class BaseMessage(Delivery, Generic[Body]):
         return self.headers.get(KIND_HEADER)
 
     @cached_property
+    def excluded(self) -> bool:
+        """Whether the group's current `kinds` exclude the message, which may have entered before they changed."""
+        return bool(self._lease.json.get("excluded"))
+
+    @cached_property
     def parent(self) -> Json | None:
         """The `queue`, `group` and `id` of the message whose `step.spawn` has sent this one."""
         return self._lease.json.get("parent")
@@ -189,9 +194,20 @@ class BaseMessage(Delivery, Generic[Body]):
         return self._settle("release", {})
 
     @eager_operation
-    def postpone(self, delay_ms: int) -> Future[None]:
-        """Like `release`, but the message and the later ones of its key wait for `delay_ms`."""
-        return self._settle("release", {"delay_ms": read_integer("delay_ms", delay_ms, 0, limits.DELAY_MS_MAX)})
+    def postpone(self, delay_ms: int, *, hold: Literal["tenant", "group"] | None = None) -> Future[None]:
+        """Like `release`, but the message and the later ones of its key wait for `delay_ms`.
+
+        With `hold`, its partition also delivers no other message of its tenant or group for that time, up to an hour.
+        The worker gives back those that it has not started. `Group.resume` ends the hold.
+        """
+        fields: Json = {"delay_ms": read_integer("delay_ms", delay_ms, 0, limits.DELAY_MS_MAX)}
+        if hold is not None:
+            scope = read_choice("hold", hold, ("tenant", "group"), "group")
+            if scope == "tenant" and not self.tenant:
+                raise argument_error('hold="tenant" needs a message with a tenant: send it with one, or hold the group')
+            if fields["delay_ms"] > 0:
+                fields["hold"] = scope
+        return self._settle("release", fields)
 
     @eager_operation
     def extend(self, lease_ms: int | None = None) -> Future[None]:
@@ -258,7 +274,16 @@ class BaseMessage(Delivery, Generic[Body]):
         self._lease.is_given_back = action != "ack"
         if action == "ack" and self._lease.sends and (host := self._host) and (report := self._report):
             return self._session.call(lambda: ack_in_handler(self._lease, host.is_closing, lambda e: report(e, self)))
+        if "hold" in fields and self._host is not None and self._lease.choice == (action, fields):
+            return self._settle_with_hold(self._host, self.tenant if fields["hold"] == "tenant" else None)
         return self._session.call(self._lease.settle)
+
+    def _settle_with_hold(self, host: Host, tenant: str | None) -> Future[None]:
+        ended: Future[None] = Future()
+        host.add_hold(ended, tenant)
+        request = self._session.call(self._lease.settle)
+        request.add_done_callback(lambda _: complete(ended, None))
+        return request
 
 
 class Message(BaseMessage[Body], Blocking):

@@ -11,13 +11,13 @@ The collections of `Prefetch` that contain a message give its state:
 
     From               To         Method        When
     (received)         reserved   add           a slot is free, and it is the first of its key or must not wait
-    (received)         released   add           no slot is free, and it must not wait
+    (received)         released   add           no slot is free, and it must not wait; or a hold covers it
     (received)         blocked    add           otherwise
     blocked            in line    line_up
     reserved           starting   line_up
     in line            starting   _fill_slots   a slot is free, it is first in line, and the pool is not paused
     starting           running    advance       no pause is in progress
-    blocked, in line   released   _give_back    it has waited for `_WAIT_S_MAX`, or the worker closes
+    blocked, in line   released   _give_back    it has waited for `_WAIT_S_MAX`, a hold covers it, or the worker closes
     running            (gone)     leave         its handler has ended
     blocked, reserved  (gone)     leave         its handler will not start
 
@@ -99,6 +99,9 @@ class Prefetch:
             if held in refused:
                 continue
             held.delivered_at = time
+            if held.lease.hold_request is not None:
+                refused |= dict.fromkeys(held.with_later())
+                continue
             must_not_wait = self._must_not_wait(held)
             if must_not_wait:
                 self.limit = 0
@@ -117,8 +120,10 @@ class Prefetch:
 
     def _refuse(self, messages: list[Held], refused: dict[Held, None]) -> list[Held]:
         """Releases some messages of a receive, and returns the others."""
+        release = self._holder.release_waiting(list(refused))
         # A handler that crashed the process before the answer would make these messages dead letters.
-        self.pause_for(is_answered_soon(self._holder.release_waiting(list(refused))))
+        if any(map(self._must_not_wait, refused)):
+            self.pause_for(is_answered_soon(release))
         kept = [held for held in messages if held not in refused]
         for held in kept:
             if held.later in refused:
@@ -163,6 +168,10 @@ class Prefetch:
 
         self._pauses += 1
         spawn(pause())
+
+    def apply_holds(self) -> None:
+        """Gives back the waiting messages that a hold covers, which makes room for those of other tenants."""
+        self._give_back([held for held in self.waiting if held.lease.hold_request is not None])
 
     def close(self) -> None:
         """Gives back all waiting messages."""

@@ -294,6 +294,7 @@ class WorkerLoop:
         fields = {**self._job.fields, **limits, "worker": self._name, "request_id": request_id}
         if supervisor is not None:
             supervisor.begin_receive(request_id)
+        self._handling.holds.begin_receive()
         poll = self._poll = spawn(self.session.lease(self._job.path, fields))
         leases: list[Lease] = []
         try:

@@ -38,3 +38,9 @@ def other(message):
 async def mail(message):
     await message.progress(1)
     return message.kind
+
+
+@handlers.on(f"{QUEUE}-patient", kind="call")
+def call(message):
+    if message.body == "refused":
+        message.postpone(3_600_000, hold="group")

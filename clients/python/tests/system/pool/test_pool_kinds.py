@@ -1,7 +1,7 @@
 """A pool that serves the handlers of kinds."""
 
 from pools import result
-from support import until, until_state
+from support import attempts_of, status, until, until_state
 
 import phxqueue
 
@@ -19,3 +19,17 @@ def test_the_kinds_of_a_group_share_one_worker_and_keep_their_own_hooks(pools):
         until_state(jobs, sent, "dead")
     assert pools.stop() == 0
     assert pools.log.count("resize is dead") == 1
+
+
+def test_a_pool_acknowledges_an_excluded_kind_and_gives_back_what_a_hold_covers(pools):
+    queue = pools.patient
+    queue.update(max_attempts=3)
+    excluded = queue.kind("old").send(1)
+    refused, held = queue.kind("call").send_batch([{"body": "refused"}, {"body": "held"}])
+    queue.group().update(kinds=["call"])
+    pools.start("--processes=1", "--concurrency=1", "--prefetch=5", handlers="pool_kinds_app:handlers")
+    until_state(queue, refused, "delayed")
+    until(lambda: status(queue, held)["state"] != "in_flight")
+    assert status(queue, held).get("waiting_for") == "hold"
+    queue.group().resume()
+    assert (attempts_of(queue, [excluded, held]), pools.stop()) == ([1, 1], 0)

@@ -1,0 +1,54 @@
+"""Groups that receive only some kinds."""
+
+import pytest
+from support import run_async, status, until_state
+
+from phxqueue import PhxQueueError
+
+
+def test_a_filter_is_set_kept_replaced_and_removed(url, queue):
+    group = queue.group()
+    assert group.create(kinds=(queue.kind("b"), "a"))["kinds"] == ["a", "b"]
+    assert group.create()["kinds"] == group.update(**group.info())["kinds"] == ["a", "b"]
+    skipped, wanted = queue.kind("c").send(1), queue.kind("a").send(2)
+    assert [(each.id, each.excluded) for each in queue.receive(10)] == [(wanted.id, False)]
+    assert (status(queue, skipped)["outcome"], queue.info()["unmatched"]) == ("skipped", 1)
+    for remove in (group.update, group.create):
+        assert run_async(url, queue, lambda jobs: jobs.group().update(kinds={jobs.kind("c")}))["kinds"] == ["c"]
+        assert "kinds" not in remove(kinds=None)
+
+
+@pytest.mark.parametrize("kinds", [[], "mail", [""], ["x" * 257], [None], 1])
+def test_an_invalid_filter_is_refused(queue, kinds):
+    with pytest.raises(PhxQueueError, match=r"invalid_argument.*kind"):
+        queue.group().update(kinds=kinds)
+
+
+@pytest.mark.parametrize(("field", "code"), [("kinds", "upgrade_required"), ("leas_ms", "invalid_argument")])
+def test_a_node_without_filters_asks_for_an_upgrade(client, queue, monkeypatch, field, code):
+    async def refuse(*_):
+        raise PhxQueueError("invalid_argument", f"{field} is not a known field", field=field)
+
+    monkeypatch.setattr(client._session.transport, "request", refuse)
+    for call in (queue.group().create, queue.group().update):
+        with pytest.raises(PhxQueueError, match=code):
+            call(kinds=["a"], leas_ms=1)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_router_acknowledges_an_excluded_message_unless_it_has_a_handler(url, queue, is_async):
+    sent, errors = [queue.kind(kind).send(1, key="k") for kind in ("unknown", "known")], []
+    queue.group().update(kinds=["other"])
+
+    async def handle(message):
+        return message.excluded
+
+    def use(jobs):
+        handler = handle if is_async else lambda message: message.excluded
+        jobs.work_kinds(
+            [jobs.kind("known").handled_by(handler)], unknown_kind_ms=1, on_error=lambda e, _: errors.append(e)
+        )
+        return jobs.result(sent[1].id)
+
+    assert (run_async(url, queue, use) if is_async else use(queue)) is True
+    assert (until_state(queue, sent[0], "settled")["outcome"], errors) == ("acknowledged", [])
