@@ -1,5 +1,5 @@
 /** The option --kind, and what it adds to a request. The rules are those of the SDK, so each finds the other's messages. */
-import { Option } from 'commander';
+import { type Command, Option } from 'commander';
 import { UsageError } from '../../common/options/command_line.js';
 import { KEY_BYTES_MAX } from '../../common/queue_api/api_limits.js';
 import { dedupIdOfKind, KIND_HEADER } from '../../common/queue_api/message_fields.js';
@@ -16,6 +16,29 @@ export interface KindOptions {
 /** Returns the option --kind. A kind has the same limits as the text of a search. */
 export function kindOption(description: string): Option {
   return new Option('--kind <kind>', description).argParser(parseSearchText);
+}
+
+/** The values of the options that `addFilterOptions` adds. */
+export interface FilterOptions {
+  readonly kind?: readonly string[];
+  readonly allKinds?: boolean;
+}
+
+/** Adds the options that set and remove the filter of a consumer group. */
+export function addFilterOptions(command: Command): Command {
+  return command
+    .option(
+      '--kind <kind>',
+      'Deliver only messages of this kind. May be repeated, and replaces the earlier filter.',
+      (text: string, earlier: readonly string[] = []) => [...earlier, parseSearchText(text)],
+    )
+    .addOption(new Option('--all-kinds', 'Remove the filter, and deliver every message.').conflicts('kind'));
+}
+
+/** Returns the field that --kind or --all-kinds gives. Without it, a consumer group keeps its filter. */
+export function givenFilter({ kind, allKinds }: FilterOptions): { kinds?: readonly string[] | null } {
+  if (allKinds) return { kinds: null };
+  return kind === undefined ? {} : { kinds: kind };
 }
 
 /** Returns the kind of a message, if it has one. */

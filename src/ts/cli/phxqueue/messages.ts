@@ -281,7 +281,7 @@ function statusFields(status: Progress, blocking: readonly [string, string][]): 
     ['children', children && describeChildren(children)],
     ['dead children', status.dead_children ? `${status.dead_children}, to be redriven or dropped` : undefined],
     ['replaced children', status.replaced_children ? `${status.replaced_children} yet to end` : undefined],
-    [status.state === 'in_flight' ? 'lease ends' : 'due', status.due_at],
+    [status.state === 'in_flight' ? 'lease ends' : waiting_for === 'hold' ? 'hold ends' : 'due', status.due_at],
     ['worker', status.worker],
     ['progress', status.progress && printable(status.progress.trimEnd())],
     ['errors', status.errors_omitted ? 'some were not stored, because the store had no space' : undefined],

@@ -75,3 +75,36 @@ test.serial('a search continues after an empty page, and begins a second table a
     'ID STATE SENT KEY BODY\na ready then - x\n\nID STATE SENT KIND KEY BODY\nb ready then mail - x\nc ready then - - x\n',
   );
 });
+
+test.serial("a group's filter is set, kept, shown escaped and removed", async (t) => {
+  const name = await api.newQueue();
+  const show = async () => squeeze((await cli(`queue show ${name}`)).stdout).match(/^(kind|unmatched) .*/gm);
+  t.is(await show(), null);
+  await cli(`group create ${name} default --kind mail --kind a,\n\u001b[2J`);
+  await cli(`group create ${name} default`);
+  await cli(`send ${name} 1 --kind other`);
+  t.deepEqual(await show(), ['unmatched 1', 'kind default: a,\\n\\u001b[2J', 'kind default: mail']);
+  t.deepEqual((await cli(`group update ${name} default --kind other --json`)).json[0].kinds, ['other']);
+  for (const flags of ['--kind=', '--kind a --all-kinds'])
+    t.is((await start(`group update ${name} default ${flags}`).ended()).status, 2);
+  await cli(`group update ${name} default --all-kinds`);
+  t.deepEqual(await show(), ['unmatched 1']);
+});
+
+test.serial('holds show in the queue and in a status, until a resume ends them', async (t) => {
+  const name = await api.newQueue({ lease_ms: HOUR_MS });
+  const path = `/v1/queues/${name}`;
+  const queue = (await open(t, api.url)).queue(name);
+  for (const body of [1, 2]) await queue.send(body, { tenant: 'acme' });
+  const { messages } = (await api.call('POST', `${path}/receive`, { max: 2 })).body;
+  for (const [at, hold] of ['tenant', 'group'].entries())
+    await api.call('POST', `${path}/release`, { receipts: [messages[at].receipt], delay_ms: HOUR_MS, hold });
+  const { id } = await queue.send(3);
+  t.regex(
+    (await cli(`queue show ${name}`)).stdout,
+    /^hold +default: until \d.*default \(on hold, 1 tenant on hold\)/ms,
+  );
+  t.regex((await cli(`message show ${name} ${id}`)).stdout, /waits for +hold\n +hold ends +\d/);
+  await cli(`group resume ${name} default`);
+  t.notRegex((await cli(`queue show ${name}`)).stdout, /hold/);
+});

@@ -11,6 +11,7 @@ import { queuePath, withApi } from '../api.js';
 import { clusterTime } from '../cluster_time.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
+import { addFilterOptions, type FilterOptions, givenFilter } from '../kinds.js';
 import { noteMissingTenant } from '../messages.js';
 import { print, printable, printError, printResult, printTable, printWarning, withElapsedTime } from '../output.js';
 import { addSettings, GROUP_CHANGES, GROUP_SETTINGS, givenSettings } from '../settings.js';
@@ -30,7 +31,7 @@ interface TenantJson {
 /** Adds `group` and its subcommands. */
 export function register(program: Command): void {
   const parent = addCommand(program, 'group', {
-    summary: 'Manage the groups of a queue. Each group receives every message.',
+    summary: 'Manage the groups of a queue. Each group receives every message, or those of its kinds.',
     details: '`phxqueue queue show` lists the groups of a queue.',
     examples: ['phxqueue group create orders billing', 'phxqueue group pause orders billing'],
   });
@@ -40,8 +41,12 @@ export function register(program: Command): void {
   const create = add('create', {
     summary: 'Create a group.',
     details: `Its settings override the queue's. If the group exists, they replace all of its earlier overrides, unless
-      you pass --if-exists update.`,
-    examples: ['phxqueue group create orders billing', 'phxqueue group create orders audit --start latest --rate 10'],
+      you pass --if-exists update. Its filter stays, unless you pass --kind or --all-kinds.`,
+    examples: [
+      'phxqueue group create orders billing',
+      'phxqueue group create orders audit --start latest --rate 10',
+      'phxqueue group create orders refunds --kind order.cancelled --kind order.returned',
+    ],
   }).addOption(
     new Option('--start <position>', 'Start at the oldest kept message (the default) or with the next one.').choices([
       'earliest',
@@ -54,9 +59,18 @@ export function register(program: Command): void {
       'update',
     ]),
   );
-  addSettings(create, GROUP_SETTINGS).action(
-    async (queue: string, group: string, options: ClientOptions & { start?: string; ifExists?: string }) => {
-      const body = { start: options.start, if_exists: options.ifExists, ...givenSettings(create, GROUP_SETTINGS) };
+  addSettings(addFilterOptions(create), GROUP_SETTINGS).action(
+    async (
+      queue: string,
+      group: string,
+      options: ClientOptions & FilterOptions & { start?: string; ifExists?: string },
+    ) => {
+      const body = {
+        start: options.start,
+        if_exists: options.ifExists,
+        ...givenFilter(options),
+        ...givenSettings(create, GROUP_SETTINGS),
+      };
       const path = queuePath(queue, 'groups', group);
       const reply = await withApi(options, async (api) => {
         const existed = options.start !== undefined && (await api.request('GET', path).then(Boolean, () => false));
@@ -76,19 +90,23 @@ export function register(program: Command): void {
 
   const update = add('update', {
     summary: 'Change some settings of a group, and keep the others.',
-    details: 'The value `queue` removes an override, so that the group follows its queue again.',
+    details: `The value \`queue\` removes an override, so that the group follows its queue again. A changed filter
+      leaves the backlog as it is.`,
     examples: [
       'phxqueue group update orders billing --rate 100',
       'phxqueue group update orders billing --max-attempts queue',
+      'phxqueue group update orders refunds --all-kinds',
       'phxqueue group update ledger statistics --strict-order false',
     ],
   });
-  addSettings(update, GROUP_CHANGES).action(async (queue: string, group: string, options: ClientOptions) => {
-    const body = givenSettings(update, GROUP_CHANGES);
-    if (Object.keys(body).length === 0) throw new UsageError('give at least one setting to change');
-    const reply = await withApi(options, (api) => api.request('PATCH', queuePath(queue, 'groups', group), { body }));
-    printResult(options, reply, () => print(`Updated the group ${group} of ${queue}.`));
-  });
+  addSettings(addFilterOptions(update), GROUP_CHANGES).action(
+    async (queue: string, group: string, options: ClientOptions & FilterOptions) => {
+      const body = { ...givenFilter(options), ...givenSettings(update, GROUP_CHANGES) };
+      if (Object.keys(body).length === 0) throw new UsageError('give at least one setting to change');
+      const reply = await withApi(options, (api) => api.request('PATCH', queuePath(queue, 'groups', group), { body }));
+      printResult(options, reply, () => print(`Updated the group ${group} of ${queue}.`));
+    },
+  );
 
   add('delete', {
     summary: 'Delete a group with its leases and dead letters.',
@@ -112,6 +130,7 @@ export function register(program: Command): void {
 
   add('resume', {
     summary: 'Resume deliveries to a group.',
+    details: 'This also ends the holds that workers have put on the group or its tenants, even if it is not paused.',
     examples: ['phxqueue group resume orders billing'],
   }).action(async (queue: string, group: string, options: ClientOptions) => {
     const reply = await post(options, queuePath(queue, 'groups', group, 'resume'), { repeatable: true });

@@ -3,7 +3,7 @@ import { type Command, Option } from 'commander';
 import { UsageError } from '../../../common/options/command_line.js';
 import { splitList } from '../../../common/options/typed_values.js';
 import { describeHistoryCut } from '../../../common/queue_api/history_limits.js';
-import { formatBytes } from '../../table.js';
+import { formatBytes, formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
@@ -29,6 +29,9 @@ type Group = Partial<Record<(typeof COUNTS)[number] | 'oldest_ready_age_ms' | 'w
   /** A server before release 0.6.0 omits these two. */
   readonly deliverable?: number;
   readonly blocked_keys?: number;
+  readonly kinds?: readonly string[];
+  readonly held_until?: string;
+  readonly held_tenants?: number;
 };
 
 type Queue = {
@@ -38,6 +41,7 @@ type Queue = {
   readonly tags: Readonly<Record<string, string>>;
   readonly groups: readonly Group[];
   readonly sent?: number;
+  readonly unmatched?: number;
   readonly bytes?: number;
   readonly history_bytes?: number;
   readonly history_since?: string;
@@ -169,12 +173,14 @@ function printQueue(queue: Queue): void {
     ['partitions', partitions],
     ...(placement.some((store) => store !== 1) ? [['placement', placement.join(', ')] as const] : []),
     ['sent', sent],
+    ...(queue.unmatched === undefined ? [] : [['unmatched', queue.unmatched] as const]),
     ['size', bytes === undefined ? null : formatBytes(bytes)],
     ['history size', history_bytes === undefined ? null : formatBytes(history_bytes)],
     ['history since', queue.history_since],
     ...(queue.waiting_sends ? [['waiting sends', queue.waiting_sends] as const] : []),
     ...settingFields(queue, QUEUE_SETTINGS),
     ...queue.groups.flatMap((group) => overrideFields(queue, group)),
+    ...queue.groups.flatMap(filterAndHoldFields),
     ...Object.entries(tags).map(([tag, value]) => ['tag', `${tag}=${value}`] as const),
   ]);
   print();
@@ -187,6 +193,22 @@ function printQueue(queue: Queue): void {
 function overrideFields(queue: Queue, group: Group): [string, string][] {
   const differing = GROUP_SETTINGS.filter(({ field }) => Reflect.get(group, field) !== Reflect.get(queue, field));
   return settingFields(group, differing).map(([name, value]) => ['override', `${group.name}: ${name} ${value}`]);
+}
+
+/** Each kind has its own line, because it may contain any separator. */
+function filterAndHoldFields({ name, kinds = [], held_until }: Group): [string, string][] {
+  const fields = kinds.map((kind): [string, string] => ['kind', `${name}: ${kind}`]);
+  return held_until === undefined ? fields : [...fields, ['hold', `${name}: until ${held_until}`]];
+}
+
+/** The name of a group, with whatever `group resume` would end. */
+function labelOf({ name, paused, held_until, held_tenants }: Group): string {
+  const notes = [
+    paused && 'paused',
+    held_until && 'on hold',
+    held_tenants && `${formatCount(held_tenants, 'tenant')} on hold`,
+  ].filter(Boolean);
+  return notes.length === 0 ? name : `${name} (${notes.join(', ')})`;
 }
 
 /** Whether `deliverable` or `blocked_keys` says anything that the rest of a group's row does not. */
@@ -210,7 +232,7 @@ function printGroups(queues: readonly Queue[], is_wide: boolean): void {
       .map(withKnownCounts)
       .map((group) => [
         name,
-        group.paused ? `${group.name} (paused)` : group.name,
+        labelOf(group),
         ...COUNTS.map((count) => group[count]),
         group.ready && group.oldest_ready_age_ms ? formatAge(group.oldest_ready_age_ms) : null,
         group.workers,
