@@ -94,3 +94,66 @@ browserTest('a waiting message shows its kind, its progress and the log of each 
   t.is(await tab.page.locator('#injected').count(), 0);
   t.deepEqual([await tab.audit(), tab.problems], [[], []]);
 });
+
+browserTest("a group's kinds are shown as text, survive an edit exactly, and can be removed", async (t) => {
+  const path = 'queues/filtered/groups/default';
+  const odd = [' padded ', '"quoted"', MARKUP];
+  await fill('filtered', [ofKind('early')]);
+  await api('PATCH', path, { kinds: odd });
+  await fill('filtered', [ofKind('unwanted')]);
+  const tab = await Tab.open(t, url(), 'queues/filtered', PHONE);
+  await tab.row('Groups', '3 kinds').waitFor();
+  t.is(await tab.page.locator('dt:text-is("Unmatched") + dd').textContent(), '1');
+  const input = tab.page.locator('textarea[name="kinds"]');
+  await tab.press('Add a group');
+  await input.fill('mail');
+  await tab.submit('Add', { Name: 'mailer' });
+  await tab.row('Groups', /mailer.*1 kind/).waitFor();
+
+  await tab.visit(path);
+  await tab.card('Kinds').getByText(ON_ONE_LINE).waitFor();
+  await tab.press('Edit kinds');
+  const text = await input.inputValue();
+  await input.fill('"open');
+  await tab.submit('Save');
+  await tab.sees(/is not a JSON string/);
+  await input.fill(`${text}\n\n mail \n`);
+  await tab.submit('Save');
+  await tab.card('Kinds').getByText('mail').waitFor();
+  t.deepEqual((await api('GET', path)).kinds, [...odd, 'mail']);
+  t.deepEqual([await tab.page.locator('#injected').count(), await tab.audit()], [0, []]);
+  await tab.press('Edit kinds');
+  await input.fill('');
+  await tab.submit('Save');
+  await tab.card('Kinds').getByText('No filter').waitFor();
+  t.deepEqual(tab.problems, []);
+});
+
+for (const [hold, badge] of [
+  ['tenant', '1 tenant on hold'],
+  ['group', 'On hold until'],
+] as const) {
+  browserTest(`the hold of a ${hold} has a badge and a status, and Resume ends it`, async (t) => {
+    const queue = `held-${hold}`;
+    const job = ofKind('mail', { tenant: 'acme' });
+    const [, id] = await fill(queue, [job, job]);
+    const { messages } = await api('POST', `queues/${queue}/receive`, { max: 1, wait_ms: 20_000 });
+    await api('POST', `queues/${queue}/release`, { receipts: [messages[0].receipt], delay_ms: HOUR_MS, hold });
+    const tab = await Tab.open(t, url(), `queues/${queue}/messages/${id}`, PHONE);
+    await tab.seesStatus('On hold');
+    await tab.sees(/The hold ends at/);
+    for (const path of [`queues/${queue}/groups/default`, `queues/${queue}`]) {
+      await tab.visit(path);
+      await tab.card(path.endsWith('default') ? 'Kinds' : 'Groups').waitFor();
+      await tab.page.getByText(badge).waitFor();
+      t.deepEqual(await tab.audit(), []);
+    }
+    await tab.press('Resume');
+    await tab.page.getByText(badge).waitFor({ state: 'detached' });
+    t.deepEqual(
+      (await tab.buttons()).filter((text) => /Pause|Resume/.test(text)),
+      ['Pause'],
+    );
+    t.deepEqual(tab.problems, []);
+  });
+}

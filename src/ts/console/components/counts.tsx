@@ -1,7 +1,7 @@
 /** Shows the message counts of a group, of a queue or of all queues. */
 import type { JSX } from 'preact';
-import type { GroupCounts } from '../api_types.js';
-import { formatAge, formatNumber, NONE, plural } from '../format.js';
+import type { Group, GroupCounts } from '../api_types.js';
+import { formatAge, formatNumber, formatTime, NONE, plural } from '../format.js';
 import { Badge } from './feedback.js';
 import { type Column, Count } from './table.js';
 
@@ -45,8 +45,14 @@ export function countColumns<Row extends GroupCounts>(
   }));
 }
 
-/** A row of large numbers. */
-export function CountTiles({ counts }: { counts: GroupCounts }): JSX.Element {
+/** A row of large numbers. `unmatched` counts the messages of a queue that every group's filter has excluded. */
+export function CountTiles({
+  counts,
+  unmatched,
+}: {
+  counts: GroupCounts;
+  unmatched?: number | undefined;
+}): JSX.Element {
   const tiles = [
     ['Ready', formatNumber(counts.ready)],
     ...(counts.deliverable === undefined ? [] : [['Deliverable', formatNumber(counts.deliverable)]]),
@@ -54,6 +60,7 @@ export function CountTiles({ counts }: { counts: GroupCounts }): JSX.Element {
     ['Delayed', formatNumber(counts.delayed)],
     ['Dead letters', formatNumber(counts.dead)],
     ...(counts.blocked_keys ? [['Blocked keys', formatNumber(counts.blocked_keys)]] : []),
+    ...(unmatched === undefined ? [] : [['Unmatched', formatNumber(unmatched)]]),
     ['Oldest ready', ageOf(counts)],
   ];
   return (
@@ -71,6 +78,16 @@ export function CountTiles({ counts }: { counts: GroupCounts }): JSX.Element {
 /** The number of keys that dead letters block, unless there are none. */
 export function BlockedKeysBadge({ count }: { count: number | undefined }): JSX.Element | null {
   return count ? <Badge tone="warning">{plural(count, 'blocked key')}</Badge> : null;
+}
+
+/** The holds of a group and of its tenants, if there are any. */
+export function HoldBadges({ held_until, held_tenants = 0 }: Pick<Group, 'held_until' | 'held_tenants'>): JSX.Element {
+  return (
+    <>
+      {held_until !== undefined && <Badge tone="warning">On hold until {formatTime(held_until)}</Badge>}
+      {held_tenants > 0 && <Badge tone="warning">{plural(held_tenants, 'tenant')} on hold</Badge>}
+    </>
+  );
 }
 
 function ageOf({ ready, oldest_ready_age_ms }: GroupCounts): string {

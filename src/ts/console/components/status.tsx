@@ -14,10 +14,10 @@ export const OUTCOMES: Readonly<Record<NonNullable<MessageStatus['outcome']>, Wo
   replaced: ['Replaced', 'neutral', 'A later message with the same deduplication ID has taken its place.'],
   expired: ['Expired', 'warning', "The queue's retention ended before a worker acknowledged the message."],
   purged: ['Purged', 'neutral', 'The message was purged or deleted before a worker acknowledged it.'],
-  skipped: ['Skipped', 'neutral', 'The group started after this message.'],
+  skipped: ['Skipped', 'neutral', 'The group started after this message, or its filter excluded the message.'],
   unknown: ['Outcome unknown', 'neutral', 'The group is done with the message, but has no record of how it ended.'],
 };
-const WAITS: Readonly<Record<NonNullable<MessageStatus['waiting_for']>, Wording>> = {
+const WAITS: Readonly<Record<NonNullable<MessageStatus['waiting_for']> | 'hold', Wording>> = {
   delay: ['Scheduled', 'info', 'The message waits for its time.'],
   retry: ['Retrying', 'warning', 'The message waits for its next attempt.'],
   key: ['Blocked by key', 'warning', 'The message waits for an earlier message with the same key.'],
@@ -25,6 +25,7 @@ const WAITS: Readonly<Record<NonNullable<MessageStatus['waiting_for']>, Wording>
   tenant: ['Blocked by tenant', 'warning', 'Its tenant has reached the limit of its concurrency or its rate.'],
   rate: ['Blocked by rate', 'warning', 'The group has reached its rate limit.'],
   pause: ['Blocked by pause', 'warning', 'The group is paused.'],
+  hold: ['On hold', 'warning', 'A worker has put its tenant or group on hold. Resuming the group ends the hold.'],
   concurrency: ['Blocked by concurrency', 'warning', 'The group has as many messages in flight as its limit allows.'],
   worker: ['Ready', 'neutral', 'The message waits for a worker.'],
   sleep: ['Sleeping', 'info', 'The workflow sleeps.'],

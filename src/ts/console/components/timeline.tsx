@@ -114,6 +114,12 @@ function isAborted({ state, outcome, abort_requested }: MessageStatus): boolean 
   return state !== 'dead' && (outcome === 'aborted' || abort_requested === true);
 }
 
+function describeDue({ state, waiting_for, waiting_step }: MessageStatus): string {
+  if (state === 'in_flight') return 'The lease ends';
+  if (String(waiting_for) === 'hold') return 'The hold ends';
+  return waiting_step === undefined ? 'It is due' : 'The workflow wakes';
+}
+
 function Present({ sent_at, status }: { sent_at: string; status: MessageStatus }): JSX.Element {
   const { started_at, finished_at, reason, waiting_step, generation, carried } = status;
   const { state, attempts, due_at, worker, progress, result, result_base64, result_omitted } = status;
@@ -153,8 +159,7 @@ function Present({ sent_at, status }: { sent_at: string; status: MessageStatus }
       )}
       {due_at !== undefined && (
         <p>
-          {is_running ? 'The lease ends' : waiting_step === undefined ? 'It is due' : 'The workflow wakes'} at{' '}
-          <TimeFromNow instant={due_at} />.
+          {describeDue(status)} at <TimeFromNow instant={due_at} />.
         </p>
       )}
       {progress !== undefined && <Value label="Progress" text={progress} />}

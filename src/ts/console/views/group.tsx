@@ -1,14 +1,15 @@
-/** One group of a queue: its counts, its workers or its push, and its tenants. */
+/** One group of a queue: its counts, its workers or its push, its kinds, and its tenants. */
 import type { JSX } from 'preact';
 import { queuePath } from '../api.js';
 import type { Queue } from '../api_types.js';
-import { CountTiles } from '../components/counts.js';
+import { CountTiles, HoldBadges } from '../components/counts.js';
 import { DialogButton } from '../components/dialog.js';
 import { Badge, Empty, Loaded } from '../components/feedback.js';
 import { Card } from '../components/layout.js';
 import { useGet } from '../resource.js';
 import { may } from '../session.js';
 import { GroupActions } from './group_actions.js';
+import { KindsCard } from './group_kinds.js';
 import { PushCard } from './push.js';
 import { PushForm } from './push_form.js';
 import { EditGroupSettings } from './settings.js';
@@ -27,6 +28,7 @@ export function GroupView({ queue: info, name }: { queue: Queue; name: string })
         <h2>
           Group {name}
           {group.paused && <Badge tone="neutral">Paused</Badge>}
+          <HoldBadges {...group} />
         </h2>
         {may('admin', queue) && (
           <GroupActions queue={queue} group={group}>
@@ -38,6 +40,7 @@ export function GroupView({ queue: info, name }: { queue: Queue; name: string })
       </div>
       <CountTiles counts={group} />
       {group.pushes ? <PushCard queue={queue} group={name} /> : <Workers queue={queue} group={name} />}
+      {info.pub_id === undefined && <KindsCard queue={queue} group={group} />}
       <Tenants queue={queue} group={name} />
     </>
   );

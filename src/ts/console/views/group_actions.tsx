@@ -20,15 +20,21 @@ interface GroupProps {
 
 /** The buttons that pause, replay, purge and delete a group, after any further ones in `children`. */
 export function GroupActions({ queue, group, children }: GroupProps & { children?: ComponentChildren }): JSX.Element {
-  const { name, paused } = group;
-  const toggle = async (): Promise<string> => {
-    await request('POST', queuePath(queue, 'groups', name, paused ? 'resume' : 'pause'));
-    return `${paused ? 'Resumed' : 'Paused'} the group ${name}.`;
+  const { name, paused, held_until, held_tenants = 0 } = group;
+  const post = (action: string, done: string) => async (): Promise<string> => {
+    await request('POST', queuePath(queue, 'groups', name, action));
+    return `${done} the group ${name}.`;
   };
+  const resume = post('resume', 'Resumed');
   return (
     <div class="actions">
       {children}
-      <button type="button" class="small" onClick={act(toggle)}>
+      {!paused && (held_until !== undefined || held_tenants > 0) && (
+        <button type="button" class="small" title="End all holds of the group" onClick={act(resume)}>
+          Resume
+        </button>
+      )}
+      <button type="button" class="small" onClick={act(paused ? resume : post('pause', 'Paused'))}>
         {paused ? 'Resume' : 'Pause'}
       </button>
       <DialogButton class="small" dialog={<Replay queue={queue} group={group} />}>

@@ -3,28 +3,30 @@ import type { JSX } from 'preact';
 import { queuePath, request } from '../api.js';
 import type { Group, Queue, QueueStatsJson } from '../api_types.js';
 import { Charts } from '../components/charts.js';
-import { BlockedKeysBadge, CountTiles, countColumns, sumCounts } from '../components/counts.js';
+import { BlockedKeysBadge, CountTiles, countColumns, HoldBadges, sumCounts } from '../components/counts.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';
 import { Badge, Empty, Loaded } from '../components/feedback.js';
 import { Choice, Field, type FieldReader } from '../components/fields.js';
 import { Card } from '../components/layout.js';
 import { type Column, Count, Table } from '../components/table.js';
+import { plural } from '../format.js';
 import { useGet } from '../resource.js';
 import { linkTo } from '../router.js';
 import { may } from '../session.js';
 import { GroupActions } from './group_actions.js';
+import { KindsField, readKinds } from './group_kinds.js';
 import { PushBadge } from './push.js';
 import { Sources } from './sources.js';
 
 /** The first tab of a queue. */
-export function Groups({ queue: { name: queue, groups, pub_id } }: { queue: Queue }): JSX.Element {
+export function Groups({ queue: { name: queue, groups, pub_id, unmatched } }: { queue: Queue }): JSX.Element {
   const stats = useGet<QueueStatsJson>(may('monitor', queue) ? queuePath(queue, 'stats') : null);
   const is_admin = may('admin', queue);
   const columns: (Column<Group> | false)[] = [
     {
       label: 'Group',
       kind: 'title',
-      cell: ({ name, paused, consumes_by, pushes, blocked_keys }) => (
+      cell: ({ name, paused, consumes_by, pushes, blocked_keys, kinds, ...holds }) => (
         <>
           {consumes_by === 'lease' && may('monitor', queue) ? (
             <a href={linkTo(queuePath(queue, 'groups', name))}>{name}</a>
@@ -33,7 +35,9 @@ export function Groups({ queue: { name: queue, groups, pub_id } }: { queue: Queu
           )}
           {consumes_by === 'cursor' && <Badge tone="neutral">By cursor</Badge>}
           {pushes && <PushBadge queue={queue} group={name} />}
+          {kinds && <Badge tone="neutral">{plural(kinds.length, 'kind')}</Badge>}
           {paused && <Badge tone="neutral">Paused</Badge>}
+          <HoldBadges {...holds} />
           <BlockedKeysBadge count={blocked_keys} />
           {stats.data?.queue.unattended_groups.includes(name) && <Badge tone="warning">No worker</Badge>}
         </>
@@ -57,13 +61,13 @@ export function Groups({ queue: { name: queue, groups, pub_id } }: { queue: Queu
       },
   ];
   const add = is_admin && (
-    <DialogButton class="small" dialog={<NewGroup queue={queue} />}>
+    <DialogButton class="small" dialog={<NewGroup queue={queue} may_filter={pub_id === undefined} />}>
       Add a group
     </DialogButton>
   );
   return (
     <>
-      <CountTiles counts={sumCounts(groups)} />
+      <CountTiles counts={sumCounts(groups)} unmatched={unmatched} />
       {may('monitor', queue) && <Loaded resource={stats}>{({ history }) => <Charts history={history} />}</Loaded>}
       <Card title="Groups" actions={add}>
         {groups.length === 0 ? (
@@ -77,24 +81,25 @@ export function Groups({ queue: { name: queue, groups, pub_id } }: { queue: Queu
   );
 }
 
-function NewGroup({ queue }: { queue: string }): JSX.Element {
+function NewGroup({ queue, may_filter }: { queue: string; may_filter: boolean }): JSX.Element {
   const submit = async (field: FieldReader): Promise<string> => {
     const name = field('name');
     // For an existing group, the PUT would remove the settings that it overrides.
     const { groups } = await request<Queue>('GET', queuePath(queue));
     if (groups.some((group) => group.name === name)) throw new Error(`The queue already has a group ${name}.`);
-    await request('PUT', queuePath(queue, 'groups', name), { start: field('start') });
+    await request('PUT', queuePath(queue, 'groups', name), { start: field('start'), kinds: readKinds(field) });
     return `Added the group ${name}.`;
   };
   return (
     <FormDialog title={`Add a group to ${queue}`} verb="Add" submit={submit}>
-      <p>Each group receives every message of the queue, independently of the other groups.</p>
+      <p>Each group receives the messages of the queue, independently of the other groups.</p>
       <Field label="Name" name="name" required />
       <Choice
         label="Start with"
         name="start"
         choices={{ earliest: 'The oldest stored message', latest: 'The next message that is sent' }}
       />
+      {may_filter && <KindsField />}
     </FormDialog>
   );
 }
