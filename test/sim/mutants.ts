@@ -3,6 +3,7 @@ import type { PlantedMutant } from '../support/mutants.js';
 import { MUTANTS as CORE } from './core/mutants.js';
 import { MUTANTS as MOVES } from './moves/mutants.js';
 import { CONVERSATION_MUTANTS, SIGNAL_LOST_IN_MOVE } from './queues/conversations/mutants.js';
+import { FILTER_MUTANTS } from './queues/filters/mutants.js';
 import { MUTANTS as QUEUES } from './queues/mutants.js';
 import { STREAM_MUTANTS } from './queues/streams/mutants.js';
 import { WORKFLOW_MUTANTS } from './queues/workflows/mutants.js';
@@ -20,6 +21,7 @@ export const MUTANT_SETS: readonly {
   { simulator: 'queues', seeds_max: 200, mutants: [...QUEUES, ...WORKFLOW_MUTANTS, ...CONVERSATION_MUTANTS] },
   { simulator: 'streams', seeds_max: 200, mutants: STREAM_MUTANTS },
   { simulator: 'moves', seeds_max: 200, mutants: [...MOVES, SIGNAL_LOST_IN_MOVE] },
+  { simulator: 'filters', seeds_max: 200, mutants: FILTER_MUTANTS },
 ];
 
 /** An outdated patch fails in these ways, which say nothing about the checks. A wrapped error may have lost its name. */

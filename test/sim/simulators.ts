@@ -31,7 +31,7 @@ interface Simulator {
 }
 
 /** `batched` is the replica simulator with followers that get and apply values in batches. */
-export type SimulatorName = 'replica' | 'batched' | 'core' | 'queues' | 'streams' | 'moves' | 'pairs';
+export type SimulatorName = 'replica' | 'batched' | 'core' | 'queues' | 'streams' | 'moves' | 'filters' | 'pairs';
 
 /** The simulators, by their names on the command line. */
 export const SIMULATORS: Readonly<Record<SimulatorName, Simulator>> = {
@@ -70,6 +70,15 @@ export const SIMULATORS: Readonly<Record<SimulatorName, Simulator>> = {
     acknowledged_floor: 10,
     run: async (options) => runReplicas(options, (await import('./moves/scenario.js')).MOVES_SCENARIO),
     rarePaths: () => import('./moves/rules.js'),
+  },
+  filters: {
+    faults_ms: 6_000,
+    acknowledged_floor: 10,
+    run: async (options) => {
+      const { FILTERS_SCENARIO, withDrawnSteps } = await import('./queues/filters/scenario.js');
+      return withDrawnSteps(options.seed, () => runReplicas(options, FILTERS_SCENARIO));
+    },
+    rarePaths: () => import('./queues/filters/rare_paths.js'),
   },
   pairs: { faults_ms: 0, acknowledged_floor: 0, run: runPairs, rarePaths: () => import('./queues/pairs/coverage.js') },
 };

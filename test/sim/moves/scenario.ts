@@ -16,7 +16,8 @@ import type { Scenario } from '../replica/scenario.js';
 import type { World } from '../replica/world.js';
 import { MoveRules } from './rules.js';
 
-const STORES = [1, 2, 3];
+/** The ids of the stores that the replicas play. */
+export const STORES = [1, 2, 3];
 
 /** Runs named queues and moves in a `Simulation`. */
 export const MOVES_SCENARIO: Scenario = {
@@ -38,17 +39,7 @@ class MovingApplication extends QueueApplication {
   }
 
   override serve(replica: Replica, node: PaxosNode, environment: Environment): Server {
-    const server = super.serve(replica, node, environment);
-    const { context, handlers } = server.queues;
-    const [checkTarget, locate] = [context.checkTarget.bind(context), handlers.LocatePartition];
-    // The replica believes that it is store 1, and answers for the other stores too.
-    context.checkTarget = (target) => ({ ...checkTarget(target && { ...target, store_id: 1 }), ...target });
-    const LocatePartition: typeof locate = async (...request) => {
-      const { placement, is_moving } = await locate(...request);
-      return { is_moving, placement: placement && { ...placement, store_id: 1 } };
-    };
-    Object.assign(handlers, { LocatePartition });
-    return server;
+    return playAllStores(super.serve(replica, node, environment));
   }
 
   override applied(replica: Replica, group: number, instance: number, commands: readonly Command[]): void {
@@ -61,12 +52,25 @@ class MovingApplication extends QueueApplication {
   }
 }
 
+/** Makes a server, which believes that it is store 1, answer for the other stores too. */
+export function playAllStores(server: Server): Server {
+  const { context, handlers } = server.queues;
+  const [checkTarget, locate] = [context.checkTarget.bind(context), handlers.LocatePartition];
+  context.checkTarget = (target) => ({ ...checkTarget(target && { ...target, store_id: 1 }), ...target });
+  const LocatePartition: typeof locate = async (...request) => {
+    const { placement, is_moving } = await locate(...request);
+    return { is_moving, placement: placement && { ...placement, store_id: 1 } };
+  };
+  Object.assign(handlers, { LocatePartition });
+  return server;
+}
+
 /** Moves any queue of the run, and cancels or forces some of the moves. */
-async function moveQueues(client: Client): Promise<void> {
+export async function moveQueues(client: Client, pause_mean_ms = 100): Promise<void> {
   const { random } = client;
   const { catalog, moves } = client.queues;
   for (;;) {
-    await client.sleep(random.wait(100));
+    await client.sleep(random.wait(pause_mean_ms));
     const listed = (await unlessPassing(moves.list(0, client.options())))?.moves ?? [];
     const id = listed[0]?.move?.id;
     if (id !== undefined && random.chance(0.15)) {

@@ -320,7 +320,8 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     const value = enclosingValue(commands);
     this.#world.checker(group).applied(this.id, instance, this.appliedThrough(group), value, commands);
     this.#applied[group] = instance;
-    const results = this.store.apply(group, instance, commands);
+    const results =
+      this.#world.application?.apply?.(this, group, instance, commands) ?? this.store.apply(group, instance, commands);
     this.#world.application?.applied?.(this, group, instance, commands);
     const { role, ballot } = this.node?.status(group) ?? { role: '', ballot: 0 };
     if (role === 'leader' && commands.length > 0 && originOf(value) !== ballot) {

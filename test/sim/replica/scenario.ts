@@ -23,6 +23,8 @@ export interface Application {
   isPrepared?(): boolean;
   /** Called when a replica's node has started. `environment` has the clocks and timers of its process. */
   serve?(replica: Replica, node: PaxosNode, environment: Environment): Service;
+  /** If present, applies an instance to the replica's store, and returns the results of its commands. */
+  apply?(replica: Replica, group: number, instance: number, commands: readonly Command[]): readonly unknown[];
   /** Called when a replica has applied an instance, also while it replays its log. */
   applied?(replica: Replica, group: number, instance: number, commands: readonly Command[]): void;
   /** Called when all faults have ended. */

@@ -2,31 +2,14 @@
  * Runs trees of workflows on two virtual stores, and restores both or one of them from backups with two cuts. The
  * simulator cannot do that, because its checks of Paxos follow one log for the whole run.
  */
-import { sleep } from '../../../../src/ts/common/time/environment.js';
-import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
-import { StoreRenewal } from '../../../../src/ts/store/backup/renewal.js';
-import { TwoCutMachine } from '../../../../src/ts/store/backup/two_cuts.js';
-import type { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
-import type { VirtualStore } from '../../../support/virtual_store.js';
+import { BackupRun } from './backup_run.js';
 import { WorkflowPrograms } from './programs.js';
-import type { Cuts } from './rules.js';
 import { TASKS } from './trees.js';
-import { VirtualRun } from './virtual_run.js';
 
 const RESTORES = 3;
-/** Longer than the time limit of any call, so that no request of the old cluster reaches the new one. */
-const OUTAGE_MS = 4_000;
-
-/** The backup of one store. `machine` has the state of the first cut. */
-interface Backup extends Cuts {
-  readonly store: VirtualStore;
-  readonly machine: TwoCutMachine;
-  readonly first_cut: number;
-  readonly second_cut: number;
-}
 
 /** One run, which its seed determines. */
-export class RestoreRun extends VirtualRun {
+export class RestoreRun extends BackupRun {
   protected readonly programs: WorkflowPrograms;
 
   constructor(seed: number, trace?: (line: string) => void) {
@@ -43,65 +26,19 @@ export class RestoreRun extends VirtualRun {
       programs.start((role, program) => this.launch(role, program));
       await this.pass(1_000);
       this.restart(this.random('faults').pick(stores));
-      const backups = await this.#backUp();
+      const backups = await this.backUp();
       await this.pass(300);
-      await this.#restore(this.random('faults').chance(0.5) ? backups : [this.random('faults').pick(backups)], round);
+      const restored = this.random('faults').chance(0.5) ? backups : [this.random('faults').pick(backups)];
+      await this.restore(restored, round);
+      programs.rules.restored((queue) => restored.find(({ store }) => store.store_id === storeOf(queue)));
     }
     await this.drain();
     programs.rules.finish();
     return this.finish();
-  }
-
-  async #backUp(): Promise<Backup[]> {
-    const { stores } = this.cluster;
-    const begun: Omit<Backup, 'second_cut' | 'second_ms'>[] = [];
-    for (const store of this.random('faults').pick([stores, stores.toReversed()])) {
-      await this.pass(200);
-      const first_cut = store.log.appliedThrough(0);
-      const machine = new TwoCutMachine(1, first_cut);
-      copyState(store.machine, machine);
-      begun.push({ store, machine, first_cut, first_ms: this.clock.monotonic_ms() });
-    }
-    const backups: Backup[] = [];
-    for (const each of this.random('faults').pick([begun, begun.toReversed()])) {
-      await this.pass(200);
-      backups.push({ second_cut: each.store.log.appliedThrough(0), second_ms: this.clock.monotonic_ms(), ...each });
-    }
-    return backups;
-  }
-
-  async #restore(backups: readonly Backup[], round: number): Promise<void> {
-    for (const { store } of backups) {
-      store.is_reachable = false;
-      store.queues.stop();
-    }
-    const running = this.running.splice(0);
-    for (const { client } of running) client.alive = false;
-    await this.clock.finish(Promise.all([sleep(this.clock, OUTAGE_MS), ...running.map(({ ended }) => ended)]));
-    for (const { store, machine, first_cut, second_cut, first_ms, second_ms } of backups) {
-      this.trace(`store ${store.store_id} is restored with the cuts at ${first_ms} and ${second_ms}`);
-      // The store keeps its log, which stands in for the copy in the backup.
-      store.log.corrupt.clear();
-      for (let at = first_cut + 1; at <= second_cut; at += 1)
-        machine.apply(0, at, commandsIn(await store.log.value(0, at)));
-      const raise = (counter: number): number => Math.max(counter + 2 ** 32, round * 2 ** 44);
-      new StoreRenewal(store.store_id, 1, raise).renew(machine.group(0));
-      copyState(machine, store.machine);
-      store.checkpoint();
-      store.restart();
-      store.is_reachable = true;
-    }
-    this.reached.add(backups.length === 1 ? 'one store is restored' : 'all stores are restored');
-    this.programs.rules.restored((queue) => backups.find(({ store }) => store.store_id === storeOf(queue)));
   }
 }
 
 /** The queue that gets deleted shares the catalog's store, because a store that is restored alone lacks newer queues. */
 function storeOf(queue: string): number {
   return queue === TASKS ? 2 : 1;
-}
-
-function copyState(from: StoreStateMachine, to: StoreStateMachine): void {
-  to.restore(0, Buffer.concat(from.snapshot(0)), Buffer.concat(from.retention(0)));
-  to.restored(0);
 }

@@ -1,0 +1,47 @@
+import type { PlantedMutant } from '../../../support/mutants.js';
+
+const LEASES = 'store/named/replicated/leases';
+const [LANE_GROUP, SCHEDULER] = [`${LEASES}/lanes/lane_group.js`, `${LEASES}/lanes/scheduler.js`];
+
+/** The bugs in filters and holds that the simulator must find. */
+export const FILTER_MUTANTS: readonly PlantedMutant[] = [
+  {
+    name: 'a message overtakes its key across a skipped message',
+    violation: /key overtaken:/,
+    changes: [
+      { file: LANE_GROUP, from: '(this.filter ?? this.#shared).chains', to: 'this.#shared.chains' },
+      { file: LANE_GROUP, from: 'ref.key_hash !== 0 && this.filter === null', to: 'ref.key_hash !== 0' },
+      { file: `${LEASES}/lanes/shared_backlog.js`, from: 'groups.some(usesSharedChains)', to: 'true' },
+    ],
+  },
+  {
+    name: 'a new message ignores the filter',
+    violation: /unwanted kind:/,
+    changes: [{ file: `${LEASES}/partition.js`, from: 'if (group.accepts(ref))', to: 'if (true)' }],
+  },
+  {
+    name: 'a delayed message loses its kind',
+    violation: /missing kind:/,
+    changes: [{ file: `${LEASES}/message_ref.js`, from: 'ref.kind_hash)', to: '0)' }],
+  },
+  {
+    name: 'the scheduler ignores the hold of a tenant',
+    violation: /leased during a hold:/,
+    changes: [{ file: SCHEDULER, from: ' || this.holds.has(tenant.hash)', to: '' }],
+  },
+  {
+    name: 'the scheduler ignores the hold of a group',
+    violation: /leased during a hold:/,
+    changes: [{ file: SCHEDULER, from: 'if (this.holds.has(WHOLE_GROUP))', to: 'if (false)' }],
+  },
+  {
+    name: 'a moved hold keeps the clock of its source',
+    violation: /leased during a hold:|held without a hold:/,
+    changes: [{ file: SCHEDULER, from: 'this.holds.shift(by_ms);', to: '' }],
+  },
+  {
+    name: 'a resume ends no hold',
+    violation: /held without a hold:/,
+    changes: [{ file: LANE_GROUP, from: 'this.scheduler.endHolds();', to: ';' }],
+  },
+];

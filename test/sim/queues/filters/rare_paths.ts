@@ -1,0 +1,22 @@
+/** The rare paths that need neither replicas nor moves. */
+export const FILTER_PATHS: readonly string[] = [
+  ...['send', 'due message', 'replay', 'new group', 'redrive'].map((cause) => `a filter lacks the kind of a ${cause}`),
+  ...[true, false].map((is_on) => `a key goes on after another kind, strict_order: ${is_on}`),
+  'a backlog outlasts its filter',
+  'a replay takes several commands',
+  'a resume ends a hold',
+  'another tenant continues during a hold',
+  'every group skips a message',
+];
+
+const FAULT_PATHS = [
+  'a partition moves during a hold',
+  'a received checkpoint is installed',
+  'a restart from a checkpoint',
+  'the master changes during a hold',
+];
+
+/** Returns the rare paths that a campaign did not reach. */
+export function neverReached(reached: ReadonlyMap<string, number>): string[] {
+  return [...FILTER_PATHS, ...FAULT_PATHS].filter((name) => !reached.get(name));
+}
