@@ -15,6 +15,11 @@ export const FILTER_MUTANTS: readonly PlantedMutant[] = [
     ],
   },
   {
+    name: 'a replay leaves out an unsettled message of another kind',
+    violation: /key overtaken:/,
+    changes: [{ file: LANE_GROUP, from: '!this.taken.has(position) && !this.filter', to: '!this.filter' }],
+  },
+  {
     name: 'a new message ignores the filter',
     violation: /unwanted kind:/,
     changes: [{ file: `${LEASES}/partition.js`, from: 'if (group.accepts(ref))', to: 'if (true)' }],

@@ -14,6 +14,7 @@ export class FilterRestoreRun extends BackupRun {
   /** Resolves to the first violation of each rule. */
   async run(): Promise<string[]> {
     const [{ stores }, programs] = [this.cluster, this.programs];
+    this.cluster.history_bytes_max = this.random('faults').pick([0, 2_000, 2 ** 30]);
     for (const store of stores) this.#watch(store);
     await this.clock.finish(this.launch('setup', (client) => programs.create(client)));
     for (let round = 1; round <= RESTORES; round += 1) {
