@@ -22,8 +22,7 @@ const WAITS = [
   'sleep',
   'signal',
   'children',
-  // The console's table of waits must have this value before the static type can.
-  'hold' as never,
+  'hold',
 ] as const;
 
 const FailedAttempt = Type.Object(
