@@ -79,6 +79,7 @@ public final class Check {
     show("getGroup", api.getGroup("tuned", "patched"));
     show("getHealth", api.getHealth());
     show("getMessage", api.getMessage("orders", id, null, null, since));
+    show("followStatus", api.followStatus("orders", id, null, null, null));
     show("getMessageByDedupId", api.getMessageByDedupId("order 1", "orders", null, "acme", null, null, null));
     show("getMetrics", api.getMetrics());
     show("getOpenApi", api.getOpenApi());
@@ -90,11 +91,11 @@ public final class Check {
     show("getSchedule", api.getSchedule("tuned", "nightly"));
     show("getSource", api.getSource("orders", "db/1"));
     show("getStats", api.getStats(null, null, null, null, null, null));
-    show("listChildren", api.listChildren("orders", id, null, null, null, true, null, null));
-    show("listDeadLetters", api.listDeadLetters("orders", null, null, null, null, null, null, null));
+    show("listChildren", api.listChildren("orders", id, null, null, null, true, null, null, null));
+    show("listDeadLetters", api.listDeadLetters("orders", null, null, null, null, null, null, null, null));
     show("listKeys", api.listKeys());
     show("listMembers", api.listMembers(null));
-    show("listMessages", api.listMessages("orders", null, "in_flight", null, null, null, null, null, null, null, null));
+    show("listMessages", api.listMessages("orders", null, "in_flight", null, null, null, null, null, null, null, null, null));
     show("listMoves", api.listMoves());
     show("listQueues", api.listQueues(null, null, null));
     show("listSchedules", api.listSchedules("tuned", null, null));

@@ -91,6 +91,7 @@ func read(api *ClientWithResponses, id, ticket string) {
 	show("getGroup", must(api.GetGroupWithResponse(ctx, "tuned", "patched")).JSON200)
 	show("getHealth", string(must(api.GetHealthWithResponse(ctx)).Body))
 	show("getMessage", must(api.GetMessageWithResponse(ctx, "orders", id, &GetMessageParams{StepsSince: &since})).JSON200)
+	show("followStatus", must(api.FollowStatusWithResponse(ctx, "orders", id, nil)).JSON200)
 	show("getMessageByDedupId", must(api.GetMessageByDedupIdWithResponse(ctx, "orders", &GetMessageByDedupIdParams{DedupId: "order 1", Tenant: ptr("acme")})).JSON200)
 	show("getMetrics", string(must(api.GetMetricsWithResponse(ctx)).Body))
 	show("getOpenApi", must(api.GetOpenApiWithResponse(ctx)).JSON200)
