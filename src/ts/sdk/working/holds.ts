@@ -45,7 +45,7 @@ export class PendingHolds {
     lease.whenSettled(() => {
       pending.count -= 1;
       if (pending.count > 0) return;
-      // A delivery from before the hold may still be on its way, and looks like one from after a resume.
+      // A delivery from before the hold may still be in flight, and looks like one from after a resume.
       this.#host.endReceive();
       this.#pending.delete(key);
       for (const end of pending.waits) end();
