@@ -95,7 +95,7 @@ export class KindRules {
         if (other.key !== row.key || other.tenant !== row.tenant || other.id === row.id) continue;
         const is_earlier = other.position < row.position;
         if (is_earlier && !passes(group, other))
-          this.#reporter.sometimes(`a key goes on after another kind, strict_order: ${settings.strict_order}`);
+          this.#reporter.sometimes(`a key continues after another kind, strict_order: ${settings.strict_order}`);
         if (!group.open.has(other.position) || leased.slice(0, at).includes(other)) continue;
         // A replay does not interrupt the messages that it leaves out.
         const goes_first = is_retry && (row.is_redriven || this.#replayed.has(`${group_id} ${other.position}`));

@@ -9,6 +9,7 @@ const [RESTORES, RESTARTS_PER_RESTORE] = [2, 4];
 /** One run, which its seed determines. */
 export class FilterRestoreRun extends BackupRun {
   readonly #observer = new Observer(this.reporter, this.trace);
+  protected override readonly changes_groups = true;
   protected readonly programs = new FilterPrograms(this.random, this.#observer);
 
   /** Resolves to the first violation of each rule. */
@@ -26,6 +27,8 @@ export class FilterRestoreRun extends BackupRun {
       const cuts = new Map<VirtualStore, ReturnType<Observer['cut']>>();
       const backups = await this.backUp((store) => cuts.set(store, this.#observer.cut()));
       await this.pass(200);
+      // The other store adopts the catalog before its renewal.
+      backups.sort((one, other) => other.store.store_id - one.store.store_id);
       await this.restore(backups, round, (store) => cuts.get(store)?.(store.state));
     }
     await this.drain();

@@ -20,7 +20,10 @@ interface Backup extends Cuts {
 
 /** A run that can back up its stores with two cuts, and restore them. */
 export abstract class BackupRun extends VirtualRun {
-  /** Takes both cuts of each store, while the programs go on. */
+  /** Whether groups may change between the cuts. Each store must then match its partitions to the catalog's backup. */
+  protected readonly changes_groups: boolean = false;
+
+  /** Takes both cuts of each store, while the programs continue. */
   protected async backUp(onFirstCut?: (store: VirtualStore) => void): Promise<Backup[]> {
     const { stores } = this.cluster;
     const begun: Omit<Backup, 'second_cut' | 'second_ms'>[] = [];
@@ -59,8 +62,12 @@ export abstract class BackupRun extends VirtualRun {
       store.log.corrupt.clear();
       for (let at = first_cut + 1; at <= second_cut; at += 1)
         machine.apply(0, at, commandsIn(await store.log.value(0, at)));
+    }
+    for (const { store, machine } of backups) {
       const raise = (counter: number): number => Math.max(counter + 2 ** 32, round * 2 ** 44);
-      new StoreRenewal(store.store_id, 1, raise).renew(machine.group(0));
+      const renewal = new StoreRenewal(store.store_id, 1, raise);
+      if (this.changes_groups) for (const each of backups) renewal.adoptCatalog(each.machine.group(0));
+      renewal.renew(machine.group(0));
       copyState(machine, store.machine);
       onRestored?.(store);
       store.checkpoint();
