@@ -57,9 +57,8 @@ function lazyDriver(command: readonly string[]): () => Driver {
 export function testConformance(are_quick: boolean): void {
   for (const { name, command, quick_cases } of DRIVERS) {
     const driver = lazyDriver(command);
+    const declare = command[0] !== PYTHON || HAS_PYTHON ? test : test.skip;
     for (const each of cases.filter(({ title }) => quick_cases.test(title) === are_quick)) {
-      // The Python drivers lack the action `hold`.
-      const declare = command[0] !== PYTHON || (HAS_PYTHON && !each.title.startsWith('holds:')) ? test : test.skip;
       declare(`${name}, ${each.title}`, async (t) => {
         const has_used_stream = await run(driver, each);
         if (each.title.startsWith('retries:')) t.is(has_used_stream, command.includes('stream'));

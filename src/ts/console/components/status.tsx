@@ -17,7 +17,7 @@ export const OUTCOMES: Readonly<Record<NonNullable<MessageStatus['outcome']>, Wo
   skipped: ['Skipped', 'neutral', 'The group started after this message, or its filter excluded the message.'],
   unknown: ['Outcome unknown', 'neutral', 'The group is done with the message, but has no record of how it ended.'],
 };
-const WAITS: Readonly<Record<NonNullable<MessageStatus['waiting_for']> | 'hold', Wording>> = {
+const WAITS: Readonly<Record<NonNullable<MessageStatus['waiting_for']>, Wording>> = {
   delay: ['Scheduled', 'info', 'The message waits for its time.'],
   retry: ['Retrying', 'warning', 'The message waits for its next attempt.'],
   key: ['Blocked by key', 'warning', 'The message waits for an earlier message with the same key.'],

@@ -116,7 +116,7 @@ function isAborted({ state, outcome, abort_requested }: MessageStatus): boolean 
 
 function describeDue({ state, waiting_for, waiting_step }: MessageStatus): string {
   if (state === 'in_flight') return 'The lease ends';
-  if (String(waiting_for) === 'hold') return 'The hold ends';
+  if (waiting_for === 'hold') return 'The hold ends';
   return waiting_step === undefined ? 'It is due' : 'The workflow wakes';
 }
 

@@ -53,6 +53,8 @@ def act(client, message, kind, value):
             return message.nack(**value)
         case "postpone":
             return message.postpone(value)
+        case "hold":
+            return message.postpone(**value)
         case "progress":
             return message.progress(value)
         case "send":

@@ -1,0 +1,71 @@
+/** Random commands with so few steps that most of them meet a replay which has yet to examine its messages. */
+import { deepStrictEqual, ok } from 'node:assert';
+import test from 'ava';
+import { Random } from '../../../../../support/random.js';
+import { type Leased, refusalOf, restoreFrom } from '../fixture.js';
+import { DAY_MS, replacing } from '../jobs.js';
+import { SteppedQueue, upTo } from '../stepped.js';
+
+const GROUP_IDS = [1, 2];
+const SEEDS = 12;
+
+/** A lease of a backlog message must leave no earlier one of its key in the backlog. */
+function receive(queue: SteppedQueue, group_id: number): Leased[] {
+  const group = queue.laneGroup(group_id);
+  const retried = new Set(Array.from(group.unsettled.values(), ({ id }) => id));
+  const leased = queue.receive({ group_id, max: 3 });
+  for (const { id } of leased.filter((each) => !retried.has(each.id))) {
+    const { position = 0, key_hash } = group.unsettled.get(id)?.ref ?? {};
+    const earlier = queue.partition.messages.between(0, position, key_hash);
+    ok(!earlier.some((each) => group.holds(each.position)), `message ${id} overtakes another`);
+  }
+  return leased;
+}
+
+function commandsOf(queue: SteppedQueue, random: Random): ((group_id: number, id: number) => unknown)[] {
+  const leased: Leased[] = [];
+  const message = () => ({ body: 'x', kind: random.pick(['a', 'b', 'c']), key: random.pick(['k', 'l']) });
+  const kinds = () => [...random.pick(['', 'a', 'b', 'ab'])];
+  const lease = (group_id: number) => leased.push(...receive(queue, group_id));
+  return [
+    () => queue.send([message(), message(), { delay_ms: 50, ...message() }]),
+    () => queue.send([{ ...message(), ...replacing({ delay_ms: random.pick([0, 50]) }) }]),
+    lease,
+    lease,
+    () => queue.ack(leased.splice(0, 1)),
+    () => queue.nack(leased.splice(-1), { delay_ms: 10, dead: random.chance(0.5) }),
+    () => queue.tick(10, random.chance(0.1) ? 0 : -1),
+    () =>
+      queue.update(
+        {},
+        GROUP_IDS.map((group_id) => ({ group_id, kinds: kinds() })),
+      ),
+    (group_id) => queue.replay(group_id),
+    (group_id) => queue.redrive(group_id),
+    (group_id) => random.chance(0.2) && queue.apply('purge', {}, { group_id }),
+    (group_id, id) => queue.abort(id, random.pick([0, group_id])),
+    (_, id) => refusalOf(() => queue.apply('cancel', id)),
+  ];
+}
+
+test('unfinished replays with filters keep the order and the counts, and leave nothing behind', (t) => {
+  for (const seed of upTo(SEEDS)) {
+    const random = new Random(seed);
+    const queue = new SteppedQueue({ strict_order: seed % 2 === 0 }, [{ group_id: 1, kinds: ['a'] }, { group_id: 2 }]);
+    const commands = commandsOf(queue, random);
+    for (const _command of upTo(150)) {
+      const [group_id, id] = [random.pick(GROUP_IDS), random.integer(1, queue.partition.end_position)];
+      queue.withSteps(random.pick([0, 0.2, 2, 100]), () => random.pick(commands)(group_id, id));
+      for (const group of queue.partition.groups.values()) {
+        deepStrictEqual(group.accountedFor(), group.ledger.entered);
+        deepStrictEqual(group.filter?.delayed_count, group.filter?.findDelayed().count);
+      }
+    }
+    queue.replica.twin = restoreFrom(queue.snapshot());
+    queue.update({ strict_order: false, max_attempts: 0 });
+    queue.tick(DAY_MS);
+    for (const group_id of GROUP_IDS) queue.drain(group_id);
+    queue.tick(2 * DAY_MS);
+    t.deepEqual([queue.partition.messages.count, queue.partition.shared?.index_bytes], [0, 0], `seed ${seed}`);
+  }
+});
