@@ -33,6 +33,7 @@ export class PositionSet {
   }
 
   has(position: number): boolean {
+    if (this.count === 0) return false;
     const page = this.#pages[this.#indexOf(position)];
     if (page === undefined || page.start > position) return false;
     const bit = position - page.start;
@@ -241,7 +242,8 @@ export class PositionSet {
     const pages = this.#pages;
     const recent = this.#recent < pages.length ? pages[this.#recent] : undefined;
     if (recent !== undefined && recent.start <= position && position < recent.start + PAGE_BITS) return this.#recent;
-    let [low, high] = [0, pages.length];
+    let low = 0;
+    let high = pages.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
       if ((pages[middle]?.start ?? 0) + PAGE_BITS <= position) low = middle + 1;

@@ -132,6 +132,8 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   /** Whether the current command may lease or acknowledge a run at once. */
   get #allows_runs(): boolean {
+    // A filter leaves few consecutive positions, and a run of one message costs more than that message alone.
+    if (this.entry.kinds.length > 0) return false;
     return this.source.allows_runs && !this.settings.keep_results && !this.is_behind;
   }
 
