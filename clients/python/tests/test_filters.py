@@ -1,5 +1,7 @@
 """Groups that receive only some kinds."""
 
+from datetime import datetime, timezone
+
 import pytest
 from support import run_async, status, until_state
 
@@ -16,6 +18,7 @@ def test_a_filter_is_set_kept_replaced_and_removed(url, queue):
     for remove in (group.update, group.create):
         assert run_async(url, queue, lambda jobs: jobs.group().update(kinds={jobs.kind("c")}))["kinds"] == ["c"]
         assert "kinds" not in remove(kinds=None)
+    assert group.replay(datetime(2020, 1, 1, tzinfo=timezone.utc), only_skipped=True) == 1
 
 
 @pytest.mark.parametrize("kinds", [[], "mail", [""], ["x" * 257], [None], 1])

@@ -22,9 +22,12 @@ def endless_waits(monkeypatch):
 
 
 def postponing(started, hold):
+    refused_ids = set()
+
     def handle(message):
         started.append(message.body)
-        if message.body == "refused":
+        if message.body == "refused" and message.id not in refused_ids:
+            refused_ids.add(message.id)
             message.postpone(HOUR_MS, hold=hold)
 
     return handle
@@ -38,7 +41,7 @@ def until_on_hold(queue, sent):
 @pytest.mark.parametrize("per_key", [1, 3])
 def test_a_worker_gives_back_the_prefetched_messages_of_the_tenant_until_a_resume(queue, per_key):
     jobs = [("refused", "a", "k"), ("behind", "a", "k"), ("held", "a", "l"), ("other", "b", "k")]
-    refused, _, held, other = queue.send_batch({"body": body, "tenant": t, "key": key} for body, t, key in jobs)
+    refused, behind, held, other = queue.send_batch({"body": body, "tenant": t, "key": key} for body, t, key in jobs)
     started, errors = [], []
     queue.work(postponing(started, "tenant"), prefetch=10, per_key=per_key, on_error=lambda e, _: errors.append(e))
     until_state(queue, other, "settled")
@@ -46,8 +49,8 @@ def test_a_worker_gives_back_the_prefetched_messages_of_the_tenant_until_a_resum
     until_on_hold(queue, held)
     assert queue.group().update(**queue.group().info())["held_tenants"] == 1
     queue.group().resume()
-    assert attempts_of(queue, [held]) == [1]
-    assert (sorted(started), errors) == (["held", "other", "refused"], [])
+    assert attempts_of(queue, [refused, behind, held]) == [1, 1, 1]
+    assert (sorted(started), errors) == (["behind", "held", "other", "refused", "refused"], [])
 
 
 def test_an_asyncio_worker_holds_the_whole_group(url, queue):

@@ -10,6 +10,7 @@ import { settingsRequest } from './settings_options.js';
 import { formatInstant, pathOf, toCamelCase, toSnakeCase } from './wire.js';
 
 const TENANTS_OPTIONS = new OptionReader<{ readonly limit?: number }>('tenants', { limit: 'number' });
+const REPLAY_OPTIONS = new OptionReader<{ readonly onlySkipped?: boolean }>('replay', { onlySkipped: 'boolean' });
 // biome-ignore format: the options share lines.
 const PUSH_OPTIONS = new OptionReader<PushOptions>('push', {
   url: 'value', secret: 'value', rotateSecret: 'boolean', rotationMs: 'number', headers: 'record', concurrency: 'number',
@@ -105,10 +106,14 @@ export class Group {
     );
   }
 
-  /** Delivers again the messages that became ready at or after `since`. Resolves to their number. */
-  async replay(since: Date | number): Promise<number> {
-    const options = { body: { since: formatInstant('since', since) }, changeOf: this.#queue };
-    return (await this.#session.request<{ count: number }>('POST', `${this.#path}/replay`, options)).count;
+  /**
+   * Delivers again the messages that became ready at or after `since`, and resolves to their number. With `onlySkipped`,
+   * it leaves out those that the group has had, which suits a corrected filter.
+   */
+  async replay(since: Date | number, options?: { readonly onlySkipped?: boolean }): Promise<number> {
+    const only_skipped = REPLAY_OPTIONS.read(options).onlySkipped || undefined;
+    const request = { body: { since: formatInstant('since', since), only_skipped }, changeOf: this.#queue };
+    return (await this.#session.request<{ count: number }>('POST', `${this.#path}/replay`, request)).count;
   }
 
   /**

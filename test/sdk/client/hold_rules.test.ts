@@ -1,6 +1,7 @@
 /** What a worker does while the server has not confirmed a hold. */
 import test from 'ava';
 import type { Message } from '../../../src/ts/index.js';
+import { like } from '../../support/like.js';
 import { assertEventually } from '../../support/waiting.js';
 import { gate } from './fixture.js';
 import { scripted } from './scripted_worker.js';
@@ -31,7 +32,7 @@ test('a confirmed hold cancels the receive whose reply may be older', async (t) 
   await assertEventually(t, () => receives().length, 2);
   reply.open(undefined);
   await assertEventually(t, () => receives().length > 2, true);
-  t.like(receives()[2], { cancel: true, request_id: receives()[1].request_id });
+  like(t, receives()[2], { cancel: true, request_id: receives()[1].request_id });
 });
 
 test('a batch that fills gives up its held messages at once, and takes others instead', async (t) => {

@@ -46,8 +46,8 @@ for (const transport of TRANSPORTS) {
         const { heldTenants, heldUntil } = await group.update(await group.info());
         t.deepEqual([heldTenants, heldUntil instanceof Date], hold === 'tenant' ? [1, false] : [undefined, true]);
         await group.resume();
-        await assertEventually(t, () => started.toSorted(), BODIES.map((body) => `${body} 1`).sort());
-        like(t, await group.info(), { heldTenants: undefined, heldUntil: undefined, delayed: 1, failed: 0 });
+        await assertEventually(t, () => started.toSorted(), ['a1', ...BODIES].map((body) => `${body} 1`).sort());
+        like(t, await group.info(), { heldTenants: undefined, heldUntil: undefined, delayed: 0, failed: 0 });
       });
     }
   }

@@ -107,9 +107,14 @@ class BaseGroup:
         return self._client._session.count(f"{self._path}/purge", fields, change_of=self._queue_path)
 
     @operation
-    def replay(self, since: datetime) -> Future[int]:
-        """Delivers again the messages that became ready at or after `since`. Returns their number."""
-        body = {"since": to_instant("since", since)}
+    def replay(self, since: datetime, *, only_skipped: bool = False) -> Future[int]:
+        """Delivers again the messages that became ready at or after `since`. Returns their number.
+
+        With `only_skipped`, it leaves out those that the group has had, which suits a corrected filter.
+        """
+        body: Json = {"since": to_instant("since", since)}
+        if only_skipped:
+            body["only_skipped"] = True
         return self._client._session.count(f"{self._path}/replay", body, change_of=self._queue_path)
 
     @operation

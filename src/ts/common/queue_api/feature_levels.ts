@@ -97,6 +97,7 @@ const FEATURE_LEVELS = {
   channels: [7, 'dividing the credit of a subscription among channels'],
   kind_listings: [7, 'selecting by kind'],
   kind_filters: [7, 'the setting kinds'],
+  replay_of_skipped: [7, 'replaying the skipped messages'],
   holds: [7, 'a hold'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 

@@ -212,7 +212,12 @@ const replayGroup = route({
   summary: 'Deliver again the messages since a time',
   access: ADMIN,
   params: GroupParams,
-  body: Type.Object({ since: instant('Messages that became ready at or after this time are replayed.') }),
+  body: Type.Object({
+    since: instant('Messages that became ready at or after this time are replayed.'),
+    only_skipped: Type.Optional(
+      Type.Boolean({ description: 'From feature level 7: leaves out the messages that the group has had.' }),
+    ),
+  }),
   replies: { 200: CountedGroup },
   async handle(call) {
     const { client, body } = call;
@@ -220,7 +225,7 @@ const replayGroup = route({
     const options = await call.exchange.beginChange();
     const since_ms = parseInstant(body.since, 'since');
     const entry = await client.catalog.getQueue(queue);
-    const count = await client.admin.replay(queue, group, since_ms, options);
+    const count = await client.admin.replay(queue, group, since_ms, options, body.only_skipped);
     return { count, ...(await describe(client, entry, group)) };
   },
 });

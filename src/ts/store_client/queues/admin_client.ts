@@ -66,10 +66,18 @@ export class AdminClient {
   }
 
   /** Delivers again the kept messages that became ready at or after `since_ms`. Resolves to their number. */
-  async replay(queue: string, group: string, since_ms: number, options?: CallOptions): Promise<number> {
+  async replay(
+    queue: string,
+    group: string,
+    since_ms: number,
+    options?: CallOptions,
+    only_skipped = false,
+  ): Promise<number> {
     checkInteger('since_ms', since_ms, 0);
+    // An older store would replay all messages.
+    if (only_skipped) await this.#connection.levels.check('replay_of_skipped', options);
     return this.#count(queue, group, options, (partition) =>
-      this.#connection.callPartition('ReplayGroup', partition, { since_ms }, options),
+      this.#connection.callPartition('ReplayGroup', partition, { since_ms, only_skipped }, options),
     );
   }
 

@@ -23,6 +23,17 @@ test.serial('send --kind shares its dedup ids with the SDK, and the message comm
   like(t, (await cli(`message abort ${selection} --json`)).json[0], { id });
 });
 
+test.serial('the command line and the SDK replay just the skipped messages', async (t) => {
+  const queue = (await open(t, api.url)).queue(await api.newQueue());
+  await queue.group().update({ kinds: ['a'] });
+  for (const kind of ['a', 'b', 'c']) await queue.kind(kind).send(kind);
+  await queue.group().purge();
+  await queue.group().update({ kinds: ['a', 'b'] });
+  t.regex((await cli(`group replay ${queue.name} default --since 1h --only-skipped`)).stdout, /Replaying 1 message /);
+  await queue.group().update({ kinds: null });
+  t.is(await queue.group().replay(0, { onlySkipped: true }), 1);
+});
+
 test.serial('a kind that is too long, alone or with its dedup id, is wrong usage', async (t) => {
   const name = await api.newQueue();
   await cli(`send ${name} 1 --kind é --dedup-id ${'d'.repeat(251)}`);

@@ -4,6 +4,8 @@
     - { call: work, options: { prefetch: 8 }, scripts: { a 1: [{ hold: { delay_ms: 3600000, hold: tenant } }] } }
     - { status: b, until: { waiting_for: hold, attempts: 0 } }
     - { events: [start a 1, start c 1], only: start, any_order: true }
+    # The resume would deliver this message too, and its script would hold again.
+    - { call: cancel, message: a }
     - { http: POST /v1/queues/$q/groups/default/resume }
     - { events: [start a 1, start b 1, start c 1], only: start, any_order: true }
 
@@ -13,6 +15,8 @@
     - { call: work, options: { prefetch: 8 }, scripts: { a 1: [{ hold: { delay_ms: 3600000, hold: group } }] } }
     - { status: b, until: { waiting_for: hold, attempts: 0 } }
     - { events: [start a 1, end a] }
+    # The resume would deliver this message too, and its script would hold again.
+    - { call: cancel, message: a }
     - { http: POST /v1/queues/$q/groups/default/resume }
     - { events: [start a 1, end a, start b 1, end b] }
 

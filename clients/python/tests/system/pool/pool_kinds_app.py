@@ -8,6 +8,7 @@ from phxqueue._working.worker import current_worker
 
 QUEUE = os.environ["QUEUE"]
 handlers = phxqueue.Handlers()
+refused_ids = set()
 
 
 @dataclass
@@ -42,5 +43,6 @@ async def mail(message):
 
 @handlers.on(f"{QUEUE}-patient", kind="call")
 def call(message):
-    if message.body == "refused":
+    if message.body == "refused" and message.id not in refused_ids:
+        refused_ids.add(message.id)
         message.postpone(3_600_000, hold="group")

@@ -146,29 +146,32 @@ export function register(program: Command): void {
     ],
   })
     .requiredOption('--since <time>', 'A time with its zone, or a duration before now. Required.', parseSince)
-    .action(async (queue: string, group: string, options: ClientOptions & { since: string | number }) => {
-      const since = typeof options.since === 'string' ? options.since : await instantAgo(options, options.since);
-      const {
-        history_since = '',
-        history_cut_by = '',
-        history_cut_at = '',
-      } = await withApi(options, (api) =>
-        api.request<{ history_since?: string; history_cut_by?: string; history_cut_at?: string }>(
-          'GET',
-          queuePath(queue),
-        ),
-      );
-      const reply = await post(options, queuePath(queue, 'groups', group, 'replay'), {
-        body: { since },
-        changeOf: queue,
-      });
-      printResult(options, reply, () => print(`Replaying ${formatCount(reply.count, 'message')} to ${group}.`));
-      if (!options.json && reply.count > 0) printError(REPLAY_EFFECTS);
-      if (Date.parse(history_since) > Date.parse(since))
-        printError(`The history of ${queue} has no message from before ${history_since}.`);
-      if (Date.parse(history_cut_at) >= Date.parse(since))
-        printWarning(describeHistoryCut(history_cut_by, history_cut_at));
-    });
+    .option('--only-skipped', 'Leave out the messages that the group has had, as after you have corrected its kinds.')
+    .action(
+      async (queue: string, group: string, options: ClientOptions & { since: string | number; onlySkipped?: true }) => {
+        const since = typeof options.since === 'string' ? options.since : await instantAgo(options, options.since);
+        const {
+          history_since = '',
+          history_cut_by = '',
+          history_cut_at = '',
+        } = await withApi(options, (api) =>
+          api.request<{ history_since?: string; history_cut_by?: string; history_cut_at?: string }>(
+            'GET',
+            queuePath(queue),
+          ),
+        );
+        const reply = await post(options, queuePath(queue, 'groups', group, 'replay'), {
+          body: { since, only_skipped: options.onlySkipped },
+          changeOf: queue,
+        });
+        printResult(options, reply, () => print(`Replaying ${formatCount(reply.count, 'message')} to ${group}.`));
+        if (!options.json && !options.onlySkipped && reply.count > 0) printError(REPLAY_EFFECTS);
+        if (Date.parse(history_since) > Date.parse(since))
+          printError(`The history of ${queue} has no message from before ${history_since}.`);
+        if (Date.parse(history_cut_at) >= Date.parse(since))
+          printWarning(describeHistoryCut(history_cut_by, history_cut_at));
+      },
+    );
 
   add('purge', {
     summary: "Discard a group's messages, except its dead letters.",

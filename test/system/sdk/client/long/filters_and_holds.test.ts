@@ -78,9 +78,9 @@ for (const transport of ['stream', 'http'] as const) {
     t.deepEqual(starts, { before: 1, during: 1, other: sent });
     like(t, await group.info(), { heldTenants: 2, ready: 2 * (HELD_MESSAGES - 1) });
     await group.resume();
-    await until('all are handled', async () => (await group.info()).acknowledged === sent + 2 * (HELD_MESSAGES - 1));
-    t.deepEqual(starts, { before: HELD_MESSAGES, during: HELD_MESSAGES, other: sent });
-    like(t, await group.info(), { failed: 0, delayed: 2 });
+    await until('all are handled', async () => (await group.info()).acknowledged === sent + 2 * HELD_MESSAGES);
+    t.deepEqual(starts, { before: HELD_MESSAGES + 1, during: HELD_MESSAGES + 1, other: sent });
+    like(t, await group.info(), { failed: 0, delayed: 0 });
     t.deepEqual(errors, []);
   });
 }

@@ -4,6 +4,7 @@ import type { QueueTarget, ReplayGroupRequest } from '../../../../protocol/messa
 import { checkInteger } from '../../../../protocol/queues/errors.js';
 import type { QueueContext } from '../../context.js';
 import { countOf } from '../../replicated/changes/records.js';
+import type { PositionSet } from '../../replicated/leases/collections/position_set.js';
 import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { admitForGroup } from '../change_admission.js';
@@ -15,21 +16,28 @@ const READS_PER_CHECK = 10_000;
 export async function replayGroup(
   context: QueueContext,
   target: QueueTarget,
-  { since_ms, change }: ReplayGroupRequest,
+  { since_ms, only_skipped, change }: ReplayGroupRequest,
 ): Promise<number> {
   checkInteger('since_ms', since_ms, 0);
   const { earlier, record } = admitForGroup(context, target, change, 'replay');
   if (earlier !== undefined) return countOf(earlier);
   const partition = context.partition(target);
   const group = partition.groups.get(target.group_id);
-  const estimated_count = group instanceof LaneGroup && group.filter ? await estimate(partition, group, since_ms) : 0;
-  return context.apply(target, 'replay', { since_ms, estimated_count, change: record });
+  if (only_skipped) context.checkFeature(context.paxosGroupOf(target), 'replay_of_skipped');
+  let estimated_count = 0;
+  if (group instanceof LaneGroup && (group.filter !== null || only_skipped))
+    estimated_count = await estimate(
+      partition,
+      group,
+      group.replayedFrom(partition.positionSince(since_ms), only_skipped),
+    );
+  return context.apply(target, 'replay', { since_ms, only_skipped, estimated_count, change: record });
 }
 
 /** A long replay with a filter takes many commands, but its first one must record the count for a repeated request. */
-async function estimate(partition: Partition, group: LaneGroup, since_ms: number): Promise<number> {
+async function estimate(partition: Partition, group: LaneGroup, replayed: PositionSet): Promise<number> {
   let [count, reads] = [0, 0];
-  for (const position of group.replayedFrom(partition.positionSince(since_ms)).from(0)) {
+  for (const position of replayed.from(0)) {
     reads += 1;
     if (reads % READS_PER_CHECK === 0 && !LONG_TASKS.hasTimeLeft()) await LONG_TASKS.pause();
     const ref = partition.messages.get(position);

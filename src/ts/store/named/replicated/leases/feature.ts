@@ -272,10 +272,10 @@ function applyToPartition(
 }
 
 function applyReplay(partition: Partition, group: LeaseGroup, replay: ReplayGroupCommand, now: CommandContext): number {
-  const { filter, ledger } = group;
-  const entered_before = ledger.entered.count;
-  const count = group.rewind(partition.positionSince(replay.since_ms));
+  const entered_before = group.ledger.entered.count;
+  const count = group.rewind(partition.positionSince(replay.since_ms), replay.only_skipped);
   partition.shared?.catchUp(now.steps());
+  const { filter, ledger } = group;
   if (filter === null) return count;
   return filter.unexamined.count > 0 ? replay.estimated_count : ledger.entered.count - entered_before;
 }

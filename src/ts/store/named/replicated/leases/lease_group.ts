@@ -59,7 +59,7 @@ export abstract class LeaseGroup {
   ledger = new Ledger();
   /** Null until the group has an abort or keeps times. */
   control: GroupControl | null = null;
-  /** Null until the group has the setting `kinds`. */
+  /** Null until the group has the setting `kinds`, or replays its skipped messages. */
   filter: KindFilter | null = null;
   protected readonly source: MessageSource;
 
@@ -130,7 +130,7 @@ export abstract class LeaseGroup {
    * Rewinds the backlog to a position, and returns the number of messages that this adds to it. Replayed messages
    * that are unsettled lose their leases, because each key must restart from its earliest replayed message.
    */
-  abstract rewind(position: number): number;
+  abstract rewind(position: number, only_skipped?: boolean): number;
 
   /** Discards the backlog and the unsettled messages, and returns their number. Dead letters stay. */
   abstract purge(): number;

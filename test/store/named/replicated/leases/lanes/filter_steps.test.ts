@@ -40,7 +40,7 @@ function commandsOf(queue: SteppedQueue, random: Random): ((group_id: number, id
         {},
         GROUP_IDS.map((group_id) => ({ group_id, kinds: kinds() })),
       ),
-    (group_id) => queue.replay(group_id),
+    (group_id) => queue.apply('replay', { only_skipped: random.chance(0.3) }, { group_id }),
     (group_id) => queue.redrive(group_id),
     (group_id) => random.chance(0.2) && queue.apply('purge', {}, { group_id }),
     (group_id, id) => queue.abort(id, random.pick([0, group_id])),

@@ -71,6 +71,18 @@ test('a replay and a new group use the current filter, and other messages keep t
   t.deepEqual(queue.outcomes(ids[1]), ['acknowledged', 'skipped']);
 });
 
+test('a replay of the skipped messages repeats nothing, and keeps the order, also without a filter', (t) => {
+  const queue = new Jobs({}, filters('a', ''));
+  queue.send(ofKinds('a1 b2 c3'));
+  queue.update({}, [...filters('ab', ''), { group_id: 3, starts_at_latest: true }]);
+  queue.send(ofKinds('b4'));
+  for (const group_id of [1, 3]) queue.drain(group_id);
+  queue.send(ofKinds('b5'));
+  const replay = (group_id: number) => queue.apply('replay', { only_skipped: true }, { group_id });
+  t.deepEqual([replay(1), queue.drain(), replay(1)], [1, ['b2', 'b5'], 0]);
+  t.deepEqual([replay(3), queue.drain(3)], [3, ['a1', 'b2', 'c3', 'b5']]);
+});
+
 /** A queue whose replay of a1, a3 and a4 has examined no message yet. */
 function beginReplay() {
   const queue = new SteppedQueue({}, filters('c'));

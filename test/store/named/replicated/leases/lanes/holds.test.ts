@@ -54,14 +54,14 @@ for (const hold of HOLD_SCOPES) {
     t.deepEqual(queue.drain(), ['a1', 'a2', 'a3']);
   });
 
-  test(`a resumption ends the hold of a ${hold}, and neither a late copy nor a lost lease starts one`, (t) => {
+  test(`a resumption ends the hold of a ${hold} and its postponement, and no late request starts another`, (t) => {
     const { queue, postpone } = begin();
     postpone(0, DAY_MS);
     queue.update({ max_attempts: 9 });
     t.deepEqual(queue.drain(), []);
     queue.update({}, [{ group_id: 1, resume_count: 1 }]);
     queue.tick(LEASE_MS);
-    t.deepEqual([postpone(0, DAY_MS), postpone(1, DAY_MS), queue.drain()], [[true], [false], ['a2', 'a3']]);
+    t.deepEqual([postpone(0, DAY_MS), postpone(1, DAY_MS), queue.drain()], [[true], [false], ['a1', 'a2', 'a3']]);
   });
 
   test(`a hold of a ${hold} counts as idle, and ends when its wait is skipped`, (t) => {

@@ -8,6 +8,8 @@ interface Hold {
   readonly tenant_hash: number;
   /** By the Paxos group's clock. */
   until_ms: number;
+  /** The messages whose postponements have started or extended it. All of them were in flight at its start. */
+  readonly ids: number[];
   heap_index: number;
 }
 
@@ -44,11 +46,17 @@ export class Holds {
     return this.#by_tenant.get(tenant_hash)?.until_ms ?? 0;
   }
 
-  /** Adds a hold, or makes it longer. */
-  extend(tenant_hash: number, until_ms: number): void {
-    if (this.has(tenant_hash) && until_ms <= this.endOf(tenant_hash)) return;
+  /** The messages that were postponed with one of the holds. */
+  postponedIds(): number[] {
+    return [...this.#by_tenant.values()].flatMap(({ ids }) => ids);
+  }
+
+  /** Adds a hold for a postponed message, or makes it longer. */
+  extend(tenant_hash: number, until_ms: number, id: number): void {
+    const hold = this.#by_tenant.get(tenant_hash) ?? { tenant_hash, until_ms, ids: [], heap_index: 0 };
     this.delete(tenant_hash);
-    const hold = { tenant_hash, until_ms, heap_index: 0 };
+    hold.until_ms = Math.max(hold.until_ms, until_ms);
+    hold.ids.push(id);
     this.#by_tenant.set(tenant_hash, hold);
     this.#by_end.add(hold);
   }
@@ -64,16 +72,23 @@ export class Holds {
     for (const hold of this.#by_tenant.values()) hold.until_ms += by_ms;
   }
 
-  /** Writes `count u32 | count x (tenant's hash f64, end f64)`. */
+  /** Writes `count u32 | count x (tenant's hash f64, end f64, ids u32, ids x f64)`. */
   encode(writer: SectionWriter): void {
-    writer.reserve(4 + 16 * this.count);
+    writer.reserve(4);
     writer.u32(this.count);
-    for (const { tenant_hash, until_ms } of this.#by_tenant.values()) writer.f64(tenant_hash).f64(until_ms);
+    for (const { tenant_hash, until_ms, ids } of this.#by_tenant.values()) {
+      writer.reserve(20 + 8 * ids.length);
+      writer.f64(tenant_hash).f64(until_ms).u32(ids.length);
+      for (const id of ids) writer.f64(id);
+    }
   }
 
-  /** Reads the holds that `encode` has written. Throws LOG_CORRUPT. */
-  static *read(reader: SectionReader): Generator<[tenant_hash: number, until_ms: number]> {
-    for (let left = reader.u32(); left > 0; left -= 1) yield [reader.f64(), reader.f64()];
+  /** Reads what `encode` has written, as arguments of `extend`. Throws LOG_CORRUPT. */
+  static *read(reader: SectionReader): Generator<[tenant_hash: number, until_ms: number, id: number]> {
+    for (let left = reader.u32(); left > 0; left -= 1) {
+      const [tenant_hash, until_ms] = [reader.f64(), reader.f64()];
+      for (let ids = reader.u32(); ids > 0; ids -= 1) yield [tenant_hash, until_ms, reader.f64()];
+    }
   }
 }
 

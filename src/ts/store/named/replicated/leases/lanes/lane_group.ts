@@ -198,7 +198,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   }
 
   override configure(entry: GroupEntry, settings: QueueSettings): void {
-    if (entry.resume_count !== this.entry.resume_count) this.scheduler.endHolds();
+    if (entry.resume_count !== this.entry.resume_count) this.#resume();
     super.configure(entry, settings);
     this.scheduler.configure(settings);
     this.#configureFilter();
@@ -370,14 +370,18 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   }
 
   /** The messages that a replay from a position adds to the backlog, if they pass the filter. */
-  replayedFrom(position: number): PositionSet {
-    return this.#replayable(position).deleteAll(this.waiting);
+  replayedFrom(position: number, only_skipped: boolean): PositionSet {
+    const positions = this.#replayable(position).deleteAll(this.waiting);
+    if (only_skipped) positions.deleteAll(new PositionSet().addAll(positions).deleteAll(this.outcomes.bulk.skipped));
+    return positions;
   }
 
   /** A group with a filter adds nothing at once, and leaves that to `catchUp`. */
-  rewind(position: number): number {
-    const replayed = this.replayedFrom(position);
+  rewind(position: number, only_skipped = false): number {
+    const replayed = this.replayedFrom(position, only_skipped);
     if (replayed.count === 0) return 0;
+    // Finished messages may lie between the skipped ones and the backlog, so the group needs its own chains.
+    if (only_skipped) this.filter ??= new KindFilter(this.source, this);
     if (this.workflows !== null) this.source.control?.of(this).replayed.addAll(replayed);
     if (this.filter !== null) {
       this.filter.unexamined.addAll(replayed);
@@ -492,8 +496,8 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.unsettled.setState(delivery, DeliveryState.IN_FLIGHT, now.clock_ms);
   }
 
-  override startHold(scope: string, { lane }: Delivery, until_ms: number): void {
-    this.scheduler.startHold(scope === 'tenant' ? tenantOf(lane) : WHOLE_GROUP, until_ms);
+  override startHold(scope: string, { id, lane }: Delivery, until_ms: number): void {
+    this.scheduler.startHold(scope === 'tenant' ? tenantOf(lane) : WHOLE_GROUP, until_ms, id);
   }
 
   override failed({ ref }: Delivery, wall_ms: number, error: Details): void {
@@ -584,7 +588,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   /** Completes a group that `decode` has filled. Throws LOG_CORRUPT. */
   decodeLevel7(reader: SectionReader): void {
-    for (const [tenant_hash, until_ms] of Holds.read(reader)) this.scheduler.startHold(tenant_hash, until_ms);
+    for (const hold of Holds.read(reader)) this.scheduler.startHold(...hold);
     if (reader.u32() === 0) return;
     this.filter ??= new KindFilter(this.source, this);
     this.filter.unexamined.decode(reader);
@@ -626,6 +630,15 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       reasons,
       outcomes,
     ];
+  }
+
+  /** Ends the holds together with their postponements, behind which the keys of those messages would still wait. */
+  #resume(): void {
+    for (const id of this.scheduler.holds.postponedIds()) {
+      const delivery = this.unsettled.get(id);
+      if (delivery?.is_postponed) this.unsettled.setState(delivery, DeliveryState.WAITING);
+    }
+    this.scheduler.endHolds();
   }
 
   #configureFilter(): void {

@@ -127,10 +127,10 @@ export class Scheduler {
     return this.holds.has(WHOLE_GROUP) || this.holds.has(tenantOf(lane));
   }
 
-  /** Stops the leases of a tenant, or of the `WHOLE_GROUP`, until a time. It never shortens a hold. */
-  startHold(tenant_hash: number, until_ms: number): void {
+  /** Stops the leases of a tenant, or of the `WHOLE_GROUP`, for the postponed message `id`. It never shortens a hold. */
+  startHold(tenant_hash: number, until_ms: number, id: number): void {
     this.#changeIfKnown(tenant_hash);
-    this.holds.extend(tenant_hash, until_ms);
+    this.holds.extend(tenant_hash, until_ms, id);
   }
 
   /** Ends the holds that last until a time or less, but at most `max` of them. */
