@@ -20,24 +20,24 @@ const builds = new Map<string, Promise<string>>();
  * @param folder The package's folder, either absolute or relative to the checkout.
  */
 export function buildGo(folder: string): Promise<string> {
-    const source = resolve(ROOT, folder);
-    const binary = builds.get(source) ?? build(source);
-    builds.set(source, binary);
-    return binary;
+  const source = resolve(ROOT, folder);
+  const binary = builds.get(source) ?? build(source);
+  builds.set(source, binary);
+  return binary;
 }
 
 async function build(source: string): Promise<string> {
-    const binary = join(OUTPUT, relative(ROOT, source).replace(/\W+/g, '_') + SUFFIX);
-    // Another test process may be running the binary, so it is replaced in one step.
-    const draft = join(OUTPUT, randomUUID() + SUFFIX);
-    await mkdir(OUTPUT, { recursive: true });
-    try {
-        // Go skips the linker if its output is up to date. The first build has nothing to copy.
-        await copyFile(binary, draft).catch(() => undefined);
-        await promisify(execFile)('go', ['build', '-buildvcs=false', '-o', draft, '.'], { cwd: source });
-        await rename(draft, binary);
-    } finally {
-        await rm(draft, { force: true });
-    }
-    return binary;
+  const binary = join(OUTPUT, relative(ROOT, source).replace(/\W+/g, '_') + SUFFIX);
+  // Another test process may be running the binary, so it is replaced in one step.
+  const draft = join(OUTPUT, randomUUID() + SUFFIX);
+  await mkdir(OUTPUT, { recursive: true });
+  try {
+    // Go skips the linker if its output is up to date. The first build has nothing to copy.
+    await copyFile(binary, draft).catch(() => undefined);
+    await promisify(execFile)('go', ['build', '-buildvcs=false', '-o', draft, '.'], { cwd: source });
+    await rename(draft, binary);
+  } finally {
+    await rm(draft, { force: true });
+  }
+  return binary;
 }

@@ -3,7 +3,8 @@ import { fileURLToPath } from 'node:url';
 import protobuf from 'protobufjs';
 
 const PROTO_FILE = fileURLToPath(new URL('../../proto/stream.proto', import.meta.url));
-const SCHEMA = new protobuf.Root().loadSync(PROTO_FILE, { keepCase: true }).resolveAll();
+/** The messages of proto/stream.proto. */
+export const SCHEMA = new protobuf.Root().loadSync(PROTO_FILE, { keepCase: true }).resolveAll();
 
 const MESSAGES = {
   messages: { request: 'SendCall', reply: 'Results' },

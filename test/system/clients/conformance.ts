@@ -1,15 +1,10 @@
 /** Runs every conformance case against every client, and shows that the cases notice a defect in a client. */
 import test from 'ava';
 import { HAS_PYTHON, PYTHON } from '../../../harness/python.js';
-import { connect } from '../../../src/ts/client.js';
-import { lanes } from '../../support/lanes.js';
-import { sharedServer } from '../../support/node.js';
-import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { Driver } from './driver.js';
-import { type Case, readCases, runCase } from './runner.js';
+import { readCases } from './runner.js';
+import { Suite } from './suite.js';
 
-/** Cases mostly wait, so several run at once. */
-const inLane = lanes(10);
 const python = (file: string, ...args: string[]): string[] => [PYTHON, `test/system/clients/drivers/${file}`, ...args];
 const node = (transport: string): string[] => [process.execPath, 'dist/test/system/clients/drivers/node.js', transport];
 
@@ -33,15 +28,9 @@ const DEFECTS: readonly { defect: string; title: string; step: RegExp; is_quick?
   { defect: 'certain_errors', title: 'a send whose reply never comes', step: /^\{"call":"send","body":"b"/ },
 ];
 
-const url = await sharedServer();
-const patient = { timeoutMs: TEST_TIMEOUT_MS, failoverMs: TEST_TIMEOUT_MS };
-const server = connect(url, { transport: 'http', ...patient }).then((client) => ({ url, client }));
+const suite = new Suite();
 const cases = readCases();
-
-/** Runs a case once a lane is free. */
-function run(driver: () => Driver, each: Case): Promise<boolean> {
-  return inLane(async () => runCase(await server, driver(), each));
-}
+test.after.always(() => suite.close());
 
 /** Returns a function that starts the driver when the first case needs it. */
 function lazyDriver(command: readonly string[]): () => Driver {
@@ -60,7 +49,7 @@ export function testConformance(are_quick: boolean): void {
     const declare = command[0] !== PYTHON || HAS_PYTHON ? test : test.skip;
     for (const each of cases.filter(({ title }) => quick_cases.test(title) === are_quick)) {
       declare(`${name}, ${each.title}`, async (t) => {
-        const has_used_stream = await run(driver, each);
+        const has_used_stream = await suite.run(driver, each);
         if (each.title.startsWith('retries:')) t.is(has_used_stream, command.includes('stream'));
         t.is(driver().stderr, '');
       });
@@ -73,7 +62,7 @@ export function testConformance(are_quick: boolean): void {
     declare(`the suite fails a client with the defect ${defect}`, async (t) => {
       const each = cases.find((candidate) => candidate.title.includes(title));
       if (each === undefined) return t.fail(`no case has the title ${title}`);
-      await t.throwsAsync(run(driver, each), { message: step });
+      await t.throwsAsync(suite.run(driver, each), { message: step });
     });
   }
 }

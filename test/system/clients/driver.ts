@@ -1,6 +1,10 @@
 /** Runs a driver: the program through which the conformance suite uses one client. */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
+import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
+
+const STDERR_LENGTH_MAX = 100_000;
+const QUOTE_LENGTH_MAX = 200;
 
 /** Any JSON value of a case or a driver. */
 export type Json = ReturnType<typeof JSON.parse>;
@@ -11,40 +15,42 @@ export interface Outcome {
   readonly fails?: Json;
 }
 
-/** One driver process, which serves many cases at once. docs/internals/testing.md#drivers has its protocol. */
+/** One driver process, which serves many cases at once. docs/reference/conformance.md#drivers has its protocol. */
 export class Driver {
-  /** What the process has written to standard error. */
+  /** The end of what the process has written to standard error. */
   stderr = '';
+  /** Why the driver takes no more calls. */
+  failure: string | undefined;
   readonly #child: ChildProcessWithoutNullStreams;
   readonly #calls = new Map<number, (outcome: Outcome) => void>();
   readonly #events = new Map<string, Json[]>();
   #next_id = 0;
-  #end: Outcome | undefined;
 
-  constructor([command = '', ...args]: readonly string[]) {
-    this.#child = spawn(command, args);
+  constructor([command = '', ...args]: readonly string[], cwd?: string) {
+    this.#child = spawn(command, args, { cwd });
     this.#child.stdin.on('error', () => undefined);
     this.#child.stderr.setEncoding('utf8').on('data', (text: string) => {
-      this.stderr += text;
+      this.stderr = (this.stderr + text).slice(-STDERR_LENGTH_MAX);
     });
-    createInterface({ input: this.#child.stdout }).on('line', (line) => {
-      const { id, client, ...rest } = JSON.parse(line);
-      if (id === undefined) this.eventsOf(client).push(rest);
-      else this.#calls.get(id)?.(rest);
-    });
-    this.#child.on('close', () => {
-      this.#end = { fails: { code: 'driver_ended', detail: this.stderr } };
-      for (const resolve of this.#calls.values()) resolve(this.#end);
-    });
+    createInterface({ input: this.#child.stdout }).on('line', (line) => this.#read(line));
+    this.#child.on('error', ({ message }) => this.stop(`cannot start the driver: ${message}`));
+    this.#child.on('close', (status, signal) => this.stop(`the driver has ended with ${signal ?? `status ${status}`}`));
   }
 
   /** Starts a call on the client with this name. The driver starts calls in order, and runs them concurrently. */
   call(client: string, command: object): Promise<Outcome> {
-    if (this.#end !== undefined) return Promise.resolve(this.#end);
+    if (this.failure !== undefined) return Promise.resolve({ fails: this.failure });
     this.#next_id += 1;
     const id = this.#next_id;
     this.#child.stdin.write(`${JSON.stringify({ id, client, ...command })}\n`);
     return new Promise((resolve) => this.#calls.set(id, resolve));
+  }
+
+  /** Makes a call that waits for nothing, and stops the driver if no reply comes. */
+  async callPromptly(client: string, command: object): Promise<void> {
+    const timer = setTimeout(() => this.stop(`the driver did not answer ${JSON.stringify(command)}`), TEST_TIMEOUT_MS);
+    await this.call(client, command);
+    clearTimeout(timer);
   }
 
   /** The events of a client's workers so far. The list grows. */
@@ -54,7 +60,29 @@ export class Driver {
     return events;
   }
 
-  stop(): void {
-    this.#child.kill('SIGKILL');
+  /** Kills the process, and fails its calls. */
+  stop(reason = 'the driver was stopped'): void {
+    this.failure ??= reason;
+    for (const resolve of this.#calls.values()) resolve({ fails: this.failure });
+    if (this.#child.pid !== undefined) this.#child.kill('SIGKILL');
+    // A launcher such as `go run` leaves its child behind, which ends with its input.
+    for (const stream of this.#child.stdio) stream?.destroy();
+  }
+
+  #read(line: string): void {
+    const { id, client, ...rest } = fieldsOf(line);
+    const resolve = this.#calls.get(id);
+    if (resolve !== undefined) resolve(rest);
+    else if (id === undefined && typeof client === 'string') this.eventsOf(client).push(rest);
+    else
+      this.stop(`the driver printed a line that is neither a reply nor an event: ${line.slice(0, QUOTE_LENGTH_MAX)}`);
+  }
+}
+
+function fieldsOf(line: string): Json {
+  try {
+    return JSON.parse(line) ?? {};
+  } catch {
+    return {};
   }
 }

@@ -1,4 +1,4 @@
-/** Runs the cases in cases/ against a driver. docs/internals/testing.md#cases describes their steps. */
+/** Runs the cases in cases/ against a driver. docs/reference/conformance.md#cases describes their steps. */
 import { createHash, randomUUID } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -9,7 +9,9 @@ import { errorMessage } from '../../../src/ts/errors.js';
 import { all, range } from '../../sdk/client/fixture.js';
 import { FaultProxy } from '../../support/proxy.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
+import { SecureCluster } from './cluster.js';
 import type { Driver, Json, Outcome } from './driver.js';
+import { OverloadProxy } from './overload.js';
 
 const FOLDER = 'test/system/clients/cases';
 const POLL_MS_MAX = 250;
@@ -22,9 +24,13 @@ const CLIENT_OPTIONS = { urls: ['a'], timeout_ms: TEST_TIMEOUT_MS, failover_ms: 
 /** One case. `$q` and `$other` in it stand for the names of its queues. */
 export interface Case {
   readonly title: string;
+  /** Whether the case belongs to the core profile. */
+  readonly core?: boolean;
+  /** What is behind the proxies, if it is not a plain node. */
+  readonly server?: 'cluster' | 'overloaded';
   /** The settings of each queue that exists at the start. By default there is only `q`. */
   readonly queues?: Record<string, object>;
-  /** The options of `connect`, or false if the case connects by itself. `urls` names the proxies `a` and `b`. */
+  /** The options of `connect`, or false if the case connects by itself. `urls` names the proxies. */
   readonly connect?: object | false;
   readonly steps: readonly Json[];
 }
@@ -50,27 +56,19 @@ export async function runCase(server: Server, driver: Driver, given: Case): Prom
   const name = randomUUID();
   const text = JSON.stringify(given).replace(/\$(q|other)\b/g, `$1-${name}`);
   const { queues = { q: {} }, connect = {}, steps }: Case = JSON.parse(text);
-  const proxies = { a: await FaultProxy.start(server.url), b: await FaultProxy.start(server.url) };
-  const run = new CaseRun(server, driver, name, proxies);
+  const run = new CaseRun(server, driver, name);
   const setup = Object.entries(queues).map(([queue, settings]) => ({
     http: `PUT /v1/queues/${queue}-${name}`,
     body: { ...QUEUE_SETTINGS, ...settings },
   }));
   try {
-    for (const step of [
-      ...setup,
-      ...(connect === false ? [] : [{ call: 'connect', retry: true, ...connect }]),
-      ...steps,
-    ]) {
-      await run.step(step).catch((error) => {
-        throw new Error(`${JSON.stringify(step)}: ${errorMessage(error)}`);
-      });
-    }
-    return proxies.a.has_upgraded || proxies.b.has_upgraded;
+    await run.steps(setup);
+    const proxies = await run.startProxies(given.server === 'overloaded');
+    if (connect !== false) await run.steps([{ call: 'connect', retry: true, ...connect }]);
+    await run.steps(steps);
+    return proxies.some(({ has_upgraded }) => has_upgraded);
   } finally {
-    await Promise.all(Object.values(proxies).map((proxy) => proxy.set('down')));
-    await driver.call(name, { call: 'close', timeout_ms: 0 });
-    for (const proxy of Object.values(proxies)) proxy.close();
+    await run.close();
   }
 }
 
@@ -78,21 +76,50 @@ class CaseRun {
   readonly #server: Server;
   readonly #driver: Driver;
   readonly #name: string;
-  readonly #proxies: Record<string, FaultProxy>;
+  readonly #cluster: SecureCluster | undefined;
+  readonly #proxies: Record<string, FaultProxy> = {};
+  #overload: OverloadProxy | undefined;
   /** The calls that have a name, with their outcomes once they have ended. */
   readonly #started = new Map<string, Outcome[]>();
   /** The ids of the messages that `put` has sent, by body. */
   readonly #ids = new Map<Json, string>();
 
-  constructor(server: Server, driver: Driver, name: string, proxies: Record<string, FaultProxy>) {
+  constructor(server: Server, driver: Driver, name: string) {
     this.#server = server;
     this.#driver = driver;
     this.#name = name;
-    this.#proxies = proxies;
+    this.#cluster = server instanceof SecureCluster ? server : undefined;
+  }
+
+  /** Starts `a` and `b`. A cluster also has `c`, and its `a` leads to the master of `$q`. */
+  async startProxies(is_overloaded: boolean): Promise<FaultProxy[]> {
+    if (is_overloaded) this.#overload = await OverloadProxy.start(this.#server.url);
+    const { url } = this.#overload ?? this.#server;
+    const nodes = await this.#cluster?.masterFirst(`q-${this.#name}`);
+    const targets = nodes?.map(({ listen }) => `https://${listen}`) ?? [url, url];
+    for (const [at, target] of targets.entries()) this.#proxies['abc'.charAt(at)] = await FaultProxy.start(target);
+    return Object.values(this.#proxies);
+  }
+
+  async steps(steps: readonly Json[]): Promise<void> {
+    for (const step of steps) {
+      this.#checkDriver();
+      await this.#step(step).catch((error) => {
+        throw new Error(`${JSON.stringify(step)}: ${errorMessage(error)}`);
+      });
+    }
+  }
+
+  async close(): Promise<void> {
+    const proxies = Object.values(this.#proxies);
+    await Promise.all(proxies.map((proxy) => proxy.set('down')));
+    await this.#driver.callPromptly(this.#name, { call: 'close', timeout_ms: 0 });
+    for (const proxy of proxies) proxy.close();
+    this.#overload?.close();
   }
 
   /** Runs one step. Its first key is its kind. */
-  async step(step: Json): Promise<unknown> {
+  async #step(step: Json): Promise<unknown> {
     const [kind, value]: [string, Json] = Object.entries(step)[0] ?? ['', undefined];
     const queue = step.queue ?? `q-${this.#name}`;
     const path = `/v1/queues/${queue}`;
@@ -108,21 +135,27 @@ class CaseRun {
         return check(this.#started.get(value), [undefined]);
       case 'proxy':
         return this.#proxy(value, step);
+      case 'overload':
+        return this.#setOverload(step);
+      case 'kill':
+        if (this.#cluster === undefined) throw new Error('this step needs `server: cluster`');
+        return (await this.#cluster.masterFirst(queue))[0]?.kill();
       case 'put':
         for (const { body, ...options } of value.map((each: Json) =>
           each?.body === undefined ? { body: each } : each,
         )) {
           const content = step.codec === 'bytes' ? Buffer.from(body, 'base64') : body;
-          this.#ids.set(body, (await this.#queue(queue, step.codec).send(content, options)).id);
+          const target = step.kind ? this.#queue(queue).kind<Json>(step.kind) : this.#queue(queue, step.codec);
+          this.#ids.set(body, (await target.send(content, options)).id);
         }
         return;
       case 'http':
-        return step.until ? eventually(() => this.#http(value), step.until) : this.#http(value, step.body);
+        return step.until ? this.#eventually(() => this.#http(value), step.until) : this.#http(value, step.body);
       case 'status':
-        return eventually(status, step.until);
+        return this.#eventually(status, step.until);
       case 'extended': {
         const due_ms = Date.parse((await status()).due_at);
-        return eventually(async () => Date.parse((await status()).due_at) >= due_ms + EXTENSION_MS_MIN, true);
+        return this.#eventually(async () => Date.parse((await status()).due_at) >= due_ms + EXTENSION_MS_MIN, true);
       }
       case 'stored':
         return check(await this.#stored(queue, step.codec), value);
@@ -133,7 +166,7 @@ class CaseRun {
         );
       case 'events': {
         const lines = (): string[] => events.map(describeEvent).filter((line) => line.startsWith(step.only ?? ''));
-        await eventually(() => lines().length >= value.length, true).catch(() => undefined);
+        await this.#eventually(() => lines().length >= value.length, true).catch(() => undefined);
         const seen = step.at_least ? lines().slice(0, value.length) : lines();
         return step.any_order ? check(seen.sort(), [...value].sort()) : check(seen, value);
       }
@@ -153,41 +186,60 @@ class CaseRun {
     }
   }
 
-  async #call({ as: name = 'last', returns, fails, count, keys, retry: _, ...command }: Json): Promise<void> {
-    if (command.call === 'connect') {
-      const { urls, ...options } = { ...CLIENT_OPTIONS, ...command };
-      command = { ...options, urls: urls.map((url: string) => this.#proxies[url]?.url ?? url) };
-    }
+  async #call({ as: name = 'last', returns, fails, count, keys, every_ms, retry: _, ...command }: Json): Promise<void> {
+    if (command.call === 'connect') command = await this.#connectCommand(command);
     if (this.#ids.has(command.message)) command.message = this.#ids.get(command.message);
     if (command.body?.bytes !== undefined) command.body = 'x'.repeat(command.body.bytes);
     const numbered = (body: number): object => ({ ...command, body, options: { key: `key-${body % keys}` } });
     const commands = count === undefined ? [command] : range(count).map(numbered);
     const outcomes: Outcome[] = Array(commands.length).fill(undefined);
     this.#started.set(name, outcomes);
-    for (const [at, each] of commands.entries()) {
-      void this.#driver.call(this.#name, each).then((outcome) => outcomes.splice(at, 1, outcome));
-    }
+    const startAll = async (): Promise<void> => {
+      for (const [at, each] of commands.entries()) {
+        void this.#driver.call(this.#name, each).then((outcome) => outcomes.splice(at, 1, outcome));
+        if (every_ms !== undefined) await delay(every_ms);
+      }
+    };
+    void startAll();
     if (name === 'last') await this.#await(name, { returns, fails });
+  }
+
+  /** Adds the defaults, and creates the API key if the case describes one. */
+  async #connectCommand(given: Json): Promise<Json> {
+    const command = { api_key: this.#cluster?.admin_key, ca_file: this.#cluster?.ca_file, ...CLIENT_OPTIONS, ...given };
+    if (command.api_key?.grants !== undefined) {
+      command.api_key = (await this.#http('POST /v1/keys', { name: randomUUID(), ...command.api_key })).secret;
+    }
+    command.urls = command.urls.map((url: string) => this.#proxies[url]?.url ?? url);
+    return Object.fromEntries(Object.entries(command).filter(([, value]) => value !== null));
   }
 
   /** A call with a short time limit may fail on a slow machine, also where the case has no fault. */
   async #callUntilSuccess(step: Json): Promise<void> {
-    await eventually(() => this.#call(step).then(() => 'done', errorMessage), 'done');
+    await this.#eventually(() => this.#call(step).then(() => 'done', errorMessage), 'done');
   }
 
   async #await(name: string, { returns, fails }: Outcome): Promise<void> {
     const outcomes = this.#started.get(name) ?? [{ fails: 'no such call' }];
-    await eventually(() => outcomes.every((outcome) => outcome !== undefined), true);
+    await this.#eventually(() => outcomes.every((outcome) => outcome !== undefined), true);
     for (const outcome of outcomes) check(outcome, returns === undefined ? { fails } : { returns });
   }
 
   async #proxy(name: string, { set, cut, holds, refused }: Json): Promise<void> {
     const proxy = this.#proxies[name];
     if (proxy === undefined) throw new Error('unknown proxy');
-    if (holds !== undefined) await eventually(() => proxy.holds(holds), true);
-    if (refused !== undefined) await eventually(() => proxy.refused >= refused, true);
+    if (holds !== undefined) await this.#eventually(() => proxy.holds(holds), true);
+    if (refused !== undefined) await this.#eventually(() => proxy.refused >= refused, true);
     if (cut !== undefined) proxy.cut(cut === 'midway');
     if (set !== undefined) await proxy.set(set);
+  }
+
+  async #setOverload({ overload: mode, refused = 0 }: Json): Promise<void> {
+    const proxy = this.#overload;
+    if (proxy === undefined) throw new Error('this step needs `server: overloaded`');
+    await this.#eventually(() => proxy.refused >= refused, true);
+    proxy.mode = mode;
+    proxy.refused = 0;
   }
 
   #queue(name: string, codec?: 'bytes' | 'text'): Queue<Json> {
@@ -202,10 +254,27 @@ class CaseRun {
 
   async #http(request: string, body?: object): Promise<Json> {
     const [method = '', path] = request.split(' ');
-    const reply = await fetch(this.#server.url + path, { method, body: body ? JSON.stringify(body) : null });
+    const headers = this.#cluster ? { authorization: `Bearer ${this.#cluster.admin_key}` } : {};
+    const reply = await fetch(this.#server.url + path, { method, headers, body: body ? JSON.stringify(body) : null });
     const text = await reply.text();
     if (!reply.ok) throw new Error(text);
     return JSON.parse(text || '{}');
+  }
+
+  async #eventually(read: () => Json, expected: Json): Promise<void> {
+    const deadline_ms = performance.now() + TEST_TIMEOUT_MS;
+    let actual = await read();
+    for (let poll_ms = 10; !matches(actual, expected) && performance.now() < deadline_ms; poll_ms *= 2) {
+      await delay(Math.min(poll_ms, POLL_MS_MAX));
+      this.#checkDriver();
+      actual = await read();
+    }
+    check(actual, expected);
+  }
+
+  #checkDriver(): void {
+    const { failure, stderr } = this.#driver;
+    if (failure !== undefined) throw new Error(`${failure}\n${stderr}`);
   }
 }
 
@@ -235,14 +304,4 @@ function matches(actual: Json, expected: Json): boolean {
 
 function check(actual: Json, expected: Json): void {
   if (!matches(actual, expected)) throw new Error(`got ${inspect(actual, { depth: 6, breakLength: 120 })}`);
-}
-
-async function eventually(read: () => Json, expected: Json): Promise<void> {
-  const deadline_ms = performance.now() + TEST_TIMEOUT_MS;
-  let actual = await read();
-  for (let poll_ms = 10; !matches(actual, expected) && performance.now() < deadline_ms; poll_ms *= 2) {
-    await delay(Math.min(poll_ms, POLL_MS_MAX));
-    actual = await read();
-  }
-  check(actual, expected);
 }

@@ -1,4 +1,5 @@
 - title: an aborted message that waits never starts, and its result fails with the reason
+  core: true
   steps:
     - { put: [a, b] }
     - { call: abort, message: a, options: { reason: the customer left } }
@@ -7,6 +8,7 @@
     - { call: result, message: a, fails: { code: message_failed, detail: ~the customer left } }
 
 - title: a handler that stops after an abort is not retried, and is no error
+  core: true
   queues: { q: { lease_ms: 9000 } }
   steps:
     - { put: [a] }
@@ -18,6 +20,7 @@
     - { events: [start a 1, abort a] }
 
 - title: a handler that continues after an abort keeps its lease, its result and its sends
+  core: true
   queues: { q: { lease_ms: 9000, keep_results: true }, other: {} }
   steps:
     - { put: [a] }
@@ -57,14 +60,19 @@
     - { call: open, gate: gate }
     - { events: [start a 1, start c 1], only: start }
 
-- title: a number of attempts applies although it is a text, and a longest delay needs its mode
+- title: a longest delay needs its mode
+  core: true
   steps:
     - { call: send, body: b, options: { max_delay_ms: 5 }, fails: { code: invalid_argument } }
+
+- title: a number of attempts applies although it is a text
+  steps:
     - { call: send, body: a, options: { retry: { max_attempts: "1" } } }
     - { call: work, scripts: { a 1: [{ fail: boom }] } }
     - { http: GET /v1/queues/$q/groups/default, until: { dead: 1, received: 1 } }
 
 - title: a message's retry settings override its group's, and the handler knows its last attempt
+  core: true
   steps:
     - { call: send, body: a, options: { retry: { max_attempts: 1, backoff_min_ms: 5 } } }
     - { call: work, scripts: { a 1: [{ fail: boom }] } }
@@ -72,6 +80,7 @@
     - { received: { last_attempt: true } }
 
 - title: a pending message is a duplicate until it is settled
+  core: true
   steps:
     - { call: send, body: a, options: &pending { dedup_id: d, dedup_mode: pending }, returns: { duplicate: false } }
     - { call: send, body: b, options: *pending, returns: { duplicate: true } }
@@ -81,6 +90,7 @@
     - { call: send, body: c, options: *pending, returns: { duplicate: false } }
 
 - title: the result of a replaced message is that of the last one, also after a dropped reply
+  core: true
   queues: { q: { keep_results: true } }
   steps:
     - { put: [{ body: a, dedupId: d, dedupMode: replace, delayMs: 3600000 }] }

@@ -1,4 +1,5 @@
 - title: JSON bodies pass to and from the Node SDK
+  core: true
   steps:
     - { call: send, body: &json { text: "Zoë 😀 \0 \" \\", list: [1, -0.5, 1e21, null, true], 数: 9007199254740991 } }
     - { call: send, body: null }
@@ -6,9 +7,17 @@
     - { stored: [*json, null, ""] }
     - { http: POST /v1/queues/$q/groups/default/purge, body: {} }
     - { put: [*json] }
+    - { call: work }
+    - { events: [~start], at_least: true }
+    - { received: { body: *json } }
+
+- title: a manual receive decodes JSON
+  steps:
+    - { put: [*json] }
     - { call: receive, options: { wait_ms: 60000 }, returns: [*json] }
 
 - title: bytes and text pass to and from the Node SDK
+  core: true
   queues: { q: {}, other: {} }
   steps:
     - { call: send, codec: bytes, body: /9j/AA== }
@@ -20,6 +29,7 @@
     - { events: [end /9j/AA==, end w7w=], only: end }
 
 - title: a message keeps its key, tenant, priority and headers, and a higher priority goes first
+  core: true
   steps:
     - { call: send, body: low }
     - { call: send, body: high, options: &options { key: k, tenant: acme, priority: 9, headers: { trace: ü } } }
@@ -30,6 +40,7 @@
     - { http: GET /v1/queues/$q/groups/default, until: { delayed: 1 } }
 
 - title: result returns the value of the handler, also after a dropped reply
+  core: true
   queues: { q: { keep_results: true } }
   steps:
     - { put: [a] }
@@ -42,12 +53,14 @@
     - { await: result, returns: { pages: [1, 2] } }
 
 - title: a queue without keep_results stores no value
+  core: true
   steps:
     - { put: [a] }
     - { call: work, scripts: { a 1: [{ return: secret }] } }
     - { call: result, message: a, options: { timeout_ms: 600000 }, returns: null }
 
 - title: a handler that has postponed or failed its message does not acknowledge it by returning
+  core: true
   steps:
     - { put: [a, b] }
     - { call: work, scripts: { a 1: [{ postpone: 3600000 }], b 1: [{ nack: { delay_ms: 3600000, reason: busy } }] } }
@@ -57,6 +70,7 @@
     - { status: b, until: { state: delayed, attempts: 1, errors: [{ reason: busy }] } }
 
 - title: only the attempt that is acknowledged sends its messages
+  core: true
   queues: { q: {}, other: {} }
   steps:
     - { put: [a] }
@@ -68,13 +82,16 @@
     - { stored: [one, two], queue: $other }
 
 - title: a schedule sends its message until it is deleted
+  core: true
   steps:
     - { call: schedule, name: tick, body: a, options: { every_ms: 1000 }, returns: { name: tick, every_ms: 1000 } }
-    - { call: receive, options: { wait_ms: 60000 }, returns: [a] }
+    - { call: work }
+    - { events: [start a 1], at_least: true }
     - { call: unschedule, name: tick }
     - { http: GET /v1/queues/$q/schedules, until: { schedules: [] } }
 
 - title: create_queue keeps or updates an existing queue
+  core: true
   steps:
     - { call: create_queue, options: { max_attempts: 77, if_exists: keep } }
     - { http: GET /v1/queues/$q, until: { max_attempts: 5 } }
@@ -82,6 +99,7 @@
     - { http: GET /v1/queues/$q, until: { max_attempts: 77, groups: [{}, {}] } }
 
 - title: an update of a group changes only the settings that it names, and null removes an override
+  core: true
   steps:
     - { call: create_group, group: audit, options: { max_attempts: 10, lease_ms: 7000 } }
     - { call: update_group, group: audit, options: { rate_per_s: 100 }, returns: { max_attempts: 10, rate_per_s: 100 } }

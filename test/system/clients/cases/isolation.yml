@@ -1,4 +1,5 @@
 - title: a message whose last two leases expired runs alone in its client on its last attempt
+  core: true
   queues: { q: { max_attempts: 3 }, other: {} }
   steps:
     - { put: [poison] }
@@ -96,6 +97,7 @@
     - { events: [end fresh, end before, end poison, end after], only: end }
 
 - title: a message that the server refuses fails no other send of its request
+  core: true
   queues: { q: { max_bytes: 10000 } }
   steps:
     - { proxy: a, set: freeze }
@@ -113,6 +115,7 @@
     - { stored: [a, b, c] }
 
 - title: an ack that sends to a missing queue fails its own attempt and no other ack
+  core: true
   queues: { q: { max_attempts: 1 } }
   steps:
     - { put: [bad, good] }
@@ -128,6 +131,7 @@
     - { events: [start bad 1, start good 1, start next 1], only: start, any_order: true }
 
 - title: a body that is not JSON becomes a dead letter, and no handler sees it
+  core: true
   steps:
     - { put: [not JSON], codec: text }
     - { put: [a] }

@@ -1,4 +1,5 @@
 - title: a handler that outlasts its lease keeps its message
+  core: true
   queues: { q: { lease_ms: 9000 } }
   steps:
     - { put: [a] }
@@ -11,6 +12,7 @@
     - { events: [start a 1, end a] }
 
 - title: an extension whose reply is dropped is repeated
+  core: true
   queues: { q: { lease_ms: 9000 } }
   steps:
     - { put: [a] }
@@ -24,6 +26,7 @@
     - { events: [start a 1, end a] }
 
 - title: a handler is aborted when its lease runs out without a server, and the message returns
+  core: true
   queues: { q: { lease_ms: 6000 } }
   steps:
     - { put: [a] }
@@ -37,6 +40,7 @@
     - { status: a, until: { outcome: acknowledged } }
 
 - title: a handler is aborted when the server says that its lease is lost
+  core: true
   queues: { q: { lease_ms: 6000 } }
   steps:
     - { put: [a] }
@@ -48,6 +52,7 @@
     - { events: [start a 1, start b 1], only: start }
 
 - title: a delivery that arrives after its lease has expired does not start a handler
+  core: true
   queues: { q: { lease_ms: 9000 } }
   steps:
     - { put: [a] }
@@ -63,9 +68,17 @@
     - { events: [start a 1, start b 1], only: start }
 
 - title: a handler that exceeds its time is aborted, and fails its attempt
+  core: true
   queues: { q: { max_attempts: 1 } }
   steps:
     - { put: [a] }
     - { call: work, options: { timeout_ms: 4000 }, scripts: { a 1: [{ wait: abort }] } }
     - { events: [start a 1, abort a, error handler_timeout], any_order: true }
+    - { status: a, until: { state: dead } }
+
+- title: the reason of a handler's timeout names the limit
+  queues: { q: { max_attempts: 1 } }
+  steps:
+    - { put: [a] }
+    - { call: work, options: { timeout_ms: 4000 }, scripts: { a 1: [{ wait: abort }] } }
     - { status: a, until: { state: dead, reason: ~did not finish within 4000 ms } }

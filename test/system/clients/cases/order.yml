@@ -1,10 +1,12 @@
 - title: concurrent sends keep the order of each key
+  core: true
   queues: { q: { partitions: 2 } }
   steps:
     - { call: send, count: 100, keys: 3 }
     - { ordered: stored, count: 100, keys: 3 }
 
 - title: sends keep the order of each key through lost requests and replies
+  core: true
   steps:
     - { proxy: a, set: freeze }
     - { call: send, count: 60, keys: 3, as: sends }
@@ -14,6 +16,7 @@
     - { ordered: stored, count: 60, keys: 3 }
 
 - title: a send that was given up cannot arrive after a later one of its key
+  core: true
   connect: { urls: [a, b], timeout_ms: 6000, failover_ms: 1000 }
   steps:
     - { call: send, body: first, options: { key: k, dedup_id: first }, retry: true }
@@ -26,6 +29,7 @@
     - { stored: [first, last] }
 
 - title: a worker handles each key in order
+  core: true
   steps:
     - { call: send, count: 30, keys: 5 }
     - { call: work, options: { concurrency: 10 } }
@@ -34,12 +38,14 @@
     - { ordered: handled, count: 30, keys: 5 }
 
 - title: a message waits for the retry of an earlier one of its key
+  core: true
   steps:
     - { put: [{ body: a, key: k }, { body: b, key: k }] }
     - { call: work, options: { concurrency: 5 }, scripts: { a 1: [{ fail: boom }] } }
     - { events: [start a 1, start a 2, end a, start b 1, end b] }
 
 - title: a worker leases no more messages than it can start
+  core: true
   steps:
     - { put: [a, b, c] }
     - { call: work, options: { concurrency: 2 }, scripts: { a 1: [{ wait: one }], b 1: [{ wait: two }] } }

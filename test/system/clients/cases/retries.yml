@@ -1,4 +1,5 @@
 - title: a send whose reply is dropped is stored once
+  core: true
   steps:
     - { call: send, body: first }
     - { proxy: a, set: hold_replies }
@@ -9,6 +10,7 @@
     - { stored: [first, second] }
 
 - title: a batch whose reply is cut in the middle is stored once
+  core: true
   steps:
     - { call: send, body: a }
     - { proxy: a, set: hold_replies }
@@ -19,6 +21,7 @@
     - { stored: [a, b, c, d] }
 
 - title: a send whose reply is late is stored once
+  core: true
   connect: { failover_ms: 300 }
   steps:
     - { call: send, body: a }
@@ -32,6 +35,7 @@
     - { stored: [a, b] }
 
 - title: a send outlasts a proxy that answers 502
+  core: true
   steps:
     - { proxy: a, set: bad_gateway }
     - { call: send, body: a, as: send }
@@ -40,12 +44,14 @@
     - { stored: [a] }
 
 - title: a dedup_id stores one message, and the second call says so
+  core: true
   steps:
     - { call: send, body: a, options: { dedup_id: order-1 }, returns: { duplicate: false } }
     - { call: send, body: b, options: { dedup_id: order-1 }, returns: { duplicate: true } }
     - { stored: [a] }
 
 - title: a delivery whose reply is dropped costs no attempt
+  core: true
   steps:
     - { put: [a] }
     - { call: work }
@@ -59,6 +65,7 @@
     - { events: [start a 1, end a, start b 1, end b] }
 
 - title: an ack whose reply is dropped sends its messages once
+  core: true
   queues: { q: {}, other: {} }
   steps:
     - { put: [a] }
@@ -74,6 +81,7 @@
     - { stored: [next], queue: $other }
 
 - title: an ack that never reached the server is repeated
+  core: true
   steps:
     - { put: [a] }
     - { call: work, scripts: { a 1: [{ wait: gate }] } }

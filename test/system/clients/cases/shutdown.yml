@@ -1,4 +1,5 @@
 - title: close waits for a running handler, which may still send, and starts no other
+  core: true
   queues: { q: {}, other: {} }
   steps:
     - { put: [a, b] }
@@ -15,6 +16,7 @@
     - { stored: [next], queue: $other }
 
 - title: close with a time limit aborts a handler, and its message loses no attempt
+  core: true
   steps:
     - { put: [a] }
     - { call: work, scripts: { a 1: [{ wait: abort }] } }
@@ -24,6 +26,7 @@
     - { status: a, until: { state: ready, attempts: 0 } }
 
 - title: close waits for a send in progress, and later calls fail
+  core: true
   steps:
     - { proxy: a, set: freeze }
     - { call: send, body: a, as: send }
@@ -39,6 +42,7 @@
     - { stored: [a] }
 
 - title: close with a time limit ends although no server answers
+  core: true
   steps:
     - { call: send, body: a }
     - { proxy: a, set: freeze }
@@ -48,6 +52,7 @@
     - { await: send, fails: { code: closed, outcome_unknown: true } }
 
 - title: close releases a delivery whose reply is still on its way
+  core: true
   steps:
     - { put: [a] }
     - { call: work }
@@ -63,11 +68,18 @@
     - { events: [start a 1, end a] }
     - { status: b, until: { state: ready, attempts: 0 } }
 
-- title: close releases the messages of receive, and ends a wait for a result
+- title: close ends a wait for a result
+  core: true
   steps:
     - { put: [a] }
     - { call: result, message: a, options: { timeout_ms: 600000 }, as: result }
-    - { call: receive, options: { wait_ms: 60000 }, returns: [a] }
+    - { call: send, body: b }
     - { call: close }
     - { await: result, fails: { code: closed } }
+
+- title: close releases the messages of receive
+  steps:
+    - { put: [a] }
+    - { call: receive, options: { wait_ms: 60000 }, returns: [a] }
+    - { call: close }
     - { status: a, until: { state: ready, attempts: 0 } }

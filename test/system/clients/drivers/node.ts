@@ -1,5 +1,6 @@
 /** The driver of the Node SDK. Its argument is the transport. */
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import * as sdk from '../../../../src/ts/client.js';
 import { SILENT_LOGGER } from '../../../../src/ts/common/diagnostics/logger.js';
@@ -139,12 +140,14 @@ async function run(command: Json): Promise<unknown> {
   const { call, client: name, codec, options } = command;
   if (call === 'open') return gateOf(name, command.gate).abort();
   if (call === 'connect') {
-    const limits = {
+    const settings = {
       transport: process.argv[2] as 'stream' | 'http',
       timeoutMs: command.timeout_ms,
       failoverMs: command.failover_ms,
+      apiKey: command.api_key,
+      ...(command.ca_file && { tls: { ca: readFileSync(command.ca_file, 'utf8') } }),
     };
-    return void clients.set(name, await sdk.connect(command.urls, { logger: SILENT_LOGGER, ...limits }));
+    return void clients.set(name, await sdk.connect(command.urls, { logger: SILENT_LOGGER, ...settings }));
   }
   const client = clients.get(name);
   if (client === undefined) throw new Error('not connected');
@@ -165,11 +168,15 @@ async function run(command: Json): Promise<unknown> {
     case 'update_group':
       return toSnakeCase(await queue.group(command.group).update(camel(options)));
     case 'send':
-      return queue.send(body, camel(options));
+      return (command.kind ? queue.kind<Json>(command.kind) : queue).send(body, camel(options));
     case 'send_batch':
       return queue.sendBatch(command.messages.map(camel));
-    case 'work':
-      return void queue.work((message) => handle(client, command, message), { ...hooks, ...camel(options) });
+    case 'work': {
+      const handler = (message: sdk.Message<Json>): Promise<unknown> => handle(client, command, message);
+      const kinds = command.kinds?.map((kind: string) => queue.kind<Json>(kind).handledBy(handler));
+      const settings = { ...hooks, ...camel(options) };
+      return void (kinds ? queue.workKinds(kinds, settings) : queue.work(handler, settings));
+    }
     case 'work_batch':
       return void queue.workBatch((batch) => handleBatch(client, command, batch), { ...hooks, ...camel(options) });
     case 'receive':

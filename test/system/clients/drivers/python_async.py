@@ -10,7 +10,7 @@ from python_common import (
     act,
     begin_handler,
     call,
-    limits_of,
+    connect_options,
     reporting_refusal,
     start_step,
     write,
@@ -96,7 +96,7 @@ async def run(command):
         if command["call"] == "open":
             gate_of(command, command["gate"]).set()
         elif command["call"] == "connect":
-            clients[command["client"]] = await phxqueue.connect_async(command["urls"], **limits_of(command))
+            clients[command["client"]] = await phxqueue.connect_async(command["urls"], **connect_options(command))
         else:
             value = await finish(call(clients[command["client"]], command, handle, handle_batch))
         write_success(command, [each async for each in value] if command["call"] == "peek" else value)

@@ -6,6 +6,7 @@ import dataclasses
 import functools
 import json
 import logging
+import ssl
 import sys
 import threading
 from datetime import datetime
@@ -153,10 +154,15 @@ def call(client, command, handle, handle_batch):
             return queue.group(command["group"]).create(**options)
         case "update_group":
             return queue.group(command["group"]).update(**options)
+        case "send" if "kind" in command:
+            return queue.kind(command["kind"]).send(body, **options)
         case "send":
             return queue.send(body, **options)
         case "send_batch":
             return queue.send_batch(command["messages"])
+        case "work" if "kinds" in command:
+            kinds = [queue.kind(name).handled_by(functools.partial(handle, command)) for name in command["kinds"]]
+            return queue.work_kinds(kinds, on_error=on_error, **options)
         case "work":
             return queue.work(functools.partial(handle, command), on_error=on_error, **options)
         case "work_batch":
@@ -192,5 +198,6 @@ def write_success(command, value):
     write(id=command["id"], returns=None if command["call"] in ("create_queue", "work", "work_batch") else value)
 
 
-def limits_of(command):
-    return {name: command[name] for name in ("timeout_ms", "failover_ms")}
+def connect_options(command):
+    tls = ssl.create_default_context(cafile=command["ca_file"]) if "ca_file" in command else None
+    return {"tls": tls, **{name: command.get(name) for name in ("timeout_ms", "failover_ms", "api_key")}}

@@ -10,7 +10,7 @@ from python_common import (
     act,
     begin_handler,
     call,
-    limits_of,
+    connect_options,
     reporting_refusal,
     start_step,
     write,
@@ -114,7 +114,7 @@ def run(command, has_started):
         if command["call"] == "open":
             gate_of(command, command["gate"]).set()
         elif command["call"] == "connect":
-            clients[command["client"]] = phxqueue.connect(command["urls"], **limits_of(command))
+            clients[command["client"]] = phxqueue.connect(command["urls"], **connect_options(command))
         else:
             value = call(clients[command["client"]], command, handle, handle_batch)
         write_success(command, value)

@@ -1,0 +1,152 @@
+/** A proxy that answers like an overloaded node, in JSON, in protobuf and on version 1 of the stream. */
+import { once } from 'node:events';
+import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { buffer } from 'node:stream/consumers';
+import { WebSocket, WebSocketServer } from 'ws';
+import { SCHEMA } from '../../../harness/protobuf_http.js';
+import { PROTOBUF_TYPE } from '../../../src/ts/common/stream/stream_payloads.js';
+import { STREAM_PROTOCOLS } from '../../../src/ts/common/stream/stream_versions.js';
+import type { Json } from './driver.js';
+
+const PROBLEM = {
+  title: 'Too Many Requests',
+  status: 429,
+  code: 'overloaded',
+  detail: 'the node has too many requests',
+  retryable: true,
+  outcome_unknown: false,
+};
+const RETRY_AFTER_S = 1;
+const REFUSED_ROUTES: Record<Mode, string[]> = {
+  none: [],
+  requests: ['messages', 'receive', 'ack'],
+  results: ['messages', 'ack'],
+};
+const ROUTES_BY_KIND: Record<string, string> = {
+  SEND: 'messages',
+  RECEIVE: 'receive',
+  SUBSCRIBE: 'receive',
+  ACK: 'ack',
+};
+
+/** `requests` refuses whole requests. `results` refuses each ack, and the later half of a send. */
+type Mode = 'none' | 'requests' | 'results';
+
+/** Converts a body, which has the name of its message in proto/stream.proto. */
+interface Encoding {
+  read(name: string, bytes: Buffer): Json;
+  write(name: string, value: object): Buffer;
+}
+
+const AS_JSON: Encoding = {
+  read: (_, bytes) => JSON.parse(bytes.toString()),
+  write: (_, value) => Buffer.from(JSON.stringify(value)),
+};
+const AS_PROTOBUF: Encoding = {
+  read(name, bytes) {
+    const type = SCHEMA.lookupType(name);
+    return type.toObject(type.decode(bytes), { enums: String });
+  },
+  write(name, value) {
+    const type = SCHEMA.lookupType(name);
+    return Buffer.from(type.encode(type.fromObject(value)).finish());
+  },
+};
+
+/** Either the proxy's own reply, or the body for the node and a change of its successful reply. */
+type Plan = { status: number; reply: Buffer } | { forwarded: Buffer; amend?: (reply: Buffer) => Buffer };
+
+/** Forwards the requests to its `url` to a node of the test. */
+export class OverloadProxy {
+  mode: Mode = 'none';
+  /** The requests that were refused as a whole or in part. */
+  refused = 0;
+  readonly #target: string;
+  readonly #listener = createServer({ keepAliveTimeout: 0 }, (incoming, response) => {
+    this.#serve(incoming, response).catch(() => response.destroy());
+  });
+
+  private constructor(target: string) {
+    this.#target = target;
+    const streams = new WebSocketServer({ server: this.#listener, handleProtocols: () => STREAM_PROTOCOLS[0] });
+    streams.on('connection', (client, { url = '' }) => this.#serveStream(client, url));
+  }
+
+  static async start(target: string): Promise<OverloadProxy> {
+    const proxy = new OverloadProxy(target);
+    await once(proxy.#listener.listen(0, '127.0.0.1'), 'listening');
+    return proxy;
+  }
+
+  get url(): string {
+    return `http://127.0.0.1:${(this.#listener.address() as AddressInfo).port}`;
+  }
+
+  close(): void {
+    this.#listener.close().closeAllConnections();
+  }
+
+  #plan(route: string, body: Buffer, { read, write }: Encoding): Plan {
+    if (!REFUSED_ROUTES[this.mode].includes(route)) return { forwarded: body };
+    this.refused += 1;
+    if (this.mode === 'requests') return { status: PROBLEM.status, reply: write('Problem', PROBLEM) };
+    const call = read(route === 'ack' ? 'SettleCall' : 'SendCall', body);
+    const { messages = [], receipts = [], acks = [] } = call;
+    const kept = messages.slice(0, messages.length >> 1);
+    const errors = [...messages.slice(kept.length), ...receipts, ...acks].map(() => ({ error: PROBLEM }));
+    if (kept.length === 0) return { status: 200, reply: write('Results', { results: errors }) };
+    return {
+      forwarded: write('SendCall', { ...call, messages: kept }),
+      amend: (reply) => write('Results', { results: [...read('Results', reply).results, ...errors] }),
+    };
+  }
+
+  async #serve(incoming: IncomingMessage, response: ServerResponse): Promise<void> {
+    const { method, url: path = '' } = incoming;
+    const is_protobuf = incoming.headers['content-type'] === PROTOBUF_TYPE;
+    const route = /^POST \/v1\/queues\/[^/]+\/(\w+)$/.exec(`${method} ${path}`)?.[1] ?? '';
+    const plan = this.#plan(route, await buffer(incoming), is_protobuf ? AS_PROTOBUF : AS_JSON);
+    if ('reply' in plan) {
+      const json_type = plan.status === 200 ? 'application/json' : 'application/problem+json';
+      if (plan.status !== 200) response.setHeader('retry-after', RETRY_AFTER_S);
+      response.writeHead(plan.status, { 'content-type': is_protobuf ? PROTOBUF_TYPE : json_type }).end(plan.reply);
+      return;
+    }
+    const outgoing = request(this.#target, { method, path, headers: endToEndHeaders(incoming), agent: false });
+    outgoing.on('error', () => response.destroy());
+    response.once('close', () => outgoing.destroy());
+    const [reply] = await once(outgoing.end(plan.forwarded), 'response');
+    const body = await buffer(reply);
+    response.writeHead(reply.statusCode, endToEndHeaders(reply));
+    response.end(reply.statusCode === 200 && plan.amend ? plan.amend(body) : body);
+  }
+
+  #serveStream(client: WebSocket, path: string): void {
+    const node = new WebSocket(this.#target + path, STREAM_PROTOCOLS[0]);
+    const opened = new Promise((resolve) => node.once('open', resolve));
+    const amendments = new Map<number, ((reply: Buffer) => Buffer) | undefined>();
+    const send = (socket: WebSocket, frame: object): void => socket.send(AS_PROTOBUF.write('Frame', frame));
+    client.on('error', () => undefined).on('close', () => node.terminate());
+    node.on('error', () => undefined).on('close', () => client.terminate());
+    client.on('message', async (bytes: Buffer) => {
+      await opened;
+      const frame = AS_PROTOBUF.read('Frame', bytes);
+      const plan = this.#plan(ROUTES_BY_KIND[frame.kind] ?? '', frame.json, AS_JSON);
+      if ('reply' in plan) return send(client, { id: frame.id, status: plan.status, json: plan.reply });
+      amendments.set(frame.id, plan.amend);
+      send(node, { ...frame, json: plan.forwarded });
+    });
+    node.on('message', (bytes: Buffer) => {
+      const frame = AS_PROTOBUF.read('Frame', bytes);
+      const amend = amendments.get(frame.id);
+      send(client, frame.status === 200 && amend ? { ...frame, json: amend(frame.json) } : frame);
+    });
+  }
+}
+
+/** The headers that still apply on another connection, and to a changed body. */
+function endToEndHeaders({ headers }: IncomingMessage): IncomingMessage['headers'] {
+  const dropped = ['connection', 'keep-alive', 'content-length', 'transfer-encoding'];
+  return Object.fromEntries(Object.entries(headers).filter(([name]) => !dropped.includes(name)));
+}
