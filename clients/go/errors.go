@@ -1,0 +1,133 @@
+package phxqueue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Code identifies the cause of an [Error]. Test for one with [errors.Is]. A code of the server that has no constant
+// works too, as in errors.Is(err, phxqueue.Code("too_many_queues")).
+type Code string
+
+// Error returns the code.
+func (c Code) Error() string { return string(c) }
+
+// The common codes of the server.
+const (
+	ErrInvalidArgument  Code = "invalid_argument"   // A name or an option is outside its limits.
+	ErrMessageTooLarge  Code = "message_too_large"  // The body exceeds 1 MiB, or the headers 64 KiB.
+	ErrRequestTooLarge  Code = "request_too_large"  // A request has too many messages or bytes.
+	ErrQueueNotFound    Code = "queue_not_found"    // The queue does not exist.
+	ErrGroupNotFound    Code = "group_not_found"    // The group does not exist.
+	ErrScheduleNotFound Code = "schedule_not_found" // The schedule does not exist.
+	ErrMessageNotFound  Code = "message_not_found"  // The queue never had the message, or no longer has it.
+	ErrMessageFinished  Code = "message_finished"   // The message has ended, and reads no signal.
+	ErrQueueExists      Code = "queue_exists"       // The queue exists with other settings.
+	ErrQueueFull        Code = "queue_full"         // The queue has reached its size limit.
+	ErrStoreFull        Code = "store_full"         // The disks or the memory of the nodes are full.
+	ErrDedupTableFull   Code = "dedup_table_full"   // The queue remembers too many deduplication ids.
+	ErrUnavailable      Code = "unavailable"        // The cluster has no majority.
+	ErrOverloaded       Code = "overloaded"         // The node has too much work.
+	ErrRateLimited      Code = "rate_limited"       // The API key has exceeded its rate.
+	ErrUnauthorized     Code = "unauthorized"       // The API key is missing or invalid.
+	ErrForbidden        Code = "forbidden"          // The API key lacks a right.
+	ErrUpgradeRequired  Code = "upgrade_required"   // The cluster has not enabled the feature yet.
+	ErrLeaseLost        Code = "lease_lost"         // The lease has ended, and the message may be delivered again.
+)
+
+// The codes of the client.
+const (
+	ErrUnreachable    Code = "unreachable"     // No node answered in time.
+	ErrBadReply       Code = "bad_reply"       // Something other than a PhxQueue node answered.
+	ErrTimeout        Code = "timeout"         // The context's deadline passed, or a send waited too long for its turn.
+	ErrCanceled       Code = "aborted"         // The call's context was canceled.
+	ErrClosed         Code = "closed"          // The client is closed, or the worker has stopped.
+	ErrInvalidBody    Code = "invalid_body"    // A value cannot be encoded or decoded.
+	ErrMessageFailed  Code = "message_failed"  // The awaited message has ended without an ack.
+	ErrResultOmitted  Code = "result_omitted"  // The message was acknowledged, but its result was not stored.
+	ErrUnknownKind    Code = "unknown_kind"    // The worker has no handler for a message.
+	ErrHandlerTimeout Code = "handler_timeout" // A handler exceeded its time limit.
+	ErrAbortRequested Code = "abort_requested" // Someone has aborted the handler's message.
+	ErrRolledBack     Code = "rolled_back"     // The work of a claim cannot commit.
+)
+
+// Error describes a failed call. If a context has ended the call, [errors.Is] also finds that context's error.
+type Error struct {
+	// Code identifies the cause.
+	Code Code `json:"code"`
+	// Detail says what went wrong.
+	Detail string `json:"detail"`
+	// Status is the HTTP status, or 0 for an error of the client.
+	Status int `json:"status"`
+	// Field names the invalid field, if the server has named one.
+	Field string `json:"field"`
+	// Retryable says whether the same call may succeed later.
+	Retryable bool `json:"retryable"`
+	// OutcomeUnknown says whether the call may have taken effect. Otherwise it has changed nothing.
+	OutcomeUnknown bool `json:"outcome_unknown"`
+	// DownStore is the id of a store that is down while the queue's other partitions work, or 0.
+	DownStore int `json:"down_store"`
+
+	retryAfter time.Duration
+	cause      error
+}
+
+// Error returns the code and the detail.
+func (e *Error) Error() string {
+	text := fmt.Sprintf("phxqueue: %s: %s", e.Code, e.Detail)
+	if e.OutcomeUnknown {
+		text += " (the call may have taken effect)"
+	}
+	return text
+}
+
+// Is reports whether target is the error's [Code].
+func (e *Error) Is(target error) bool { return target == e.Code }
+
+// Unwrap returns the underlying error, if there is one.
+func (e *Error) Unwrap() error { return e.cause }
+
+// withOutcome returns a copy, because several callers may share an error.
+func (e *Error) withOutcome(unknown bool) *Error {
+	copied := *e
+	copied.OutcomeUnknown = unknown
+	return &copied
+}
+
+// transient reports whether the client should repeat the request by itself.
+func (e *Error) transient() bool {
+	return e.Retryable && e.DownStore == 0 && !hasCode(e, ErrQueueFull, ErrStoreFull, ErrDedupTableFull)
+}
+
+// newError formats the detail like fmt.Errorf, so that %w sets the cause.
+func newError(code Code, format string, args ...any) *Error {
+	err := fmt.Errorf(format, args...)
+	return &Error{Code: code, Detail: err.Error(), Retryable: code == ErrTimeout || code == ErrUnreachable, cause: errors.Unwrap(err)}
+}
+
+func invalid(format string, args ...any) error { return newError(ErrInvalidArgument, format, args...) }
+
+func closedError() *Error { return newError(ErrClosed, "the client is closed") }
+
+func contextError(ctx context.Context) *Error {
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return newError(ErrTimeout, "%w", ctx.Err())
+	}
+	return newError(ErrCanceled, "%w", ctx.Err())
+}
+
+// asError returns the Error in a non-nil err. Any other error of a call comes from decoding its reply.
+func asError(err error) *Error {
+	var known *Error
+	if errors.As(err, &known) {
+		return known
+	}
+	return newError(ErrBadReply, "the reply is not that of a PhxQueue node: %w", err).withOutcome(true)
+}
+
+func hasCode(err error, codes ...Code) bool {
+	return err != nil && slices.Contains(codes, asError(err).Code)
+}

@@ -1,0 +1,3 @@
+module phxqueue
+
+go 1.24

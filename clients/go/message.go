@@ -1,0 +1,151 @@
+package phxqueue
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"time"
+)
+
+// The limits of the server.
+const (
+	maxResultBytes   = 64 << 10
+	maxProgressBytes = 1 << 10
+	maxFollowUps     = 100
+)
+
+// Message is a delivery with its decoded body.
+type Message[T any] struct {
+	*Delivery
+	// Body is the decoded RawBody.
+	Body T
+}
+
+// Delivery is one attempt to handle a message. Its methods are safe for concurrent use until the handler returns.
+// A unit test may make its own, on which results, progress and follow-ups have no effect.
+type Delivery struct {
+	// ID stays the same through retries and redrives.
+	ID string
+	// Queue and Group have delivered the message.
+	Queue, Group string
+	// Kind, Key, Tenant and DedupID are the sender's values, or empty.
+	Kind, Key, Tenant, DedupID string
+	// Headers is nil or empty if the message has none.
+	Headers map[string]string
+	// RawBody is the body as the queue has stored it.
+	RawBody []byte
+	// Priority is from 0 to 9.
+	Priority int
+	// SentAt is when the queue stored the message.
+	SentAt time.Time
+	// Attempt is 1 for the first delivery.
+	Attempt int
+	// LastAttempt says whether a failure now makes a dead letter.
+	LastAttempt bool
+	// InboxID identifies the message in the inbox of [Delivery.Claim].
+	InboxID string
+	// Origin is set in a dead-letter queue.
+	Origin *Origin
+	// Parent is set for the child of a workflow.
+	Parent *Parent
+
+	receipt                                  string
+	isolate, excluded, keepsResult, hasSteps bool
+	lease                                    *lease
+
+	mu           sync.Mutex
+	ended        bool // The handler has returned, or the worker has given the message back.
+	ack          ack
+	followUpErr  error
+	failedClaims map[string]error
+}
+
+// Origin says where and why a message failed before it moved to a dead-letter queue.
+type Origin struct {
+	Queue, Group, ID    string
+	Reason              string
+	Attempts            int
+	SentAt              time.Time
+	DedupID, FailedStep string
+}
+
+// Parent identifies the message whose workflow has sent a child.
+type Parent struct{ Queue, Group, ID string }
+
+// Received is a [*Message] of any type, or a [*Delivery].
+type Received interface{ delivery() *Delivery }
+
+func (d *Delivery) delivery() *Delivery { return d }
+
+// SetResult sets the value that the ack stores as JSON for [Queue.Result]. It applies only if the queue has
+// [KeepResults], or the message is the child of a workflow.
+//
+// A value that cannot be encoded or exceeds 64 KiB does not repeat the job: its reader gets [ErrResultOmitted].
+func (d *Delivery) SetResult(value any) {
+	if !d.keepsResult {
+		return
+	}
+	text, err := encodeJSON(value)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch {
+	case err != nil:
+		d.ack.result, d.ack.resultOmitted = "", "not_encodable"
+	case len(text) > maxResultBytes:
+		d.ack.result, d.ack.resultOmitted = "", "too_large"
+	default:
+		d.ack.result, d.ack.resultOmitted = strings.ToValidUTF8(string(text), "\uFFFD"), ""
+	}
+}
+
+// Progress shows a value of up to 1 KiB of JSON in the message's [Status]. Each call is a request.
+func (d *Delivery) Progress(ctx context.Context, value any) error {
+	text, err := encodeJSON(value)
+	switch {
+	case err != nil:
+		return err
+	case len(text) > maxProgressBytes:
+		return invalid("the progress has %d bytes, and the limit is 1 KiB", len(text))
+	case d.lease == nil:
+		return nil
+	}
+	return d.lease.extend(ctx, string(text))
+}
+
+// SendOnAck adds a follow-up for this queue to the message that a handler is working on. The follow-up is stored
+// exactly once if this attempt is acknowledged, and otherwise never. An attempt may have 100 follow-ups.
+//
+// After an error, the attempt fails even if the handler returns nil.
+func (q *Queue) SendOnAck(handled Received, body any, options ...SendOption) error {
+	out := q.Prepare(body, options...)
+	d := handled.delivery()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch {
+	case d.ended:
+		return d.endedError()
+	case out.err != nil:
+		d.followUpErr = out.err
+	case len(d.ack.followUps) == maxFollowUps:
+		d.followUpErr = invalid("a message may have at most %d follow-ups", maxFollowUps)
+	default:
+		out.message.Queue = q.name
+		d.ack.followUps = append(d.ack.followUps, out.message)
+	}
+	return d.followUpErr
+}
+
+func (d *Delivery) endedError() error {
+	return newError(ErrLeaseLost, "this attempt of message %s has ended", d.ID)
+}
+
+// end closes the attempt. It returns the ack, or the reason why there must be none.
+func (d *Delivery) end() (ack, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.ended = true
+	for _, err := range d.failedClaims {
+		return ack{}, err
+	}
+	return d.ack, d.followUpErr
+}

@@ -1,0 +1,125 @@
+package phxqueue
+
+import "time"
+
+// QueueOption is a setting of a queue. Each [Setting] is one.
+type QueueOption interface{ applyToQueue(fields) }
+
+// GroupOption is a setting of a group. Each [Setting] is one.
+type GroupOption interface{ applyToGroup(fields) }
+
+// Setting is a setting of a queue that a group may override.
+type Setting struct {
+	name  string
+	value any
+}
+
+func (s Setting) applyToQueue(f fields) { f[s.name] = s.value }
+func (s Setting) applyToGroup(f fields) { f[s.name] = s.value }
+
+// Lease sets how soon the message of a dead worker is delivered again. A live worker extends its leases.
+func Lease(d time.Duration) Setting { return Setting{"lease_ms", milliseconds(d)} }
+
+// MaxAttempts sets after how many failures a message becomes a dead letter. Zero means no limit.
+func MaxAttempts(n int) Setting { return Setting{"max_attempts", n} }
+
+// MinBackoff sets the wait before the first retry, which doubles with each further one.
+func MinBackoff(d time.Duration) Setting { return Setting{"backoff_min_ms", milliseconds(d)} }
+
+// MaxBackoff sets the longest wait before a retry.
+func MaxBackoff(d time.Duration) Setting { return Setting{"backoff_max_ms", milliseconds(d)} }
+
+// StrictOrder sets whether a dead letter blocks the later messages of its key.
+func StrictOrder(on bool) Setting { return Setting{"strict_order", on} }
+
+// Rate limits the deliveries per second to a group. Zero means no limit.
+func Rate(perSecond float64) Setting { return Setting{"rate_per_s", perSecond} }
+
+// Concurrency limits the messages that a group has in flight, over all workers. Zero means no limit.
+func Concurrency(n int) Setting { return Setting{"concurrency", n} }
+
+// TenantRate is [Rate] for each tenant.
+func TenantRate(perSecond float64) Setting { return Setting{"tenant_rate_per_s", perSecond} }
+
+// TenantConcurrency is [Concurrency] for each tenant.
+func TenantConcurrency(n int) Setting { return Setting{"tenant_concurrency", n} }
+
+// Partitions sets the number of partitions of a new queue, from 1 to 64.
+func Partitions(n int) QueueOption { return Setting{"partitions", n} }
+
+// Groups names the groups of a new queue, instead of the group "default".
+func Groups(names ...string) QueueOption { return Setting{"groups", append([]string{}, names...)} }
+
+// DedupWindow sets how long the queue remembers a deduplication id.
+func DedupWindow(d time.Duration) QueueOption { return Setting{"dedup_window_ms", milliseconds(d)} }
+
+// History sets how long a finished message and its result stay available.
+func History(d time.Duration) QueueOption { return Setting{"history_ms", milliseconds(d)} }
+
+// MaxBytes sets the size at which the queue refuses sends. Zero means no limit.
+func MaxBytes(n int64) QueueOption { return Setting{"max_bytes", orNull(n)} }
+
+// DefaultDelay sets the delay of a message that has none.
+func DefaultDelay(d time.Duration) QueueOption { return Setting{"delay_ms", milliseconds(d)} }
+
+// Retention sets the age at which unconsumed messages expire. Zero means never.
+func Retention(d time.Duration) QueueOption { return Setting{"retention_ms", orNull(milliseconds(d))} }
+
+// DeadLetterQueue moves dead letters to another queue. With an empty name, they stay.
+func DeadLetterQueue(name string) QueueOption { return Setting{"dead_letter_queue", orNull(name)} }
+
+// KeepResults sets whether workers store the values of [Delivery.SetResult].
+func KeepResults(on bool) QueueOption { return Setting{"keep_results", on} }
+
+// Tags sets labels that the server does not interpret.
+func Tags(tags map[string]string) QueueOption { return Setting{"tags", tags} }
+
+// Kinds gives a group only the messages of these kinds.
+func Kinds(names ...string) GroupOption { return Setting{"kinds", append([]string{}, names...)} }
+
+// AllKinds removes the filter that [Kinds] has set.
+func AllKinds() GroupOption { return Setting{"kinds", nil} }
+
+// StartAtLatest makes a new group skip the messages that the queue already has.
+func StartAtLatest() GroupOption { return Setting{"start", "latest"} }
+
+// Inherit makes [Group.Update] remove an override, so that the group follows its queue: Inherit(MaxAttempts).
+func Inherit[T any](setting func(T) Setting) GroupOption {
+	var zero T
+	return Setting{setting(zero).name, nil}
+}
+
+func orNull[T comparable](value T) any {
+	var zero T
+	if value == zero {
+		return nil
+	}
+	return value
+}
+
+func collect[T any](options []T, apply func(T, fields)) fields {
+	f := fields{}
+	for _, option := range options {
+		apply(option, f)
+	}
+	return f
+}
+
+// Millis is a duration in a reply of the server, in milliseconds.
+type Millis int64
+
+// Duration converts the value.
+func (m Millis) Duration() time.Duration { return time.Duration(m) * time.Millisecond }
+
+// Settings has the value of each [Setting] in a queue or a group.
+type Settings struct {
+	Lease             Millis  `json:"lease_ms"`
+	MaxAttempts       int     `json:"max_attempts"`
+	MinBackoff        Millis  `json:"backoff_min_ms"`
+	MaxBackoff        Millis  `json:"backoff_max_ms"`
+	StrictOrder       bool    `json:"strict_order"`
+	Rate              float64 `json:"rate_per_s"`
+	Concurrency       int     `json:"concurrency"`
+	TenantRate        float64 `json:"tenant_rate_per_s"`
+	TenantConcurrency int     `json:"tenant_concurrency"`
+}

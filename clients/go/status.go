@@ -1,0 +1,122 @@
+package phxqueue
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"strings"
+	"time"
+)
+
+// Status says how far a group has got with a message.
+type Status struct {
+	// State is "ready", "in_flight", "delayed", "dead" or "settled".
+	State string `json:"state"`
+	// Outcome is set once the group is done, for example to "acknowledged", "dead_lettered" or "aborted".
+	Outcome string `json:"outcome"`
+	// Attempts counts the deliveries, without those that were given back.
+	Attempts int `json:"attempts"`
+	// Reason is the last error of a dead letter, or the reason of an abort.
+	Reason string `json:"reason"`
+	// WaitingFor says why no worker has the message, such as "delay", "key" or "hold".
+	WaitingFor string `json:"waiting_for"`
+	// DueAt is the end of the delay, the backoff, the lease or the hold.
+	DueAt time.Time `json:"due_at"`
+	// Progress is the JSON text of the last [Delivery.Progress].
+	Progress string `json:"progress"`
+	// AbortRequested is set while the handler of an aborted message runs.
+	AbortRequested bool `json:"abort_requested"`
+	// ReplacedBy is the id of the message that has replaced this one.
+	ReplacedBy string `json:"replaced_by"`
+	// Errors has the last five failed attempts, oldest first.
+	Errors []FailedAttempt `json:"errors"`
+}
+
+// FailedAttempt has the number, the time and the error of an attempt.
+type FailedAttempt struct {
+	Attempt int       `json:"attempt"`
+	At      time.Time `json:"at"`
+	Reason  string    `json:"reason"`
+}
+
+type statusReply struct {
+	Status
+	Group         string `json:"group"`
+	Result        string `json:"result"`
+	RawResult     []byte `json:"result_base64"`
+	ResultOmitted string `json:"result_omitted"`
+}
+
+// Status is [Group.Status] for the group "default".
+func (q *Queue) Status(ctx context.Context, id string) (Status, error) {
+	return q.Group(defaultGroup).Status(ctx, id)
+}
+
+// Result is [Group.Result] for the group "default".
+func (q *Queue) Result(ctx context.Context, id string, target any) error {
+	return q.Group(defaultGroup).Result(ctx, id, target)
+}
+
+// Status reads the status of a message.
+func (g *Group) Status(ctx context.Context, id string) (Status, error) {
+	reply, err := g.status(ctx, id, 0)
+	return reply.Status, err
+}
+
+// Result waits until the group has finished a message, or until ctx ends. It decodes the handler's result into the
+// pointer target, unless that is nil or no result was stored. Any outcome but an ack gives [ErrMessageFailed].
+func (g *Group) Result(ctx context.Context, id string, target any) error {
+	for {
+		s, err := g.status(ctx, id, longPoll)
+		result := append(s.RawResult, s.Result...)
+		switch {
+		case err != nil:
+			return err
+		case s.ReplacedBy != "":
+			id = s.ReplacedBy
+		case s.Outcome == "":
+		case s.Outcome != "acknowledged":
+			return newError(ErrMessageFailed, "message %s has ended as %s", id, strings.TrimSuffix(s.Outcome+": "+s.Reason, ": "))
+		case target != nil && s.ResultOmitted != "":
+			return newError(ErrResultOmitted, "message %s was acknowledged without its result: %s", id, s.ResultOmitted)
+		case target != nil && len(result) > 0:
+			return decodeJSON(result, target)
+		default:
+			return nil
+		}
+	}
+}
+
+func (g *Group) status(ctx context.Context, id string, wait time.Duration) (statusReply, error) {
+	if g.err != nil {
+		return statusReply{}, g.err
+	}
+	var reply struct{ Groups []statusReply }
+	query := fmt.Sprintf("?group=%s&wait_ms=%d", g.name, wait.Milliseconds())
+	if err := g.queue.child("message", id).poll(ctx, wait, "GET", query, nil, &reply); err != nil {
+		return statusReply{}, err
+	}
+	for _, s := range reply.Groups {
+		if s.Group == g.name {
+			return s, nil
+		}
+	}
+	return statusReply{}, newError(ErrGroupNotFound, "message %s has no status in the group %s", id, g.name)
+}
+
+// Find returns the id of the message that was sent with a deduplication id, while the queue remembers that. Pass the
+// message's [WithKey] and [WithTenant], if it has them.
+func (q *Queue) Find(ctx context.Context, dedupID string, options ...SendOption) (string, error) {
+	out := q.Prepare(nil, append([]SendOption{WithDedupID(dedupID)}, options...)...)
+	if out.err != nil {
+		return "", out.err
+	}
+	query := url.Values{}
+	for name, value := range map[string]string{"dedup_id": out.message.DedupID, "key": out.message.Key, "tenant": out.message.Tenant} {
+		if value != "" {
+			query.Set(name, value)
+		}
+	}
+	reply, err := fetch[struct{ ID string }](ctx, q.resource, "GET", "/messages/by-dedup-id?"+query.Encode(), nil)
+	return reply.ID, err
+}
