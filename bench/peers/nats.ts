@@ -13,7 +13,10 @@ const CONSUMER = 'workers';
 const REQUEST_MS_MAX = 30_000;
 
 /** Calls `use` with a running cluster. `program` is the path of `nats-server`. */
-export function withNats<T>(program: string, use: (broker: Broker) => Promise<T>): Promise<T> {
+export function withNats<T>(
+  program: string,
+  use: (broker: Broker & { readonly urls: readonly string[] }) => Promise<T>,
+): Promise<T> {
   return withFolder((folder) =>
     withServers(async (servers) => {
       const [ports, route_ports] = [await freePorts(REPLICAS), await freePorts(REPLICAS)];
@@ -38,6 +41,7 @@ export function withNats<T>(program: string, use: (broker: Broker) => Promise<T>
         return await use({
           name,
           pids,
+          urls: ports.map((port) => `nats://${LOOPBACK}:${port}`),
           createQueue: (queue) => createQueue(servers, connections, queue),
         });
       } finally {

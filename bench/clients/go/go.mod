@@ -1,0 +1,12 @@
+module bench
+
+go 1.24
+
+require (
+	phxqueue v0.0.0
+	round v0.0.0
+)
+
+replace phxqueue => ../../../clients/go
+
+replace round => ./round
