@@ -134,11 +134,11 @@ async function connectClients(
     const watches = nodes.map((node) => node.watchDisk());
     return () => watches.some((wasFull) => wasFull());
   };
-  const onExcused = (): void => {
-    effects[EXCUSED_READS] = (effects[EXCUSED_READS] ?? 0) + 1;
+  const count = (effect: string): void => {
+    effects[effect] = (effects[effect] ?? 0) + 1;
   };
-  const evidence = { deliveries, watchDisks, onExcused };
-  const context: Context = { urls, credentials, clients, random, folder, postgres_url, ...evidence };
+  const evidence = { deliveries, watchDisks, onExcused: () => count(EXCUSED_READS) };
+  const context: Context = { urls, credentials, clients, random, folder, postgres_url, count, ...evidence };
   return { context, proxies, client };
 }
 

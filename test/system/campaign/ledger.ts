@@ -16,8 +16,11 @@ export class Ledger {
   readonly #sends = new Map<string, Send & { position: number }>();
   readonly #deliveries: Deliveries;
   readonly #consumers: readonly string[];
+  readonly #orders_unknown: boolean;
 
-  constructor(deliveries: Deliveries, consumers: readonly string[]) {
+  /** With `orders_unknown`, a send with an unknown outcome must keep its order too. That needs a single sender. */
+  constructor(deliveries: Deliveries, consumers: readonly string[], { orders_unknown = false } = {}) {
+    this.#orders_unknown = orders_unknown;
     this.#deliveries = deliveries;
     this.#consumers = consumers;
   }
@@ -51,7 +54,7 @@ export class Ledger {
       const send = this.#sends.get(token);
       assert(send !== undefined && send.outcome !== 'refused', `${consumer} got ${token}, which was not stored`);
       assert.equal(new Set(ids).size, 1, `${consumer} got ${token} under the ids ${ids}`);
-      if (send.outcome === 'unknown') continue;
+      if (send.outcome === 'unknown' && !this.#orders_unknown) continue;
       assert(send.position > (last_positions.get(send.key) ?? -1), `${consumer} got ${token} out of order`);
       last_positions.set(send.key, send.position);
     }

@@ -41,6 +41,8 @@ export interface Context extends Evidence {
   readonly folder: string;
   /** Empty if PostgreSQL is not installed. */
   readonly postgres_url: string;
+  /** Adds 1 to an entry of the report's `effects`. */
+  count(effect: string): void;
 }
 
 /** A scenario that repeats throughout the faults. */

@@ -1,6 +1,7 @@
 /** Runs campaigns, and shows that they can fail. `PHXQUEUE_TEST_FAULTS` changes the length of each long one. */
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
+import { HAS_GO } from '../../../../harness/go.js';
 import { POSTGRES } from '../../../../harness/postgres.js';
 import { HAS_PYTHON } from '../../../../harness/python.js';
 import { releaseBuild } from '../../../compat/release_build.js';
@@ -41,6 +42,12 @@ campaignTest(`moves, backups, the outbox and Python keep their guarantees throug
   const optional = [...(POSTGRES === undefined ? [] : ['payments']), ...(HAS_PYTHON ? ['python_sends'] : [])];
   return assertClean(t, ['--small-second-store', '--workloads', 'backups', 'moves', ...optional]);
 });
+
+if (HAS_GO) {
+  campaignTest(`Go senders and workers keep their guarantees through ${FAULTS} faults`, (t) =>
+    assertClean(t, ['--one-store', '--workloads', 'parcels']),
+  );
+}
 
 campaignTest('a campaign catches a log that skips its sync', async (t) => {
   // The kernel may write some data back by itself. The nodes then notice their loss and refuse to vote, which does not

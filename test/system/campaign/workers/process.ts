@@ -1,5 +1,6 @@
 /** Runs the worker programs, and watches their exits. */
 import { fileURLToPath } from 'node:url';
+import { buildGo } from '../../../../harness/go.js';
 import { HAS_PYTHON, PYTHON } from '../../../../harness/python.js';
 import { Run } from '../../../support/processes.js';
 import type { Cluster } from '../cluster.js';
@@ -34,7 +35,7 @@ export class WorkerProcess {
       this.#run = run;
       await run.prints('ready').catch((error) => {
         // `connect` fails at once while all nodes are down.
-        if (!run.stderr.includes('PhxQueueError')) throw error;
+        if (!/PhxQueueError|cannot connect/.test(run.stderr)) throw error;
       });
       return run.stdout.includes('ready');
     });
@@ -50,7 +51,10 @@ export class WorkerProcess {
   }
 }
 
-/** Starts a Node.js worker for each transport, and a Python worker if Python is installed. They use no proxy. */
+/**
+ * Starts a Node.js worker for each transport, a Python worker if Python is installed, and two Go workers if their
+ * workload runs. Only one of the Go workers uses the proxies.
+ */
 export async function startWorkers(
   context: Context,
   { nodes }: Cluster,
@@ -69,6 +73,11 @@ export async function startWorkers(
   });
   if (HAS_PYTHON)
     workers.push(new WorkerProcess('worker-python', PYTHON, [PYTHON_WORKER, urlsFrom(2), ...shared], env, findings));
+  if (queues.includes('parcels')) {
+    const program = await buildGo('test/system/go/campaign');
+    for (const [route, list] of Object.entries({ direct: urlsFrom(1), proxied: context.urls.join() }))
+      workers.push(new WorkerProcess(`worker-go-${route}`, program, ['work', list, deliveries.path], env, findings));
+  }
   await Promise.all(workers.map((worker) => worker.restart()));
   return workers;
 }

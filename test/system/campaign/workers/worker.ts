@@ -95,6 +95,7 @@ async function saga({ body, step }: Message<string>): Promise<string[]> {
 for (const queue of ['receipts', 'shipments']) work(queue, echo);
 work('orders', bill, { group: 'billing', perKey: 3 });
 work('orders', echo, { group: 'audit' });
+work('labels', (message) => record(message));
 work('purchases', purchase);
 for (const queue of ['dedup', 'discards', 'replays', 'limits', 'priorities', 'bookings', 'from-python'])
   work(queue, echo);

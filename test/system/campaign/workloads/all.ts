@@ -1,5 +1,6 @@
 /** The list of workloads. */
 import assert from 'node:assert/strict';
+import { HAS_GO } from '../../../../harness/go.js';
 import { POSTGRES } from '../../../../harness/postgres.js';
 import { HAS_PYTHON } from '../../../../harness/python.js';
 import type { Context, Workload } from '../workload.js';
@@ -10,6 +11,7 @@ import { discards } from './discards.js';
 import { limits, priorities } from './limits.js';
 import { moves } from './moves.js';
 import { orders } from './orders.js';
+import { parcels } from './parcels.js';
 import { pythonSends } from './python_sends.js';
 import { deadLetters, replays } from './redeliveries.js';
 import { delays, schedules } from './timers.js';
@@ -49,6 +51,7 @@ const WORKLOADS: readonly Entry[] = [
     is_unavailable: POSTGRES === undefined,
   },
   { name: 'python_sends', create: pythonSends, is_unavailable: !HAS_PYTHON },
+  { name: 'parcels', create: parcels, needs_upgrade: true, is_unavailable: !HAS_GO },
   { name: 'backups', create: backups, needs_two_stores: true },
   { name: 'moves', create: moves, needs_two_stores: true },
 ];
