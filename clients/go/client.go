@@ -3,6 +3,12 @@
 // [Connect] returns a [Client], whose [Queue] values send messages and run workers. A [Kind] gives a name and a Go
 // type to one sort of message. All three are safe for concurrent use.
 //
+//	client, err := phxqueue.Connect(ctx, phxqueue.Config{URLs: urls})
+//	jobs, err := client.CreateQueue(ctx, "jobs")
+//	resize := phxqueue.NewKind[Resize](jobs, "resize")
+//	sent, err := resize.Send(ctx, Resize{Width: 800}, phxqueue.WithKey("user-42"))
+//	err = jobs.Work(ctx, phxqueue.WorkOptions{Concurrency: 8}, resize.HandledBy(onResize))
+//
 // A body of the type []byte is sent and delivered as it is. Every other body is JSON, as in the other clients.
 //
 // The client repeats its calls on other nodes during a failover, and stores no message twice by doing so. Delivery is

@@ -17,8 +17,8 @@ type AbortOptions struct {
 	Force bool
 }
 
-// Abort ends a waiting or dead message, or asks the handler of a running one to stop. It reports whether the abort has
-// applied.
+// Abort ends a waiting or dead message, or asks the handler of a running one to stop. It reports whether the message
+// has this abort or an earlier one, which is false if it has succeeded first.
 func (q *Queue) Abort(ctx context.Context, id string, options AbortOptions) (bool, error) {
 	var reply struct {
 		Applied bool `json:"abort_applied"`

@@ -26,7 +26,8 @@ const (
 // errors with other effects, which may be wrapped. A body that cannot be decoded becomes a dead letter.
 //
 // The function's context ends when it should stop. [context.Cause] then matches [ErrAbortRequested],
-// [ErrHandlerTimeout], [ErrLeaseLost] or [ErrClosed]. Return an error if the work is unfinished.
+// [ErrHandlerTimeout], [ErrLeaseLost] or [ErrClosed]. Return an error if the work is unfinished. After
+// ErrHandlerTimeout and ErrClosed, the message goes back to the queue even if the function returns nil.
 type Handler struct {
 	kind string
 	run  HandlerFunc

@@ -94,6 +94,11 @@ func (j *job) supervise() {
 	}
 	select {
 	case <-j.returned:
+	case <-timeout:
+	case <-w.handling.Done():
+	}
+	switch {
+	case isClosed(j.returned):
 		a, err := j.end()
 		j.lease.stopHandler(nil)
 		if failure != nil {
@@ -103,12 +108,12 @@ func (j *job) supervise() {
 		} else {
 			j.acknowledge(a)
 		}
-	case <-timeout:
+	case w.handling.Err() == nil:
 		err := newError(ErrHandlerTimeout, "the handler did not finish within %d ms", milliseconds(w.options.Timeout))
 		j.end()
 		j.lease.stopHandler(err)
 		j.fail(err)
-	case <-w.handling.Done():
+	default:
 		j.end()
 		j.lease.stopHandler(stoppedError())
 		waitFor(j.returned, handlerGrace)
@@ -118,12 +123,13 @@ func (j *job) supervise() {
 	}
 }
 
-// awaitHandler waits for a handler that has outlasted its time limit.
+// awaitHandler waits for a handler that has outlasted its time limit. One that hangs does not hold up a stop.
 func (j *job) awaitHandler() {
-	if j.returned != nil {
+	if j.returned != nil && !isClosed(j.returned) && j.worker.handling.Err() == nil {
 		select {
 		case <-j.returned:
-		case <-j.worker.handling.Done():
+		case <-j.worker.receiving.Done():
+			waitFor(j.returned, handlerGrace)
 		}
 	}
 }
@@ -144,6 +150,10 @@ func (j *job) fail(failure error) {
 	w := j.worker
 	call := settlementFor(failure)
 	aborted, lost := j.lease.state()
+	// A handler that was told to stop is expected to fail, but not to panic.
+	if call.verb == "nack" && !aborted && lost == nil || errors.As(failure, new(*PanicError)) {
+		w.report(failure, j.Delivery)
+	}
 	switch {
 	case lost != nil:
 		w.report(lost, j.Delivery)
@@ -153,8 +163,6 @@ func (j *job) fail(failure error) {
 		return
 	case call.hold != "":
 		defer w.holds.shut()()
-	case call.verb == "nack" && !aborted:
-		w.report(failure, j.Delivery)
 	}
 	err := w.settle(j.Delivery, call, ack{})
 	if call.hold != "" && hasCode(err, ErrUpgradeRequired) {

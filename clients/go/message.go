@@ -53,11 +53,12 @@ type Delivery struct {
 	isolate, excluded, keepsResult, hasSteps bool
 	lease                                    *lease
 
-	mu           sync.Mutex
-	ended        bool // The handler has returned, or the worker has given the message back.
-	ack          ack
-	followUpErr  error
-	failedClaims map[string]error
+	mu          sync.Mutex
+	ended       bool // The handler has returned, or the worker has given the message back.
+	ack         ack
+	followUpErr error
+	claims      map[string]claimState // The last call of each claim, by its name.
+	openClaims  int
 }
 
 // Origin says where and why a message failed before it moved to a dead-letter queue.
@@ -115,7 +116,7 @@ func (d *Delivery) Progress(ctx context.Context, value any) error {
 // SendOnAck adds a follow-up for this queue to the message that a handler is working on. The follow-up is stored
 // exactly once if this attempt is acknowledged, and otherwise never. An attempt may have 100 follow-ups.
 //
-// After an error, the attempt fails even if the handler returns nil.
+// It is an error to call it inside [Delivery.Claim]. After any error, the attempt fails even if the handler returns nil.
 func (q *Queue) SendOnAck(handled Received, body any, options ...SendOption) error {
 	out := q.Prepare(body, options...)
 	d := handled.delivery()
@@ -124,6 +125,8 @@ func (q *Queue) SendOnAck(handled Received, body any, options ...SendOption) err
 	switch {
 	case d.ended:
 		return d.endedError()
+	case d.openClaims > 0:
+		d.followUpErr = invalid("a retry would skip a follow-up inside a claim: use SendTx, or call SendOnAck after Claim")
 	case out.err != nil:
 		d.followUpErr = out.err
 	case len(d.ack.followUps) == maxFollowUps:
@@ -144,8 +147,10 @@ func (d *Delivery) end() (ack, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.ended = true
-	for _, err := range d.failedClaims {
-		return ack{}, err
+	for _, claim := range d.claims {
+		if claim.err != nil {
+			return ack{}, claim.err
+		}
 	}
 	return d.ack, d.followUpErr
 }

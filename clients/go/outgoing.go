@@ -18,15 +18,21 @@ const (
 // SendOption sets a property of a message.
 type SendOption func(*newMessage) error
 
-// WithKey delivers the message after the earlier ones with the same key, and never beside them.
+// WithKey delivers the message after the earlier ones with the same key, and never beside them. An empty key
+// is an error, so that a missing value does not silently lose the order.
 func WithKey(key string) SendOption {
 	return func(m *newMessage) error { m.Key = key; return checkID("key", key) }
 }
 
 // WithTenant names the customer that the message belongs to. Tenants take turns, and keys and deduplication ids hold
-// within a tenant.
+// within a tenant. An empty name means no tenant.
 func WithTenant(tenant string) SendOption {
-	return func(m *newMessage) error { m.Tenant = tenant; return checkID("tenant", tenant) }
+	return func(m *newMessage) error {
+		if m.Tenant = tenant; tenant == "" {
+			return nil
+		}
+		return checkID("tenant", tenant)
+	}
 }
 
 // WithPriority sets a priority from 0 to 9. A higher one is delivered first. The default is 4.
@@ -89,7 +95,9 @@ func WithDedupMode(mode DedupMode) SendOption {
 		if mode != DedupInWindow && mode != DedupPending && mode != DedupReplace {
 			return invalid("%q is not a mode of deduplication", mode)
 		}
-		m.DedupMode = mode
+		if m.DedupMode = mode; mode == DedupInWindow {
+			m.DedupMode = ""
+		}
 		return nil
 	}
 }

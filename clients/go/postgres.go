@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"encoding/hex"
 	"fmt"
+	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -17,6 +18,7 @@ const rollbackLimit = 5 * time.Second
 // Tx is an open PostgreSQL transaction. [SQL] and [Pgx] make one. Neither takes a pool or a connection, on which a
 // statement would commit by itself.
 type Tx struct {
+	handle   any
 	queryRow func(ctx context.Context, query string, args ...any) Row
 	rollback func(context.Context) error
 }
@@ -39,6 +41,7 @@ type PgxTx[R Row] interface {
 // SQL adapts a transaction of database/sql, with any PostgreSQL driver.
 func SQL(tx SQLTx) Tx {
 	return Tx{
+		handle: tx,
 		queryRow: func(ctx context.Context, query string, args ...any) Row {
 			return tx.QueryRowContext(ctx, query, args...)
 		},
@@ -49,13 +52,14 @@ func SQL(tx SQLTx) Tx {
 // Pgx adapts a transaction of pgx.
 func Pgx[R Row](tx PgxTx[R]) Tx {
 	return Tx{
+		handle:   tx,
 		queryRow: func(ctx context.Context, query string, args ...any) Row { return tx.QueryRow(ctx, query, args...) },
 		rollback: tx.Rollback,
 	}
 }
 
 // SendTx writes a message to the outbox, so that it is sent exactly if the transaction commits. It does not contact
-// the cluster: "phxqueue outbox" installs the SQL functions and relays the messages. The returned id becomes the
+// the cluster: "phxqueue relay" installs the SQL functions and moves the messages. The returned id becomes the
 // message's header "outbox-id".
 func (q *Queue) SendTx(ctx context.Context, tx Tx, body any, options ...SendOption) (string, error) {
 	out := q.Prepare(body, options...)
@@ -111,6 +115,12 @@ func ClaimKeep(d time.Duration) ClaimOption {
 //
 // If work fails, or has hidden a failed query or a rollback, Claim rolls tx back and returns an error. The attempt
 // then fails even if the handler returns nil, unless a later call of this claim succeeds.
+//
+// A retry after the commit skips work, so call [Delivery.SetResult] and [Queue.SendOnAck] outside it.
+//
+//	return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+//		return m.Claim(ctx, phxqueue.Pgx(tx), func() error { return book(ctx, tx, m.Body) })
+//	})
 func (d *Delivery) Claim(ctx context.Context, tx Tx, work func() error, options ...ClaimOption) (err error) {
 	var o claimOptions
 	for _, option := range options {
@@ -118,9 +128,9 @@ func (d *Delivery) Claim(ctx context.Context, tx Tx, work func() error, options 
 	}
 	// This error stays if work panics, or if the handler returns before it.
 	err = newError(ErrRolledBack, "the work of a claim has not finished")
-	d.recordClaim(o.name, err)
+	d.beginClaim(o.name, err)
 	defer func() {
-		d.recordClaim(o.name, err)
+		d.endClaim(o.name, claimState{tx.handle, err})
 		if err != nil {
 			// A commit would record the message without its work. The rollback fails if tx has ended already.
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackLimit)
@@ -160,16 +170,32 @@ func (d *Delivery) claim(ctx context.Context, tx Tx, work func() error, o claimO
 	case d.ended:
 		return newError(ErrRolledBack, "the message was given back during the work of a claim")
 	}
-	return nil
+	return d.followUpErr
 }
 
-func (d *Delivery) recordClaim(name string, err error) {
+// claimState is the outcome of a claim, and the driver's transaction that has it.
+type claimState struct {
+	tx  any
+	err error
+}
+
+func (d *Delivery) beginClaim(name string, unfinished error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err == nil {
-		delete(d.failedClaims, name)
-	} else {
-		put(&d.failedClaims, name, err)
+	d.openClaims++
+	put(&d.claims, name, claimState{err: unfinished})
+}
+
+func (d *Delivery) endClaim(name string, state claimState) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.openClaims--
+	d.claims[name] = state
+	// The rollback also undoes the transaction's earlier claims.
+	for other, earlier := range d.claims {
+		if state.err != nil && reflect.ValueOf(state.tx).Comparable() && earlier.tx == state.tx {
+			d.claims[other] = state
+		}
 	}
 }
 

@@ -11,6 +11,7 @@ type Queue struct {
 	client *Client
 	name   string
 	sender *sender
+	search leaderSearch
 }
 
 // QueueInfo has the settings and counts of a queue. Each setting has the name of its [QueueOption].

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 )
 
 // Sent identifies a stored message.
@@ -59,7 +60,10 @@ func (p *PendingSend) Wait() (Sent, error) {
 
 // SendBatch sends any number of messages in order. It returns a result for each one, and the first error among those.
 //
-// If a message is invalid, none is sent. Otherwise the batch is not atomic: some messages may be stored while others fail.
+// If a message is invalid, none is sent. Otherwise the batch is not atomic: some messages may be stored while others
+// fail. The error then has OutcomeUnknown, and the results say which messages to send again.
+//
+//	results, err := jobs.SendBatch(ctx, jobs.Prepare("a"), resize.Prepare(Resize{Width: 800}))
 func (q *Queue) SendBatch(ctx context.Context, batch ...Outgoing) ([]BatchResult, error) {
 	messages := make([]*newMessage, len(batch))
 	for i, out := range batch {
@@ -87,7 +91,9 @@ func (q *Queue) SendBatch(ctx context.Context, batch ...Outgoing) ([]BatchResult
 		}
 		if err != nil {
 			// The rest would overtake the failed messages.
-			return append(results, failedResults(len(messages), asError(err).withOutcome(false))...), err
+			results = append(results, failedResults(len(messages), asError(err).withOutcome(false))...)
+			changed := slices.ContainsFunc(results, func(r BatchResult) bool { return r.Err == nil || asError(r.Err).OutcomeUnknown })
+			return results, asError(err).withOutcome(changed)
 		}
 	}
 	return results, nil

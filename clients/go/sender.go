@@ -130,16 +130,16 @@ func (s *sender) post(parts []*sendPart, tries *attempts) {
 	}
 	err := s.queue.postMessages(context.Background(), tries, s.producer, parts[0].sequence, messages, func(results []result) error {
 		var transient error
-		stored := false
+		unknown := tries.unknown
 		for _, p := range parts {
 			for i, r := range results[:len(p.messages)] {
 				switch {
 				case p.results[i].ID != "":
 				case r.Error == nil:
-					stored = true
+					tries.applied = true
 					p.results[i] = BatchResult{Sent: Sent{ID: r.ID, Duplicate: r.Duplicate && p.messages[i].DedupID != ""}}
 				default:
-					stored = stored || r.Error.OutcomeUnknown
+					unknown = unknown || r.Error.OutcomeUnknown
 					p.results[i].Err = r.Error.withOutcome(r.Error.OutcomeUnknown || tries.unknown)
 					if r.Error.transient() {
 						transient = r.Error
@@ -148,7 +148,7 @@ func (s *sender) post(parts []*sendPart, tries *attempts) {
 			}
 			results = results[len(p.messages):]
 		}
-		tries.unknown = tries.unknown || stored
+		tries.unknown = unknown
 		return transient
 	})
 	if err != nil {

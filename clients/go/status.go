@@ -70,6 +70,8 @@ func (g *Group) Result(ctx context.Context, id string, target any) error {
 		s, err := g.status(ctx, id, longPoll)
 		result := append(s.RawResult, s.Result...)
 		switch {
+		case err != nil && ctx.Err() == nil && asError(err).transient():
+			// The message outlasts an outage, and so does the wait.
 		case err != nil:
 			return err
 		case s.ReplacedBy != "":

@@ -30,7 +30,7 @@ const (
 type transport struct {
 	config Config
 	nodes  []*node
-	route  route
+	routes routes
 	http   *http.Transport // Unlike an http.Client, it follows no redirect.
 	life   context.Context
 	end    context.CancelFunc
@@ -50,6 +50,7 @@ type call struct {
 	wait         time.Duration          // How long the node may hold the request on purpose.
 	silence      time.Duration          // Replaces Config.FailoverAfter, also if there is just one node.
 	failsEarly   bool                   // Give up once all nodes have been unreachable.
+	search       *leaderSearch          // Set if the replies say whether the node leads the queue.
 	*attempts
 }
 
@@ -57,7 +58,10 @@ type call struct {
 type attempts struct {
 	first, last time.Time
 	unknown     bool // One of them may have taken effect.
+	applied     bool // One of them is known to have stored some of its messages.
 }
+
+func (a *attempts) repeated() bool { return a.unknown || a.applied }
 
 func newTransport(config Config) (*transport, error) {
 	if len(config.URLs) == 0 {
@@ -72,6 +76,7 @@ func newTransport(config Config) (*transport, error) {
 		}
 		t.nodes = append(t.nodes, &node{url: strings.TrimRight(u.String(), "/")})
 	}
+	t.routes.failedAt = make([]time.Time, len(t.nodes))
 	t.http = &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
 		DialContext:         (&net.Dialer{Timeout: config.Timeout}).DialContext,
@@ -109,12 +114,11 @@ func (t *transport) do(caller context.Context, c call) error {
 	ctx, cancel := context.WithTimeout(ctx, t.config.Timeout+c.wait)
 	defer cancel()
 
-	route := &t.route
 	changeID := rand.Text()
 	last := newError(ErrTimeout, "Config.Timeout has passed")
 	unreachable := make([]error, len(t.nodes))
 	for failures := 0; ctx.Err() == nil && t.life.Err() == nil; failures++ {
-		index, round := route.current(), failures/len(t.nodes)
+		index, round := t.routes.choose(c.search), failures/len(t.nodes)
 		err := t.attempt(ctx, c, index, changeID, t.patience(c, round))
 		if err == nil {
 			return nil
@@ -138,7 +142,7 @@ func (t *transport) do(caller context.Context, c call) error {
 			sleep(ctx, cmp.Or(last.retryAfter, time.Second)+backoff(0))
 			continue
 		}
-		route.leave(index, len(t.nodes))
+		t.routes.failed(index)
 		if (failures+1)%len(t.nodes) == 0 {
 			if c.failsEarly && !errors.Is(last, errSilent) {
 				break
@@ -192,6 +196,12 @@ func (t *transport) attempt(ctx context.Context, c call, index int, changeID str
 	if response.StatusCode/100 != 2 {
 		return readProblem(response, data.Bytes())
 	}
+	if c.contentType == protobufType {
+		if !isProtobuf(response) {
+			return fmt.Errorf("its type is %q", response.Header.Get("Content-Type"))
+		}
+		t.routes.answered(c.search, index, response.Header.Get("PhxQueue-Leader") != "")
+	}
 	if c.read == nil {
 		return nil
 	}
@@ -219,7 +229,7 @@ func (t *transport) newRequest(ctx context.Context, c call, n *node, changeID st
 	}
 	if c.method != "GET" {
 		var age time.Duration
-		if c.unknown {
+		if c.repeated() {
 			age = c.last.Sub(c.first)
 		}
 		deadline, _ := ctx.Deadline()
@@ -230,11 +240,20 @@ func (t *transport) newRequest(ctx context.Context, c call, n *node, changeID st
 	return request, nil
 }
 
+func isProtobuf(response *http.Response) bool {
+	return strings.Contains(response.Header.Get("Content-Type"), "protobuf")
+}
+
 func readProblem(response *http.Response, data []byte) *Error {
 	status := response.StatusCode
 	problem := &Error{}
-	err := json.Unmarshal(data, problem)
-	if err != nil || problem.Code == "" || problem.Detail == "" {
+	var d decoder
+	if isProtobuf(response) {
+		problem = d.problem(data)
+	} else {
+		d.err = json.Unmarshal(data, problem)
+	}
+	if d.err != nil || problem.Code == "" || problem.Detail == "" {
 		problem = newError(ErrBadReply, "%s answered %s, and may not be a PhxQueue node", response.Request.URL.Host, response.Status)
 		problem.Retryable = status == 408 || status == 429 || status >= 502 && status <= 504 || status >= 520 && status <= 524
 		problem.OutcomeUnknown = problem.Retryable || status >= 500

@@ -2,13 +2,13 @@ package phxqueue
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"time"
 )
 
-// This file has the requests that carry messages: sends, receives and settlements.
+// This file has the requests that carry messages: sends, receives and settlements. They use protobuf, which costs
+// the nodes less than JSON. proto/stream.proto has the numbers of the fields.
 
+// newMessage is a message to store. Schedules and the outbox use its JSON form.
 type newMessage struct {
 	Queue      string            `json:"queue,omitempty"` // Only in an ack.
 	Body       []byte            `json:"body_base64"`
@@ -57,104 +57,115 @@ type ack struct {
 	followUps     []*newMessage
 }
 
-// result is the answer for one message or receipt.
-type result struct {
-	Error          *Error `json:"error"`
-	ID             string `json:"id"`
-	Duplicate      bool   `json:"duplicate"`
-	AbortRequested bool   `json:"abort_requested"`
+func (q *Queue) protobufCall(route string, tries *attempts, write func(*encoder), read func([]byte) error) call {
+	body := func() ([]byte, error) {
+		var e encoder
+		write(&e)
+		return e.data, nil
+	}
+	return call{method: "POST", path: q.path + "/" + route, contentType: protobufType, body: body, read: read, search: &q.search, attempts: tries}
 }
 
-func decodeResults(data []byte, count int) ([]result, error) {
-	var reply struct{ Results []result }
-	if err := json.Unmarshal(data, &reply); err != nil {
-		return nil, err
-	}
-	if len(reply.Results) != count {
-		return nil, fmt.Errorf("%d results for %d messages", len(reply.Results), count)
-	}
-	return reply.Results, nil
-}
-
-func (q *Queue) postMessages(ctx context.Context, tries *attempts, producer string, first int64, messages []*newMessage, read func([]result) error) error {
-	c := jsonCall("POST", q.path+"/messages", nil, nil)
-	c.attempts = tries
-	c.body = func() ([]byte, error) {
-		return encodeJSON(fields{"messages": messages, "producer": fields{"id": producer, "first_sequence": first, "settled_below": first, "repeated": tries.unknown}})
-	}
-	c.read = func(data []byte) error {
-		results, err := decodeResults(data, len(messages))
+func readResults(count int, read func([]result) error) func([]byte) error {
+	return func(data []byte) error {
+		results, err := decodeResults(data, count)
 		if err != nil {
 			return err
 		}
 		return read(results)
 	}
-	return q.transport.do(ctx, c)
+}
+
+// postMessages sends messages whose numbers start at first. The producer must have no earlier request in progress.
+func (q *Queue) postMessages(ctx context.Context, tries *attempts, producer string, first int64, messages []*newMessage, read func([]result) error) error {
+	return q.transport.do(ctx, q.protobufCall("messages", tries, func(e *encoder) {
+		for _, m := range messages {
+			e.message(1, func() { m.encode(e) })
+		}
+		e.message(2, func() {
+			e.text(1, producer)
+			e.number(2, first)
+			e.number(3, first) // settled_below
+			e.flag(4, tries.repeated())
+		})
+	}, readResults(len(messages), read)))
+}
+
+func (m *newMessage) encode(e *encoder) {
+	e.bytes(1, m.Body)
+	for name, value := range m.Headers {
+		e.message(2, func() { e.text(1, name); e.bytes(2, []byte(value)) })
+	}
+	for name, value := range m.RawHeaders {
+		e.message(3, func() { e.text(1, name); e.bytes(2, value) })
+	}
+	e.text(4, m.Key)
+	e.text(5, m.DedupID)
+	e.optional(6, m.Priority)
+	e.text(7, m.Tenant)
+	e.optional(20, m.DelayMS)
+	e.text(21, m.DeliverAt)
+	e.text(22, string(m.DedupMode))
+	e.optional(23, m.MaxDelayMS)
+	if m.Retry != (retry{}) {
+		e.message(24, func() {
+			e.optional(1, m.Retry.MaxAttempts)
+			e.optional(2, m.Retry.BackoffMinMS)
+			e.optional(3, m.Retry.BackoffMaxMS)
+		})
+	}
+	e.text(31, m.Queue)
 }
 
 func (q *Queue) postReceive(ctx context.Context, tries *attempts, r receiveCall) (deliveries []*Delivery, lease time.Duration, err error) {
-	var reply struct {
-		LeaseMS  time.Duration `json:"lease_ms"`
-		Messages []struct {
-			Delivery
-			Body, Receipt     string
-			Isolate, Excluded bool
-			Steps             []struct{ Kind string }
-			Bytes             []byte            `json:"body_base64"`
-			RawHeaders        map[string][]byte `json:"headers_base64"`
-			Keep              bool              `json:"keep_results"`
-			Sent              time.Time         `json:"sent_at"`
-			Dedup             string            `json:"dedup_id"`
-			Inbox             string            `json:"inbox_id"`
-			Last              bool              `json:"last_attempt"`
+	c := q.protobufCall("receive", tries, func(e *encoder) {
+		e.text(1, r.group)
+		e.number(2, int64(r.max))
+		e.duration(3, r.wait)
+		e.duration(4, r.lease)
+		e.text(6, r.worker)
+		e.text(7, r.requestID)
+		if !tries.repeated() && !r.cancel {
+			e.number(8, 0) // repeated: false, which is not the default
 		}
-	}
-	c := jsonCall("POST", q.path+"/receive", nil, &reply)
-	c.attempts, c.wait = tries, r.wait
-	c.body = func() ([]byte, error) {
-		return encodeJSON(fields{"repeated": tries.unknown || r.cancel}.with(fields{"group": r.group, "worker": r.worker, "request_id": r.requestID,
-			"max": int64(r.max), "wait_ms": milliseconds(r.wait), "lease_ms": milliseconds(r.lease), "cancel": r.cancel}))
-	}
-	if err := q.transport.do(ctx, c); err != nil {
-		return nil, 0, err
-	}
-	for i := range reply.Messages {
-		m := &reply.Messages[i]
-		d := &m.Delivery
-		d.RawBody, d.SentAt, d.DedupID, d.InboxID, d.LastAttempt = append(m.Bytes, m.Body...), m.Sent, m.Dedup, m.Inbox, m.Last
-		d.receipt, d.isolate, d.excluded, d.keepsResult = m.Receipt, m.Isolate, m.Excluded, m.Keep
-		for name, value := range m.RawHeaders {
-			d.Headers[name] = string(value)
-		}
-		for _, step := range m.Steps {
-			d.hasSteps = d.hasSteps || step.Kind != "start"
-		}
-		deliveries = append(deliveries, d)
-	}
-	return deliveries, reply.LeaseMS * time.Millisecond, nil
+		e.flag(9, r.cancel)
+	}, func(data []byte) (err error) {
+		deliveries, lease, err = decodeDeliveries(data)
+		return err
+	})
+	c.wait = r.wait
+	err = q.transport.do(ctx, c)
+	return deliveries, lease, err
 }
 
 func (q *Queue) postSettle(ctx context.Context, tries *attempts, s settleCall, acks []ack, silence time.Duration, read func([]result) error) error {
-	request := fields{}.with(fields{"lease_ms": milliseconds(s.lease), "reason": s.reason, "hold": s.hold, "progress": s.progress, "dead": s.dead, "unstarted": s.unstarted})
-	if s.hasDelay {
-		request["delay_ms"] = milliseconds(s.delay)
-	}
-	name, list := "receipts", make([]any, len(acks))
-	for i, a := range acks {
-		list[i] = a.receipt
-		if s.detailed {
-			name, list[i] = "acks", fields{"receipt": a.receipt, "send": a.followUps}.with(fields{"result": a.result, "result_omitted": a.resultOmitted})
+	c := q.protobufCall(s.verb, tries, func(e *encoder) {
+		for _, a := range acks {
+			if s.detailed {
+				e.message(2, func() { a.encode(e) })
+			} else {
+				e.text(1, a.receipt)
+			}
 		}
-	}
-	request[name] = list
-	c := jsonCall("POST", q.path+"/"+s.verb, request, nil)
-	c.attempts, c.silence = tries, silence
-	c.read = func(data []byte) error {
-		results, err := decodeResults(data, len(acks))
-		if err != nil {
-			return err
+		if s.hasDelay {
+			e.number(3, milliseconds(s.delay))
 		}
-		return read(results)
-	}
+		e.text(4, s.reason)
+		e.flag(5, s.dead)
+		e.duration(6, s.lease)
+		e.text(7, s.progress)
+		e.flag(9, s.unstarted)
+		e.text(10, s.hold)
+	}, readResults(len(acks), read))
+	c.silence = silence
 	return q.transport.do(ctx, c)
+}
+
+func (a ack) encode(e *encoder) {
+	e.text(1, a.receipt)
+	e.text(2, a.result)
+	e.text(4, a.resultOmitted)
+	for _, m := range a.followUps {
+		e.message(5, func() { m.encode(e) })
+	}
 }

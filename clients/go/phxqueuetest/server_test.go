@@ -1,0 +1,46 @@
+package phxqueuetest
+
+import (
+	"context"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"phxqueue"
+)
+
+func TestServerRunsADelayedMessageAndLeavesNothing(t *testing.T) {
+	if os.Getenv("PHXQUEUE_BIN") == "" {
+		t.Setenv("PHXQUEUE_BIN", "../../../bin/phxqueue")
+	}
+	t.Setenv("PHXQUEUE_REQUIRE_KEYS", "true")
+	var s *Server
+	t.Run("use", func(t *testing.T) {
+		s = Start(t)
+		q, err := s.Connect(t).CreateQueue(t.Context(), "q")
+		if err != nil {
+			t.Fatal(err)
+		}
+		sent, err := q.Send(t.Context(), 1, phxqueue.WithDelay(time.Hour))
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.SkipWaits(t, q)
+		go q.Work(t.Context(), phxqueue.WorkOptions{}, phxqueue.Handle(func(context.Context, *phxqueue.Message[int]) error { return nil }))
+		s.UntilIdle(t)
+		if status, err := q.Status(t.Context(), sent.ID); status.Outcome != "acknowledged" {
+			t.Fatal(status, err)
+		}
+	})
+	if _, err := os.Stat(s.folder); !os.IsNotExist(err) || s.cmd.ProcessState == nil {
+		t.Fatal("the server or its folder remains")
+	}
+}
+
+func TestMissingProgramNamesTheRemedy(t *testing.T) {
+	t.Setenv("PHXQUEUE_BIN", t.TempDir()+"/missing")
+	if _, err := NewServer(t.Context()); err == nil || !strings.Contains(err.Error(), "PHXQUEUE_BIN") {
+		t.Fatal(err)
+	}
+}
